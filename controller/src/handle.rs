@@ -225,19 +225,19 @@ impl Controller {
     ///
     /// Waits while nobody leads (as at a start), at most until `deadline`. If this is dropped the operation may still happen.
     pub async fn submit<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
-        let submitted = self.ask(call, deadline).await?;
+        let submitted = self.call(call, deadline).await?;
         // The leader waits for this node, too, but never long.
         let applied = tokio::time::timeout_at(deadline, self.published.applied_up_to(submitted.offset)).await;
         applied.map(|()| submitted).map_err(|_| SubmitError::TimedOut)
     }
 
     /// As [`Controller::submit`], but this node may lack the records when the answer comes.
-    pub async fn ask<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
+    pub async fn call<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
         let Call { operation, reply, sender } = call.into();
         let answered = async {
             match &self.back_end {
-                BackEnd::Own(member) => member.ask(operation, deadline).await,
-                BackEnd::Kafka(observer) => observer.ask(operation, sender).await,
+                BackEnd::Own(member) => member.call(operation, deadline).await,
+                BackEnd::Kafka(observer) => observer.call(operation, sender).await,
             }
         };
         // A timer of the caller's runtime: a controller that hangs must not take its callers along.
@@ -266,7 +266,7 @@ impl Controller {
     pub async fn describe_quorum(&self, deadline: Instant) -> Option<QuorumStatus> {
         let described = async {
             match &self.back_end {
-                BackEnd::Own(member) => match member.ask_leader(PeerRequest::DescribeQuorum, deadline).await {
+                BackEnd::Own(member) => match member.call_leader(PeerRequest::DescribeQuorum, deadline).await {
                     Ok(PeerAnswer::Quorum(quorum)) => Some(quorum),
                     _ => None,
                 },
@@ -287,7 +287,7 @@ impl Controller {
         deadline: Instant,
     ) -> Result<(), ChangeVoterError> {
         let changed = match &self.back_end {
-            BackEnd::Own(member) => match member.ask_leader(PeerRequest::ChangeVoter(request), deadline).await? {
+            BackEnd::Own(member) => match member.call_leader(PeerRequest::ChangeVoter(request), deadline).await? {
                 PeerAnswer::VoterChanged(changed) => changed,
                 _ => return Err(SubmitError::OutcomeUnknown.into()),
             },
@@ -406,5 +406,5 @@ pub enum ChangeVoterError {
     Refused(VoterRefusal),
     /// The leader did not answer.
     #[error(transparent)]
-    NoAnswer(#[from] SubmitError),
+    NoResponse(#[from] SubmitError),
 }

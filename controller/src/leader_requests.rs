@@ -40,7 +40,7 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// Waits for a leader and its answer, at most until `deadline`.
-    pub(crate) async fn ask(&self, request: &Request, deadline: Instant) -> Result<Answer, SubmitError> {
+    pub(crate) async fn call(&self, request: &Request, deadline: Instant) -> Result<Answer, SubmitError> {
         loop {
             let leader = self.node.watch().leader();
             let left = deadline.saturating_duration_since(Instant::now());
@@ -82,7 +82,7 @@ impl Leader {
             }
             let change = VoterChange::Update { endpoints: peers.endpoints.clone(), kraft_versions: (STATIC, DYNAMIC) };
             let request = Request::ChangeVoter(VoterRequest { cluster_id: None, voter: peers.me, change });
-            match self.ask(&request, Instant::now() + OWN_REQUEST).await {
+            match self.call(&request, Instant::now() + OWN_REQUEST).await {
                 // Leaders of earlier releases refuse it.
                 Ok(Answer::VoterChanged(_)) => told = epoch,
                 _ => sleep(TRY_AGAIN).await,
@@ -95,14 +95,14 @@ impl Leader {
     pub(crate) async fn settle(&self, peers: &Arc<Peers>, joins_by_itself: bool) {
         peers::find(peers).await;
         loop {
-            let described = self.ask(&Request::DescribeQuorum, Instant::now() + OWN_REQUEST).await;
+            let described = self.call(&Request::DescribeQuorum, Instant::now() + OWN_REQUEST).await;
             let Ok(Answer::Quorum(quorum)) = described else {
                 sleep(TRY_AGAIN).await;
                 continue;
             };
             let Some(request) = next_request(&quorum, peers.me, &peers.endpoints, joins_by_itself) else { return };
             let removes_old_disk = request.change == VoterChange::Remove;
-            match self.ask(&Request::ChangeVoter(request), Instant::now() + OWN_REQUEST).await {
+            match self.call(&Request::ChangeVoter(request), Instant::now() + OWN_REQUEST).await {
                 Ok(Answer::VoterChanged(Ok(()))) if removes_old_disk => continue,
                 // Do not read the voters again: an operator may have removed this voter already, and it must not rejoin.
                 Ok(Answer::VoterChanged(Ok(()))) => return,

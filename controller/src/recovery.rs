@@ -20,7 +20,7 @@ use crate::{
     changes::Published,
     config::{ControllerConfig, VoterAddress},
     log::{
-        METADATA_DIRECTORY, SET_ASIDE_DIRECTORY,
+        METADATA_DIRECTORY, QUARANTINE_DIRECTORY,
         frame::{Frame, LogId, Payload, Vote},
         segments::{self, MetadataLogError, Segments, failed},
         snapshot,
@@ -185,8 +185,8 @@ impl Recovery {
 
 /// Moves the metadata log in `dir` out of the way, and returns where it is now. At its next start the node asks the
 /// other controllers for theirs. Its partitions stay.
-pub fn set_metadata_aside(disk: &dyn Disk, dir: &Path) -> Result<PathBuf, RecoveryError> {
-    let (log, aside) = (dir.join(METADATA_DIRECTORY), dir.join(SET_ASIDE_DIRECTORY));
+pub fn quarantine_metadata(disk: &dyn Disk, dir: &Path) -> Result<PathBuf, RecoveryError> {
+    let (log, aside) = (dir.join(METADATA_DIRECTORY), dir.join(QUARANTINE_DIRECTORY));
     disk.metadata(&log).map_err(|_| RecoveryError::Empty(dir.to_owned()))?;
     let moving = || {
         disk.create_dir_all(&aside)?;

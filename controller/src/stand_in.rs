@@ -111,7 +111,7 @@ impl StandIn {
     }
 
     /// Has the active controller decide a request. `None` if there is no answer, or if this stand-in does not run.
-    pub async fn ask<R>(&self, call: impl Into<Call<R>>) -> Option<R> {
+    pub async fn call<R>(&self, call: impl Into<Call<R>>) -> Option<R> {
         self.ask_within(call.into(), REQUEST_TIMEOUT).await
     }
 
@@ -138,7 +138,7 @@ impl StandIn {
             .with_log_dirs(vec![config.directory_id])
             .with_previous_broker_epoch(self.heard().broker_epoch.unwrap_or(-1));
         loop {
-            if let Some(answer) = self.ask((4, request.clone())).await.filter(|answer| answer.error_code == 0) {
+            if let Some(answer) = self.call((4, request.clone())).await.filter(|answer| answer.error_code == 0) {
                 self.heard.lock().broker_epoch = Some(answer.broker_epoch);
                 return answer.broker_epoch;
             }

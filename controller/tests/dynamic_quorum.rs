@@ -467,7 +467,7 @@ async fn a_voter_whose_log_was_set_aside_gives_no_vote_before_it_has_the_log() {
     let committed = decide(&controllers[0]).await;
     join_all(controllers.into_iter().map(stop)).await;
 
-    milena_controller::set_metadata_aside(&nodes[1].disk, Path::new("/data")).unwrap();
+    milena_controller::quarantine_metadata(&nodes[1].disk, Path::new("/data")).unwrap();
     nodes[1].beginning = QuorumBeginning::Joining;
     let controllers = join_all(nodes[1..].iter().map(Node::start)).await;
     let led = wait_for("a leader", async || {

@@ -40,8 +40,8 @@ pub const KEEPS_WAITING: u32 = 0x4D50;
 pub const READ_FOR: u32 = 0x4D52;
 /// The tag of [`PartitionResponse::gap_end`]; Kafka has no such field.
 pub const GAP_END: u32 = 0x4D53;
-/// The tag of [`PartitionResponse::next_row`]; Kafka has no such field.
-pub const NEXT_ROW: u32 = 0x4D54;
+/// The tag of [`PartitionResponse::continuation`]; Kafka has no such field.
+pub const CONTINUATION: u32 = 0x4D54;
 /// The tag of [`PartitionResponse::lost`]; Kafka has no such field.
 pub const LOST: u32 = 0x4D56;
 
@@ -98,7 +98,7 @@ pub struct PartitionResponse {
     /// For Milena's followers (v12+): the log has no batch from the fetch offset up to this one. 0 is left out.
     pub gap_end: Offset,
     /// For Milena's followers (v12+): another row follows without a further fetch.
-    pub next_row: Option<NextRow>,
+    pub continuation: Option<Continuation>,
     /// For Milena's mirrors (v12+): covers the offsets that were lost, and not deleted. An empty range is left out.
     pub lost: Range<Offset>,
     /// Aborted transactions among the records (v4+): null for read_uncommitted, a list for read_committed.
@@ -111,7 +111,7 @@ pub struct PartitionResponse {
 
 /// The row that continues a [stream](crate::fetch_request::Stream).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NextRow {
+pub struct Continuation {
     /// The number of the stream.
     pub stream: i32,
     /// The epoch of the last batch before it.
@@ -136,7 +136,7 @@ impl PartitionResponse {
             keeps_waiting: false,
             read_for: None,
             gap_end: 0,
-            next_row: None,
+            continuation: None,
             lost: 0..0,
             aborted_transactions: None,
             preferred_read_replica: -1,
@@ -409,7 +409,7 @@ struct PartitionTags {
     keeps_waiting: bool,
     read_for: Option<EpochEndOffset>,
     gap_end: Option<Offset>,
-    next_row: Option<NextRow>,
+    continuation: Option<Continuation>,
     lost: Range<Offset>,
 }
 
@@ -423,7 +423,7 @@ impl PartitionTags {
             keeps_waiting: partition.keeps_waiting,
             read_for: partition.read_for,
             gap_end: Some(partition.gap_end).filter(|offset| *offset > 0),
-            next_row: partition.next_row,
+            continuation: partition.continuation,
             lost: partition.lost.clone(),
         }
     }
@@ -436,7 +436,7 @@ impl PartitionTags {
             + u8::from(self.keeps_waiting)
             + u8::from(self.read_for.is_some())
             + u8::from(self.gap_end.is_some())
-            + u8::from(self.next_row.is_some())
+            + u8::from(self.continuation.is_some())
             + u8::from(!self.lost.is_empty());
         head.put_u8(count);
         // Each: tag, size, the struct, its own empty tagged fields.
@@ -478,8 +478,8 @@ impl PartitionTags {
             head.put_u8(8);
             head.put_i64(offset);
         }
-        if let Some(tag) = self.next_row {
-            put_uvarint(head, NEXT_ROW);
+        if let Some(tag) = self.continuation {
+            put_uvarint(head, CONTINUATION);
             head.put_u8(16);
             head.put_i32(tag.stream);
             head.put_i32(tag.last_fetched_epoch);

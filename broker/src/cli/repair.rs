@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use milena_storage::log_dir::{OffsetCheckpoint, PartitionDirKind};
-use milena_storage::repair::{DamagedLog, Loss};
+use milena_storage::repair::{CorruptLog, Loss};
 use milena_storage::{Descriptors, LogDir, LogDirError, OsDisk};
 
 use super::{fail, say};
@@ -49,7 +49,7 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
     let partition = partition.ok_or_else(no_partition)?.topic_partition;
     let checkpointed = |checkpoint| log_dir.checkpointed(checkpoint, &partition);
     let known_end = checkpointed(OffsetCheckpoint::RecoveryPoint).max(checkpointed(OffsetCheckpoint::HighWatermark));
-    let log = DamagedLog {
+    let log = CorruptLog {
         disk: Arc::clone(log_dir.disk()),
         dir,
         known_end_offset: known_end.unwrap_or(0),

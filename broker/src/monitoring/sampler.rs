@@ -45,8 +45,8 @@ pub(super) async fn run(node: Arc<Node>, watched: Arc<Watched>, has_metrics_port
     while !watched.is_stopping() {
         for (log_dir, directory) in node.replicas.directories().iter().enumerate() {
             // The operator may have removed something.
-            let counts_aside =
-                directory.has_new_aside() || (directory.aside().0 > 0 && round.is_multiple_of(ASIDE_ROUNDS));
+            let counts_aside = directory.has_new_quarantined()
+                || (directory.quarantined().0 > 0 && round.is_multiple_of(ASIDE_ROUNDS));
             // Wait for the previous query, so that a hanging disk blocks only one thread.
             if (has_metrics_port || counts_aside) && asking.get(&log_dir).is_none_or(JoinHandle::is_finished) {
                 asking.insert(log_dir, ask_disk(&node, &watched, log_dir, counts_aside));
@@ -86,7 +86,8 @@ fn ask_disk(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize, counts_asi
             None => _ = watched.sampled.space.lock().remove(&log_dir),
         }
         if counts_aside {
-            _ = milena_replica::env::spawn_blocking(move || node.replicas.directories().count_aside(log_dir)).await;
+            _ = milena_replica::env::spawn_blocking(move || node.replicas.directories().count_quarantined(log_dir))
+                .await;
         }
     })
 }

@@ -5,7 +5,6 @@
 //! argument everywhere. What is absent: sockets, tokio, metadata, clocks, threads. `docs/storage.md` describes the bytes on disk.
 
 mod append_origin;
-pub mod aside;
 pub mod checkpoint;
 pub mod compaction;
 mod copies;
@@ -23,6 +22,7 @@ pub mod offset_index;
 mod open_log;
 mod partition_dir;
 pub mod producer_state;
+pub mod quarantine;
 mod recovery;
 pub mod removal;
 mod renaming;

@@ -7,7 +7,7 @@
 //!                                '- may be lost by a power cut -'
 //! ```
 //!
-//! This file opens, rolls and closes a log. `append` makes it longer; `cut`, `expiry`, `set_aside` and `compact` make it
+//! This file opens, rolls and closes a log. `append` makes it longer; `cut`, `expiry`, `quarantine` and `compact` make it
 //! shorter; `move_to` moves it to another log dir, and `rebuild` replaces it. A full disk changes nothing, a broken one takes the log offline.
 //! `syncing` makes it durable, outside the append lock.
 //! Source: `UnifiedLog`, `LocalLog`. Absent: high watermark (the broker's; passed in), timers.
@@ -21,11 +21,11 @@ mod future_log;
 mod history;
 mod invariants;
 mod lost;
-mod mend;
 mod mirror;
 mod move_to;
+mod quarantine;
 mod rebuild;
-mod set_aside;
+mod repair;
 mod synced_mark;
 mod syncing;
 mod tiered;

@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Opening changes nothing but `.lock`, so that a directory that is refused stays as it was; [`LogDir::begin`] removes the marker of the clean stop. A
-//! checkpoint that cannot be understood counts as one without entries and is reported ([`LogDir::damaged_checkpoints`]), where Kafka gives up the whole
+//! checkpoint that cannot be understood counts as one without entries and is reported ([`LogDir::corrupt_checkpoints`]), where Kafka gives up the whole
 //! directory: the logs say what it said. Without recovery points all is recovered; without log starts records that were deleted inside of a segment are
 //! there again.
 //! Directories that are no partition are left alone. Source: `LogManager`, `CleanShutdownFileHandler`, `MetaProperties`.
@@ -123,7 +123,7 @@ pub struct LogDir {
     clean_shutdown: Option<CleanShutdown>,
     /// What the checkpoints listed at the start, until the partition is opened.
     checkpoints: Mutex<BTreeMap<OffsetCheckpoint, BTreeMap<TopicPartition, Offset>>>,
-    damaged_checkpoints: Vec<(OffsetCheckpoint, CorruptFile)>,
+    corrupt_checkpoints: Vec<(OffsetCheckpoint, CorruptFile)>,
     /// Released with this value: a stop that is not a clean one only drops it.
     _lock: Box<dyn DiskLock>,
 }
@@ -153,7 +153,7 @@ impl LogDir {
             meta_properties: None,
             clean_shutdown: None,
             checkpoints: Mutex::default(),
-            damaged_checkpoints: Vec::new(),
+            corrupt_checkpoints: Vec::new(),
             _lock: lock,
         };
 
@@ -168,7 +168,7 @@ impl LogDir {
             let bytes = dir.read(kind.file_name())?.unwrap_or_default();
             let entries = checkpoint::decode_offsets(&bytes).unwrap_or_else(|reason| {
                 let damage = dir.corrupt(kind.file_name(), reason);
-                dir.damaged_checkpoints.push((kind, damage));
+                dir.corrupt_checkpoints.push((kind, damage));
                 BTreeMap::new()
             });
             dir.checkpoints.get_mut().insert(kind, entries);
@@ -194,12 +194,12 @@ impl LogDir {
     }
 
     /// The checkpoints that could not be understood when it was opened: they count as empty.
-    pub fn damaged_checkpoints(&self) -> impl Iterator<Item = &CorruptFile> {
-        self.damaged_checkpoints.iter().map(|(_, damage)| damage)
+    pub fn corrupt_checkpoints(&self) -> impl Iterator<Item = &CorruptFile> {
+        self.corrupt_checkpoints.iter().map(|(_, damage)| damage)
     }
 
     fn is_damaged(&self, checkpoint: OffsetCheckpoint) -> bool {
-        self.damaged_checkpoints.iter().any(|(damaged, _)| *damaged == checkpoint)
+        self.corrupt_checkpoints.iter().any(|(damaged, _)| *damaged == checkpoint)
     }
 
     /// The disk it lies on.
@@ -312,15 +312,15 @@ impl LogDir {
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn set_aside(&self, topic_partition: &TopicPartition, unique: Uuid) -> Result<PathBuf, DiskError> {
-        self.set_aside_from(&self.partition_path(topic_partition), topic_partition, unique)
+    pub fn quarantine(&self, topic_partition: &TopicPartition, unique: Uuid) -> Result<PathBuf, DiskError> {
+        self.quarantine_from(&self.partition_path(topic_partition), topic_partition, unique)
     }
 
     /// The same for a directory of the partition under another name, such as the copy of a move.
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn set_aside_from(
+    pub fn quarantine_from(
         &self,
         from: &Path,
         topic_partition: &TopicPartition,
@@ -493,7 +493,7 @@ mod tests {
             for (bytes, is_damaged) in [(&b""[..], false), (b"0\n3\n", true), (b"\xff\x00", true), (b"0\n0\n", false)] {
                 disk.set_bytes(&path, bytes);
                 let dir = open(&disk).unwrap();
-                assert_eq!(dir.damaged_checkpoints().count(), usize::from(is_damaged), "{checkpoint:?} {bytes:?}");
+                assert_eq!(dir.corrupt_checkpoints().count(), usize::from(is_damaged), "{checkpoint:?} {bytes:?}");
                 assert_eq!(dir.checkpointed(checkpoint, &TopicPartition::new("t", 0)), None);
                 drop(dir);
             }

@@ -65,10 +65,10 @@ pub struct RecoveryReport {
     pub scanned_bytes: u64,
     /// Bytes cut from the tail.
     pub truncated_bytes: u64,
-    /// Those of them that now [lie aside](crate::aside).
-    pub bytes_set_aside: u64,
+    /// Those of them that now [lie aside](crate::quarantine).
+    pub quarantined_bytes: u64,
     /// Those of them that were sound batches, and found no room there.
-    pub bytes_without_room: u64,
+    pub discarded_bytes: u64,
     /// More was cut than the beginning of one batch. A power cut can leave that, and so can a disk that has corrupted synced records.
     pub was_corrupt: bool,
     /// Segments taken out because an earlier one was cut.

@@ -1,5 +1,5 @@
 //! Why records leave a disk or the store. Every call that removes or shortens a segment, a directory or an object, or raises a log
-//! start, takes a [`Reason`]. Without one, a node keeps the bytes: see [`aside`](crate::aside).
+//! start, takes a [`Reason`]. Without one, a node keeps the bytes: see [`aside`](crate::quarantine).
 //!
 //! `broker/tests/removals.rs` lists which file has the evidence for which reason, and keeps all other calls out.
 

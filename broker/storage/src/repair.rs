@@ -40,7 +40,7 @@ const SEGMENT_OFFSETS_MAX: Offset = 1 << 31;
 
 /// A log that is not open.
 #[derive(Clone, Debug)]
-pub struct DamagedLog {
+pub struct CorruptLog {
     /// The disk of the log dir.
     pub disk: Arc<dyn Disk>,
     /// The partition directory.
@@ -67,7 +67,7 @@ pub struct Loss {
 /// The damage of a log, and the plan to remove it.
 #[derive(Debug)]
 pub struct Repair {
-    log: DamagedLog,
+    log: CorruptLog,
     segments: Vec<Inspected>,
     leader_epochs: LeaderEpochs,
     restored: Restored,
@@ -81,7 +81,7 @@ struct Inspected {
     losses: Vec<Loss>,
 }
 
-impl DamagedLog {
+impl CorruptLog {
     /// Reads the whole log and changes nothing.
     ///
     /// # Errors
@@ -204,7 +204,7 @@ impl Repair {
     }
 
     fn replace(&self, segment: &Inspected) -> io::Result<()> {
-        let DamagedLog { disk, dir, .. } = &self.log;
+        let CorruptLog { disk, dir, .. } = &self.log;
         let path = |suffix| self.log.path(segment.base_offset, suffix);
         let old = disk.open(&path(LOG), Open::Read)?;
         let new = disk.open(&path(UNFINISHED), Open::Create)?;

@@ -6,7 +6,7 @@
 //! mending   builds new segments from sound batches, its own and theirs      survey, transactions
 //! ```
 //!
-//! Everything here blocks, and takes no append lock. Only [`Log::mend`](crate::Log::mend) changes a log. Absent: the network,
+//! Everything here blocks, and takes no append lock. Only [`Log::repair`](crate::Log::mend) changes a log. Absent: the network,
 //! clocks and the choice of a replica, which are the broker's. `docs/decisions/0016-scrubbing.md` has the reasons.
 
 mod closed_log;
@@ -16,7 +16,7 @@ mod error;
 mod indexes;
 mod key_table;
 mod live_keys;
-mod mending;
+mod repair;
 mod source;
 mod survey;
 mod transactions;
@@ -26,6 +26,6 @@ pub use closed_log::ClosedLog;
 pub use digest::{Digest, Method, Question};
 pub use error::ScrubError;
 pub use key_table::KeyTable;
-pub use mending::{Aim, Mended, Mending};
+pub use repair::{Aim, RepairSummary, SegmentRepair};
 pub use source::{Piece, Wanted};
-pub use walk::Damage;
+pub use walk::Corruption;

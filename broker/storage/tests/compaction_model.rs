@@ -247,7 +247,7 @@ fn crash_everywhere(seed: u64, crash_of: impl Fn(u64) -> Crash) {
             check(&log, &model, context);
             let offsets = log.reader().log_start_offset()..log.log_end_offset();
             let question = Question { offsets, method: Method::Batches, secret: [0; 2] };
-            assert_eq!(log.reader().digest(&question, 0, &mut |_| true).unwrap().damage, [], "{context}");
+            assert_eq!(log.reader().digest(&question, 0, &mut |_| true).unwrap().corruptions, [], "{context}");
             // Another cleaning finds everything that it needs.
             sync_and_clean(&mut log, disk, &model).unwrap();
             check(&log, &model, &format!("{context}, cleaned"));

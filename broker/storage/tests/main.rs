@@ -5,7 +5,6 @@
 mod aged;
 mod arbitrary_bytes;
 mod arbitrary_directories;
-mod aside;
 mod compaction;
 mod compaction_golden;
 mod compaction_model;
@@ -19,6 +18,7 @@ mod moving;
 mod no_descriptors;
 mod old_formats;
 mod producers;
+mod quarantine;
 mod rebuild;
 mod repair;
 mod scrub;

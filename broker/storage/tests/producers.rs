@@ -185,7 +185,7 @@ fn a_full_disk_at_any_marker_keeps_the_earlier_aborts() {
 
         let marker = EndTransactionMarker { result, coordinator_epoch: 1 }.batch(2, 0, NOW);
         for room in 0..marker.len() {
-            disk.leave_room(Some(room));
+            disk.limit_free_space(Some(room));
             let refused = log.append_as_leader(marker.clone(), 0, AppendOrigin::Coordinator, NOW);
             assert!(matches!(refused, Err(AppendError::DiskFull(_))), "{result:?}, {room}: {refused:?}");
             assert_eq!(aborted(&log), [(1, 0, 1, 2)], "{result:?}, {room}");

@@ -14,7 +14,7 @@ use milena_storage::disk::{Crash, Fault};
 use milena_storage::log_dir::{LoadLog, OffsetCheckpoint, PartitionDirKind, finish_moves};
 use milena_storage::scrub::{ClosedLog, Method, Question};
 use milena_storage::{
-    AppendOrigin, CleanupPolicy, Descriptors, Disk, Log, LogConfig, LogDir, Reason, Rebuild, SimDisk, aside,
+    AppendOrigin, CleanupPolicy, Descriptors, Disk, Log, LogConfig, LogDir, Reason, Rebuild, SimDisk, quarantine,
 };
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -76,10 +76,10 @@ fn segments(disk: &SimDisk, dir: &Path) -> BTreeMap<OsString, Vec<u8>> {
     files.map(|(path, bytes)| (path.file_name().unwrap().to_owned(), bytes)).collect()
 }
 
-fn damage(log: &Log) -> Vec<milena_storage::scrub::Damage> {
+fn damage(log: &Log) -> Vec<milena_storage::scrub::Corruption> {
     let offsets = log.log_start_offset()..log.log_end_offset();
     let question = Question { offsets, method: Method::Batches, secret: [3, 4] };
-    log.reader().digest(&question, 1, &mut |_| true).unwrap().damage
+    log.reader().digest(&question, 1, &mut |_| true).unwrap().corruptions
 }
 
 /// Whether the old log is open during the exchange.
@@ -151,12 +151,12 @@ impl Case {
         if let [stray] = &*strays {
             assert!(bytes_of(&log) == bytes_of(&self.source), "{context}");
             assert_eq!(committed_entries(&log, 500), committed_entries(&self.source, 500), "{context}");
-            assert!(segments(disk, stray) == self.old_segments && aside::has_reason(disk, stray), "{context}");
+            assert!(segments(disk, stray) == self.old_segments && quarantine::has_reason(disk, stray), "{context}");
             assert_eq!(log.reader().lost_from(), None, "{context}");
         } else {
             assert!(strays.is_empty() && read_bytes(&log.reader(), 10) == self.old_bytes, "{context}");
         }
-        assert!(!aside::has_reason(disk, Path::new(HOME)), "{context}");
+        assert!(!quarantine::has_reason(disk, Path::new(HOME)), "{context}");
         !strays.is_empty()
     }
 }
@@ -235,12 +235,12 @@ fn a_full_disk_during_the_copy_leaves_the_old_log_and_frees_the_space() {
     let case = Case::new();
     for room in (0..bytes_of(&case.source).len()).step_by(331) {
         let (disk, dir, mut log) = case.open();
-        disk.leave_room(Some(room));
+        disk.limit_free_space(Some(room));
         case.rebuild(&dir, &mut log, Old::Open).unwrap_err();
         assert_eq!(dir.partitions().unwrap().len(), 1, "{room}");
         assert!(!log.is_offline() && bytes_of(&log) == case.old_bytes, "{room}");
 
-        disk.leave_room(None);
+        disk.limit_free_space(None);
         case.rebuild(&dir, &mut log, Old::Open).unwrap();
         disk.crash(Crash::Power(1));
         assert!(case.check(&disk, &format!("{room}")));
@@ -267,7 +267,7 @@ fn readers_see_a_truncation_and_the_new_log_takes_appends() {
     disk.crash(Crash::Power(1));
     assert!(bytes_of(&start(&disk).unwrap().load_one(load()).unwrap().0) == expected);
     assert!(segments(&disk, &stray) == case.old_segments);
-    let listed = aside::list(&disk, Path::new("/data")).unwrap();
+    let listed = quarantine::list(&disk, Path::new("/data")).unwrap();
     assert_eq!(listed.iter().map(|it| it.kept_because.as_deref()).collect::<Vec<_>>(), [Some(REASON)]);
 }
 

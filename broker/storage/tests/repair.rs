@@ -10,7 +10,7 @@ use milena_protocol::record_batch::{BatchHeader, batches};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::Offset;
 use milena_storage::disk::{Crash, Fault};
-use milena_storage::repair::{DamagedLog, Repair};
+use milena_storage::repair::{CorruptLog, Repair};
 use milena_storage::{AppendOrigin, Disk as _, Log, LogConfig, SimDisk};
 
 use crate::support::*;
@@ -99,7 +99,7 @@ fn committed(log: &mut Log) -> Vec<(Offset, String)> {
 impl Written {
     fn inspect(&self, disk: &SimDisk) -> Repair {
         let (dir, known_end_offset) = (opener(disk).dir, self.end_offset);
-        DamagedLog { disk: Arc::new(disk.clone()), dir, known_end_offset, is_compacted: false }.inspect().unwrap()
+        CorruptLog { disk: Arc::new(disk.clone()), dir, known_end_offset, is_compacted: false }.inspect().unwrap()
     }
 
     /// A copy of the disk on which these batches are zeros.
@@ -228,7 +228,7 @@ fn the_holes_of_a_compacted_log_are_no_damage() {
     written.disk.set_bytes(path, &bytes);
     let lost = |is_compacted| {
         let (disk, dir) = (Arc::new(written.disk.clone()), opener(&written.disk).dir);
-        let repair = DamagedLog { disk, dir, known_end_offset: 12, is_compacted }.inspect().unwrap();
+        let repair = CorruptLog { disk, dir, known_end_offset: 12, is_compacted }.inspect().unwrap();
         repair.losses().map(|loss| (loss.offsets.start, loss.offsets.end)).collect::<Vec<_>>()
     };
     assert_eq!([lost(false), lost(true)], [vec![(2, 4)], vec![]]);

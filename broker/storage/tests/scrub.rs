@@ -13,9 +13,9 @@ use milena_protocol::record_batch::{batches, set_base_offset};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, TopicPartition};
 use milena_storage::disk::{Crash, Fault};
-use milena_storage::scrub::{Aim, ClosedLog, Digest, KeyTable, Mending, Method, Question, ScrubError};
+use milena_storage::scrub::{Aim, ClosedLog, Digest, KeyTable, Method, Question, ScrubError, SegmentRepair};
 use milena_storage::{
-    AppendOrigin, CleanupPolicy, Disk, Log, LogDir, LogReader, OsDisk, Reason, Replacement, SimDisk, aside,
+    AppendOrigin, CleanupPolicy, Disk, Log, LogDir, LogReader, OsDisk, Reason, Replacement, SimDisk, quarantine,
 };
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -84,12 +84,12 @@ impl Replica {
     }
 
     /// Returns false if the source cannot help.
-    fn mend(&mut self, aim: Aim, source: &Replica) -> Result<bool, String> {
+    fn repair(&mut self, aim: Aim, source: &Replica) -> Result<bool, String> {
         let text = |error: &dyn std::fmt::Display| error.to_string();
-        self.log.close_for_mending(&aim.offsets(), NOW).map_err(|error| text(&error))?;
+        self.log.close_for_repair(&aim.offsets(), NOW).map_err(|error| text(&error))?;
         let built = build(&self.log.reader(), aim, &self.opener, source).map_err(|error| text(&error))?;
-        let Some(mut mending) = built else { return Ok(false) };
-        match self.log.mend(&mut mending).inspect_err(|_| mending.abandon()).map_err(|error| text(&error))? {
+        let Some(mut repair) = built else { return Ok(false) };
+        match self.log.repair(&mut repair).inspect_err(|_| repair.abandon()).map_err(|error| text(&error))? {
             Replacement::Done(deletion) => deletion.execute(&self.disk).map(|()| true).map_err(|error| text(&error)),
             Replacement::Outdated => Err("outdated".to_owned()),
         }
@@ -97,8 +97,8 @@ impl Replica {
 
     /// Mends all that a check finds, and returns whether it could.
     fn heal(&mut self, source: &Replica) -> bool {
-        let damage = self.digest(Method::Batches).damage;
-        damage.iter().all(|damage| self.mend(Aim::Damage(damage.base_offset), source).unwrap())
+        let damage = self.digest(Method::Batches).corruptions;
+        damage.iter().all(|damage| self.repair(Aim::Corruption(damage.base_offset), source).unwrap())
     }
 
     /// Reads a log that a start refuses.
@@ -143,8 +143,8 @@ impl Replica {
         entries.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
     }
 
-    fn aside_bytes(&self) -> u64 {
-        aside::list(&self.disk, Path::new("/data")).unwrap().iter().map(|aside| aside.bytes).sum()
+    fn quarantined_bytes(&self) -> u64 {
+        quarantine::list(&self.disk, Path::new("/data")).unwrap().iter().map(|aside| aside.bytes).sum()
     }
 }
 
@@ -152,19 +152,19 @@ fn question(end: Offset, method: Method) -> Question {
     Question { offsets: 0..end, method, secret: [3, 4] }
 }
 
-fn build(reader: &LogReader, aim: Aim, opener: &Opener, source: &Replica) -> Result<Option<Mending>, ScrubError> {
-    let mut mending = Mending::plan(reader, aim, Arc::new(opener.config.clone()), NOW, &mut |_| true)?;
-    while let Some(wanted) = mending.advance(&mut |_| true)? {
+fn build(reader: &LogReader, aim: Aim, opener: &Opener, source: &Replica) -> Result<Option<SegmentRepair>, ScrubError> {
+    let mut repair = SegmentRepair::plan(reader, aim, Arc::new(opener.config.clone()), NOW, &mut |_| true)?;
+    while let Some(wanted) = repair.advance(&mut |_| true)? {
         let piece = source.log.reader().piece(&wanted, 0, 300, &mut |_| true)?;
         if piece.end_offset > wanted.offsets.start {
-            mending.fill(&piece)?;
-        } else if !mending.pass_over() {
-            mending.abandon();
+            repair.fill(&piece)?;
+        } else if !repair.pass_over() {
+            repair.abandon();
             return Ok(None);
         }
     }
-    mending.finish(reader, &TopicPartition::new("topic", 0))?;
-    Ok(Some(mending))
+    repair.finish(reader, &TopicPartition::new("topic", 0))?;
+    Ok(Some(repair))
 }
 
 /// Batches with keys, tombstones, and transactions that have all ended, in several leader epochs.
@@ -230,7 +230,7 @@ fn damage(replica: &Replica, random: &mut StdRng) {
 
 /// Mends what no own evidence shows, as `milena verify --prefer` does.
 fn prefer(replica: &mut Replica, source: &Replica) {
-    assert!(replica.mend(Aim::Replace(0..source.log.log_end_offset()), source).unwrap());
+    assert!(replica.repair(Aim::Replace(0..source.log.log_end_offset()), source).unwrap());
 }
 
 pub(crate) fn keyed(key: &str, value: Option<&str>) -> bytes::BytesMut {
@@ -266,9 +266,9 @@ fn every_damage_is_healed_or_shows_as_a_difference() {
     for seed in 0..4 * SEEDS {
         let (mut replica, source, mut random) = pair(seed, false);
         (0..random.random_range(1..3)).for_each(|_| damage(&replica, &mut random));
-        healed += usize::from(!replica.digest(Method::Batches).damage.is_empty());
+        healed += usize::from(!replica.digest(Method::Batches).corruptions.is_empty());
         assert!(replica.heal(&source), "seed {seed}");
-        assert_eq!(replica.digest(Method::Batches).damage, [], "seed {seed}");
+        assert_eq!(replica.digest(Method::Batches).corruptions, [], "seed {seed}");
 
         // No checksum covers a leader epoch.
         if replica.digest(Method::Batches) != source.digest(Method::Batches) {
@@ -279,7 +279,7 @@ fn every_damage_is_healed_or_shows_as_a_difference() {
         }
         replica.reopen(Crash::Power(seed));
         assert!(replica.bytes() == source.bytes(), "seed {seed}");
-        assert_eq!(replica.digest(Method::Batches).damage, [], "seed {seed}");
+        assert_eq!(replica.digest(Method::Batches).corruptions, [], "seed {seed}");
         assert_eq!(committed_entries(&replica.log, 500), committed_entries(&source.log, 500), "seed {seed}");
     }
     assert!(healed as u64 > 3 * SEEDS, "{healed}");
@@ -290,7 +290,7 @@ fn every_damage_is_healed_or_shows_as_a_difference() {
 fn a_compacted_log_takes_no_batch_of_another_replica() {
     let (mut replica, source, _) = pair(1, true);
     replica.change(&replica.files("log")[0], |bytes| bytes[65] ^= 1);
-    assert!(replica.mend(Aim::Damage(0), &source).unwrap_err().contains("the log is compacted"));
+    assert!(replica.repair(Aim::Corruption(0), &source).unwrap_err().contains("the log is compacted"));
 }
 
 #[test]
@@ -303,10 +303,10 @@ fn a_compacted_log_mends_its_indexes_without_a_source() {
         let path = replica.files(["index", "timeindex", "txnindex"][seed as usize % 3]).swap_remove(0);
         // A position, a timestamp or a producer. A wrong last offset would look like a segment that has lost its end.
         replica.change(&path, |bytes| bytes[7] ^= 1 << random.random_range(0..8));
-        assert_ne!(replica.live_keys().damage, [], "seed {seed}");
+        assert_ne!(replica.live_keys().corruptions, [], "seed {seed}");
         assert!(replica.heal(&Replica::new(1_000, true)), "seed {seed}");
 
-        assert_eq!(replica.live_keys().damage, [], "seed {seed}");
+        assert_eq!(replica.live_keys().corruptions, [], "seed {seed}");
         replica.reopen(Crash::Process);
         assert_eq!(replica.table(), source.table(), "seed {seed}");
         assert_eq!(replica.live_keys().sums, source.live_keys().sums, "seed {seed}");
@@ -327,7 +327,7 @@ fn two_replicas_with_damage_in_neighbouring_batches_mend_each_other() {
 
         assert!(one.heal(&other) && other.heal(&one), "{first} {second}");
         assert!(one.bytes() == bytes && other.bytes() == bytes);
-        assert_eq!((one.aside_bytes(), other.aside_bytes()), (size as u64, size as u64));
+        assert_eq!((one.quarantined_bytes(), other.quarantined_bytes()), (size as u64, size as u64));
     }
 }
 
@@ -378,14 +378,14 @@ fn a_hole_is_filled_with_its_aborted_transactions() {
         let source = Replica::of(&bytes, 2_300, false, 0..0);
         let mut replica = Replica::of(&bytes, 1_500, false, start..start + random.random_range(4..60));
         for offset in replica.digest(Method::Batches).gaps {
-            assert!(replica.mend(Aim::Gaps(offset), &source).unwrap(), "seed {seed}");
+            assert!(replica.repair(Aim::Gaps(offset), &source).unwrap(), "seed {seed}");
         }
         assert!(replica.heal(&source), "seed {seed}");
 
-        assert_eq!(replica.digest(Method::Batches).damage, [], "seed {seed}");
+        assert_eq!(replica.digest(Method::Batches).corruptions, [], "seed {seed}");
         assert!(replica.bytes() == source.bytes(), "seed {seed}");
         assert_eq!(committed_entries(&replica.log, 500), committed_entries(&source.log, 500), "seed {seed}");
-        assert_eq!(replica.aside_bytes(), 0);
+        assert_eq!(replica.quarantined_bytes(), 0);
         replica.reopen(Crash::Process);
         assert_eq!(committed_entries(&replica.log, 500), committed_entries(&source.log, 500), "seed {seed}");
     }
@@ -404,7 +404,7 @@ fn a_crash_at_any_step_of_a_mending_loses_nothing() {
         replica.log.flush(NOW).unwrap();
 
         replica.disk.fail_after(operation, Fault::Stop);
-        let is_done = replica.mend(Aim::Damage(0), &source).is_ok();
+        let is_done = replica.repair(Aim::Corruption(0), &source).is_ok();
         replica.reopen(Crash::Power(operation));
         assert!(replica.heal(&source), "operation {operation}");
         assert!(replica.bytes() == source.bytes(), "operation {operation}");
@@ -440,7 +440,7 @@ fn a_refused_log_gets_back_the_segment_before_its_last_one() {
     replica.disk.crash(Crash::Process);
 
     let digest = replica.read_refused().digest(&question(end, Method::Batches), 1_000, &mut |_| true).unwrap();
-    let [damage] = &digest.damage[..] else { panic!("{:?}", digest.damage) };
+    let [damage] = &digest.corruptions[..] else { panic!("{:?}", digest.corruptions) };
     replica.mend_refused(Aim::Refused(damage.base_offset, replica.opener.recovery_point), &source);
     assert!(replica.log.log_end_offset() >= replica.opener.recovery_point);
     assert!(source.bytes().starts_with(&replica.bytes()));
@@ -452,7 +452,7 @@ fn an_error_at_any_step_of_a_mending_loses_nothing() {
         let (mut replica, source, _) = pair(1, false);
         replica.change(&replica.files("log")[0], |bytes| bytes[65] ^= 1);
         replica.disk.fail_after(operation, Fault::Broken);
-        let is_done = replica.mend(Aim::Damage(0), &source).is_ok();
+        let is_done = replica.repair(Aim::Corruption(0), &source).is_ok();
         replica.disk.heal();
         replica.reopen(Crash::Process);
         assert!(replica.heal(&source), "operation {operation}");
@@ -478,7 +478,7 @@ fn a_lost_marker_among_deleted_records_opens_no_transaction() {
     replica.log.increment_log_start_offset(3, Reason::Replication).unwrap();
     let marker_position = batches(&bytes).flatten().next().unwrap().bytes().len();
     replica.change(&replica.files("log")[0], |bytes| bytes[marker_position + 65] ^= 1);
-    assert!(replica.mend(Aim::Damage(0), &source).unwrap());
+    assert!(replica.repair(Aim::Corruption(0), &source).unwrap());
     assert_eq!(replica.log.reader().last_stable_offset(32), 32);
     replica.reopen(Crash::Process);
     assert_eq!(replica.log.reader().last_stable_offset(32), 32);

@@ -49,14 +49,14 @@ impl Fixture {
         Self { launcher, lines, ready }
     }
 
-    fn ask(&mut self, command: &str) -> Value {
+    fn call(&mut self, command: &str) -> Value {
         writeln!(self.launcher.stdin.as_ref().unwrap(), "{command}").unwrap();
         serde_json::from_str(&self.lines.next().unwrap().unwrap()).unwrap()
     }
 
     /// Returns the node of the response.
     fn act(&mut self, command: &str) -> Value {
-        let response = self.ask(command);
+        let response = self.call(command);
         assert_eq!(response["ok"], true, "{command}: {response}");
         response["node"].clone()
     }
@@ -141,7 +141,7 @@ fn a_fixture_kills_starts_pauses_and_resumes_nodes() {
     for (command, error) in
         [("start 1", "already running"), ("kill 4", "does not exist"), ("stop 1", "expected kill N")]
     {
-        assert!(fixture.ask(command)["error"].as_str().unwrap().contains(error), "{command}");
+        assert!(fixture.call(command)["error"].as_str().unwrap().contains(error), "{command}");
     }
 
     // The first node cannot serve before the second one has started.

@@ -29,7 +29,7 @@ fn cve_2018_1288_a_client_that_says_it_is_a_replica_changes_nothing() {
             let partition = FetchPartition::default().with_fetch_offset(1_000_000).with_partition_max_bytes(1000);
             let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
             let request = FetchRequest::default().with_replica_id(BrokerId(replica)).with_topics(vec![topic]);
-            if let Some(mut answer) = target.ask(ApiKey::Fetch, version, &request) {
+            if let Some(mut answer) = target.call(ApiKey::Fetch, version, &request) {
                 let answer = FetchResponse::decode(&mut answer, version).unwrap();
                 let partition = &answer.responses[0].partitions[0];
                 assert_ne!(partition.error_code, 0, "v{version} replica {replica}");
@@ -96,14 +96,14 @@ fn cve_2026_111073_telemetry_max_bytes_limits_decompression() {
     let target = Target::start();
     for (bytes, error_code) in [(1 << 20, 0), ((1 << 20) + 1, ResponseError::InvalidRecord.code())] {
         let mut answer =
-            target.ask(ApiKey::GetTelemetrySubscriptions, 0, &GetTelemetrySubscriptionsRequest::default()).unwrap();
+            target.call(ApiKey::GetTelemetrySubscriptions, 0, &GetTelemetrySubscriptionsRequest::default()).unwrap();
         let subscription = GetTelemetrySubscriptionsResponse::decode(&mut answer, 0).unwrap();
         let push = PushTelemetryRequest::default()
             .with_client_instance_id(subscription.client_instance_id)
             .with_subscription_id(subscription.subscription_id)
             .with_compression_type(Codec::Gzip.id() as i8)
             .with_metrics(compress(Codec::Gzip, Level::DEFAULT, &vec![0; bytes]).unwrap().into());
-        let mut answer = target.ask(ApiKey::PushTelemetry, 0, &push).unwrap();
+        let mut answer = target.call(ApiKey::PushTelemetry, 0, &push).unwrap();
         assert_eq!(PushTelemetryResponse::decode(&mut answer, 0).unwrap().error_code, error_code, "{bytes} bytes");
     }
     target.assert_serves();

@@ -64,11 +64,11 @@ impl Target {
     }
 
     /// One request on a connection of its own; `None` if the broker closes it instead.
-    pub(crate) fn ask(&self, api: ApiKey, version: i16, request: &impl Encodable) -> Option<Bytes> {
+    pub(crate) fn call(&self, api: ApiKey, version: i16, request: &impl Encodable) -> Option<Bytes> {
         self.ask_with(api as i16, version, &encoded(request, version))
     }
 
-    /// As [`Target::ask`] with any body; the answer is without its header.
+    /// As [`Target::call`] with any body; the answer is without its header.
     pub(crate) fn ask_with(&self, key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
         let mut client = self.connect();
         client.offer(&frame(key, version, body));
@@ -94,7 +94,7 @@ impl Target {
 
     /// Writes records to the topic with acks=1; the partition's error code.
     pub(crate) fn produce(&self, records: Bytes) -> Option<i16> {
-        let mut answer = self.ask(ApiKey::Produce, 9, &produce_to(TOPIC, 0, 1, records))?;
+        let mut answer = self.call(ApiKey::Produce, 9, &produce_to(TOPIC, 0, 1, records))?;
         let answer = ProduceResponse::decode(&mut answer, 9).unwrap();
         Some(answer.responses[0].partition_responses[0].error_code)
     }

@@ -94,12 +94,12 @@ async fn admits(controller: &Broker, user: &str) -> bool {
         local: address,
         principal: Principal::user(user),
         by_token: false,
-        seat: None,
+        account: None,
         state: ConnectionState::default(),
     };
     // The header of version 1, and a filter for all ACLs.
     let frame = [0, 29, 0, 1, 0, 0, 0, 0, 0, 0, 1, 255, 255, 1, 255, 255, 255, 255, 1, 1];
-    let Reply::Answer(answer, _) = dispatch(controller.node(), &connection, frame[..].into()).await else {
+    let Reply::Response(answer, _) = dispatch(controller.node(), &connection, frame[..].into()).await else {
         panic!("no answer")
     };
     answer[12..14] == [0, 0]

@@ -17,7 +17,7 @@ use milena::Broker;
 use milena::handlers::connection_state::ConnectionState;
 use milena::handlers::context::{ConnectionInfo, EndpointType};
 use milena::handlers::{Reply, dispatch};
-use milena_client::mirrors::{Answer, Change, KEY, Mirror, Request, State};
+use milena_client::mirrors::{Change, KEY, Mirror, Request, Response, State};
 use milena_metadata::ConfigResourceType;
 use milena_metadata::acl::{AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
 use milena_metadata::mirror::{ChangeMirror, MirrorChange, MirrorConfig};
@@ -70,7 +70,7 @@ impl Site {
             local: self.client.socket.peer_addr().unwrap(),
             principal: Principal::user(user),
             by_token: false,
-            seat: None,
+            account: None,
             state: ConnectionState::default(),
         };
         Box::pin(dispatch(self.broker.node(), &connection, frame(KEY, 0, body)[4..].into())).await
@@ -78,7 +78,7 @@ impl Site {
 
     /// The error code, and the text after it. No text may have the password.
     async fn answer(&self, user: &str, body: &[u8]) -> (i16, String) {
-        let Reply::Answer(answer, _) = self.send(user, EndpointType::Broker, body).await else { panic!("no answer") };
+        let Reply::Response(answer, _) = self.send(user, EndpointType::Broker, body).await else { panic!("no answer") };
         let text = String::from_utf8(answer[10..].to_vec()).unwrap();
         assert!(!text.contains(PASSWORD), "{text}");
         (i16::from_be_bytes([answer[8], answer[9]]), text)
@@ -88,19 +88,19 @@ impl Site {
         self.answer(user, &serde_json::to_vec(request).unwrap()).await
     }
 
-    async fn ask(&self, user: &str, request: &Request) -> Answer {
+    async fn call(&self, user: &str, request: &Request) -> Response {
         let (code, text) = self.try_to_ask(user, request).await;
         assert_eq!(code, 0, "{text}");
         serde_json::from_str(&text).unwrap()
     }
 
     async fn describe(&self, user: &str) -> Mirror {
-        self.ask(user, &Request::DescribeClusterMirrors { mirror: None }).await.mirrors.remove(0)
+        self.call(user, &Request::DescribeClusterMirrors { mirror: None }).await.mirrors.remove(0)
     }
 
     async fn follow(&self, source: &Self) {
         for request in [create(&source.secure, PASSWORD), start(), refresh()] {
-            self.ask(ADMIN, &request).await;
+            self.call(ADMIN, &request).await;
         }
     }
 
@@ -224,7 +224,7 @@ async fn a_client_learns_and_changes_only_what_it_may_and_sees_no_secret() {
         let mirror = new.describe(user).await;
         assert_eq!(mirror.config["sasl.jaas.config"], None);
         assert_eq!(mirror.topics.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), topics);
-        assert_eq!(mirror.troubles.iter().filter_map(|it| it.topic.as_deref()).collect::<Vec<_>>(), troubled);
+        assert_eq!(mirror.errors.iter().filter_map(|it| it.topic.as_deref()).collect::<Vec<_>>(), troubled);
     }
     tokio::join!(old.stop(), new.stop());
 }
@@ -244,15 +244,15 @@ async fn a_topic_moves_with_its_configs_and_acls_and_comes_back_without_a_second
     old.client.send(ApiKey::IncrementalAlterConfigs, 1, &longer);
     old.client.receive::<IncrementalAlterConfigsResponse>(ApiKey::IncrementalAlterConfigs, 1);
     old.add_acl(Permission::Deny, "*", AclOperation::Write, "orders");
-    new.ask(ADMIN, &refresh()).await;
+    new.call(ADMIN, &refresh()).await;
     assert_eq!(new.retention_ms("orders"), "9000000000000");
     let principals: Vec<_> = new.broker.node().image().acls.iter().map(|acl| acl.principal.to_string()).collect();
     assert_eq!(principals, ["User:ann"]);
 
     assert_eq!(new.try_to_ask(ADMIN, &change(Change::End)).await.0, ResponseError::InvalidRequest.code());
-    assert_eq!(new.ask(ADMIN, &change(Change::Stop)).await.topics, ["orders"]);
+    assert_eq!(new.call(ADMIN, &change(Change::Stop)).await.topics, ["orders"]);
     new.until_end(2).await;
-    new.ask(ADMIN, &change(Change::End)).await;
+    new.call(ADMIN, &change(Change::End)).await;
     until_true("the topic is stopped", async || new.describe(ADMIN).await.topics[0].state == State::Stopped).await;
     assert_eq!(new.client.append("orders", b"third"), 2);
 
@@ -304,10 +304,10 @@ async fn the_copy_of_a_deleted_topic_keeps_its_deny() {
         .with_operation(AclOperation::Any.id())
         .with_permission_type(Permission::Any.id());
     // This ends any round that has listed the topic.
-    new.ask(ADMIN, &refresh()).await;
+    new.call(ADMIN, &refresh()).await;
     old.client.send(ApiKey::DeleteAcls, 2, &DeleteAclsRequest::default().with_filters(vec![all]));
     old.client.receive::<DeleteAclsResponse>(ApiKey::DeleteAcls, 2);
-    new.ask(ADMIN, &refresh()).await;
+    new.call(ADMIN, &refresh()).await;
     let names: Vec<_> = new.broker.node().image().acls.iter().map(|acl| acl.resource_name.to_string()).collect();
     assert_eq!(names, ["deleted"]);
     tokio::join!(old.stop(), new.stop());
@@ -341,7 +341,7 @@ async fn a_forced_cut_over_needs_no_secret() {
     let (_, message) = new.try_to_ask(ADMIN, &refresh()).await;
     assert!(message.contains("broker 1 cannot use the mirror's configuration"), "{message}");
 
-    new.ask(ADMIN, &change(Change::Force)).await;
+    new.call(ADMIN, &change(Change::Force)).await;
     until_true("the topic is stopped", async || new.describe(ADMIN).await.topics[0].state == State::Stopped).await;
     assert_eq!(new.client.append("orders", b"second"), 1);
     tokio::join!(old.stop(), new.stop());

@@ -257,12 +257,12 @@ impl Running {
         tokio::time::timeout(PATIENCE, loads).await.expect("it is loaded in time");
     }
 
-    async fn ask(&self, request: Ask) -> Result<i64, ResponseError> {
+    async fn call(&self, request: Ask) -> Result<i64, ResponseError> {
         tokio::time::timeout(PATIENCE, self.asked(request).await.settled()).await.expect("an answer in time")
     }
 
     async fn asked(&self, request: Ask) -> Answer<Result<i64, ResponseError>> {
-        self.sums.ask("any key", request).await
+        self.sums.call("any key", request).await
     }
 }
 
@@ -275,11 +275,11 @@ async fn what_was_answered_is_there_after_a_restart() {
     let disk = SimDisk::new(1);
     let running = start(&disk).await;
     for amount in [1, 20, 300] {
-        assert_eq!(running.ask(Ask::Add(vec![added("a", amount, 0)], Divisible::No)).await, Ok(1));
+        assert_eq!(running.call(Ask::Add(vec![added("a", amount, 0)], Divisible::No)).await, Ok(1));
     }
     running.broker.shutdown().await;
     let running = start(&disk).await;
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(321));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(321));
     running.broker.shutdown().await;
 }
 
@@ -290,14 +290,14 @@ async fn a_load_that_finds_no_descriptor_is_tried_again() {
     let running = start(&disk).await;
     let partition = running.broker.node().replicas.all().remove(0);
     for amount in [1, 20, 300] {
-        running.ask(Ask::Add(vec![added("a", amount, 0)], Divisible::No)).await.unwrap();
+        running.call(Ask::Add(vec![added("a", amount, 0)], Divisible::No)).await.unwrap();
         partition.with_log(|log| log.roll(0)).await.unwrap();
     }
     running.broker.shutdown().await;
 
     disk.lack_descriptor_for(Path::new("/data/sums-0/00000000000000000001.log"));
     let running = start(&disk).await;
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(321));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(321));
     running.broker.shutdown().await;
 }
 
@@ -324,12 +324,12 @@ async fn messages_of_old_formats_are_loaded() {
     // Without the mark of a clean shutdown the log is read, and not what was known about it.
     disk.remove_file(Path::new("/data/.kafka_cleanshutdown")).unwrap();
     let running = start(&disk).await;
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(sum));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(sum));
     // The next batch follows the messages, in today's format.
-    assert_eq!(running.ask(Ask::Add(vec![added("a", 1 << offset, 0)], Divisible::No)).await, Ok(1));
+    assert_eq!(running.call(Ask::Add(vec![added("a", 1 << offset, 0)], Divisible::No)).await, Ok(1));
     running.broker.shutdown().await;
     let running = start(&disk).await;
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(sum + (1 << offset)));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(sum + (1 << offset)));
     running.broker.shutdown().await;
 }
 
@@ -337,19 +337,19 @@ async fn messages_of_old_formats_are_loaded() {
 async fn a_refused_append_changes_nothing() {
     let running = start(&SimDisk::new(1)).await;
     let too_large = vec![added("a", 1, 0), added("a", 1, 20_000)];
-    assert_eq!(running.ask(Ask::Add(too_large, Divisible::No)).await, Err(ResponseError::UnknownServerError));
+    assert_eq!(running.call(Ask::Add(too_large, Divisible::No)).await, Err(ResponseError::UnknownServerError));
     let too_long = vec![added("a", 1, 0), added(&"b".repeat(STRING_BYTES_MAX + 1), 1, 0)];
-    assert_eq!(running.ask(Ask::Add(too_long, Divisible::Yes)).await, Err(ResponseError::UnknownServerError));
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(0));
+    assert_eq!(running.call(Ask::Add(too_long, Divisible::Yes)).await, Err(ResponseError::UnknownServerError));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(0));
     running.broker.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_decided_instead_of_something_too_large_is_carried_out_and_answered() {
     let running = start(&SimDisk::new(1)).await;
-    assert_eq!(running.ask(Ask::AddOr(added("a", 10, 20_000), 1)).await, Ok(1));
-    assert_eq!(running.ask(Ask::AddOr(added("a", 10, 0), 1)).await, Ok(0));
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(11));
+    assert_eq!(running.call(Ask::AddOr(added("a", 10, 20_000), 1)).await, Ok(1));
+    assert_eq!(running.call(Ask::AddOr(added("a", 10, 0), 1)).await, Ok(0));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(11));
     running.broker.shutdown().await;
 }
 
@@ -358,11 +358,11 @@ async fn records_that_are_true_by_themselves_may_take_several_batches() {
     let disk = SimDisk::new(1);
     let running = start(&disk).await;
     let many: Vec<_> = (0..20).map(|_| added("a", 1, 3_000)).collect();
-    assert_eq!(running.ask(Ask::Add(many, Divisible::Yes)).await, Ok(20));
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(20));
+    assert_eq!(running.call(Ask::Add(many, Divisible::Yes)).await, Ok(20));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(20));
     running.broker.shutdown().await;
     let running = start(&disk).await;
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(20));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(20));
     running.broker.shutdown().await;
 }
 
@@ -371,9 +371,9 @@ async fn who_is_parked_is_answered_by_a_request_or_by_time() {
     let running = start(&SimDisk::new(1)).await;
     let parked = running.asked(Ask::Sleep(Millis::MAX / 2)).await;
     assert!(matches!(parked, Answer::Later(_)));
-    assert_eq!(running.ask(Ask::Wake).await, Ok(0));
+    assert_eq!(running.call(Ask::Wake).await, Ok(0));
     assert_eq!(parked.settled().await, Ok(0));
-    assert_eq!(running.ask(Ask::Sleep(5)).await, Ok(0));
+    assert_eq!(running.call(Ask::Sleep(5)).await, Ok(0));
     running.broker.shutdown().await;
 }
 
@@ -383,9 +383,9 @@ async fn who_is_parked_is_answered_by_a_request_or_by_time() {
 async fn what_the_log_refuses_for_good_keeps_nobody_else_waiting() {
     let running = start(&SimDisk::new(1)).await;
     for (padding, sum) in [(0, 1), (20_000, 1), (0, 2)] {
-        assert_eq!(running.ask(Ask::Plan(added("a", 1, padding))).await, Ok(0));
-        assert_eq!(running.ask(Ask::Sleep(5)).await, Ok(0));
-        assert_eq!(running.ask(Ask::Sum("a")).await, Ok(sum));
+        assert_eq!(running.call(Ask::Plan(added("a", 1, padding))).await, Ok(0));
+        assert_eq!(running.call(Ask::Sleep(5)).await, Ok(0));
+        assert_eq!(running.call(Ask::Sum("a")).await, Ok(sum));
     }
     running.broker.shutdown().await;
 }
@@ -399,7 +399,7 @@ async fn who_is_parked_is_sent_away_when_the_leadership_ends() {
     running.broker.node().submit(Operation::DeleteTopics { version: 6, request }, PATIENCE).await.unwrap();
     let answer = tokio::time::timeout(PATIENCE, parked.settled()).await.expect("an answer in time");
     assert_eq!(answer, Err(ResponseError::NotCoordinator));
-    assert_eq!(running.ask(Ask::Sum("a")).await, Err(ResponseError::NotCoordinator));
+    assert_eq!(running.call(Ask::Sum("a")).await, Err(ResponseError::NotCoordinator));
     running.broker.shutdown().await;
 }
 
@@ -409,20 +409,20 @@ async fn what_belongs_to_a_transaction_counts_with_its_marker_also_after_a_resta
     let running = start(&disk).await;
     let producer = |producer_id| ProducerIdAndEpoch { producer_id, producer_epoch: 0 };
     for (id, amount) in [(1, 10), (2, 200), (3, 3_000)] {
-        assert_eq!(running.ask(Ask::AddLater(added("a", amount, 0), producer(id))).await, Ok(1));
+        assert_eq!(running.call(Ask::AddLater(added("a", amount, 0), producer(id))).await, Ok(1));
     }
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(0));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(0));
     for (id, result) in [(1, TransactionResult::Commit), (2, TransactionResult::Abort)] {
         let marker = EndTransactionMarker { result, coordinator_epoch: 0 };
         running.sums.end_transaction(0, None, producer(id), marker, AppendOrigin::PLAIN_MARKER).await.unwrap();
     }
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(10));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(10));
     running.broker.shutdown().await;
     let running = start(&disk).await;
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(10));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(10));
     let marker = EndTransactionMarker { result: TransactionResult::Commit, coordinator_epoch: 0 };
     running.sums.end_transaction(0, None, producer(3), marker, AppendOrigin::PLAIN_MARKER).await.unwrap();
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(3_010));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(3_010));
     running.broker.shutdown().await;
 }
 
@@ -444,11 +444,11 @@ async fn what_comes_after_the_end_of_its_transaction_is_refused() {
         }
         let request = Ask::AddLater(added("a", 1, 0), producer);
         let origin = AppendOrigin::VerifiedCoordinator(guard);
-        let answer = running.sums.ask_as("any key", request, origin).await.settled().await;
+        let answer = running.sums.call_as("any key", request, origin).await.settled().await;
         assert_eq!(answer, if is_ended { Err(ResponseError::InvalidTxnState) } else { Ok(1) });
         running.sums.end_transaction(0, None, producer, marker, AppendOrigin::PLAIN_MARKER).await.unwrap();
     }
-    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(1));
+    assert_eq!(running.call(Ask::Sum("a")).await, Ok(1));
     running.broker.shutdown().await;
 }
 
@@ -469,7 +469,7 @@ async fn older_metadata_ends_no_shard() {
         () = &mut follow => unreachable!("nobody has stopped it"),
         () = std::future::ready(()) => {}
     }
-    assert_eq!(running.ask(Ask::Wake).await, Ok(0));
+    assert_eq!(running.call(Ask::Wake).await, Ok(0));
     assert_eq!(tokio::time::timeout(PATIENCE, parked.settled()).await.expect("an answer in time"), Ok(0));
     running.broker.shutdown().await;
 }
@@ -481,7 +481,7 @@ async fn who_asks_a_coordinator_that_has_stopped_is_sent_away() {
     let sums = runtime(running.broker.node());
     let (_stop, stopped) = watch::channel(true);
     Arc::clone(&sums).follow(running.broker.node().controller.changes(), stopped).await;
-    let answer = sums.ask("any key", Ask::Sum("a")).await.settled().await;
+    let answer = sums.call("any key", Ask::Sum("a")).await.settled().await;
     assert_eq!(answer, Err(ResponseError::NotCoordinator));
     running.broker.shutdown().await;
 }

@@ -21,7 +21,7 @@ use milena::fetch::slots::{Slots, TopicKey};
 use milena::handlers::connection_state::ConnectionState;
 use milena::handlers::context::{ConnectionInfo, EndpointType};
 use milena::handlers::{Reply, dispatch};
-use milena::replica::partition::{Isolation, LeadersAnswer};
+use milena::replica::partition::{Isolation, LeaderResponse};
 use milena_protocol::principal::Principal;
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::{Chunk, fetch_request};
@@ -134,7 +134,7 @@ fn connection_of(user: &str) -> ConnectionInfo {
         local: address,
         principal: Principal::user(user),
         by_token: false,
-        seat: None,
+        account: None,
         state: ConnectionState::default(),
     }
 }
@@ -307,8 +307,8 @@ fn a_follower_reports_the_log_start_that_it_takes_from_its_leader() {
     let answer_with = |records: &[u8], log_start_offset| {
         let (_, fetch) = fixture.partition.next_fetch().unwrap();
         let answer =
-            LeadersAnswer::Records { records, high_watermark: 1, log_start_offset, gap_end: 0, cleaned_everywhere: 0 };
-        run(fixture.partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(()))).unwrap();
+            LeaderResponse::Records { records, high_watermark: 1, log_start_offset, gap_end: 0, cleaned_everywhere: 0 };
+        run(fixture.partition.on_fetch_response(fetch.position(), answer, NOW, || Ok(()))).unwrap();
     };
     answer_with(&batch("old"), 0);
     assert_eq!(plan(&fixture, &mut slots, 1), (true, Some(0)));

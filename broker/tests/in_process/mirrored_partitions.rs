@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
     ProduceResponse, TransactionalId,
 };
 use milena::Broker;
-use milena::replica::partition::{AppendFailure, Partition, PartitionError, Refusal};
+use milena::replica::partition::{AccessError, AppendFailure, Partition, PartitionError};
 use milena_metadata::UNASSIGNED_DIRECTORY;
 use milena_metadata::mirror::{
     ChangeMirror, Finding, MirrorChange, MirrorConfig, MirrorState, PartitionReport, SourceTopic,
@@ -113,7 +113,7 @@ fn batch(base_offset: i64, sequence: i32, records: usize) -> BytesMut {
     batch
 }
 
-fn refusal<T: std::fmt::Debug>(result: Result<T, AppendFailure>) -> Refusal {
+fn refusal<T: std::fmt::Debug>(result: Result<T, AppendFailure>) -> AccessError {
     match result {
         Err(AppendFailure::Partition(PartitionError::Refused(refusal))) => refusal,
         other => panic!("no refusal: {other:?}"),
@@ -132,10 +132,13 @@ async fn clients_are_refused_until_the_stop_and_then_go_on_in_order() {
     assert_eq!(refused.error_code, POLICY_VIOLATION);
     assert!(refused.error_message.unwrap().contains("mirror old"));
     assert_eq!(mirrored.other_writes(), [POLICY_VIOLATION; 2]);
-    assert_eq!(refusal(partition.append(batch(0, 0, 1), AppendOrigin::PLAIN_MARKER, -1, now).await), Refusal::Mirrored);
+    assert_eq!(
+        refusal(partition.append(batch(0, 0, 1), AppendOrigin::PLAIN_MARKER, -1, now).await),
+        AccessError::Mirrored
+    );
 
     mirrored.set_state(MirrorState::Paused).await;
-    assert_eq!(refusal(copy(1).await), Refusal::NotCopying);
+    assert_eq!(refusal(copy(1).await), AccessError::NotCopying);
     mirrored.set_state(MirrorState::Mirroring).await;
     mirrored.set_state(MirrorState::Stopping).await;
     assert_eq!(copy(1).await.unwrap(), 2);
@@ -144,7 +147,7 @@ async fn clients_are_refused_until_the_stop_and_then_go_on_in_order() {
 
     mirrored.set_state(MirrorState::Ending).await;
     assert_eq!(partition.end_mirror(leader_epoch).await.unwrap(), Some(2));
-    assert_eq!(refusal(copy(2).await), Refusal::NotCopying);
+    assert_eq!(refusal(copy(2).await), AccessError::NotCopying);
     let finding = Finding::Ended(2, None);
     let reports = vec![PartitionReport { topic_id: partition.topic_id, partition_id: 0, leader_epoch, finding }];
     let (broker_id, broker_epoch) = (mirrored.broker.node().id, mirrored.broker.node().broker_epoch);

@@ -28,7 +28,7 @@ const FIND_COORDINATOR: i16 = 10;
 const CREATE_TOPICS: i16 = 19;
 const DESCRIBE_CONFIGS: i16 = 32;
 /// What an answer may hold of converted records.
-const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Message sets that Kafka's own classes wrote, by the codec and the magic in their names.
 fn golden_set(name: &str) -> Bytes {
@@ -66,7 +66,7 @@ impl OldClient {
         frame
     }
 
-    fn ask(&mut self, key: i16, version: i16, body: &[u8]) -> Bytes {
+    fn call(&mut self, key: i16, version: i16, body: &[u8]) -> Bytes {
         self.send(key, version, body);
         let answer = self.receive();
         check_whole(key, version, &answer);
@@ -86,7 +86,7 @@ impl OldClient {
             put_string(&mut body, value);
         }
         body.put_i32(60_000);
-        let mut answer = self.ask(CREATE_TOPICS, 0, &body);
+        let mut answer = self.call(CREATE_TOPICS, 0, &body);
         assert_eq!(answer.get_i32(), 1);
         assert_eq!((get_string(&mut answer), answer.get_i16()), (name.to_owned(), 0));
     }
@@ -105,7 +105,7 @@ impl OldClient {
         body.put_i32(partition);
         body.put_i32(records.len() as i32);
         body.put_slice(records);
-        let mut answer = self.ask(PRODUCE, version, &body);
+        let mut answer = self.call(PRODUCE, version, &body);
         assert_eq!(answer.get_i32(), 1);
         assert_eq!(get_string(&mut answer), topic);
         assert_eq!((answer.get_i32(), answer.get_i32()), (1, partition));
@@ -165,7 +165,7 @@ impl OldClient {
     fn find_coordinator(&mut self, group: &str) {
         let mut body = BytesMut::new();
         put_string(&mut body, group);
-        self.ask(FIND_COORDINATOR, 0, &body);
+        self.call(FIND_COORDINATOR, 0, &body);
     }
 
     /// Error code; for partition 0.
@@ -185,7 +185,7 @@ impl OldClient {
             body.put_i64(timestamp);
         }
         put_string(&mut body, "");
-        let mut answer = self.ask(OFFSET_COMMIT, version, &body);
+        let mut answer = self.call(OFFSET_COMMIT, version, &body);
         assert_eq!((answer.get_i32(), get_string(&mut answer)), (1, topic.to_owned()));
         assert_eq!((answer.get_i32(), answer.get_i32()), (1, 0));
         answer.get_i16()
@@ -199,7 +199,7 @@ impl OldClient {
         put_string(&mut body, topic);
         body.put_i32(1);
         body.put_i32(0);
-        let mut answer = self.ask(OFFSET_FETCH, version, &body);
+        let mut answer = self.call(OFFSET_FETCH, version, &body);
         assert_eq!((answer.get_i32(), get_string(&mut answer)), (1, topic.to_owned()));
         assert_eq!((answer.get_i32(), answer.get_i32()), (1, 0));
         let offset = answer.get_i64();
@@ -217,7 +217,7 @@ impl OldClient {
         body.put_i32(0);
         body.put_i64(timestamp);
         body.put_i32(max_num_offsets);
-        let mut answer = self.ask(LIST_OFFSETS, 0, &body);
+        let mut answer = self.call(LIST_OFFSETS, 0, &body);
         assert_eq!(answer.get_i32(), 1);
         get_string(&mut answer);
         assert_eq!((answer.get_i32(), answer.get_i32()), (1, 0));
@@ -295,7 +295,7 @@ async fn every_old_version_of_every_api_is_answered_whole() {
                     CREATE_ACLS | DELETE_ACLS => body = [&[0, 0, 0, 1], ACL].concat(),
                     _ => {}
                 }
-                client.ask(key, version, &body);
+                client.call(key, version, &body);
                 asked += 1;
             }
         }
@@ -373,7 +373,7 @@ async fn an_answer_is_bounded_and_every_partition_has_its_turn() {
         for _ in 0..3 {
             let rows = client.fetch(2, "t", 100 << 20, &[(0, 0), (1, 0), (2, 0)]);
             let bytes: usize = rows.iter().map(|row| row.1.len()).sum();
-            assert!(bytes > 0 && bytes <= ANSWER_BYTES_MAX, "{bytes}");
+            assert!(bytes > 0 && bytes <= RESPONSE_BYTES_MAX, "{bytes}");
             for (seen, row) in seen.iter_mut().zip(&rows) {
                 *seen += row.1.len();
             }
@@ -513,7 +513,7 @@ async fn the_first_admin_clients_are_told_what_kafka_told_them() {
         put_string(&mut body, "t");
         body.put_i32(1);
         put_string(&mut body, "retention.ms");
-        let mut answer = client.ask(DESCRIBE_CONFIGS, 0, &body);
+        let mut answer = client.call(DESCRIBE_CONFIGS, 0, &body);
         answer.advance(4);
         assert_eq!((answer.get_i32(), answer.get_i16()), (1, 0));
         assert_eq!(

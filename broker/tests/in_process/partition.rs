@@ -13,7 +13,7 @@ use milena::replica::committer::{Commit as _, Need};
 use milena::replica::directories::{Directories, FoundDir};
 use milena::replica::host::Host;
 use milena::replica::partition::{
-    AckWait, Appended, FetchSpec, Fetched, Found, Isolation, LeadersAnswer, Partition, PartitionError, Refusal,
+    AccessError, AckWait, Appended, FetchSpec, Fetched, Found, Isolation, LeaderResponse, Partition, PartitionError,
 };
 use milena::replica::waiting_followers::Waiting;
 use milena_metadata::record::LEADER_RECOVERED;
@@ -195,7 +195,7 @@ fn the_high_watermark_of_another_leadership_acknowledges_nothing() {
     let appended = run(lost).unwrap();
 
     assert_eq!(partition.high_watermark(), 1, "the other record is committed");
-    assert!(matches!(outcome(appended.wait), Err(PartitionError::Refused(Refusal::NotLeader))));
+    assert!(matches!(outcome(appended.wait), Err(PartitionError::Refused(AccessError::NotLeader))));
 }
 
 /// The published recovery point never went back. After a truncation the checkpoint lay beyond the log's end, and the next start
@@ -253,7 +253,7 @@ fn a_sync_that_began_before_a_truncation_acknowledges_nothing() {
     assert_eq!(before_its_own_sync, (false, 1));
     outcome(Some(wait)).unwrap();
     assert_eq!(partition.high_watermark(), 2);
-    assert!(matches!(outcome(lost), Err(PartitionError::Refused(Refusal::NotLeader))));
+    assert!(matches!(outcome(lost), Err(PartitionError::Refused(AccessError::NotLeader))));
 }
 
 /// With `flush.messages=1` consumers see only records that survive a power cut. But a new leader's high watermark covered its
@@ -303,7 +303,7 @@ fn a_fetch_below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
             },
         )
     };
-    assert!(matches!(fetch(1), Err(PartitionError::Refused(Refusal::OffsetOutOfRange))));
+    assert!(matches!(fetch(1), Err(PartitionError::Refused(AccessError::OffsetOutOfRange))));
     assert!(matches!(fetch(2).unwrap().found, Found::Diverging(_)));
 }
 
@@ -331,7 +331,7 @@ fn a_fetch_without_room_for_records_reads_nothing_from_the_disk() {
             plan(partition, spec).map(|fetched| (fetched.found.bytes() > 0, disk.reads() > before))
         };
         assert_eq!((reads(5, 0).unwrap(), reads(5, 1_000).unwrap()), ((false, false), (true, true)));
-        assert!(matches!(reads(201, 0), Err(PartitionError::Refused(Refusal::OffsetOutOfRange))));
+        assert!(matches!(reads(201, 0), Err(PartitionError::Refused(AccessError::OffsetOutOfRange))));
     }
 }
 
@@ -359,7 +359,7 @@ async fn the_last_leader_refuses_when_the_handover_is_over() {
     assert!(!is_over(&wait));
     drop(handover);
     assert!(is_over(&wait));
-    assert!(matches!(wait.done().await, Err(PartitionError::Refused(Refusal::NotLeader))));
+    assert!(matches!(wait.done().await, Err(PartitionError::Refused(AccessError::NotLeader))));
 }
 
 /// KAFKA-18723: the leader's file may be truncated and written again while the kernel sends it.
@@ -370,14 +370,14 @@ fn a_follower_fetches_again_after_a_wrong_checksum() {
     let answer_with = |records: &[u8]| {
         let (_, fetch) = partition.next_fetch().unwrap();
         assert_eq!(fetch.fetch_offset, 0);
-        let answer = LeadersAnswer::Records {
+        let answer = LeaderResponse::Records {
             records,
             high_watermark: 0,
             log_start_offset: 0,
             gap_end: 0,
             cleaned_everywhere: 0,
         };
-        run(partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(())))
+        run(partition.on_fetch_response(fetch.position(), answer, NOW, || Ok(())))
     };
     let mut torn = batch("value");
     *torn.last_mut().unwrap() ^= 1;
@@ -400,7 +400,10 @@ fn a_fetch_that_a_truncation_overtakes_finds_no_damage() {
     elect(partition, OTHER, 2, &[OTHER]);
     partition.truncate_to(1, NOW, || Ok(())).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    assert!(matches!(runtime.block_on(checked(partition, local)), Err(PartitionError::Refused(Refusal::NotLeader))));
+    assert!(matches!(
+        runtime.block_on(checked(partition, local)),
+        Err(PartitionError::Refused(AccessError::NotLeader))
+    ));
     assert!(!partition.is_offline());
 }
 
@@ -417,7 +420,10 @@ fn a_read_in_the_middle_of_a_truncation_finds_no_damage() {
     let (meanwhile, (report, reported)) = (Arc::clone(partition), std::sync::mpsc::channel());
     disk.during_next_sync(move || report.send(meanwhile.read(|log| log.read(0, 1_000, 1, true)).err()).unwrap());
     partition.truncate_to(1, NOW, || Ok(())).unwrap();
-    assert!(matches!(reported.recv_timeout(PATIENCE), Ok(None | Some(PartitionError::Refused(Refusal::NotLeader)))));
+    assert!(matches!(
+        reported.recv_timeout(PATIENCE),
+        Ok(None | Some(PartitionError::Refused(AccessError::NotLeader)))
+    ));
     assert!(!partition.is_offline());
 }
 
@@ -463,7 +469,7 @@ fn delete_records_ends_with_the_leadership() {
         assert!(deleted.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         partition.retire();
     });
-    assert!(matches!(run(deleted), Err(PartitionError::Refused(Refusal::NotLeader))));
+    assert!(matches!(run(deleted), Err(PartitionError::Refused(AccessError::NotLeader))));
     assert_eq!(partition.reader().log_start_offset(), 0);
 }
 

@@ -29,7 +29,7 @@ impl Cluster {
         let mut request = produce_request(BatchBuilder::new(), -1, "");
         request.topic_data[0].partition_data[0].records = Some(batch.build().unwrap().freeze());
         until("the record is acknowledged", || {
-            let answer: ProduceResponse = self.ask(self.partition()?.leader_id.0, ApiKey::Produce, 9, &request)?;
+            let answer: ProduceResponse = self.call(self.partition()?.leader_id.0, ApiKey::Produce, 9, &request)?;
             let row = &answer.responses[0].partition_responses[0];
             (row.error_code == 0).then_some(row.base_offset)
         })
@@ -40,7 +40,7 @@ impl Cluster {
         let (mut values, mut next) = (Vec::new(), 0);
         loop {
             let row = until("the replica answers", || {
-                let answer: FetchResponse = self.ask(id, ApiKey::Fetch, 11, &fetch_request(next, "", 0))?;
+                let answer: FetchResponse = self.call(id, ApiKey::Fetch, 11, &fetch_request(next, "", 0))?;
                 Some(answer.responses[0].partitions[0].clone()).filter(|row| row.error_code == 0)
             });
             let bytes = row.records.unwrap_or_default();
@@ -265,7 +265,7 @@ fn followers_of_an_idle_partition_hear_of_the_leaders_retention() {
     cluster.until_in_sync(&[1, 2]);
     cluster.produce("from 2023");
     until("the follower's log starts after it", || {
-        let answer: FetchResponse = cluster.ask(2, ApiKey::Fetch, 11, &fetch_request(1, "", 0))?;
+        let answer: FetchResponse = cluster.call(2, ApiKey::Fetch, 11, &fetch_request(1, "", 0))?;
         (answer.responses[0].partitions[0].log_start_offset == 1).then_some(())
     });
 }
@@ -283,7 +283,7 @@ fn a_follower_closes_the_files_of_a_deleted_topic() {
     };
     assert!(has_open_file());
     let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(60_000);
-    cluster.ask::<_, DeleteTopicsResponse>(1, ApiKey::DeleteTopics, 5, &request).unwrap();
+    cluster.call::<_, DeleteTopicsResponse>(1, ApiKey::DeleteTopics, 5, &request).unwrap();
     until("the files are closed", || (!has_open_file()).then_some(()));
 }
 
@@ -303,7 +303,7 @@ fn a_throttled_follower_gets_one_answer_and_not_one_for_each_partition() {
         let mut request = produce_request(BatchBuilder::new(), -1, &"x".repeat(900));
         request.topic_data[0].partition_data[0].index = index;
         until("the record is acknowledged", || {
-            let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
+            let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &request)?;
             (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
         });
     }
@@ -331,7 +331,7 @@ fn a_commit_wakes_a_consumer_that_waits_for_more_bytes_than_the_marker_has() {
     let batch = BatchBuilder::new().producer(7, 0, 0).transactional(true);
     let request =
         produce_request(batch, -1, &"x".repeat(5_000)).with_transactional_id(Some(StrBytes::from("id").into()));
-    let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request).unwrap();
+    let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &request).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 
     let mut consumer = Client::connect(cluster.address(1));
@@ -341,7 +341,7 @@ fn a_commit_wakes_a_consumer_that_waits_for_more_bytes_than_the_marker_has() {
     let topic = WritableTxnMarkerTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![0]);
     let marker = WritableTxnMarker::default().with_producer_id(7.into()).with_transaction_result(true);
     let request = WriteTxnMarkersRequest::default().with_markers(vec![marker.with_topics(vec![topic])]);
-    cluster.ask::<_, WriteTxnMarkersResponse>(1, ApiKey::WriteTxnMarkers, 1, &request).unwrap();
+    cluster.call::<_, WriteTxnMarkersResponse>(1, ApiKey::WriteTxnMarkers, 1, &request).unwrap();
     assert_eq!(consumer.receive::<FetchResponse>(ApiKey::Fetch, 11).responses[0].partitions[0].last_stable_offset, 2);
 }
 
@@ -367,7 +367,7 @@ fn groups_are_shown_while_a_commit_waits_for_a_replica() {
     };
     let commit = |offset| {
         let answer: OffsetCommitResponse =
-            cluster.ask(coordinator, ApiKey::OffsetCommit, 8, &commit_of(offset)).unwrap();
+            cluster.call(coordinator, ApiKey::OffsetCommit, 8, &commit_of(offset)).unwrap();
         answer.topics[0].partitions[0].error_code
     };
     until("an offset is committed", || (commit(5) == 0).then_some(()));
@@ -384,13 +384,13 @@ fn groups_are_shown_while_a_commit_waits_for_a_replica() {
 
     cluster.signal_all("STOP", &[coordinator % 3 + 1]);
     assert_ne!(commit(6), 0);
-    let fetched: OffsetFetchResponse = cluster.ask(coordinator, ApiKey::OffsetFetch, 7, &request).unwrap();
+    let fetched: OffsetFetchResponse = cluster.call(coordinator, ApiKey::OffsetFetch, 7, &request).unwrap();
     assert_eq!((fetched.error_code, fetched.topics[0].partitions[0].committed_offset), (0, 5));
     let listed: ListGroupsResponse =
-        cluster.ask(coordinator, ApiKey::ListGroups, 4, &ListGroupsRequest::default()).unwrap();
+        cluster.call(coordinator, ApiKey::ListGroups, 4, &ListGroupsRequest::default()).unwrap();
     assert_eq!((listed.error_code, listed.groups.len()), (0, 1));
     let request = DescribeGroupsRequest::default().with_groups(vec![group()]);
-    let described: DescribeGroupsResponse = cluster.ask(coordinator, ApiKey::DescribeGroups, 5, &request).unwrap();
+    let described: DescribeGroupsResponse = cluster.call(coordinator, ApiKey::DescribeGroups, 5, &request).unwrap();
     assert_eq!((described.groups[0].error_code, described.groups[0].group_state.as_str()), (0, "Empty"));
 }
 
@@ -437,7 +437,7 @@ fn a_replica_that_never_compacted_serves_the_gaps_that_it_has_copied() {
     cluster.reassign(&[2]);
     cluster.until_in_sync(&[2]);
     let bytes = until("a fetch that begins in the gap succeeds", || {
-        let answer: FetchResponse = cluster.ask(2, ApiKey::Fetch, 11, &fetch_request(1, "", 0))?;
+        let answer: FetchResponse = cluster.call(2, ApiKey::Fetch, 11, &fetch_request(1, "", 0))?;
         answer.responses[0].partitions[0].records.clone().filter(|bytes| !bytes.is_empty())
     });
     assert_eq!(batches(&bytes).flatten().next().unwrap().header().base_offset, 2);
@@ -459,7 +459,7 @@ fn every_broker_answers_administrative_requests_of_thousands_of_rows() {
             acl.with_principal("User:a".into()).with_host("*".into()).with_permission_type(3)
         };
         let request = CreateAclsRequest::default().with_creations((0..5_000).map(acl).collect());
-        let answer: CreateAclsResponse = cluster.ask(id, ApiKey::CreateAcls, 3, &request).unwrap();
+        let answer: CreateAclsResponse = cluster.call(id, ApiKey::CreateAcls, 3, &request).unwrap();
         assert_eq!(answer.results.iter().filter(|row| row.error_code == 0).count(), 5_000);
 
         let quota = |index| {
@@ -468,7 +468,7 @@ fn every_broker_answers_administrative_requests_of_thousands_of_rows() {
             EntryData::default().with_entity(vec![user]).with_ops(vec![rate])
         };
         let request = AlterClientQuotasRequest::default().with_entries((0..2_000).map(quota).collect());
-        let answer: AlterClientQuotasResponse = cluster.ask(id, ApiKey::AlterClientQuotas, 1, &request).unwrap();
+        let answer: AlterClientQuotasResponse = cluster.call(id, ApiKey::AlterClientQuotas, 1, &request).unwrap();
         assert_eq!(answer.entries.iter().filter(|row| row.error_code == 0).count(), 2_000);
 
         let cancel = |index| ReassignablePartition::default().with_partition_index(index).with_replicas(None);
@@ -476,7 +476,7 @@ fn every_broker_answers_administrative_requests_of_thousands_of_rows() {
             ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions((0..5_000).map(cancel).collect());
         let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(60_000).with_topics(vec![topic]);
         let answer: AlterPartitionReassignmentsResponse =
-            cluster.ask(id, ApiKey::AlterPartitionReassignments, 0, &request).unwrap();
+            cluster.call(id, ApiKey::AlterPartitionReassignments, 0, &request).unwrap();
         assert_eq!((answer.error_code, answer.responses[0].partitions.len()), (0, 5_000));
     }
 }

@@ -32,7 +32,7 @@ impl Cluster {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(transactional_id(number)))
             .with_transaction_timeout_ms(600_000);
-        self.ask(1, ApiKey::InitProducerId, 2, &request).unwrap()
+        self.call(1, ApiKey::InitProducerId, 2, &request).unwrap()
     }
 
     /// Begins a transaction on the topic's partition, and returns the request that commits it.
@@ -57,17 +57,17 @@ impl Cluster {
             .with_v3_and_below_producer_epoch(end.producer_epoch)
             .with_v3_and_below_topics(vec![topic]);
         until("the partition is added", || {
-            let added: AddPartitionsToTxnResponse = self.ask(1, ApiKey::AddPartitionsToTxn, 3, &request)?;
+            let added: AddPartitionsToTxnResponse = self.call(1, ApiKey::AddPartitionsToTxn, 3, &request)?;
             (added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code == 0).then_some(())
         });
     }
 
     fn end_transaction(&self, request: &EndTxnRequest) {
-        assert_eq!(self.ask::<_, EndTxnResponse>(1, ApiKey::EndTxn, 3, request).unwrap().error_code, 0);
+        assert_eq!(self.call::<_, EndTxnResponse>(1, ApiKey::EndTxn, 3, request).unwrap().error_code, 0);
     }
 
     fn list_transactions(&self) -> ListTransactionsResponse {
-        self.ask(1, ApiKey::ListTransactions, 0, &ListTransactionsRequest::default()).unwrap()
+        self.call(1, ApiKey::ListTransactions, 0, &ListTransactionsRequest::default()).unwrap()
     }
 }
 
@@ -85,7 +85,7 @@ fn requests_about_many_groups_and_transactions_are_answered_while_a_replica_is_s
     let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![row]);
     let request = OffsetCommitRequest::default().with_group_id(groups[0].clone()).with_topics(vec![topic]);
     let commit = || {
-        let answer: OffsetCommitResponse = cluster.ask(1, ApiKey::OffsetCommit, 8, &request).unwrap();
+        let answer: OffsetCommitResponse = cluster.call(1, ApiKey::OffsetCommit, 8, &request).unwrap();
         answer.topics[0].partitions[0].error_code
     };
     until("both coordinators serve", || (commit() == 0 && cluster.init_producer(0).error_code == 0).then_some(()));
@@ -94,16 +94,16 @@ fn requests_about_many_groups_and_transactions_are_answered_while_a_replica_is_s
     let not_available = ResponseError::CoordinatorNotAvailable.code();
     assert_eq!([commit(), cluster.init_producer(0).error_code], [not_available; 2]);
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional_id(0)]);
-    let described: DescribeTransactionsResponse = cluster.ask(1, ApiKey::DescribeTransactions, 0, &request).unwrap();
+    let described: DescribeTransactionsResponse = cluster.call(1, ApiKey::DescribeTransactions, 0, &request).unwrap();
     assert_eq!(described.transaction_states[0].error_code, 0);
     assert_eq!(cluster.list_transactions().transaction_states.len(), 1);
 
     let rows = groups.iter().map(|group| OffsetFetchRequestGroup::default().with_group_id(group.clone()));
     let request = OffsetFetchRequest::default().with_require_stable(true).with_groups(rows.collect());
-    let fetched: OffsetFetchResponse = cluster.ask(1, ApiKey::OffsetFetch, 8, &request).unwrap();
+    let fetched: OffsetFetchResponse = cluster.call(1, ApiKey::OffsetFetch, 8, &request).unwrap();
     assert!(fetched.groups.iter().map(|row| &row.group_id).eq(&groups));
     let request = DeleteGroupsRequest::default().with_groups_names(groups);
-    let deleted: DeleteGroupsResponse = cluster.ask(1, ApiKey::DeleteGroups, 2, &request).unwrap();
+    let deleted: DeleteGroupsResponse = cluster.call(1, ApiKey::DeleteGroups, 2, &request).unwrap();
     assert_eq!(deleted.results.iter().filter(|row| row.error_code == not_available).count(), GROUPS);
 }
 
@@ -122,7 +122,7 @@ fn a_broker_writes_no_markers_once_it_is_not_the_coordinator() {
     let request =
         DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TRANSACTIONS)]).with_timeout_ms(60_000);
     until("the coordinator ends", || {
-        cluster.ask::<_, DeleteTopicsResponse>(1, ApiKey::DeleteTopics, 5, &request)?;
+        cluster.call::<_, DeleteTopicsResponse>(1, ApiKey::DeleteTopics, 5, &request)?;
         cluster.list_transactions().transaction_states.is_empty().then_some(())
     });
     cluster.launch(2);
@@ -169,7 +169,7 @@ fn the_sequence_of_an_aborted_batch_acknowledges_no_new_record() {
         let batch = BatchBuilder::new().producer(abort.producer_id.0, abort.producer_epoch, 0);
         let request =
             produce_request(batch.transactional(true), -1, value).with_transactional_id(Some(transactional_id(0)));
-        let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request).unwrap();
+        let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &request).unwrap();
         let row = &answer.responses[0].partition_responses[0];
         ResponseError::try_from_code(row.error_code).map_or(Ok(row.base_offset), Err)
     };
@@ -183,7 +183,7 @@ fn the_sequence_of_an_aborted_batch_acknowledges_no_new_record() {
 /// Aborts a transaction in the first partition of `topic` on broker 1, as the coordinator on another broker does.
 fn numbered_abort(cluster: &Cluster, topic: &'static str, end: &EndTxnRequest, number: i64) -> WriteTxnMarkersRequest {
     let all = MetadataRequest::default().with_topics(None);
-    let topics = cluster.ask::<_, MetadataResponse>(1, ApiKey::Metadata, 12, &all).unwrap().topics;
+    let topics = cluster.call::<_, MetadataResponse>(1, ApiKey::Metadata, 12, &all).unwrap().topics;
     let found = topics.iter().find(|found| found.name == Some(topic_name(topic))).unwrap();
     let (topic_id, leader_epochs) = (found.topic_id, vec![found.partitions[0].leader_epoch]);
     let marker = WritableTxnMarker {
@@ -202,7 +202,7 @@ fn numbered_abort(cluster: &Cluster, topic: &'static str, end: &EndTxnRequest, n
 }
 
 fn write_marker(cluster: &Cluster, request: &WriteTxnMarkersRequest) -> Option<ResponseError> {
-    let response: WriteTxnMarkersResponse = cluster.ask(1, ApiKey::WriteTxnMarkers, 2, request).unwrap();
+    let response: WriteTxnMarkersResponse = cluster.call(1, ApiKey::WriteTxnMarkers, 2, request).unwrap();
     ResponseError::try_from_code(response.markers[0].topics[0].partitions[0].error_code)
 }
 
@@ -244,7 +244,7 @@ fn a_late_marker_leaves_the_offsets_of_the_next_transaction() {
         .with_producer_id(commit.producer_id)
         .with_producer_epoch(commit.producer_epoch)
         .with_topics(vec![topic]);
-    let pending: TxnOffsetCommitResponse = cluster.ask(1, ApiKey::TxnOffsetCommit, 5, &request).unwrap();
+    let pending: TxnOffsetCommitResponse = cluster.call(1, ApiKey::TxnOffsetCommit, 5, &request).unwrap();
     assert_eq!(pending.topics[0].partitions[0].error_code, 0);
 
     assert_eq!([5, 4].map(|number| write_marker(&cluster, &abort(OFFSETS, number))), [None; 2]);
@@ -258,7 +258,7 @@ fn a_late_marker_leaves_the_offsets_of_the_next_transaction() {
     cluster.end_transaction(&commit);
     let request = OffsetFetchRequest::default().with_group_id(group).with_topics(None);
     until("the offset is committed", || {
-        let fetched: OffsetFetchResponse = cluster.ask(1, ApiKey::OffsetFetch, 7, &request)?;
+        let fetched: OffsetFetchResponse = cluster.call(1, ApiKey::OffsetFetch, 7, &request)?;
         (fetched.topics.first()?.partitions[0].committed_offset == 7).then_some(())
     });
 }

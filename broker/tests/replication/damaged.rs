@@ -28,7 +28,7 @@ impl Cluster {
         let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
         let request = FetchRequest::default().with_topics(vec![topic]);
         until("the replica is offline", || {
-            let answer: FetchResponse = self.ask(id, ApiKey::Fetch, 11, &request)?;
+            let answer: FetchResponse = self.call(id, ApiKey::Fetch, 11, &request)?;
             let is_refused = answer.responses[0].partitions[0].error_code == ResponseError::KafkaStorageError.code();
             (is_refused && self.partition()?.offline_replicas.contains(&BrokerId(id))).then_some(())
         });
@@ -80,7 +80,7 @@ fn a_consumer_gets_a_damaged_batch_only_while_reads_are_unverified() {
     let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
     until("the batch is served", || {
         let request = FetchRequest::default().with_topics(vec![topic.clone()]);
-        let answer: FetchResponse = cluster.ask(1, ApiKey::Fetch, 11, &request)?;
+        let answer: FetchResponse = cluster.call(1, ApiKey::Fetch, 11, &request)?;
         answer.responses[0].partitions[0].records.as_ref()?.windows(6).any(|it| it == b"recond").then_some(())
     });
     cluster.alter_config(ConfigResourceType::Broker, KEY, None);

@@ -25,13 +25,13 @@ fn a_replica_that_lags_leads_only_when_somebody_asks_for_it() {
     cluster.kill(1);
     cluster.launch(2);
     until("the replica is back, and nobody leads", || {
-        (partition_of(cluster.ask(2, ApiKey::Metadata, 12, &about_the_topic())?)?.leader_id == -1).then_some(())
+        (partition_of(cluster.call(2, ApiKey::Metadata, 12, &about_the_topic())?)?.leader_id == -1).then_some(())
     });
 
     let topics = vec![TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(vec![0])];
     let request = ElectLeadersRequest::default().with_election_type(UNCLEAN).with_topic_partitions(Some(topics));
     until("it is elected", || {
-        let _: ElectLeadersResponse = cluster.ask(2, ApiKey::ElectLeaders, 2, &request)?;
+        let _: ElectLeadersResponse = cluster.call(2, ApiKey::ElectLeaders, 2, &request)?;
         (cluster.partition()?.leader_id == 2).then_some(())
     });
     assert_eq!(cluster.produce("instead"), lost);
@@ -72,7 +72,7 @@ fn a_follower_without_room_for_a_copy_sets_its_segment_aside() {
     cluster.stop(2);
     cluster.until_in_sync(&[1]);
     assert_eq!(cluster.read_all(), written);
-    let aside = milena_storage::aside::list(&milena_storage::OsDisk, &cluster.log_dir(1)).unwrap();
+    let aside = milena_storage::quarantine::list(&milena_storage::OsDisk, &cluster.log_dir(1)).unwrap();
     assert!(aside.iter().any(|aside| std::fs::read(&aside.path).unwrap() == segment), "{aside:?}");
 }
 
@@ -94,7 +94,7 @@ fn another_broker_leads_what_lay_in_a_failed_log_dir() {
     let others: Vec<i32> = (1..=3).filter(|id| *id != leader).collect();
     assert_eq!(cluster.until_in_sync(&others).offline_replicas, [leader]);
     assert!(cluster.read_all()[&before] == large);
-    let metadata: MetadataResponse = cluster.ask(leader, ApiKey::Metadata, 12, &about_the_topic()).unwrap();
+    let metadata: MetadataResponse = cluster.call(leader, ApiKey::Metadata, 12, &about_the_topic()).unwrap();
     assert_eq!(metadata.brokers.len(), 3, "the broker goes on with its other log dir");
 }
 
@@ -141,7 +141,7 @@ fn list_offsets_answers_by_the_replica_id() {
         let partition = ListOffsetsPartition::default().with_timestamp(-1);
         let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(replica_id)).with_topics(vec![topic]);
-        let answer: ListOffsetsResponse = cluster.ask(broker, ApiKey::ListOffsets, 7, &request).unwrap();
+        let answer: ListOffsetsResponse = cluster.call(broker, ApiKey::ListOffsets, 7, &request).unwrap();
         (answer.topics[0].partitions[0].error_code, answer.topics[0].partitions[0].offset)
     };
     let refused = (ResponseError::NotLeaderOrFollower.code(), -1);
@@ -160,7 +160,7 @@ fn metadata_of_version_0_leaves_out_a_replica_that_is_down() {
     cluster.create_topic(&[1, 2]);
     cluster.until_in_sync(&[1, 2]);
     let described = |cluster: &Cluster, version| {
-        let partition = partition_of(cluster.ask(1, ApiKey::Metadata, version, &about_the_topic()).unwrap()).unwrap();
+        let partition = partition_of(cluster.call(1, ApiKey::Metadata, version, &about_the_topic()).unwrap()).unwrap();
         (partition.error_code, partition.leader_id.0, partition.replica_nodes.len())
     };
     assert_eq!(described(&cluster, 0).0, 0);
@@ -187,7 +187,8 @@ fn every_marker_of_a_request_is_appended_while_the_first_waits_for_a_follower() 
     let marker = WritableTxnMarker::default().with_producer_id(7.into()).with_topics(vec![topic]);
     let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
     std::thread::scope(|scope| {
-        let answer = scope.spawn(|| cluster.ask::<_, WriteTxnMarkersResponse>(1, ApiKey::WriteTxnMarkers, 1, &request));
+        let answer =
+            scope.spawn(|| cluster.call::<_, WriteTxnMarkersResponse>(1, ApiKey::WriteTxnMarkers, 1, &request));
         let has_marker =
             |index| cluster.log_of(1, index).join("00000000000000000000.log").metadata().is_ok_and(|log| log.len() > 0);
         until("all markers are in the leader's logs", || (0..PARTITIONS).all(has_marker).then_some(()));

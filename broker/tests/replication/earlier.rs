@@ -34,7 +34,7 @@ impl Cluster {
         loop {
             let mut request = fetch_request(next, "", 0);
             request.topics[0].topic = topic_name(topic);
-            let answer: FetchResponse = self.ask(id, ApiKey::Fetch, 11, &request)?;
+            let answer: FetchResponse = self.call(id, ApiKey::Fetch, 11, &request)?;
             let row = &answer.responses[0].partitions[0];
             if row.error_code != 0 {
                 return Some(Err(row.error_code));
@@ -68,7 +68,7 @@ impl Cluster {
         request.topic_data[0].name = topic_name(topic);
         request.topic_data[0].partition_data[0].records = Some(batch.build().unwrap().freeze());
         let offset = until("the record is acknowledged", || {
-            let answer: ProduceResponse = self.ask(id, ApiKey::Produce, 9, &request)?;
+            let answer: ProduceResponse = self.call(id, ApiKey::Produce, 9, &request)?;
             let row = &answer.responses[0].partition_responses[0];
             (row.error_code == 0).then_some(row.base_offset)
         });

@@ -32,7 +32,7 @@ fn produce_to_all(cluster: &Cluster) {
     let data = request.topic_data[0].partition_data.remove(0);
     request.topic_data[0].partition_data = (0..PARTITIONS).map(|index| data.clone().with_index(index)).collect();
     until("the records are acknowledged", || {
-        let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
+        let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &request)?;
         answer.responses[0].partition_responses.iter().all(|row| row.error_code == 0).then_some(())
     });
 }

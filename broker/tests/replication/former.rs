@@ -56,18 +56,18 @@ impl Cluster {
         let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![row]);
         let request = OffsetCommitRequest::default().with_group_id(group()).with_topics(vec![topic]);
         let is_taken = |id: i32| {
-            let answer: Option<OffsetCommitResponse> = self.ask(id, ApiKey::OffsetCommit, 8, &request);
+            let answer: Option<OffsetCommitResponse> = self.call(id, ApiKey::OffsetCommit, 8, &request);
             answer.is_some_and(|answer| answer.topics[0].partitions[0].error_code == 0)
         };
         until("the offset is committed", || brokers.iter().copied().any(is_taken).then_some(()));
     }
 
     fn listed_offset(&self, timestamp: i64) -> Result<i64, ResponseError> {
-        listed(&self.ask(1, ApiKey::ListOffsets, 5, &list_offsets(timestamp)).unwrap())
+        listed(&self.call(1, ApiKey::ListOffsets, 5, &list_offsets(timestamp)).unwrap())
     }
 
     fn committed_offset(&self) -> Result<i64, ResponseError> {
-        fetched(&self.ask(1, ApiKey::OffsetFetch, 7, &offset_fetch()).unwrap())
+        fetched(&self.call(1, ApiKey::OffsetFetch, 7, &offset_fetch()).unwrap())
     }
 }
 
@@ -86,7 +86,7 @@ fn a_leader_that_stood_still_tells_no_outdated_offset() {
     let successor = cluster.until_in_sync(&[2, 3]).leader_id.0;
     let request = produce_request(BatchBuilder::new(), -1, "second");
     until("the successor has a record", || {
-        let answer: ProduceResponse = cluster.ask(successor, ApiKey::Produce, 9, &request)?;
+        let answer: ProduceResponse = cluster.call(successor, ApiKey::Produce, 9, &request)?;
         (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
     });
     cluster.commit_offset(&[2, 3], 2);
@@ -110,7 +110,7 @@ fn without_a_quorum_a_leader_answers_as_long_as_its_replicas_do() {
     std::thread::sleep(SESSION);
     assert_eq!((cluster.listed_offset(LATEST), cluster.committed_offset()), (Ok(1), Ok(1)));
     let request = InitProducerIdRequest::default().with_transactional_id(None);
-    let refused: InitProducerIdResponse = cluster.ask(1, ApiKey::InitProducerId, 2, &request).unwrap();
+    let refused: InitProducerIdResponse = cluster.call(1, ApiKey::InitProducerId, 2, &request).unwrap();
     assert_eq!(refused.error_code, ResponseError::CoordinatorLoadInProgress.code());
 
     cluster.kill(2);

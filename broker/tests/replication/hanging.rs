@@ -242,7 +242,7 @@ fn a_broker_that_cannot_act_on_metadata_stops_leading() {
     node.create("missed", 1, &[2]);
     node.cluster.until_in_sync(&[2, 3]);
     until("it knows no leader", || {
-        (partition_of(node.cluster.ask(1, ApiKey::Metadata, 12, &about_the_topic())?)?.leader_id == -1).then_some(())
+        (partition_of(node.cluster.call(1, ApiKey::Metadata, 12, &about_the_topic())?)?.leader_id == -1).then_some(())
     });
     until("it acknowledges nothing", || (error_of(node.send(1, TOPIC, 0, 1)) != 0).then_some(()));
 

@@ -11,13 +11,13 @@ fn produce_names_the_leader_at_its_dynamic_address() {
     let address = Some("PLAINTEXT://published.example:1234");
     let request = config_change(ConfigResourceType::Broker, "1", "advertised.listeners", address);
     until("the address is changed", || {
-        let answer: IncrementalAlterConfigsResponse = cluster.ask(1, ApiKey::IncrementalAlterConfigs, 1, &request)?;
+        let answer: IncrementalAlterConfigsResponse = cluster.call(1, ApiKey::IncrementalAlterConfigs, 1, &request)?;
         (answer.responses[0].error_code == 0).then_some(())
     });
 
     let request = produce_request(BatchBuilder::new(), 1, "a");
     until("broker 2 names the new address", || {
-        let answer: ProduceResponse = cluster.ask(2, ApiKey::Produce, 11, &request)?;
+        let answer: ProduceResponse = cluster.call(2, ApiKey::Produce, 11, &request)?;
         let leader = answer.node_endpoints.first()?;
         ((leader.node_id.0, &*leader.host, leader.port) == (1, "published.example", 1234)).then_some(())
     });

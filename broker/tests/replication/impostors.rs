@@ -13,7 +13,7 @@ fn cve_2018_1288_a_client_cannot_report_records_as_replicated() {
     cluster.produce("replicated");
     let partition = cluster.until_in_sync(&[1, 2]);
     let (leader, follower) = (partition.leader_id.0, 3 - partition.leader_id.0);
-    let metadata: MetadataResponse = cluster.ask(leader, ApiKey::Metadata, 12, &about_the_topic()).unwrap();
+    let metadata: MetadataResponse = cluster.call(leader, ApiKey::Metadata, 12, &about_the_topic()).unwrap();
     cluster.signal_all("STOP", &[follower]);
     let unreplicated = cluster.produce_with(1, "only at the leader");
 
@@ -28,10 +28,10 @@ fn cve_2018_1288_a_client_cannot_report_records_as_replicated() {
             .with_unknown_tagged_fields(guess.map(|guess| (PROOF as i32, guess.into())).into_iter().collect())
             .with_topics(vec![topic.clone()]);
         let opened: FetchResponse =
-            cluster.ask(leader, ApiKey::Fetch, 18, &request.clone().with_session_epoch(0)).unwrap();
+            cluster.call(leader, ApiKey::Fetch, 18, &request.clone().with_session_epoch(0)).unwrap();
         let request = request.with_session_id(opened.session_id).with_session_epoch(1);
-        let _: FetchResponse = cluster.ask(leader, ApiKey::Fetch, 18, &request).unwrap();
+        let _: FetchResponse = cluster.call(leader, ApiKey::Fetch, 18, &request).unwrap();
     }
-    let read: FetchResponse = cluster.ask(leader, ApiKey::Fetch, 11, &fetch_request(0, "", 0)).unwrap();
+    let read: FetchResponse = cluster.call(leader, ApiKey::Fetch, 11, &fetch_request(0, "", 0)).unwrap();
     assert_eq!(read.responses[0].partitions[0].high_watermark, unreplicated);
 }

@@ -23,7 +23,7 @@ pub(super) fn four_brokers(keys: &str) -> Cluster {
 
 /// The text of all that a broker has quarantined.
 pub(super) fn quarantined(cluster: &Cluster, id: i32) -> String {
-    let all = milena_storage::aside::list(&milena_storage::OsDisk, &cluster.log_dir(id)).unwrap();
+    let all = milena_storage::quarantine::list(&milena_storage::OsDisk, &cluster.log_dir(id)).unwrap();
     let files = all.into_iter().flat_map(|it| it.segments);
     files.map(|file| String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()).collect()
 }
@@ -113,7 +113,7 @@ fn awaiting_the_oldest_record() -> Cluster {
     let mut whole = produce_request(BatchBuilder::new(), -1, "whole");
     whole.topic_data[0].partition_data[0].index = 1;
     until("the record is acknowledged", || {
-        let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &whole)?;
+        let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &whole)?;
         (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
     });
 

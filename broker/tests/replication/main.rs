@@ -125,7 +125,7 @@ impl Cluster {
         let partitions = vec![describe_quorum_request::PartitionData::default()];
         let topic = describe_quorum_request::TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
         let request = DescribeQuorumRequest::default().with_topics(vec![topic.with_partitions(partitions)]);
-        let quorum: DescribeQuorumResponse = self.ask(id, ApiKey::DescribeQuorum, 1, &request)?;
+        let quorum: DescribeQuorumResponse = self.call(id, ApiKey::DescribeQuorum, 1, &request)?;
         Some(quorum.topics[0].partitions[0].leader_id.0).filter(|leader| *leader > 0)
     }
 
@@ -134,7 +134,7 @@ impl Cluster {
     }
 
     /// Asks a broker; `None` if it is not there, or goes before it answers.
-    fn ask<T: Encodable, R: Decodable>(&self, id: i32, key: ApiKey, version: i16, request: &T) -> Option<R> {
+    fn call<T: Encodable, R: Decodable>(&self, id: i32, key: ApiKey, version: i16, request: &T) -> Option<R> {
         // A partition without a leader names broker -1.
         let address = self.ids().contains(&id).then(|| self.address(id))?;
         let mut client = Client::try_to_connect(address).ok()?;
@@ -144,7 +144,7 @@ impl Cluster {
 
     /// Asks whoever answers.
     fn ask_any<T: Encodable, R: Decodable>(&self, key: ApiKey, version: i16, request: &T) -> Option<R> {
-        self.running().into_iter().find_map(|id| self.ask(id, key, version, request))
+        self.running().into_iter().find_map(|id| self.call(id, key, version, request))
     }
 
     fn create_topic(&self, replicas: &[i32]) {
@@ -163,7 +163,7 @@ impl Cluster {
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
         until("the topic is created", || {
             let created: CreateTopicsResponse = match asked {
-                Some(id) => self.ask(id, ApiKey::CreateTopics, 7, &request)?,
+                Some(id) => self.call(id, ApiKey::CreateTopics, 7, &request)?,
                 None => self.ask_any(ApiKey::CreateTopics, 7, &request)?,
             };
             (created.topics[0].error_code == 0).then_some(())
@@ -200,7 +200,7 @@ impl Cluster {
     fn until_in_sync(&self, expected: &[i32]) -> MetadataResponsePartition {
         until("the replicas are in sync", || {
             let told =
-                expected.iter().map(|id| partition_of(self.ask(*id, ApiKey::Metadata, 12, &about_the_topic())?));
+                expected.iter().map(|id| partition_of(self.call(*id, ApiKey::Metadata, 12, &about_the_topic())?));
             let told: Vec<MetadataResponsePartition> = told.collect::<Option<_>>()?;
             let are_in_sync = told.iter().all(|partition| {
                 let mut isr: Vec<i32> = partition.isr_nodes.iter().map(|id| id.0).collect();
@@ -220,7 +220,7 @@ impl Cluster {
         let request = produce_request(BatchBuilder::new(), acks, value);
         until("the record is acknowledged", || {
             let leader = self.partition()?.leader_id.0;
-            let answer: ProduceResponse = self.ask(leader, ApiKey::Produce, 9, &request)?;
+            let answer: ProduceResponse = self.call(leader, ApiKey::Produce, 9, &request)?;
             let row = &answer.responses[0].partition_responses[0];
             (row.error_code == 0).then_some(row.base_offset)
         })
@@ -352,7 +352,7 @@ fn a_consumer_reads_from_the_replica_in_its_rack() {
     let leader = cluster.until_in_sync(&[1, 2, 3]).leader_id.0;
     let (near, rack) = if leader == 2 { (3, "rack-3") } else { (2, "rack-2") };
     let ask = |cluster: &Cluster, id, request: &FetchRequest| {
-        let answer: FetchResponse = cluster.ask(id, ApiKey::Fetch, 11, request)?;
+        let answer: FetchResponse = cluster.call(id, ApiKey::Fetch, 11, request)?;
         Some(answer.responses[0].partitions[0].clone())
     };
     let preferred = |cluster: &Cluster, expected: i32| {
@@ -411,7 +411,7 @@ fn a_replica_with_a_damaged_log_neither_stays_in_sync_nor_leads() {
         }
 
         let ask = |cluster: &Cluster, id| {
-            let answer: FetchResponse = cluster.ask(id, ApiKey::Fetch, 11, &fetch_request(0, "rack-1", 0))?;
+            let answer: FetchResponse = cluster.call(id, ApiKey::Fetch, 11, &fetch_request(0, "rack-1", 0))?;
             Some(answer.responses[0].partitions[0].clone())
         };
         until("a reader finds the damage", || {

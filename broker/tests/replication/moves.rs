@@ -21,7 +21,7 @@ fn a_partition_moves_to_another_broker_with_its_records() {
     let topic = DeleteRecordsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
     let request = DeleteRecordsRequest::default().with_timeout_ms(60_000).with_topics(vec![topic]);
     let low_watermark = until("the new leader knows that it leads", || {
-        let answer: DeleteRecordsResponse = cluster.ask(moved.leader_id.0, ApiKey::DeleteRecords, 2, &request)?;
+        let answer: DeleteRecordsResponse = cluster.call(moved.leader_id.0, ApiKey::DeleteRecords, 2, &request)?;
         let row = &answer.topics[0].partitions[0];
         (row.error_code != ResponseError::NotLeaderOrFollower.code()).then_some(row.low_watermark)
     });

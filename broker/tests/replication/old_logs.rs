@@ -31,7 +31,7 @@ fn the_log_of_a_cancelled_newcomer_is_deleted_without_a_check() {
     let topic = ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
     let cancel = AlterPartitionReassignmentsRequest::default().with_timeout_ms(60_000).with_topics(vec![topic]);
     let answer: AlterPartitionReassignmentsResponse =
-        cluster.ask(1, ApiKey::AlterPartitionReassignments, 0, &cancel).unwrap();
+        cluster.call(1, ApiKey::AlterPartitionReassignments, 0, &cancel).unwrap();
     assert_eq!(answer.responses[0].partitions[0].error_code, 0);
     until_deleted(&cluster, 2);
 }

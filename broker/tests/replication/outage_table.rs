@@ -40,7 +40,7 @@ impl Table {
 
     fn partition(&self, id: i32, topic: &str) -> Option<MetadataResponsePartition> {
         let topics = vec![MetadataRequestTopic::default().with_name(Some(topic_name(topic)))];
-        partition_of(self.cluster.ask(
+        partition_of(self.cluster.call(
             id,
             ApiKey::Metadata,
             12,
@@ -57,7 +57,7 @@ impl Table {
             let (leader, offset) = until(&format!("{topic} takes a record on {nodes:?}"), || {
                 let in_sync = |id: &i32| self.partition(*id, topic).filter(|it| it.isr_nodes.len() == nodes.len());
                 let leader = nodes.iter().map(in_sync).collect::<Option<Vec<_>>>()?[0].leader_id.0;
-                let answer: ProduceResponse = self.cluster.ask(leader, ApiKey::Produce, 9, &request)?;
+                let answer: ProduceResponse = self.cluster.call(leader, ApiKey::Produce, 9, &request)?;
                 let row = &answer.responses[0].partition_responses[0];
                 (row.error_code == 0).then_some((leader, row.base_offset))
             });
@@ -168,7 +168,7 @@ fn a_replica_that_missed_an_election_quarantines_what_two_power_cuts_have_taken(
 
     table.return_two(&[]);
     table.return_all();
-    let aside = milena_storage::aside::list(&milena_storage::disk::OsDisk, &table.cluster.log_dir(3)).unwrap();
+    let aside = milena_storage::quarantine::list(&milena_storage::disk::OsDisk, &table.cluster.log_dir(3)).unwrap();
     assert!(!aside.is_empty(), "nothing lies aside");
     table.cluster.until_printed(3, "The leader of two-leads-0 does not have the offsets 0 to");
 }

@@ -102,7 +102,7 @@ fn a_clean_stop_does_not_vouch_for_a_log_that_is_gone() {
         // The second start must still know of the loss.
         for _ in 0..2 {
             cluster.launch(1);
-            let told = until("broker 1 serves", || cluster.ask(1, ApiKey::Metadata, 12, &about_the_topic()));
+            let told = until("broker 1 serves", || cluster.call(1, ApiKey::Metadata, 12, &about_the_topic()));
             assert_eq!(partition_of(told).unwrap().leader_id, -1);
             cluster.kill(1);
         }
@@ -118,7 +118,7 @@ fn unclean_elections_that_are_switched_on_later_elect_a_leader() {
     let mut cluster = Cluster::start_with("unclean.leader.election.interval.ms=100\n");
     stop_with_broker_1_eligible(&mut cluster);
     cluster.launch(2);
-    let told = until("broker 2 serves", || cluster.ask(2, ApiKey::Metadata, 12, &about_the_topic()));
+    let told = until("broker 2 serves", || cluster.call(2, ApiKey::Metadata, 12, &about_the_topic()));
     assert_eq!(partition_of(told).unwrap().leader_id, -1);
 
     cluster.alter_config(ConfigResourceType::Topic, "unclean.leader.election.enable", Some("true"));

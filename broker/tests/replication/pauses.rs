@@ -48,6 +48,6 @@ fn a_leader_that_stood_still_goes_on_when_no_controller_answers() {
     cluster.signal_all("CONT", &[leader]);
 
     let request = produce_request(BatchBuilder::new(), 1, "alone");
-    let answer: ProduceResponse = cluster.ask(leader, ApiKey::Produce, 9, &request).unwrap();
+    let answer: ProduceResponse = cluster.call(leader, ApiKey::Produce, 9, &request).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 }

@@ -111,7 +111,7 @@ fn a_log_with_two_corrupt_blocks_is_rebuilt() {
     cluster.until_in_sync(&[1, 2]);
 
     until("a consumer meets the later block", || {
-        let answer: FetchResponse = cluster.ask(1, ApiKey::Fetch, 11, &fetch_request(offsets[2], "", 0))?;
+        let answer: FetchResponse = cluster.call(1, ApiKey::Fetch, 11, &fetch_request(offsets[2], "", 0))?;
         (answer.responses[0].partitions[0].error_code == ResponseError::KafkaStorageError.code()).then_some(())
     });
     cluster.until_printed(1, "t-0 is repaired and online again");
@@ -157,7 +157,7 @@ fn with_groups() -> (Cluster, PathBuf) {
         let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![row]);
         let request = OffsetCommitRequest::default().with_group_id(group(number)).with_topics(vec![topic]);
         until("the offset is committed", || {
-            let answer: OffsetCommitResponse = cluster.ask(1, ApiKey::OffsetCommit, 8, &request)?;
+            let answer: OffsetCommitResponse = cluster.call(1, ApiKey::OffsetCommit, 8, &request)?;
             (answer.topics[0].partitions[0].error_code == 0).then_some(())
         });
         // A later timestamp begins a segment.
@@ -175,7 +175,7 @@ fn groups_with_offsets(cluster: &Cluster) -> i64 {
         cluster.try_run(&format!("leader-election --election-type preferred --topic {OFFSETS} --partition 0"));
         let count = |number| {
             let request = OffsetFetchRequest::default().with_group_id(group(number)).with_topics(None);
-            let answer: OffsetFetchResponse = cluster.ask(1, ApiKey::OffsetFetch, 7, &request)?;
+            let answer: OffsetFetchResponse = cluster.call(1, ApiKey::OffsetFetch, 7, &request)?;
             let offset = answer.topics.first().map(|topic| topic.partitions[0].committed_offset);
             (answer.error_code == 0).then_some(i64::from(offset == Some(number)))
         };
@@ -252,7 +252,7 @@ fn a_corrupt_log_does_not_move_to_another_log_dir() {
     let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
     let dir = AlterReplicaLogDir::default().with_path(to.display().to_string().into()).with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-    let answer: AlterReplicaLogDirsResponse = cluster.ask(1, ApiKey::AlterReplicaLogDirs, 2, &request).unwrap();
+    let answer: AlterReplicaLogDirsResponse = cluster.call(1, ApiKey::AlterReplicaLogDirs, 2, &request).unwrap();
     assert_eq!(answer.results[0].partitions[0].error_code, 0);
     cluster.until_printed(1, "start the move between log dirs again after the log is repaired");
 
@@ -368,7 +368,7 @@ fn the_operator_restores_a_partition_whose_replicas_are_all_offline() {
         }
         for (id, offset) in [(2, 1), (1, 0)] {
             until("a consumer meets the corruption", || {
-                let answer: FetchResponse = cluster.ask(id, ApiKey::Fetch, 11, &fetch_request(offset, "", 0))?;
+                let answer: FetchResponse = cluster.call(id, ApiKey::Fetch, 11, &fetch_request(offset, "", 0))?;
                 (answer.responses[0].partitions[0].error_code == ResponseError::KafkaStorageError.code()).then_some(())
             });
         }
@@ -429,7 +429,7 @@ impl Cluster {
         batch.append(1_700_000_000_000, Some(b"unreplicated"), Some(value.as_bytes()), []);
         let request = produce_to(TOPIC, 0, 1, batch.build().unwrap().freeze());
         until("the record is acknowledged", || {
-            let answer: ProduceResponse = self.ask(self.partition()?.leader_id.0, ApiKey::Produce, 9, &request)?;
+            let answer: ProduceResponse = self.call(self.partition()?.leader_id.0, ApiKey::Produce, 9, &request)?;
             (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
         });
     }
@@ -476,7 +476,7 @@ fn a_replica_keeps_a_commit_marker_whose_epoch_its_leader_has_compacted() {
     batch.append(1_700_000_000_000, Some(b"key"), Some(b"in the transaction"), []);
     let request = produce_to(TOPIC, 0, -1, batch.build().unwrap().freeze()).with_timeout_ms(60_000);
     let request = request.with_transactional_id(Some(StrBytes::from("id").into()));
-    let answer: ProduceResponse = cluster.ask(FOURTH, ApiKey::Produce, 9, &request).unwrap();
+    let answer: ProduceResponse = cluster.call(FOURTH, ApiKey::Produce, 9, &request).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 
     // Compaction keeps this record of the first leader epoch, and removes all records of the second.
@@ -486,7 +486,7 @@ fn a_replica_keeps_a_commit_marker_whose_epoch_its_leader_has_compacted() {
     let topic = WritableTxnMarkerTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![0]);
     let marker = WritableTxnMarker::default().with_producer_id(7.into()).with_transaction_result(true);
     let request = WriteTxnMarkersRequest::default().with_markers(vec![marker.with_topics(vec![topic])]);
-    let answer: WriteTxnMarkersResponse = cluster.ask(2, ApiKey::WriteTxnMarkers, 1, &request).unwrap();
+    let answer: WriteTxnMarkersResponse = cluster.call(2, ApiKey::WriteTxnMarkers, 1, &request).unwrap();
     assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, 0);
     // A marker stays until all replicas are known to have compacted beyond it.
     for id in [2, FOURTH, 2, FOURTH] {
@@ -497,7 +497,7 @@ fn a_replica_keeps_a_commit_marker_whose_epoch_its_leader_has_compacted() {
     cluster.put("key", Some("later"));
     until("the marker is gone", || {
         cluster.put("filler", Some("x"));
-        let answer: FetchResponse = cluster.ask(FOURTH, ApiKey::Fetch, 11, &fetch_request(marker_offset, "", 0))?;
+        let answer: FetchResponse = cluster.call(FOURTH, ApiKey::Fetch, 11, &fetch_request(marker_offset, "", 0))?;
         let bytes = answer.responses[0].partitions[0].records.clone()?;
         (!batches(&bytes).next()?.ok()?.header().attributes.is_control()).then_some(())
     });
@@ -510,7 +510,7 @@ fn a_replica_keeps_a_commit_marker_whose_epoch_its_leader_has_compacted() {
     let end = cluster.put("key", Some("last")) + 1;
     until("the transaction is complete on broker 2", || {
         let request = fetch_request(0, "", 0).with_isolation_level(1);
-        let answer: FetchResponse = cluster.ask(2, ApiKey::Fetch, 11, &request)?;
+        let answer: FetchResponse = cluster.call(2, ApiKey::Fetch, 11, &request)?;
         (answer.responses[0].partitions[0].last_stable_offset == end).then_some(())
     });
     let log = cluster.log(2);

@@ -80,7 +80,7 @@ impl Cluster {
             batch.append(1_700_000_000_000 + 10 * number, Some(b"key"), Some(value.as_bytes()), []);
             let request = produce_to(topic, 0, -1, batch.build().unwrap().freeze()).with_timeout_ms(60_000);
             until("the record is acknowledged", || {
-                let answer: ProduceResponse = self.ask(self.partition()?.leader_id.0, ApiKey::Produce, 9, &request)?;
+                let answer: ProduceResponse = self.call(self.partition()?.leader_id.0, ApiKey::Produce, 9, &request)?;
                 (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
             });
         }
@@ -98,7 +98,7 @@ impl Cluster {
         let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
         until("the records are deleted", || {
             let leader = self.partition()?.leader_id.0;
-            let answer: DeleteRecordsResponse = self.ask(leader, ApiKey::DeleteRecords, 2, &request)?;
+            let answer: DeleteRecordsResponse = self.call(leader, ApiKey::DeleteRecords, 2, &request)?;
             (answer.topics[0].partitions[0].error_code == 0).then_some(())
         });
 

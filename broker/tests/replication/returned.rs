@@ -36,7 +36,7 @@ fn killed_with_an_unreplicated_record() -> (Cluster, PathBuf) {
     cluster.signal_all("STOP", &[2, 3]);
     // It leads until it notices that the others are silent.
     let lonely = produce_request(BatchBuilder::new(), 1, "only on the disk");
-    let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &lonely).unwrap();
+    let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &lonely).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
     (1..=3).for_each(|id| cluster.kill(id));
     (cluster, disk)
@@ -106,8 +106,10 @@ fn a_metadata_disk_whose_place_another_has_taken_names_its_cure() {
 
 /// Returns the text of all that lies aside in a log dir.
 fn aside(log_dir: &Path) -> String {
-    let files =
-        milena_storage::aside::list(&milena_storage::OsDisk, log_dir).unwrap().into_iter().flat_map(|it| it.segments);
+    let files = milena_storage::quarantine::list(&milena_storage::OsDisk, log_dir)
+        .unwrap()
+        .into_iter()
+        .flat_map(|it| it.segments);
     files.map(|file| String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()).collect()
 }
 

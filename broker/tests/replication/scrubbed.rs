@@ -75,7 +75,7 @@ impl Cluster {
             batch.append(time, Some(key.as_bytes()), value.map(str::as_bytes), []);
             let request = produce_to(TOPIC, 0, -1, batch.build().unwrap().freeze()).with_timeout_ms(5_000);
             until("the record is acknowledged", || {
-                let answer: ProduceResponse = self.ask(1, ApiKey::Produce, 9, &request)?;
+                let answer: ProduceResponse = self.call(1, ApiKey::Produce, 9, &request)?;
                 (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
             });
         }
@@ -86,7 +86,7 @@ impl Cluster {
         let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
         let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
         let answer: FetchResponse =
-            self.ask(id, ApiKey::Fetch, 11, &FetchRequest::default().with_topics(vec![topic])).unwrap();
+            self.call(id, ApiKey::Fetch, 11, &FetchRequest::default().with_topics(vec![topic])).unwrap();
         answer.responses[0].partitions[0].error_code
     }
 

@@ -17,7 +17,7 @@ impl Cluster {
         batch.append(now, None, Some(format!("{producer}:{sequence}").as_bytes()), []);
         let request = produce_to(TOPIC, 0, 1, batch.build().unwrap().freeze());
         until("the broker leads", || {
-            let answer: ProduceResponse = self.ask(broker, ApiKey::Produce, 9, &request)?;
+            let answer: ProduceResponse = self.call(broker, ApiKey::Produce, 9, &request)?;
             match ResponseError::try_from_code(answer.responses[0].partition_responses[0].error_code) {
                 Some(ResponseError::NotLeaderOrFollower | ResponseError::UnknownTopicOrPartition) => None,
                 error => Some(error.map_or(Ok(()), Err)),
@@ -29,7 +29,7 @@ impl Cluster {
         let topics = vec![TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(vec![0])];
         let request = ElectLeadersRequest::default().with_election_type(PREFERRED).with_topic_partitions(Some(topics));
         until("the preferred replica leads", || {
-            let _: ElectLeadersResponse = self.ask(preferred, ApiKey::ElectLeaders, 2, &request)?;
+            let _: ElectLeadersResponse = self.call(preferred, ApiKey::ElectLeaders, 2, &request)?;
             (self.partition()?.leader_id == preferred).then_some(())
         });
     }
@@ -112,9 +112,9 @@ fn a_reassignment_and_an_election_with_a_timeout_of_zero_are_carried_out() {
     let topic = ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(0).with_topics(vec![topic]);
     let moved: AlterPartitionReassignmentsResponse =
-        cluster.ask(1, ApiKey::AlterPartitionReassignments, 0, &request).unwrap();
+        cluster.call(1, ApiKey::AlterPartitionReassignments, 0, &request).unwrap();
     let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(0);
-    let elected: ElectLeadersResponse = cluster.ask(1, ApiKey::ElectLeaders, 2, &request).unwrap();
+    let elected: ElectLeadersResponse = cluster.call(1, ApiKey::ElectLeaders, 2, &request).unwrap();
 
     assert_eq!([moved.error_code, elected.error_code], [ResponseError::RequestTimedOut.code(); 2]);
     until("the new preferred replica leads", || (cluster.partition()?.leader_id == 2).then_some(()));

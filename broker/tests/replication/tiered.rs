@@ -47,7 +47,7 @@ impl Cluster {
         let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
         until("the leader names the offset", || {
-            let answer: ListOffsetsResponse = self.ask(self.leader(), ApiKey::ListOffsets, 9, &request)?;
+            let answer: ListOffsetsResponse = self.call(self.leader(), ApiKey::ListOffsets, 9, &request)?;
             let row = &answer.topics[0].partitions[0];
             (row.error_code == 0).then_some(row.offset)
         })
@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     fn fetch_at(&self, id: i32, offset: i64) -> Option<PartitionData> {
-        let answer: FetchResponse = self.ask(id, ApiKey::Fetch, 11, &fetch_request(offset, "", 0))?;
+        let answer: FetchResponse = self.call(id, ApiKey::Fetch, 11, &fetch_request(offset, "", 0))?;
         Some(answer.responses[0].partitions[0].clone())
     }
 
@@ -84,7 +84,7 @@ impl Cluster {
         let partition = DeleteRecordsPartition::default().with_offset(up_to);
         let topic = DeleteRecordsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
         let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        let answer: DeleteRecordsResponse = self.ask(self.leader(), ApiKey::DeleteRecords, 2, &request).unwrap();
+        let answer: DeleteRecordsResponse = self.call(self.leader(), ApiKey::DeleteRecords, 2, &request).unwrap();
         assert_eq!(answer.topics[0].partitions[0].low_watermark, up_to);
     }
 
@@ -135,7 +135,7 @@ fn a_new_replica_knows_the_producers_of_the_tier() {
     let request = produce_request(BatchBuilder::new().producer(7, 0, 0), -1, "once");
     let send = |id| {
         until("the batch is acknowledged", || {
-            let answer: ProduceResponse = cluster.ask(id, ApiKey::Produce, 9, &request)?;
+            let answer: ProduceResponse = cluster.call(id, ApiKey::Produce, 9, &request)?;
             let row = &answer.responses[0].partition_responses[0];
             (row.error_code == 0).then_some((row.base_offset, row.log_start_offset))
         })
@@ -161,7 +161,7 @@ fn a_partition_goes_on_tiering_in_another_log_dir() {
     let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
     let dir = AlterReplicaLogDir::default().with_path(StrBytes::from_string(target.display().to_string()));
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir.with_topics(vec![topic])]);
-    let answer: AlterReplicaLogDirsResponse = cluster.ask(1, ApiKey::AlterReplicaLogDirs, 2, &request).unwrap();
+    let answer: AlterReplicaLogDirsResponse = cluster.call(1, ApiKey::AlterReplicaLogDirs, 2, &request).unwrap();
     assert_eq!(answer.results[0].partitions[0].error_code, 0);
     until("the log has moved", || target.join(format!("{TOPIC}-0")).exists().then_some(()));
 
@@ -225,7 +225,7 @@ fn all_remote_partitions_of_a_fetch_make_progress_within_its_limit() {
         let mut request = produce_request(BatchBuilder::new(), 1, &"x".repeat(VALUE_BYTES));
         request.topic_data[0].partition_data[0].index = index;
         until("the record is acknowledged", || {
-            let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
+            let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &request)?;
             (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
         });
     }
@@ -235,7 +235,7 @@ fn all_remote_partitions_of_a_fetch_make_progress_within_its_limit() {
     let first = request.topics[0].partitions[0].clone();
     request.topics[0].partitions = (0..PARTITIONS).map(|index| first.clone().with_partition(index)).collect();
     until("all partitions are read", || {
-        let answer: FetchResponse = cluster.ask(1, ApiKey::Fetch, 11, &request)?;
+        let answer: FetchResponse = cluster.call(1, ApiKey::Fetch, 11, &request)?;
         let rows = &answer.responses[0].partitions;
         let bytes = |row: &PartitionData| row.records.as_ref().map_or(0, bytes::Bytes::len);
         assert!(rows.iter().all(|row| row.error_code == 0) && rows.iter().map(bytes).sum::<usize>() <= 3 * VALUE_BYTES);
@@ -359,7 +359,7 @@ fn the_largest_timestamp_is_not_that_of_a_deleted_record() {
         batch.append(1_700_000_000_000 + later_ms, None, None, []);
         let request = produce_request(batch, 1, "second");
         until("the batch is acknowledged", || {
-            let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
+            let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &request)?;
             (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
         });
     }

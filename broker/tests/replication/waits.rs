@@ -157,7 +157,7 @@ fn a_last_leader_that_dies_after_its_report_does_not_block_the_election() {
     cluster.start(FOURTH);
     cluster.kill(FOURTH);
     until("the dead broker is fenced", || {
-        let metadata: MetadataResponse = cluster.ask(1, ApiKey::Metadata, 12, &about_the_topic())?;
+        let metadata: MetadataResponse = cluster.call(1, ApiKey::Metadata, 12, &about_the_topic())?;
         metadata.brokers.iter().all(|broker| broker.node_id != FOURTH).then_some(())
     });
 

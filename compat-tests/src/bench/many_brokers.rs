@@ -149,7 +149,7 @@ impl Crowd {
         let topic = CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(partitions);
         let request = CreateTopicsRequest::default().with_topics(vec![topic.with_replication_factor(3)]);
         let entries = self.entries();
-        match self.runtime.block_on(self.members[0].ask((7, request))).map(|answer| answer.topics[0].error_code) {
+        match self.runtime.block_on(self.members[0].call((7, request))).map(|answer| answer.topics[0].error_code) {
             Some(0) => self.until_all_have(entries + 1),
             code => Err(format!("cannot create topic {name}: error code {code:?}").into()),
         }

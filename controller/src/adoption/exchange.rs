@@ -53,7 +53,7 @@ pub(super) struct State {
 
 impl Exchange {
     /// Keeps asking at one address. `key` is the node's id, or a negative number while that is unknown.
-    pub(super) async fn ask(self: Arc<Self>, mut key: i32, host: String, port: u16) {
+    pub(super) async fn call(self: Arc<Self>, mut key: i32, host: String, port: u16) {
         loop {
             let reason = match Link::greet(&self.peers, &host, port, key.max(ANYBODY)).await {
                 Ok(link) => {

@@ -155,17 +155,17 @@ impl Meeting {
         let meeting = Self { exchange, marked, kafka_epoch_min, asked: BTreeSet::new(), closed };
         if config.voters.is_empty() && meeting.closed.is_none() {
             for (key, (host, port)) in (i32::MIN..).zip(config.bootstrap_servers) {
-                meeting.ask(key, host, port);
+                meeting.call(key, host, port);
             }
         }
         Ok(meeting)
     }
 
-    fn ask(&self, key: i32, host: String, port: u16) {
+    fn call(&self, key: i32, host: String, port: u16) {
         if !self.exchange.state.lock().heard.contains_key(&key) {
             self.exchange.hear(key, Heard::Asked);
         }
-        tokio::spawn(Arc::clone(&self.exchange).ask(key, host, port));
+        tokio::spawn(Arc::clone(&self.exchange).call(key, host, port));
     }
 
     /// Begins to ask the controllers that the configuration or any copy names.
@@ -184,7 +184,7 @@ impl Meeting {
         }
         for address in peers.others().filter_map(|id| peers.address(id)) {
             if self.asked.insert(address.node_id) {
-                self.ask(address.node_id, address.host, address.port);
+                self.call(address.node_id, address.host, address.port);
             }
         }
     }

@@ -20,7 +20,7 @@ use crate::{
     config::ControllerConfig,
     joining::admission,
     leader_requests::Leader,
-    log::{SET_ASIDE_DIRECTORY, segments::exists},
+    log::{QUARANTINE_DIRECTORY, segments::exists},
     past::starts::Starts,
     peers::{
         Peers, answering,
@@ -52,7 +52,7 @@ impl Member {
         env: Env,
         published: Arc<Published>,
     ) -> Result<Self, StartError> {
-        config.has_lost_log |= exists(&*disk, &config.dir.join(SET_ASIDE_DIRECTORY))?;
+        config.has_lost_log |= exists(&*disk, &config.dir.join(QUARANTINE_DIRECTORY))?;
         let starts = Starts::open(&config, Arc::clone(&disk), &env)?;
         if starts.is_refused() {
             return Err(StartError::OlderCopy);
@@ -98,7 +98,7 @@ impl Member {
         Ok(Self { node, runtime, peers, env, leader, requests, stop, thread })
     }
 
-    pub(super) async fn ask(&self, operation: Operation, deadline: Instant) -> Result<Submitted, SubmitError> {
+    pub(super) async fn call(&self, operation: Operation, deadline: Instant) -> Result<Submitted, SubmitError> {
         let (answer, receiver) = oneshot::channel();
         let request = Request { operation, deadline, answer, forwarded: false, sent_after: None };
         self.requests.send(request).await.map_err(|_| SubmitError::Stopped)?;
@@ -106,9 +106,9 @@ impl Member {
     }
 
     /// On the controller's thread, where connections to the others live.
-    pub(super) async fn ask_leader(&self, request: PeerRequest, deadline: Instant) -> Result<PeerAnswer, SubmitError> {
+    pub(super) async fn call_leader(&self, request: PeerRequest, deadline: Instant) -> Result<PeerAnswer, SubmitError> {
         let leader = self.leader.clone();
-        let asked = self.runtime.spawn(async move { leader.ask(&request, deadline).await });
+        let asked = self.runtime.spawn(async move { leader.call(&request, deadline).await });
         asked.await.unwrap_or(Err(SubmitError::Stopped))
     }
 

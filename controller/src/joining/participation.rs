@@ -11,7 +11,7 @@ use crate::{
     config::QuorumBeginning,
     endpoints::Endpoints,
     joining::formation::{self, Beginning},
-    log::SET_ASIDE_DIRECTORY,
+    log::QUARANTINE_DIRECTORY,
     membership::Members,
     node::NodeId,
     peers::{self, Peers, message::Role},
@@ -60,7 +60,7 @@ pub(crate) enum PartError {
     )]
     Unformatted { address: String },
     #[error(
-        "this node's metadata log was quarantined (moved to the directory {SET_ASIDE_DIRECTORY}). The node needs a \
+        "this node's metadata log was quarantined (moved to the directory {QUARANTINE_DIRECTORY}). The node needs a \
          copy from another controller, but controller.quorum.voters lists no other controller. Add the other \
          controllers to that setting, or move the log back"
     )]

@@ -197,7 +197,7 @@ impl Follower {
 
         if self.link.cluster_id.get().is_none() {
             let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
-            let response = connection.ask(&request, 1, patience).await?;
+            let response = connection.call(&request, 1, patience).await?;
             if response.error_code != 0 {
                 let error = errors::name(response.error_code);
                 return Err(Trouble::Passing(format!(
@@ -214,7 +214,7 @@ impl Follower {
         let (mut request, version) = self.link.fetch(connection, self.leader_epoch, position, BYTES_MAX)?;
         // Requests wait for the first response of a leader.
         request.max_wait_ms = if self.link.has_leader.load(Ordering::Relaxed) { WAIT_MS } else { 0 };
-        let response = connection.ask(&request, version, self.silence()).await?;
+        let response = connection.call(&request, version, self.silence()).await?;
 
         let row = response.responses.first().and_then(|topic| topic.partitions.first());
         let Some(row) = row.filter(|row| response.error_code == 0 && row.error_code == 0) else {
@@ -299,7 +299,7 @@ impl Follower {
                 .with_cluster_id(self.link.cluster_id.get().cloned().map(StrBytes::from_string))
                 .with_max_bytes(BYTES_MAX)
                 .with_topics(vec![TopicSnapshot::default().with_name(name).with_partitions(vec![partition])]);
-            let response = connection.ask(&request, 0, self.silence()).await?;
+            let response = connection.call(&request, 0, self.silence()).await?;
 
             let row = response.topics.first().and_then(|topic| topic.partitions.first());
             let error = errors::name(row.map_or(response.error_code, |row| row.error_code));

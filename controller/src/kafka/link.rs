@@ -163,7 +163,7 @@ impl Link {
     ) -> Result<(Bytes, Option<i64>), SubmitError> {
         let (leader, mut connection) = self.connection().await;
         self.statistics.sent(body.len());
-        let Some(answer) = self.unless_replaced(&leader, connection.ask_flexible(key, version, body, SILENCE)).await
+        let Some(answer) = self.unless_replaced(&leader, connection.call_flexible(key, version, body, SILENCE)).await
         else {
             return Err(after_a_pause(SubmitError::OutcomeUnknown).await);
         };
@@ -194,7 +194,7 @@ impl Link {
     async fn committed_offset(&self, leader: Leader, mut connection: Connection) -> Option<i64> {
         let image = self.published.image();
         let (request, version) = self.fetch(&connection, leader.epoch, (image.offset + 1, image.epoch), 1).ok()?;
-        let response = self.unless_replaced(&leader, connection.ask(&request, version, SILENCE)).await?;
+        let response = self.unless_replaced(&leader, connection.call(&request, version, SILENCE)).await?;
         self.keep(leader, connection);
 
         let row = response.responses.first()?.partitions.first()?;

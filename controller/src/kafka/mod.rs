@@ -71,7 +71,7 @@ impl Observer {
     }
 
     /// Waits while no controller is active. The box keeps these requests out of every caller's future.
-    pub(crate) fn ask(
+    pub(crate) fn call(
         &self,
         operation: Operation,
         sender: Option<Sender>,

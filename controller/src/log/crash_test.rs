@@ -291,7 +291,7 @@ fn refuses_a_log_whose_durable_middle_is_damaged() {
         damaged[position] ^= 1;
         disk.set_bytes(&path, &damaged);
         let error = Segments::open(as_disk(&disk), Path::new(DIR), 1 << 20).map(|_| ()).unwrap_err();
-        assert!(matches!(error, MetadataLogError::Damaged { .. }), "{error}");
+        assert!(matches!(error, MetadataLogError::Corrupt { .. }), "{error}");
     }
 }
 
@@ -317,7 +317,7 @@ fn refuses_a_damaged_snapshot() {
         damaged[position] ^= 1;
         disk.set_bytes(&path, &damaged);
         let error = snapshot::read(&disk, dir, id(1, 5)).unwrap_err();
-        assert!(matches!(error, MetadataLogError::Damaged { .. }), "{error}");
+        assert!(matches!(error, MetadataLogError::Corrupt { .. }), "{error}");
         disk.set_bytes(&path, &bytes[..position]);
         assert!(snapshot::read(&disk, dir, id(1, 5)).is_err());
     }

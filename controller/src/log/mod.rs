@@ -29,4 +29,4 @@ mod crash_test;
 /// The folder of the metadata log inside the metadata log dir.
 pub const METADATA_DIRECTORY: &str = "milena-metadata";
 /// Holds the metadata logs that were set aside, in the metadata log dir. A node that has it never founds a cluster.
-pub const SET_ASIDE_DIRECTORY: &str = "milena-metadata.old";
+pub const QUARANTINE_DIRECTORY: &str = "milena-metadata.old";

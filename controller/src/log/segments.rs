@@ -39,7 +39,7 @@ pub enum MetadataLogError {
         from them. On a single node, restore this file from a backup. Keep the log dirs: they contain the topics' \
         records",
         path.display())]
-    Damaged {
+    Corrupt {
         /// The damaged file.
         path: PathBuf,
         /// First byte of the first unreadable frame.
@@ -375,7 +375,7 @@ fn recover(disk: &dyn Disk, dir: &Path, view: &mut View) -> Result<(VecDeque<Seg
         let bytes = Bytes::from(disk.read(&path).map_err(failed("read", &path))?);
         let mut segment = Segment { number, index_max: None };
         let found = read_segment(&path, &bytes, &mut segment, view)?;
-        let damaged = || MetadataLogError::Damaged { path: path.clone(), position: found.end };
+        let damaged = || MetadataLogError::Corrupt { path: path.clone(), position: found.end };
         // A segment is synced whole before the next one is created, so only the last one may have a torn tail.
         if found.torn && (!is_last || frame::was_durable(number, &bytes, found.end as usize)) {
             return Err(damaged());

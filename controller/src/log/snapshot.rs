@@ -118,7 +118,7 @@ pub(crate) fn newest(disk: &dyn Disk, dir: &Path) -> Result<Option<LogId>, Metad
 pub(crate) fn read(disk: &dyn Disk, dir: &Path, last: LogId) -> Result<Snapshot, MetadataLogError> {
     let path = path_of(dir, last, SUFFIX);
     let bytes = Bytes::from(disk.read(&path).map_err(failed("read", &path))?);
-    Snapshot::decode(last, &bytes).map_err(|position| MetadataLogError::Damaged { path, position })
+    Snapshot::decode(last, &bytes).map_err(|position| MetadataLogError::Corrupt { path, position })
 }
 
 /// Removes what is older than `keep`, and unfinished ones.

@@ -19,7 +19,7 @@ use tokio::{
 use super::{
     Peers,
     access::{Caller, STRANGER_BYTES_MAX},
-    greeting::{ANYBODY, Hello, Refusal, Standing, VERSION, Welcome},
+    greeting::{ANYBODY, HandshakeRejection, Hello, Standing, VERSION, Welcome},
     link::{Link, MESSAGE_BYTES_MAX},
     message::{Answer, Request},
 };
@@ -160,7 +160,7 @@ async fn converse(
         if hello.from == peers.me {
             return Ok(());
         }
-        stream.send(&Welcome::encode(&Err(Refusal::new(reason.clone())))).await?;
+        stream.send(&Welcome::encode(&Err(HandshakeRejection::new(reason.clone())))).await?;
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
     }
     let welcome = match accept_caller(peers, &hello, answering).await {
@@ -192,7 +192,7 @@ async fn converse(
     }
 }
 
-async fn accept_caller(peers: &Peers, hello: &Hello, answering: &impl Answering) -> Result<(), Refusal> {
+async fn accept_caller(peers: &Peers, hello: &Hello, answering: &impl Answering) -> Result<(), HandshakeRejection> {
     let mut reason = refusal(peers, hello).or_else(|| peers.twin(hello));
     if reason.is_none() && is_second_copy(peers, hello).await {
         reason = Some(format!(
@@ -208,12 +208,15 @@ async fn accept_caller(peers: &Peers, hello: &Hello, answering: &impl Answering)
         if peers.turned_away.is_news(hello.from.id, &reason, Instant::now()) {
             tracing::warn!("Refused a connection from node {}: {reason}", hello.from.id);
         }
-        return Err(Refusal { is_contradicted, ..Refusal::new(reason) });
+        return Err(HandshakeRejection { is_contradicted, ..HandshakeRejection::new(reason) });
     }
     let heard = peers.starts.heard(hello.from, hello.start).await;
     // A node that does not know its founder yet may be of a quorum that the caller has left. The caller must not stop for it.
     let may_judge = peers.founder().is_some() || hello.founder.is_none();
-    heard.map_err(|older| Refusal { newest: may_judge.then_some(older.newest), ..Refusal::new(older.to_string()) })?;
+    heard.map_err(|older| HandshakeRejection {
+        newest: may_judge.then_some(older.newest),
+        ..HandshakeRejection::new(older.to_string())
+    })?;
     peers.profiles.note(hello.from.id, &hello.profile);
     Ok(())
 }

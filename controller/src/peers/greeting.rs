@@ -76,7 +76,7 @@ pub(crate) struct Welcome {
 
 /// Why a node does not answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct HandshakeRejection {
     pub(crate) reason: String,
     /// The caller's disk is an older copy: this start of it is known.
     pub(crate) newest: Option<Start>,
@@ -84,7 +84,7 @@ pub(crate) struct Refusal {
     pub(crate) is_contradicted: bool,
 }
 
-impl Refusal {
+impl HandshakeRejection {
     /// A refusal that asks nothing of the caller.
     pub(crate) fn new(reason: String) -> Self {
         Self { reason, newest: None, is_contradicted: false }
@@ -161,7 +161,7 @@ impl Hello {
 
 impl Welcome {
     /// The answer, or why there is none.
-    pub(crate) fn encode(answer: &Result<Self, Refusal>) -> BytesMut {
+    pub(crate) fn encode(answer: &Result<Self, HandshakeRejection>) -> BytesMut {
         let mut buffer = BytesMut::new();
         match answer {
             Ok(welcome) => {
@@ -185,11 +185,11 @@ impl Welcome {
         buffer
     }
 
-    pub(crate) fn decode(mut body: Bytes) -> Option<Result<Self, Refusal>> {
+    pub(crate) fn decode(mut body: Bytes) -> Option<Result<Self, HandshakeRejection>> {
         let body = &mut body;
         if !get_flag(body)? {
             let (reason, newest) = (get_text(body)?, get_option(rest(body), get_start)?);
-            return Some(Err(Refusal { reason, newest, is_contradicted: get_flag(rest(body))? }));
+            return Some(Err(HandshakeRejection { reason, newest, is_contradicted: get_flag(rest(body))? }));
         }
         let cluster_id = Some(get_text(body)?).filter(|id| !id.is_empty());
         let (node, member) = (get_node(body)?, get_option(body, get_node)?);
@@ -239,7 +239,8 @@ mod tests {
         };
         for (hello, later) in [(Hello::new(NODE, 4), &[][..]), (full, &[1, 2, 3])] {
             let longer = |bytes: BytesMut| Bytes::from([&bytes[..], later].concat());
-            let refusal = Refusal { reason: "another cluster".to_owned(), newest: hello.start, is_contradicted: true };
+            let refusal =
+                HandshakeRejection { reason: "another cluster".to_owned(), newest: hello.start, is_contradicted: true };
             for answer in [Ok(hello.as_welcome()), Err(refusal)] {
                 assert_eq!(Welcome::decode(longer(Welcome::encode(&answer))), Some(answer));
             }
@@ -267,7 +268,7 @@ mod tests {
         for nones in 2..=3 {
             assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), PROFILE_BYTES + nones)), Some(welcome.clone()));
         }
-        let refusal = Err(Refusal::new("another cluster".to_owned()));
+        let refusal = Err(HandshakeRejection::new("another cluster".to_owned()));
         for count in [1, 2] {
             assert_eq!(Welcome::decode(cut(Welcome::encode(&refusal), count)), Some(refusal.clone()));
         }

@@ -16,7 +16,7 @@ use milena_protocol::{frame::parse_response_header, guard};
 use tokio::{sync::Mutex, time::Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// How long an address counts as Kafka's without another request.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 
@@ -70,7 +70,7 @@ pub(crate) async fn call<R: Request>(stream: &mut PeerStream, request: &R, versi
     header.encode(&mut frame, R::header_version(version)).ok()?;
     request.encode(&mut frame, version).ok()?;
 
-    let mut answer = stream.call(&frame, ANSWER_BYTES_MAX, TIMEOUT).await.ok()?;
+    let mut answer = stream.call(&frame, RESPONSE_BYTES_MAX, TIMEOUT).await.ok()?;
     parse_response_header(&mut answer, R::Response::header_version(version)).ok()?;
     guard::check_response(R::KEY, version, &answer).ok()?;
     R::Response::decode(&mut answer, version).ok()

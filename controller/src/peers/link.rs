@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::{
     Peers,
-    greeting::{ANYBODY, Hello, Refusal, Welcome},
+    greeting::{ANYBODY, HandshakeRejection, Hello, Welcome},
     message::{Answer, Request, Role},
 };
 use crate::{
@@ -101,7 +101,7 @@ impl Link {
             answer.ok_or_else(|| not_sent(format!("{host}:{port} is not a controller of this release of Milena")))?;
         let welcome = match answer {
             Ok(welcome) => welcome,
-            Err(Refusal { reason, newest, is_contradicted }) => {
+            Err(HandshakeRejection { reason, newest, is_contradicted }) => {
                 if is_contradicted {
                     peers.history.contradict();
                 }
@@ -146,7 +146,7 @@ impl Link {
     }
 
     /// What a controller says to a node that belongs to no cluster yet. To this one it might say only that it is a stranger.
-    pub(crate) async fn look_at(peers: &Peers, address: &VoterAddress) -> Option<Result<Welcome, Refusal>> {
+    pub(crate) async fn look_at(peers: &Peers, address: &VoterAddress) -> Option<Result<Welcome, HandshakeRejection>> {
         let hello = Hello { cluster_id: None, founder: None, ..Self::hello(peers, address.node_id, None) };
         Self::say(peers, &address.host, address.port, &hello).await.ok()?.1
     }
@@ -170,7 +170,7 @@ impl Link {
         host: &str,
         port: u16,
         hello: &Hello,
-    ) -> Result<(PeerStream, Option<Result<Welcome, Refusal>>), LinkError> {
+    ) -> Result<(PeerStream, Option<Result<Welcome, HandshakeRejection>>), LinkError> {
         if Box::pin(peers.kafka_addresses.is_kafka(&peers.connector, host, port)).await {
             let advice = match peers.role {
                 Role::Observer => "this broker needs adoption.join=true",

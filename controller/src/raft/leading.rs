@@ -39,7 +39,7 @@ impl RaftNode {
         let controllers = members.observers.iter().filter(|node| self.peers.address(node.id).is_some());
         let is_calm =
             members.voters.iter().chain(controllers).all(|node| *node == self.member || living.contains(node))
-                && self.published.image().features.has_patient_voters();
+                && self.published.image().features.has_configured_voter_timeouts();
         if is_calm { self.peers.timers.calm_interval() } else { HEARTBEAT_INTERVAL }
     }
 

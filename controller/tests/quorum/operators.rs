@@ -1,6 +1,6 @@
 //! What operators do to a quorum: they change its voters in the files, close a port, and recover it from one node.
 
-use milena_controller::{Recovery, set_metadata_aside};
+use milena_controller::{Recovery, quarantine_metadata};
 use milena_metadata::recovery::{Origin, recover};
 
 use super::*;
@@ -123,7 +123,7 @@ async fn a_survivor_begins_a_new_quorum_that_refuses_the_old_disks() {
 
     let survivor = nodes.start(1).await;
     for disk in &nodes.disks[1..] {
-        set_metadata_aside(disk, Path::new("/data")).unwrap();
+        quarantine_metadata(disk, Path::new("/data")).unwrap();
     }
     controllers = nodes.start_each(&[2, 3], &[1, 2, 3]).await;
     wait_for_voters(&controllers, &[1, 2, 3]).await;
@@ -138,7 +138,7 @@ async fn a_survivor_begins_a_new_quorum_that_refuses_the_old_disks() {
 async fn a_node_whose_log_was_set_aside_founds_no_cluster() {
     let nodes = Nodes::new(1);
     end(nodes.start(1).await).await;
-    set_metadata_aside(&nodes.disks[0], Path::new("/data")).unwrap();
+    quarantine_metadata(&nodes.disks[0], Path::new("/data")).unwrap();
     let refused = try_to_start_on(&nodes.disks[0], 1, nodes.config(1)).await.map(drop);
     assert!(refused.unwrap_err().to_string().contains("was quarantined"));
 }
@@ -313,7 +313,7 @@ async fn a_broker_whose_metadata_contradicts_a_restored_controller_is_told_so() 
     assert!(!has_topic(&started.image(), "other-4") && restored.image().brokers.get(4).is_none());
     end(started).await;
 
-    set_metadata_aside(&disk, Path::new("/data")).unwrap();
+    quarantine_metadata(&disk, Path::new("/data")).unwrap();
     let joined = nodes.start_observer(4, &disk).await;
     broker(&joined, 4).await;
     wait_for(|| joined.image() == restored.image()).await;

@@ -21,21 +21,21 @@ pub struct Request {
     /// Who asks: a follower's id, -1 for a consumer, -2 for a debugging one.
     pub replica_id: i32,
     /// Topics in the request's order.
-    pub topics: Vec<AskedTopic>,
+    pub topics: Vec<RequestTopic>,
 }
 
 /// One topic's partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AskedTopic {
+pub struct RequestTopic {
     /// The topic's name; borrows the frame.
     pub name: StrBytes,
     /// Partitions in the request's order.
-    pub partitions: Vec<AskedPartition>,
+    pub partitions: Vec<RequestPartition>,
 }
 
 /// What is asked about a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AskedPartition {
+pub struct RequestPartition {
     /// The partition's index.
     pub index: i32,
     /// Segments last changed up to then; -1 for all of them and the log's end, -2 for the first.
@@ -46,16 +46,16 @@ pub struct AskedPartition {
 
 /// One topic's rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AnsweredTopic {
+pub struct ResponseTopic {
     /// The topic's name.
     pub name: StrBytes,
     /// Rows in the request's order.
-    pub partitions: Vec<AnsweredPartition>,
+    pub partitions: Vec<ResponsePartition>,
 }
 
 /// A partition's row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AnsweredPartition {
+pub struct ResponsePartition {
     /// The partition's index.
     pub index: i32,
     /// The error, 0 if none.
@@ -74,15 +74,15 @@ pub fn decode_request(body: &mut Bytes) -> Result<Request, MessageError> {
         let name = get_string(body)?;
         let partitions = get_array(body, ASKED_BYTES, |body| {
             let (index, timestamp) = (wire::get_i32(body)?, wire::get_i64(body)?);
-            Ok(AskedPartition { index, timestamp, max_num_offsets: wire::get_i32(body)? })
+            Ok(RequestPartition { index, timestamp, max_num_offsets: wire::get_i32(body)? })
         })?;
-        Ok(AskedTopic { name, partitions })
+        Ok(RequestTopic { name, partitions })
     })?;
     Ok(Request { replica_id, topics })
 }
 
 /// Write a response's body.
-pub fn encode_response(buffer: &mut BytesMut, topics: &[AnsweredTopic]) {
+pub fn encode_response(buffer: &mut BytesMut, topics: &[ResponseTopic]) {
     buffer.put_i32(topics.len() as i32);
     for topic in topics {
         buffer.put_i16(topic.name.len() as i16);
@@ -130,19 +130,19 @@ mod tests {
         let mut body = Bytes::from(old_golden("list-offsets-ListOffsetsRequest-0"));
         let request = decode_request(&mut body).unwrap();
         assert!(body.is_empty());
-        let asked = AskedPartition { index: 2, timestamp: -1, max_num_offsets: 10 };
-        let topic = AskedTopic { name: StrBytes::from_static_str("t"), partitions: vec![asked] };
+        let asked = RequestPartition { index: 2, timestamp: -1, max_num_offsets: 10 };
+        let topic = RequestTopic { name: StrBytes::from_static_str("t"), partitions: vec![asked] };
         assert_eq!(request, Request { replica_id: -1, topics: vec![topic] });
     }
 
     #[test]
     fn writes_the_response_that_kafka_writes() {
         let rows = vec![
-            AnsweredPartition { index: 2, error_code: 0, old_style_offsets: vec![77, 5, 0] },
-            AnsweredPartition { index: 3, error_code: 6, old_style_offsets: Vec::new() },
+            ResponsePartition { index: 2, error_code: 0, old_style_offsets: vec![77, 5, 0] },
+            ResponsePartition { index: 3, error_code: 6, old_style_offsets: Vec::new() },
         ];
         let mut body = BytesMut::new();
-        encode_response(&mut body, &[AnsweredTopic { name: StrBytes::from_static_str("t"), partitions: rows }]);
+        encode_response(&mut body, &[ResponseTopic { name: StrBytes::from_static_str("t"), partitions: rows }]);
         assert_eq!(body, old_golden("list-offsets-ListOffsetsResponse-0"));
     }
 
@@ -167,13 +167,13 @@ mod tests {
                 ("[a-z]{0,9}", prop::collection::vec(
                     (any::<i32>(), any::<i16>(), prop::collection::vec(any::<i64>(), 0..4)), 0..4)), 0..4),
         ) {
-            let topics: Vec<AnsweredTopic> = topics
+            let topics: Vec<ResponseTopic> = topics
                 .into_iter()
-                .map(|(name, rows)| AnsweredTopic {
+                .map(|(name, rows)| ResponseTopic {
                     name: StrBytes::from_string(name),
                     partitions: rows
                         .into_iter()
-                        .map(|(index, error_code, old_style_offsets)| AnsweredPartition {
+                        .map(|(index, error_code, old_style_offsets)| ResponsePartition {
                             index, error_code, old_style_offsets,
                         })
                         .collect(),

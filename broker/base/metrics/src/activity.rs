@@ -34,7 +34,7 @@ pub struct Activity {
     /// At most 1,000 of them, the busiest first.
     pub connections: Vec<Connection>,
     /// The last 256 different refusals, the newest first.
-    pub refusals: Vec<Refusal>,
+    pub refusals: Vec<RefusedClient>,
     /// At most 1,000 groups that have lately committed or lost members here. The client may describe them.
     pub groups: Vec<GroupPast>,
     /// The certificate of each listener with TLS.
@@ -42,7 +42,8 @@ pub struct Activity {
     /// Tiered storage; `None` if the broker has no store.
     pub tiering: Option<Tiering>,
     /// The log dirs in which records lie aside.
-    pub aside: Vec<Aside>,
+    #[serde(rename = "aside")]
+    pub quarantined: Vec<QuarantineUsage>,
     /// The log dirs whose disk does not answer.
     pub hanging: Vec<String>,
     /// At most 1,000 partitions without a leader that were in a log dir which this broker does not find, by topic. The client may
@@ -147,7 +148,7 @@ pub enum Obstacle {
 /// What lies aside in a log dir.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Aside {
+pub struct QuarantineUsage {
     /// The log dir's path.
     pub log_dir: String,
     /// The number of directories and files.
@@ -245,7 +246,7 @@ pub enum RefusalKind {
 /// A refusal, and how often the same client has met it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Refusal {
+pub struct RefusedClient {
     /// When it last happened.
     pub time_ms: i64,
     /// How often it has happened.
@@ -274,7 +275,7 @@ pub enum Subject {
     Group(String),
 }
 
-impl Refusal {
+impl RefusedClient {
     /// The reason with the subject and its numbers.
     pub fn full_reason(&self) -> String {
         let detail = if self.detail.is_empty() { String::new() } else { format!(": {}", self.detail) };
@@ -357,7 +358,8 @@ pub enum StoreState {
     /// The bucket or the directory does not exist.
     NoBucket,
     /// It cannot be reached, or does not answer in time.
-    NoAnswer,
+    #[serde(rename = "no_answer")]
+    NoResponse,
     /// It answers with another error.
     Failed,
     /// No request has ended yet.

@@ -36,7 +36,8 @@ pub enum Verdict {
     #[default]
     NotSeen,
     /// A replica or the tier has damage that could not be repaired.
-    Damaged,
+    #[serde(rename = "damaged")]
+    Corrupt,
     /// Replicas differ, and none has evidence that it is wrong.
     Different,
 }
@@ -62,11 +63,12 @@ pub struct Scrubbing {
     /// The partitions that it leads, and that were compared at some time.
     pub partitions: Vec<ScrubbedPartition>,
     /// Its replicas with damage that is not healed.
-    pub damaged: Vec<Trouble>,
+    #[serde(rename = "damaged")]
+    pub corrupt: Vec<LogProblem>,
     /// The logs that it has kept after a reassignment or a rebuild.
-    pub kept: Vec<Trouble>,
+    pub kept: Vec<LogProblem>,
     /// The old logs that hold disk space until a replica confirms their records.
-    pub unverified: Vec<Trouble>,
+    pub unverified: Vec<LogProblem>,
     /// Its last 100 repairs, the oldest first.
     pub repairs: Vec<Repair>,
 }
@@ -90,7 +92,7 @@ pub struct ScrubbedPartition {
 /// A replica or a log that needs attention.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Trouble {
+pub struct LogProblem {
     /// The topic's name.
     pub topic: String,
     /// The partition's index.

@@ -31,15 +31,15 @@ const MEASURED_OVER: Duration = Duration::from_secs(5);
 const DONE_WITHIN: u64 = 10;
 
 /// One connection.
-pub(crate) type SeatId = u64;
+pub(crate) type AccountId = u64;
 
 /// The room there is, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
+pub struct MemoryLimits {
     /// For requests of up to 1 MiB, which must fit into its reserve.
-    pub usual: RequestRoom,
+    pub usual: RequestLimits,
     /// For larger requests. One at a time may exceed its reserve.
-    pub large: RequestRoom,
+    pub large: RequestLimits,
     /// For the buffers that connections keep between two large requests.
     pub kept_buffers: usize,
     /// For answers that their clients have not taken yet. One that is being made may exceed it.
@@ -48,18 +48,18 @@ pub struct Room {
 
 /// Room for requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RequestRoom {
+pub struct RequestLimits {
     /// Taken in steps.
     pub pool: usize,
     /// Taken for all that a request still needs.
     pub reserve: usize,
 }
 
-impl Room {
+impl MemoryLimits {
     /// No limit at all.
     pub const UNLIMITED: Self = Self {
-        usual: RequestRoom { pool: usize::MAX, reserve: usize::MAX },
-        large: RequestRoom { pool: usize::MAX, reserve: usize::MAX },
+        usual: RequestLimits { pool: usize::MAX, reserve: usize::MAX },
+        large: RequestLimits { pool: usize::MAX, reserve: usize::MAX },
         kept_buffers: usize::MAX,
         answers: usize::MAX,
     };
@@ -70,8 +70,8 @@ impl Room {
         let half = queued_max.saturating_sub(request_max).max(queued_max / 2) / 2;
         let reserve = (half / 4).max(LARGE_BYTES);
         Self {
-            usual: RequestRoom { pool: half.saturating_sub(reserve), reserve },
-            large: RequestRoom { pool: half, reserve: queued_max - 2 * half },
+            usual: RequestLimits { pool: half.saturating_sub(reserve), reserve },
+            large: RequestLimits { pool: half, reserve: queued_max - 2 * half },
             kept_buffers: queued_max / 8,
             answers: queued_max / 2,
         }
@@ -89,14 +89,14 @@ enum Lane {
 /// Room for requests and who waits for it.
 #[derive(Debug)]
 struct Requests {
-    room: RequestRoom,
+    room: RequestLimits,
     pool_used: usize,
     reserve_used: usize,
-    queue: VecDeque<SeatId>,
+    queue: VecDeque<AccountId>,
 }
 
 impl Requests {
-    fn new(room: RequestRoom) -> Self {
+    fn new(room: RequestLimits) -> Self {
         Self { room, pool_used: 0, reserve_used: 0, queue: VecDeque::new() }
     }
 
@@ -117,7 +117,7 @@ impl Requests {
 
 /// What a connection holds and waits for.
 #[derive(Debug, Default)]
-struct Seat {
+struct MemoryAccount {
     activity: Activity,
     lane: Lane,
     pool_held: usize,
@@ -139,13 +139,13 @@ struct Seat {
 /// Who has which room.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    room: Room,
+    room: MemoryLimits,
     usual: Requests,
     large: Requests,
     answers_used: usize,
     buffers_kept: usize,
-    seats: BTreeMap<SeatId, Seat>,
-    next_seat: SeatId,
+    accounts: BTreeMap<AccountId, MemoryAccount>,
+    next_account: AccountId,
     /// How many wait until their request may be answered.
     unanswered: usize,
 }
@@ -156,32 +156,32 @@ enum Grant {
 }
 
 impl Budget {
-    pub(crate) fn new(room: Room) -> Self {
+    pub(crate) fn new(room: MemoryLimits) -> Self {
         Self {
             room,
             usual: Requests::new(room.usual),
             large: Requests::new(room.large),
             answers_used: 0,
             buffers_kept: 0,
-            seats: BTreeMap::new(),
-            next_seat: 0,
+            accounts: BTreeMap::new(),
+            next_account: 0,
             unanswered: 0,
         }
     }
 
-    pub(crate) fn enter(&mut self, activity: Activity) -> SeatId {
-        let id = self.next_seat;
-        self.next_seat += 1;
-        self.seats.insert(id, Seat { activity, ..Seat::default() });
+    pub(crate) fn enter(&mut self, activity: Activity) -> AccountId {
+        let id = self.next_account;
+        self.next_account += 1;
+        self.accounts.insert(id, MemoryAccount { activity, ..MemoryAccount::default() });
         id
     }
 
     /// Gives back all that a connection holds. Returns who got room by it, as do the others.
-    pub(crate) fn leave(&mut self, id: SeatId) -> Vec<SeatId> {
+    pub(crate) fn leave(&mut self, id: AccountId) -> Vec<AccountId> {
         let served = self.release(id);
-        if let Some(seat) = self.seats.remove(&id) {
-            self.buffers_kept -= seat.keeps_buffer;
-            self.answers_used -= seat.answers_held;
+        if let Some(account) = self.accounts.remove(&id) {
+            self.buffers_kept -= account.keeps_buffer;
+            self.answers_used -= account.answers_held;
         }
         served
     }
@@ -195,19 +195,19 @@ impl Budget {
 
     /// Takes room for a request that still needs `remaining` bytes: how many of them may be received now, or `None` if
     /// it must wait. Asked again, it answers what has become of the first question.
-    pub(crate) fn take(&mut self, id: SeatId, remaining: usize) -> Option<usize> {
-        let seat = self.seats.get_mut(&id)?;
-        if seat.granted > 0 {
-            return Some(std::mem::take(&mut seat.granted));
+    pub(crate) fn take(&mut self, id: AccountId, remaining: usize) -> Option<usize> {
+        let account = self.accounts.get_mut(&id)?;
+        if account.granted > 0 {
+            return Some(std::mem::take(&mut account.granted));
         }
-        if seat.wanted.is_some() {
+        if account.wanted.is_some() {
             return None;
         }
-        if seat.pool_held + seat.reserve_held == 0 {
-            seat.lane = if remaining > LARGE_BYTES { Lane::Large } else { Lane::Usual };
+        if account.pool_held + account.reserve_held == 0 {
+            account.lane = if remaining > LARGE_BYTES { Lane::Large } else { Lane::Usual };
         }
-        seat.needed = (remaining, seat.activity.moved_bytes());
-        let (lane, held) = (seat.lane, seat.pool_held);
+        account.needed = (remaining, account.activity.moved_bytes());
+        let (lane, held) = (account.lane, account.pool_held);
         let requests = self.requests(lane);
         if requests.queue.is_empty()
             && let Some(grant) = requests.grant(held, remaining)
@@ -215,21 +215,21 @@ impl Budget {
             return Some(self.hold(id, &grant));
         }
         requests.queue.push_back(id);
-        self.seats.get_mut(&id)?.wanted = Some(remaining);
+        self.accounts.get_mut(&id)?.wanted = Some(remaining);
         None
     }
 
-    fn hold(&mut self, id: SeatId, grant: &Grant) -> usize {
-        let seat = self.seats.get_mut(&id).expect("only who has a seat is granted room");
-        let requests = if seat.lane == Lane::Usual { &mut self.usual } else { &mut self.large };
+    fn hold(&mut self, id: AccountId, grant: &Grant) -> usize {
+        let account = self.accounts.get_mut(&id).expect("only who has a seat is granted room");
+        let requests = if account.lane == Lane::Usual { &mut self.usual } else { &mut self.large };
         match grant {
             Grant::Pool(bytes) => {
-                seat.pool_held += bytes;
+                account.pool_held += bytes;
                 requests.pool_used += bytes;
                 *bytes
             }
             Grant::Reserve(bytes) => {
-                seat.reserve_held += bytes;
+                account.reserve_held += bytes;
                 requests.reserve_used += bytes;
                 *bytes
             }
@@ -237,33 +237,34 @@ impl Budget {
     }
 
     /// The request was served, or its connection ends.
-    pub(crate) fn release(&mut self, id: SeatId) -> Vec<SeatId> {
-        let Some(seat) = self.seats.get_mut(&id) else { return Vec::new() };
-        let lane = seat.lane;
+    pub(crate) fn release(&mut self, id: AccountId) -> Vec<AccountId> {
+        let Some(account) = self.accounts.get_mut(&id) else { return Vec::new() };
+        let lane = account.lane;
         let requests = if lane == Lane::Usual { &mut self.usual } else { &mut self.large };
-        requests.pool_used -= std::mem::take(&mut seat.pool_held);
-        requests.reserve_used -= std::mem::take(&mut seat.reserve_held);
-        if seat.wanted.take().is_some() {
+        requests.pool_used -= std::mem::take(&mut account.pool_held);
+        requests.reserve_used -= std::mem::take(&mut account.reserve_held);
+        if account.wanted.take().is_some() {
             requests.queue.retain(|waiting| *waiting != id);
         }
-        seat.granted = 0;
-        seat.at_work = false;
-        seat.mark = None;
+        account.granted = 0;
+        account.at_work = false;
+        account.mark = None;
         self.serve_queue(lane)
     }
 
-    fn serve_queue(&mut self, lane: Lane) -> Vec<SeatId> {
+    fn serve_queue(&mut self, lane: Lane) -> Vec<AccountId> {
         let mut served = Vec::new();
         while let Some(&id) = self.requests(lane).queue.front() {
-            let seat = self.seats.get(&id);
-            let (held, wanted) = seat.map_or((0, 0), |seat| (seat.pool_held, seat.wanted.unwrap_or_default()));
+            let account = self.accounts.get(&id);
+            let (held, wanted) =
+                account.map_or((0, 0), |account| (account.pool_held, account.wanted.unwrap_or_default()));
             let Some(grant) = self.requests(lane).grant(held, wanted) else { break };
             let bytes = self.hold(id, &grant);
             self.requests(lane).queue.pop_front();
-            if let Some(seat) = self.seats.get_mut(&id) {
-                seat.wanted = None;
-                seat.granted = bytes;
-                seat.mark = None;
+            if let Some(account) = self.accounts.get_mut(&id) {
+                account.wanted = None;
+                account.granted = bytes;
+                account.mark = None;
             }
             served.push(id);
         }
@@ -271,19 +272,19 @@ impl Budget {
     }
 
     /// Its request is complete, and what it waits for from now on is not its peer.
-    pub(crate) fn at_work(&mut self, id: SeatId) {
-        if let Some(seat) = self.seats.get_mut(&id) {
-            seat.at_work = true;
+    pub(crate) fn at_work(&mut self, id: AccountId) {
+        if let Some(account) = self.accounts.get_mut(&id) {
+            account.at_work = true;
         }
     }
 
     /// Whether a connection may keep a buffer of `bytes` for its next request.
-    pub(crate) fn keep_buffer(&mut self, id: SeatId, bytes: usize) -> bool {
-        let Some(seat) = self.seats.get_mut(&id) else { return false };
-        let others = self.buffers_kept - seat.keeps_buffer;
+    pub(crate) fn keep_buffer(&mut self, id: AccountId, bytes: usize) -> bool {
+        let Some(account) = self.accounts.get_mut(&id) else { return false };
+        let others = self.buffers_kept - account.keeps_buffer;
         let keeps = others.saturating_add(bytes) <= self.room.kept_buffers;
-        seat.keeps_buffer = if keeps { bytes } else { 0 };
-        self.buffers_kept = others + seat.keeps_buffer;
+        account.keeps_buffer = if keeps { bytes } else { 0 };
+        self.buffers_kept = others + account.keeps_buffer;
         keeps
     }
 
@@ -297,18 +298,18 @@ impl Budget {
     }
 
     /// An answer of this connection is in memory; it leaves with [`answered`](Self::answered).
-    pub(crate) fn answering(&mut self, id: SeatId, bytes: usize) {
-        if let Some(seat) = self.seats.get_mut(&id) {
-            seat.answers_held += bytes;
+    pub(crate) fn reserve_response(&mut self, id: AccountId, bytes: usize) {
+        if let Some(account) = self.accounts.get_mut(&id) {
+            account.answers_held += bytes;
             self.answers_used += bytes;
         }
     }
 
-    pub(crate) fn answered(&mut self, id: SeatId, bytes: usize) {
-        if let Some(seat) = self.seats.get_mut(&id) {
-            seat.answers_held -= bytes;
+    pub(crate) fn answered(&mut self, id: AccountId, bytes: usize) {
+        if let Some(account) = self.accounts.get_mut(&id) {
+            account.answers_held -= bytes;
             self.answers_used -= bytes;
-            seat.mark = None;
+            account.mark = None;
         }
     }
 
@@ -326,27 +327,27 @@ impl Budget {
     }
 
     /// Who is too slow while others wait: their connections end.
-    pub(crate) fn expire(&mut self, now: Duration) -> Vec<SeatId> {
+    pub(crate) fn expire(&mut self, now: Duration) -> Vec<AccountId> {
         let (usual, large) = (!self.usual.queue.is_empty(), !self.large.queue.is_empty());
         let mut slow = Vec::new();
-        for (id, seat) in &mut self.seats {
-            let others_wait = if seat.lane == Lane::Usual { usual } else { large };
-            let receives = seat.pool_held + seat.reserve_held > 0 && !seat.at_work && seat.wanted.is_none();
-            let moved = seat.activity.moved_bytes();
+        for (id, account) in &mut self.accounts {
+            let others_wait = if account.lane == Lane::Usual { usual } else { large };
+            let receives = account.pool_held + account.reserve_held > 0 && !account.at_work && account.wanted.is_none();
+            let moved = account.activity.moved_bytes();
             let left = if others_wait && receives {
-                let (needed, before) = seat.needed;
+                let (needed, before) = account.needed;
                 (needed as u64).saturating_sub(moved - before)
-            } else if self.unanswered > 0 && seat.answers_held > 0 {
-                seat.answers_held as u64
+            } else if self.unanswered > 0 && account.answers_held > 0 {
+                account.answers_held as u64
             } else {
-                seat.mark = None;
+                account.mark = None;
                 continue;
             };
-            match seat.mark {
+            match account.mark {
                 Some((_, since)) if now.saturating_sub(since) < MEASURED_OVER => {}
                 // A request that is complete moves nothing: it waits, and may wait for long.
                 Some((before, _)) if left >= (moved - before) * DONE_WITHIN / MEASURED_OVER.as_secs() => slow.push(*id),
-                _ => seat.mark = Some((moved, now)),
+                _ => account.mark = Some((moved, now)),
             }
         }
         slow
@@ -364,13 +365,13 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn small_room() -> Room {
-        let requests = RequestRoom { pool: MIB, reserve: MIB };
-        Room { usual: requests, large: requests, kept_buffers: 2 * MIB, answers: MIB }
+    fn small_room() -> MemoryLimits {
+        let requests = RequestLimits { pool: MIB, reserve: MIB };
+        MemoryLimits { usual: requests, large: requests, kept_buffers: 2 * MIB, answers: MIB }
     }
 
     /// Takes room for all of a request; false if it must wait.
-    fn send(budget: &mut Budget, id: SeatId, mut remaining: usize) -> bool {
+    fn send(budget: &mut Budget, id: AccountId, mut remaining: usize) -> bool {
         while remaining > 0 {
             let Some(step) = budget.take(id, remaining) else { return false };
             assert!(step > 0 && step <= remaining);
@@ -386,7 +387,7 @@ mod tests {
     #[test]
     fn the_largest_request_fits_whatever_the_limit() {
         for queued_max in [16 * MIB, LARGEST, 128 * MIB, 400 * MIB] {
-            let room @ Room { usual, large, .. } = Room::of(queued_max, LARGEST);
+            let room @ MemoryLimits { usual, large, .. } = MemoryLimits::of(queued_max, LARGEST);
             let mut budget = Budget::new(room);
             let id = budget.enter(Activity::default());
             assert!(send(&mut budget, id, LARGEST));
@@ -400,7 +401,7 @@ mod tests {
     #[test]
     fn only_one_request_at_a_time_exceeds_the_limit() {
         for size in [45 * MIB, 300 * MIB] {
-            let mut budget = Budget::new(Room::of(128 * MIB, 1_000_000_000));
+            let mut budget = Budget::new(MemoryLimits::of(128 * MIB, 1_000_000_000));
             let ids = [(); 16].map(|()| budget.enter(Activity::default()));
             let received = ids.into_iter().filter(|id| send(&mut budget, *id, size)).count();
             assert!((1..=(128 * MIB / size).max(1)).contains(&received), "{received} of {size} bytes");
@@ -409,7 +410,7 @@ mod tests {
 
     #[test]
     fn an_announcement_buys_little() {
-        let mut budget = Budget::new(Room::of(128 * MIB, LARGEST));
+        let mut budget = Budget::new(MemoryLimits::of(128 * MIB, LARGEST));
         for _ in 0..200 {
             let id = budget.enter(Activity::default());
             budget.take(id, LARGEST).unwrap();
@@ -422,9 +423,9 @@ mod tests {
     /// Many requests that together are far larger than the room, all half received: each ends, and nobody is closed.
     #[test]
     fn requests_that_wait_for_each_others_room_all_end() {
-        let mut budget = Budget::new(Room::of(128 * MIB, LARGEST));
+        let mut budget = Budget::new(MemoryLimits::of(128 * MIB, LARGEST));
         let size = |index: usize| if index.is_multiple_of(10) { 10 * MIB } else { MIB - index * 512 };
-        let mut open: BTreeMap<SeatId, usize> =
+        let mut open: BTreeMap<AccountId, usize> =
             (0..1000).map(|index| (budget.enter(Activity::default()), size(index))).collect();
         let mut rounds = 0;
         while !open.is_empty() {
@@ -454,7 +455,7 @@ mod tests {
     #[test]
     fn nobody_waits_for_larger_requests() {
         let mut budget = Budget::new(small_room());
-        let holders: Vec<SeatId> = (0..3).map(|_| budget.enter(Activity::default())).collect();
+        let holders: Vec<AccountId> = (0..3).map(|_| budget.enter(Activity::default())).collect();
         assert!(send(&mut budget, holders[0], MIB + 1));
         assert!(!send(&mut budget, holders[1], 2 * MIB));
         assert!(send(&mut budget, holders[2], MIB));
@@ -463,7 +464,7 @@ mod tests {
     #[test]
     fn who_stands_still_while_others_wait_loses_its_connection() {
         let mut budget = Budget::new(small_room());
-        let stalled: Vec<SeatId> = (0..2).map(|_| budget.enter(Activity::default())).collect();
+        let stalled: Vec<AccountId> = (0..2).map(|_| budget.enter(Activity::default())).collect();
         let honest = budget.enter(Activity::default());
         assert!(send(&mut budget, stalled[0], MIB));
         assert!(send(&mut budget, stalled[1], MIB));
@@ -503,7 +504,7 @@ mod tests {
         for second in 0..100 {
             assert!(budget.expire(seconds(second)).is_empty());
         }
-        budget.answering(slow, 2 * MIB);
+        budget.reserve_response(slow, 2 * MIB);
         assert!(budget.answers_are_full());
         budget.wait_to_be_answered();
         assert!(budget.expire(seconds(100)).is_empty());
@@ -515,12 +516,12 @@ mod tests {
     #[test]
     fn buffers_are_kept_while_there_is_room_for_them() {
         let mut budget = Budget::new(small_room());
-        let seats: Vec<SeatId> = (0..3).map(|_| budget.enter(Activity::default())).collect();
-        assert!(budget.keep_buffer(seats[0], MIB));
-        assert!(budget.keep_buffer(seats[1], MIB));
-        assert!(!budget.keep_buffer(seats[2], MIB));
-        assert!(budget.keep_buffer(seats[1], MIB / 2));
-        budget.leave(seats[0]);
-        assert!(budget.keep_buffer(seats[2], MIB));
+        let accounts: Vec<AccountId> = (0..3).map(|_| budget.enter(Activity::default())).collect();
+        assert!(budget.keep_buffer(accounts[0], MIB));
+        assert!(budget.keep_buffer(accounts[1], MIB));
+        assert!(!budget.keep_buffer(accounts[2], MIB));
+        assert!(budget.keep_buffer(accounts[1], MIB / 2));
+        budget.leave(accounts[0]);
+        assert!(budget.keep_buffer(accounts[2], MIB));
     }
 }

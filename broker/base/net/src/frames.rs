@@ -15,7 +15,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::Activity;
 use crate::budget::FREE_BYTES;
-use crate::memory::{Held, Seat};
+use crate::memory::{Held, MemoryAccount};
 use crate::socket::Reading;
 use crate::tls::{self, Session};
 
@@ -60,7 +60,7 @@ pub struct FrameReader {
     /// As how much `buffer` counts among those that are kept: its memory is that of its largest frame.
     kept: usize,
     activity: Activity,
-    seat: Arc<Seat>,
+    account: Arc<MemoryAccount>,
 }
 
 impl FrameReader {
@@ -70,9 +70,9 @@ impl FrameReader {
         tls: Option<Session>,
         buffer: BytesMut,
         activity: Activity,
-        seat: Arc<Seat>,
+        account: Arc<MemoryAccount>,
     ) -> Self {
-        Self { socket, tls, buffer, large: Vec::new(), allowance: 0, kept: 0, activity, seat }
+        Self { socket, tls, buffer, large: Vec::new(), allowance: 0, kept: 0, activity, account }
     }
 
     /// The next frame, or `None` when the peer ended the stream between frames. The frame before must have been
@@ -133,7 +133,7 @@ impl FrameReader {
     async fn read_large(&mut self, total: usize) -> io::Result<usize> {
         let remaining = total - self.received();
         if self.allowance == 0 {
-            self.allowance = self.seat.take(remaining).await;
+            self.allowance = self.account.take(remaining).await;
         }
         let step = self.allowance.min(remaining);
         let read = if total > KEPT_BYTES {
@@ -164,7 +164,7 @@ impl FrameReader {
 
     /// Hands a complete frame on.
     fn cut(&mut self, size: usize) -> Frame {
-        let held = (LENGTH_BYTES + size > FREE_BYTES).then(|| Held::new(&self.seat));
+        let held = (LENGTH_BYTES + size > FREE_BYTES).then(|| Held::new(&self.account));
         self.allowance = 0;
         if !self.large.is_empty() {
             let bytes = Bytes::from(std::mem::take(&mut self.large));
@@ -187,7 +187,7 @@ impl FrameReader {
     /// Counts `buffer` among those that are kept, if there is room for it.
     fn keep(&mut self, bytes: usize) {
         if bytes != self.kept {
-            self.kept = if self.seat.keep_buffer(bytes) { bytes } else { 0 };
+            self.kept = if self.account.keep_buffer(bytes) { bytes } else { 0 };
         }
     }
 
@@ -209,7 +209,7 @@ mod tests {
     use std::time::Duration;
 
     use crate::listener::{Accepted, Listener, SocketOptions};
-    use crate::{Ended, Memory, RequestRoom, Room};
+    use crate::{Ended, Memory, MemoryLimits, RequestLimits};
 
     use super::*;
 
@@ -246,7 +246,7 @@ mod tests {
     #[tokio::test]
     async fn a_large_frame_takes_its_memory_along() {
         let sizes = [8 * MIB, 100, MIB - 4, 100, 20_000, MIB + 1, 1];
-        let (mut peer, Accepted { mut frames, .. }) = connect(&Memory::new(Room::UNLIMITED)).await;
+        let (mut peer, Accepted { mut frames, .. }) = connect(&Memory::new(MemoryLimits::UNLIMITED)).await;
         let sending = std::thread::spawn(move || sizes.map(|size| peer.write_all(&frame_of(size)).unwrap()));
         for size in sizes {
             assert_eq!(frames.next(i32::MAX).await.unwrap().unwrap().bytes, vec![1; size]);
@@ -259,7 +259,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_announcement_reserves_no_more_than_a_step() {
-        let (mut peer, Accepted { mut frames, .. }) = connect(&Memory::new(Room::UNLIMITED)).await;
+        let (mut peer, Accepted { mut frames, .. }) = connect(&Memory::new(MemoryLimits::UNLIMITED)).await;
         peer.write_all(&u32::to_be_bytes(100 << 20)).unwrap();
         peer.write_all(&[1; 100]).unwrap();
         assert!(tokio::time::timeout(Duration::from_millis(50), frames.next(i32::MAX)).await.is_err());
@@ -269,7 +269,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_quiet_connection_has_no_buffer() {
-        let (peer, Accepted { mut frames, activity, .. }) = connect(&Memory::new(Room::UNLIMITED)).await;
+        let (peer, Accepted { mut frames, activity, .. }) = connect(&Memory::new(MemoryLimits::UNLIMITED)).await;
         let _peer = send(peer, frame_of(MIB / 2));
         drop(frames.next(i32::MAX).await.unwrap().unwrap());
         assert_eq!(frames.kept, MIB / 2);
@@ -288,7 +288,7 @@ mod tests {
     /// A buffer counted as much as the frame before: one of 1 MiB cost 20 KB when such a frame had followed.
     #[tokio::test]
     async fn a_kept_buffer_counts_as_its_largest_frame() {
-        let memory = Memory::new(Room { kept_buffers: MIB, ..Room::UNLIMITED });
+        let memory = Memory::new(MemoryLimits { kept_buffers: MIB, ..MemoryLimits::UNLIMITED });
         let (peer, Accepted { mut frames, .. }) = connect(&memory).await;
         let _peer = send(peer, [frame_of(MIB - 4), frame_of(20_000)].concat());
         for _ in 0..2 {
@@ -304,8 +304,8 @@ mod tests {
     /// Peers that hold all the room and stand still do not keep others from being served.
     #[tokio::test]
     async fn a_frame_that_stands_still_loses_its_room_to_one_that_waits() {
-        let requests = RequestRoom { pool: MIB, reserve: MIB };
-        let memory = Memory::new(Room { usual: requests, large: requests, kept_buffers: 0, answers: MIB });
+        let requests = RequestLimits { pool: MIB, reserve: MIB };
+        let memory = Memory::new(MemoryLimits { usual: requests, large: requests, kept_buffers: 0, answers: MIB });
         let mut stalled = Vec::new();
         for _ in 0..2 {
             let (peer, mut accepted) = connect(&memory).await;
@@ -327,9 +327,9 @@ mod tests {
                 memory.expire(Duration::from_secs(second));
             }
             for (_, accepted) in stalled {
-                let Accepted { ended, frames, sender, seat, .. } = accepted;
+                let Accepted { ended, frames, sender, account, .. } = accepted;
                 assert_eq!(ended.await, Ok(Ended::Stalled));
-                drop((frames, sender, seat));
+                drop((frames, sender, account));
             }
         };
         while !memory.is_short() {

@@ -13,7 +13,7 @@ use ureq::http::Response;
 
 use crate::rest::Rest;
 
-const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
+const RESPONSE_BYTES_MAX: u64 = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a login waits for a fetch. It is longer than the default pause between two fetches.
 const WAIT_MAX: Duration = Duration::from_secs(15);
@@ -32,10 +32,10 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
     let client = Rest::for_provider(&endpoint.url, (&stores, ""), &endpoint.jvm)?.within(TIMEOUT);
 
     let (method, (authorization, form)) = (if request.is_some() { "POST" } else { "GET" }, request.unzip());
-    let sent = client.send(method, &endpoint.url, authorization, form, ANSWER_BYTES_MAX);
+    let sent = client.send(method, &endpoint.url, authorization, form, RESPONSE_BYTES_MAX);
     let response = sent.map_err(|reason| with_truststore(reason, "the JAAS option ssl.truststore.location"))?;
     match response.status().as_u16() {
-        status @ 400.. => Err(Failure::of_answer(status, response.body()).into()),
+        status @ 400.. => Err(Failure::from_response(status, response.body()).into()),
         300..400 => Err(Failure { reason: redirect(&response), is_retriable: false }.into()),
         _ => Ok(response.into_body()),
     }

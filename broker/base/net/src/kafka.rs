@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::PeerStream;
 
-const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The version of ApiVersions that shows all features.
 const API_VERSIONS: i16 = 4;
 
@@ -29,7 +29,7 @@ pub enum RequestError {
     Broken(#[from] io::Error),
     /// The answer has another correlation id.
     #[error("The node responded to a different request than the one that was sent")]
-    OtherAnswer,
+    UnexpectedResponse,
     /// The answer is malformed, or would take too much memory.
     #[error("The response cannot be read: {0}")]
     Unreadable(String),
@@ -104,7 +104,7 @@ impl Connection {
         let known = refused.api_keys.iter().find(|api| api.api_key == ApiVersionsRequest::KEY);
         let version = known.map_or(0, |api| api.max_version.clamp(0, API_VERSIONS));
         let request = if version < 3 { ApiVersionsRequest::default() } else { request };
-        self.ask(&request, version, silence).await
+        self.call(&request, version, silence).await
     }
 
     /// The newest version of a request that both sides speak, up to `highest`.
@@ -125,7 +125,7 @@ impl Connection {
     }
 
     /// Sends a request and waits for its answer.
-    pub async fn ask<R: Request>(
+    pub async fn call<R: Request>(
         &mut self,
         request: &R,
         version: i16,
@@ -136,7 +136,7 @@ impl Connection {
     }
 
     /// Sends a request whose body is encoded already, and returns the body of its answer without a check.
-    pub async fn ask_encoded(
+    pub async fn call_encoded(
         &mut self,
         key: i16,
         version: i16,
@@ -150,7 +150,7 @@ impl Connection {
     }
 
     /// The same for a flexible version of any API, also of one that only controllers serve.
-    pub async fn ask_flexible(
+    pub async fn call_flexible(
         &mut self,
         key: i16,
         version: i16,
@@ -198,10 +198,10 @@ impl Connection {
     }
 
     async fn receive_body(&mut self, id: i32, header_version: i16, silence: Duration) -> Result<Bytes, RequestError> {
-        let answer = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, silence).await?;
+        let answer = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, silence).await?;
         let mut answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
         if frame::parse_response_header(&mut answer, header_version).map_err(unreadable)? != id {
-            return Err(RequestError::OtherAnswer);
+            return Err(RequestError::UnexpectedResponse);
         }
         Ok(answer)
     }

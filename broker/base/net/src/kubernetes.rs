@@ -24,7 +24,7 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const SERVICE_ACCOUNT_VARIABLE: &str = "MILENA_SERVICE_ACCOUNT_DIR";
 
 /// A Secret has at most 1 MiB. This is enough for a list of several hundred pods.
-const ANSWER_BYTES_MAX: u64 = 16 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// Maximum characters of the server's text in an error.
 const MESSAGE_CHARS_MAX: usize = 1000;
 /// For a whole request, from the lookup of the host to the end of the answer.
@@ -119,7 +119,7 @@ impl Api {
             message: format!("no response from the Kubernetes API at {}: {error}", self.origin),
         };
         let mut response = response.map_err(failed)?;
-        let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+        let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec();
         if !response.status().is_success() {
             return Err(Error::of_refusal(response.status(), &body.unwrap_or_default()));
         }

@@ -35,11 +35,11 @@ mod tls;
 mod token;
 
 pub use activity::Activity;
-pub use budget::{RequestRoom, Room};
+pub use budget::{MemoryLimits, RequestLimits};
 pub use connector::{Connector, SaslClient};
 pub use frames::{Frame, FrameError, FrameReader};
 pub use listener::{Accepted, Incoming, Listener, ListenerError};
-pub use memory::{Ended, Memory, Seat};
+pub use memory::{Ended, Memory, MemoryAccount};
 pub use names::look_up;
 pub use peer::PeerStream;
 pub use reservation::Reservation;

@@ -12,7 +12,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::hosts::{Purpose, meaning};
-use crate::memory::{EndReceiver, Memory, Seat};
+use crate::memory::{EndReceiver, Memory, MemoryAccount};
 use crate::socket::{Listening, Socket as Connected, simulated};
 use crate::tls::{self, Session};
 use crate::{Activity, FrameReader, Sender};
@@ -79,7 +79,7 @@ pub struct Accepted {
     /// Tells when neither has moved a byte for long.
     pub activity: Activity,
     /// Its part of the memory that all connections share.
-    pub seat: Arc<Seat>,
+    pub account: Arc<MemoryAccount>,
     /// Tells when it must end for others.
     pub ended: EndReceiver,
     /// The address of ours that the peer reached: what an unset `advertised.listeners` answers with.
@@ -175,12 +175,12 @@ impl Incoming {
         let local = self.stream.local_address().unwrap_or_else(|_| SocketAddr::from(([0, 0, 0, 0], 0)));
         let (reader, writer) = self.stream.into_split();
         let activity = Activity::default();
-        let (seat, ended) = memory.enter(activity.clone());
+        let (account, ended) = memory.enter(activity.clone());
         Accepted {
-            frames: FrameReader::new(reader, self.tls.clone(), self.received, activity.clone(), Arc::clone(&seat)),
+            frames: FrameReader::new(reader, self.tls.clone(), self.received, activity.clone(), Arc::clone(&account)),
             sender: Sender::new(writer, self.tls, activity.clone()),
             activity,
-            seat,
+            account,
             ended,
             local: unmap(local),
         }

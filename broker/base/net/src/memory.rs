@@ -14,7 +14,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::Activity;
-use crate::budget::{Budget, FREE_BYTES, Room, SeatId};
+use crate::budget::{AccountId, Budget, FREE_BYTES, MemoryLimits};
 
 /// How often it is looked for peers that stand still, while somebody waits.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -31,8 +31,8 @@ pub struct Memory {
 #[derive(Debug)]
 struct Shared {
     budget: Budget,
-    waiting: BTreeMap<SeatId, Waker>,
-    ends: BTreeMap<SeatId, oneshot::Sender<Ended>>,
+    waiting: BTreeMap<AccountId, Waker>,
+    ends: BTreeMap<AccountId, oneshot::Sender<Ended>>,
 }
 
 /// Why a connection is ended from outside of its task.
@@ -41,13 +41,13 @@ pub enum Ended {
     /// It held memory that others waited for, and its peer stood still.
     Stalled,
     /// It makes room for a connection of a more important listener.
-    MadeRoom,
+    Evicted,
 }
 
 /// One connection's part of the memory. Gives everything back when it is dropped.
 #[derive(Debug)]
-pub struct Seat {
-    id: SeatId,
+pub struct MemoryAccount {
+    id: AccountId,
     memory: Arc<Memory>,
 }
 
@@ -56,7 +56,7 @@ pub type EndReceiver = oneshot::Receiver<Ended>;
 
 impl Memory {
     /// Memory with this much room.
-    pub fn new(room: Room) -> Arc<Self> {
+    pub fn new(room: MemoryLimits) -> Arc<Self> {
         let shared = Shared { budget: Budget::new(room), waiting: BTreeMap::new(), ends: BTreeMap::new() };
         Arc::new(Self {
             shared: Mutex::new(shared),
@@ -67,13 +67,13 @@ impl Memory {
     }
 
     /// A seat for a new connection, and how it learns that it must end.
-    pub(crate) fn enter(self: &Arc<Self>, activity: Activity) -> (Arc<Seat>, EndReceiver) {
+    pub(crate) fn enter(self: &Arc<Self>, activity: Activity) -> (Arc<MemoryAccount>, EndReceiver) {
         let (end, ended) = oneshot::channel();
         let mut shared = self.shared.lock();
         let id = shared.budget.enter(activity);
         shared.ends.insert(id, end);
         drop(shared);
-        (Arc::new(Seat { id, memory: Arc::clone(self) }), ended)
+        (Arc::new(MemoryAccount { id, memory: Arc::clone(self) }), ended)
     }
 
     /// The bytes that large requests and unsent answers hold now.
@@ -81,7 +81,7 @@ impl Memory {
         self.shared.lock().budget.used()
     }
 
-    /// Ends a connection by its [`Seat::id`].
+    /// Ends a connection by its [`MemoryAccount::id`].
     pub fn end(&self, id: u64, why: Ended) {
         let end = self.shared.lock().ends.remove(&id);
         if let Some(end) = end {
@@ -117,7 +117,7 @@ impl Memory {
         self.shared.lock().budget.is_short()
     }
 
-    fn change(&self, change: impl FnOnce(&mut Budget) -> Vec<SeatId>) {
+    fn change(&self, change: impl FnOnce(&mut Budget) -> Vec<AccountId>) {
         let mut shared = self.shared.lock();
         let served = change(&mut shared.budget);
         let wakers: Vec<Waker> = served.into_iter().filter_map(|id| shared.waiting.remove(&id)).collect();
@@ -131,7 +131,7 @@ impl Memory {
     }
 }
 
-impl Seat {
+impl MemoryAccount {
     /// What [`Memory::end`] calls this connection.
     pub fn id(&self) -> u64 {
         self.id
@@ -161,25 +161,25 @@ impl Seat {
     }
 
     /// Counts an answer of `bytes` until the value is dropped; small ones are free.
-    pub fn answering(self: &Arc<Self>, bytes: usize) -> Option<Answering> {
+    pub fn reserve_response(self: &Arc<Self>, bytes: usize) -> Option<ResponseReservation> {
         if bytes <= FREE_BYTES {
             return None;
         }
         self.memory.change(|budget| {
-            budget.answering(self.id, bytes);
+            budget.reserve_response(self.id, bytes);
             Vec::new()
         });
-        Some(Answering { seat: Arc::clone(self), bytes })
+        Some(ResponseReservation { account: Arc::clone(self), bytes })
     }
 
     /// Whether the answers that clients have not taken leave room for another.
-    pub fn has_room_for_an_answer(&self) -> bool {
+    pub fn has_response_memory(&self) -> bool {
         !self.memory.answers_full.load(Ordering::Relaxed)
     }
 
     /// Waits until the answers that clients have not taken leave room for another. Cancel-safe.
-    pub async fn room_for_an_answer(&self) {
-        if self.has_room_for_an_answer() {
+    pub async fn wait_for_response_memory(&self) {
+        if self.has_response_memory() {
             return;
         }
         let _waiting = Unanswered::new(&self.memory);
@@ -187,7 +187,7 @@ impl Seat {
         loop {
             let mut notified = std::pin::pin!(self.memory.answers_have_room.notified());
             notified.as_mut().enable();
-            if self.has_room_for_an_answer() {
+            if self.has_response_memory() {
                 return;
             }
             notified.await;
@@ -195,7 +195,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for MemoryAccount {
     fn drop(&mut self) {
         self.memory.change(|budget| budget.leave(self.id));
         let mut shared = self.memory.shared.lock();
@@ -207,37 +207,37 @@ impl Drop for Seat {
 /// The room of one received request.
 #[derive(Debug)]
 pub struct Held {
-    seat: Arc<Seat>,
+    account: Arc<MemoryAccount>,
 }
 
 impl Held {
-    pub(crate) fn new(seat: &Arc<Seat>) -> Self {
-        Self { seat: Arc::clone(seat) }
+    pub(crate) fn new(account: &Arc<MemoryAccount>) -> Self {
+        Self { account: Arc::clone(account) }
     }
 
     /// The request is at work: that it takes long is not its peer's doing, so it is never ended for standing still.
     pub fn at_work(&self) {
-        self.seat.memory.shared.lock().budget.at_work(self.seat.id);
+        self.account.memory.shared.lock().budget.at_work(self.account.id);
     }
 }
 
 impl Drop for Held {
     fn drop(&mut self) {
-        self.seat.memory.change(|budget| budget.release(self.seat.id));
+        self.account.memory.change(|budget| budget.release(self.account.id));
     }
 }
 
 /// An answer that its client has not taken yet.
 #[derive(Debug)]
-pub struct Answering {
-    seat: Arc<Seat>,
+pub struct ResponseReservation {
+    account: Arc<MemoryAccount>,
     bytes: usize,
 }
 
-impl Drop for Answering {
+impl Drop for ResponseReservation {
     fn drop(&mut self) {
-        self.seat.memory.change(|budget| {
-            budget.answered(self.seat.id, self.bytes);
+        self.account.memory.change(|budget| {
+            budget.answered(self.account.id, self.bytes);
             Vec::new()
         });
     }

@@ -40,7 +40,7 @@ impl<T: Bucket> Backend for T {
     fn size(&self, name: &str, bytes_max: u64) -> Result<u64, StoreError> {
         match run(async { Ok(self.client().head(&Path::parse(name)?).await?.size) }) {
             // The answer to HEAD has no body, so it does not tell a missing object from a missing bucket.
-            Err(error) if error.kind != Failure::NoAnswer => Ok(Backend::get(self, name, bytes_max)?.len() as u64),
+            Err(error) if error.kind != Failure::NoResponse => Ok(Backend::get(self, name, bytes_max)?.len() as u64),
             size => size,
         }
     }

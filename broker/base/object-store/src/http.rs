@@ -27,7 +27,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const IDLE_CONNECTIONS_MAX: usize = 16;
 /// Maximum size of a listing, or of another answer that is no object.
-const ANSWER_BYTES_MAX: u64 = 16 << 20;
+const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 const ERROR_BYTES_MAX: u64 = 64 << 10;
 
 /// An extension of a request: its answer is cut at this size.
@@ -105,7 +105,7 @@ impl Http {
         }
 
         let agent = if request.uri().scheme_str() == Some("https") { &self.encrypted } else { &self.plain };
-        let bytes_max = request.extensions().get::<BytesMax>().map_or(ANSWER_BYTES_MAX, |it| it.0);
+        let bytes_max = request.extensions().get::<BytesMax>().map_or(RESPONSE_BYTES_MAX, |it| it.0);
         let has_body = !body.is_empty() || ["PUT", "POST"].contains(&request.method().as_str());
         let response = if has_body { agent.run(request.map(|()| body)) } else { agent.run(request) };
 
@@ -147,7 +147,7 @@ pub(super) fn classified(text: &str, is_not_found: bool) -> StoreError {
     } else if is_not_found {
         Failure::NotFound
     } else if text.contains("HTTP error") {
-        Failure::NoAnswer
+        Failure::NoResponse
     } else {
         Failure::Other
     };

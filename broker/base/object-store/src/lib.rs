@@ -37,25 +37,25 @@ const DELETES_MAX: usize = 1_000;
 static REPLACEMENT: OnceLock<Arc<dyn Store>> = OnceLock::new();
 
 /// The outcome of a request.
-pub type Answer<T> = BoxFuture<'static, Result<T, StoreError>>;
+pub type StoreFuture<T> = BoxFuture<'static, Result<T, StoreError>>;
 /// Chooses among the objects of a listing, by their names and sizes.
 pub type Filter = Box<dyn Fn(&str, u64) -> bool + Send>;
 
 /// Objects by name. A name is written again only after its object was lost, and can be read and listed as soon as its write has succeeded.
 pub trait Store: Send + Sync + Debug {
     /// Writes an object to stable storage.
-    fn put(&self, name: String, bytes: Bytes) -> Answer<()>;
+    fn put(&self, name: String, bytes: Bytes) -> StoreFuture<()>;
     /// Reads an object. A longer one is cut at `bytes_max`.
-    fn get(&self, name: String, bytes_max: u64) -> Answer<Bytes>;
+    fn get(&self, name: String, bytes_max: u64) -> StoreFuture<Bytes>;
     /// The size of an object. A larger one than `bytes_max` may seem to have that size.
-    fn size(&self, name: String, bytes_max: u64) -> Answer<u64> {
+    fn size(&self, name: String, bytes_max: u64) -> StoreFuture<u64> {
         let bytes = self.get(name, bytes_max);
         Box::pin(async move { Ok(bytes.await?.len() as u64) })
     }
     /// At most `most` of the `wanted` names below `prefix`, which ends with a slash. They come without the prefix.
-    fn list(&self, prefix: String, wanted: Filter, most: usize) -> Answer<Vec<String>>;
+    fn list(&self, prefix: String, wanted: Filter, most: usize) -> StoreFuture<Vec<String>>;
     /// Removes objects. A missing one is no error, and a refused one does not keep the others.
-    fn delete(&self, names: Vec<String>) -> Answer<()>;
+    fn delete(&self, names: Vec<String>) -> StoreFuture<()>;
     /// How many objects one call of [`Self::delete`] can remove within [`REQUEST_TIMEOUT`].
     fn deletes_max(&self) -> usize {
         DELETES_MAX
@@ -82,7 +82,7 @@ pub enum Failure {
     /// The bucket or the directory does not exist.
     NoBucket,
     /// The store cannot be reached, or does not answer in time.
-    NoAnswer,
+    NoResponse,
     /// Anything else.
     Other,
 }
@@ -152,7 +152,7 @@ impl OnThreads {
     fn run<T: Send + 'static>(
         &self,
         request: impl FnOnce(&dyn Backend) -> Result<T, StoreError> + Send + 'static,
-    ) -> Answer<T> {
+    ) -> StoreFuture<T> {
         let (backend, threads) = (Arc::clone(&self.backend), Arc::clone(&self.threads));
         Box::pin(async move {
             let (permit, (done, outcome)) = (threads.acquire_owned().await, oneshot::channel());
@@ -170,22 +170,22 @@ impl OnThreads {
 }
 
 impl Store for OnThreads {
-    fn put(&self, name: String, bytes: Bytes) -> Answer<()> {
+    fn put(&self, name: String, bytes: Bytes) -> StoreFuture<()> {
         self.run(move |backend| {
             milena_system::lower_priority_of_thread();
             backend.put(&name, bytes)
         })
     }
 
-    fn get(&self, name: String, bytes_max: u64) -> Answer<Bytes> {
+    fn get(&self, name: String, bytes_max: u64) -> StoreFuture<Bytes> {
         self.run(move |backend| backend.get(&name, bytes_max))
     }
 
-    fn size(&self, name: String, bytes_max: u64) -> Answer<u64> {
+    fn size(&self, name: String, bytes_max: u64) -> StoreFuture<u64> {
         self.run(move |backend| backend.size(&name, bytes_max))
     }
 
-    fn list(&self, prefix: String, wanted: Filter, most: usize) -> Answer<Vec<String>> {
+    fn list(&self, prefix: String, wanted: Filter, most: usize) -> StoreFuture<Vec<String>> {
         self.run(move |backend| {
             let mut names = Vec::new();
             backend.list(&prefix, &mut |name, size| {
@@ -196,7 +196,7 @@ impl Store for OnThreads {
         })
     }
 
-    fn delete(&self, names: Vec<String>) -> Answer<()> {
+    fn delete(&self, names: Vec<String>) -> StoreFuture<()> {
         self.run(move |backend| backend.delete(&names))
     }
 

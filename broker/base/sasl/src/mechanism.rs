@@ -58,7 +58,7 @@ impl Identity {
 
 /// Why a mechanism refuses a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum MechanismError {
     /// The client gets this text.
     Told(String),
     /// Only the log gets this text. The client is told that its credentials are invalid.
@@ -69,18 +69,18 @@ pub(crate) enum Refusal {
     Both(String, &'static str),
 }
 
-impl Refusal {
+impl MechanismError {
     pub(crate) fn failed(reason: &str) -> Self {
         Self::Told(format!("Authentication failed: {reason}"))
     }
 }
 
 /// A client cannot act for another user (CVE-2017-12610).
-pub(crate) fn check_authorization_id(requested: &str, user: &str) -> Result<(), Refusal> {
+pub(crate) fn check_authorization_id(requested: &str, user: &str) -> Result<(), MechanismError> {
     if requested.is_empty() || requested == user {
         return Ok(());
     }
-    Err(Refusal::failed("Client requested an authorization id that is different from username"))
+    Err(MechanismError::failed("Client requested an authorization id that is different from username"))
 }
 
 /// Splits `n,[a=<authorization id>],<rest>` (RFC 5801, without channel binding). An absent id is empty.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::mechanism::{Identity, Refusal, check_authorization_id};
+use crate::mechanism::{Identity, MechanismError, check_authorization_id};
 use crate::secret::Secret;
 
 /// The client's only message.
@@ -11,21 +11,24 @@ pub(crate) fn message(user: &str, password: &Secret) -> String {
 }
 
 /// Checks it against the passwords of all users.
-pub(crate) fn check(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<Identity, Refusal> {
+pub(crate) fn check(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<Identity, MechanismError> {
     let message = String::from_utf8_lossy(message);
     let parts: Vec<&str> = message.splitn(4, '\0').collect();
     let [authorization_id, user, password] = parts[..] else {
-        return Err(Refusal::Told(format!("Invalid SASL/PLAIN response: expected 3 tokens, got {}", parts.len())));
+        return Err(MechanismError::Told(format!(
+            "Invalid SASL/PLAIN response: expected 3 tokens, got {}",
+            parts.len()
+        )));
     };
     if user.is_empty() {
-        return Err(Refusal::failed("username not specified"));
+        return Err(MechanismError::failed("username not specified"));
     }
     if password.is_empty() {
-        return Err(Refusal::failed("password not specified"));
+        return Err(MechanismError::failed("password not specified"));
     }
     // An unknown user takes as long as a known one. The empty password was refused above.
     if !users.get(user).unwrap_or(&Secret::default()).matches(password.as_bytes()) {
-        return Err(Refusal::failed("Invalid username or password"));
+        return Err(MechanismError::failed("Invalid username or password"));
     }
     check_authorization_id(authorization_id, user)?;
     Ok(Identity::user(user))

@@ -22,7 +22,7 @@ use milena_protocol::principal::Principal;
 
 use crate::frames::{self, AUTHENTICATE, HANDSHAKE};
 use crate::kerberos::server::{Candidate, Step};
-use crate::mechanism::{Identity, Mechanism, Refusal};
+use crate::mechanism::{Identity, Mechanism, MechanismError};
 use crate::oauth::{Rejection, UNKNOWN_KEY};
 use crate::plain;
 use crate::scram::random_text;
@@ -172,8 +172,8 @@ impl ServerExchange {
         message: &[u8],
         image: &MetadataImage,
         now_ms: i64,
-    ) -> Result<(Bytes, Progress), Refusal> {
-        let kerberos = |step: Result<Step, String>| match step.map_err(Refusal::Kerberos)? {
+    ) -> Result<(Bytes, Progress), MechanismError> {
+        let kerberos = |step: Result<Step, String>| match step.map_err(MechanismError::Kerberos)? {
             Step::Challenge(answer, candidate) => Ok((answer.into(), Progress::Awaits(Awaited::Kerberos(candidate)))),
             Step::Done(identity) => Ok((Bytes::new(), Progress::Done(self.session(enabled, &identity, now_ms)?))),
         };
@@ -191,17 +191,17 @@ impl ServerExchange {
                     return Ok((rejection.json.clone().into(), Progress::Awaits(Awaited::Confirmation(rejection))));
                 }
             },
-            (Awaited::Confirmation(Rejection { json, reason }), _) => return Err(Refusal::Both(json, reason)),
+            (Awaited::Confirmation(Rejection { json, reason }), _) => return Err(MechanismError::Both(json, reason)),
             (Awaited::First, Check::Gssapi(acceptor)) => return kerberos(acceptor.accept(message)),
             (Awaited::Kerberos(candidate), _) => return kerberos(candidate.receive(message)),
         };
         Ok((answer.into(), Progress::Done(self.session(enabled, &identity, now_ms)?)))
     }
 
-    fn session(&self, enabled: &Enabled, identity: &Identity, now_ms: i64) -> Result<Session, Refusal> {
+    fn session(&self, enabled: &Enabled, identity: &Identity, now_ms: i64) -> Result<Session, MechanismError> {
         let principal = Principal::user(&identity.user);
         if let Some(previous) = self.previous.as_ref().filter(|previous| previous.principal != principal) {
-            return Err(Refusal::Told(format!(
+            return Err(MechanismError::Told(format!(
                 "Cannot change principals during re-authentication from User.{:.1000}: User.{:.1000}",
                 previous.principal.name(),
                 principal.name()
@@ -218,7 +218,7 @@ impl ServerExchange {
         &mut self,
         head: Option<&RequestHead>,
         enabled: Arc<Enabled>,
-        outcome: Result<(Bytes, Progress), Refusal>,
+        outcome: Result<(Bytes, Progress), MechanismError>,
     ) -> ServerStep {
         let framed = |message: Bytes, lifetime: Option<Duration>| {
             let Some(head) = head else { return message };
@@ -253,17 +253,17 @@ impl ServerExchange {
     }
 
     /// The text for the log, and the one for the client.
-    fn texts(&self, mechanism: Mechanism, refusal: Refusal) -> (String, String) {
+    fn texts(&self, mechanism: Mechanism, refusal: MechanismError) -> (String, String) {
         let invalid = format!(
             "Authentication failed during {} due to invalid credentials with SASL mechanism {}",
             if self.previous.is_some() { "re-authentication" } else { "authentication" },
             mechanism.name()
         );
         match refusal {
-            Refusal::Told(text) => (text.clone(), text),
-            Refusal::Hidden(reason) => (format!("{invalid}: {reason}"), invalid),
-            Refusal::Kerberos(reason) => (format!("{invalid}: {reason:.1000}"), invalid),
-            Refusal::Both(text, reason) => (format!("{invalid}: {reason}"), text),
+            MechanismError::Told(text) => (text.clone(), text),
+            MechanismError::Hidden(reason) => (format!("{invalid}: {reason}"), invalid),
+            MechanismError::Kerberos(reason) => (format!("{invalid}: {reason:.1000}"), invalid),
+            MechanismError::Both(text, reason) => (format!("{invalid}: {reason}"), text),
         }
     }
 }

@@ -19,7 +19,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a server or a controller may take to accept a connection: Kafka's `socket.connection.setup.timeout.ms`.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Twice the `jute.maxbuffer` of Kafka's client. The list of all topics is one answer.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// Half of the `globalOutstandingLimit` at which a server throttles all its clients.
 const REQUESTS_UNDER_WAY_MAX: usize = 500;
 
@@ -87,7 +87,7 @@ impl Session {
             }
 
             let Some((xid, path)) = under_way.pop_front() else { return Ok(()) };
-            let frame = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, SESSION_TIMEOUT).await?;
+            let frame = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, SESSION_TIMEOUT).await?;
             let frame = frame.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
             if let Some(body) = body_of(frame, xid, &format!("{chroot}{path}"))? {
                 take(path, body)?;
@@ -159,7 +159,7 @@ fn body_of(frame: Bytes, xid: i32, path: &str) -> Result<Option<Bytes>, Error> {
 async fn exchange(stream: &mut PeerStream, request: &[u8]) -> io::Result<Bytes> {
     let answer = async {
         stream.send(request).await?;
-        stream.receive(ANSWER_BYTES_MAX).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+        stream.receive(RESPONSE_BYTES_MAX).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     };
     timeout(SESSION_TIMEOUT, answer).await?
 }

@@ -19,7 +19,7 @@ pub async fn alive(client: &mut Client) -> Result<BTreeMap<i32, Node>, Error> {
 
 /// The log dirs of a broker, with all their partitions.
 pub async fn log_dirs(client: &mut Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>, Error> {
-    let answer = client.ask(To::Node(broker), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
+    let answer = client.call(To::Node(broker), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
     check(answer.error_code, None).map(|()| answer.results)
 }
 
@@ -27,7 +27,7 @@ pub async fn log_dirs(client: &mut Client, broker: i32) -> Result<Vec<DescribeLo
 pub async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
     let done = client.operation("unregisterBroker", async |client| {
         let request = UnregisterBrokerRequest::default().with_broker_id(id.into());
-        let answer = client.ask(To::Controller, |_| request).await?;
+        let answer = client.call(To::Controller, |_| request).await?;
         check(answer.error_code, answer.error_message.as_ref())
     });
     done.await
@@ -37,7 +37,7 @@ pub async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
 pub async fn unregister_controller(client: &mut Client, id: i32) -> Result<(), Error> {
     let done = client.operation("unregisterController", async |client| {
         let answer =
-            client.ask(To::Controller, |_| UnregisterControllerRequest::default().with_controller_id(id)).await?;
+            client.call(To::Controller, |_| UnregisterControllerRequest::default().with_controller_id(id)).await?;
         check(answer.error_code, answer.error_message.as_ref())
     });
     done.await
@@ -50,7 +50,7 @@ pub async fn remove_voter(client: &mut Client, id: i32, directory_id: Uuid) -> R
             .with_cluster_id(None)
             .with_voter_id(id)
             .with_voter_directory_id(directory_id);
-        let answer = client.ask(To::Controller, |_| request).await?;
+        let answer = client.call(To::Controller, |_| request).await?;
         check(answer.error_code, answer.error_message.as_ref())
     });
     done.await

@@ -34,7 +34,7 @@ pub async fn list(client: &mut Client, states: &[&str], types: &[&str]) -> Resul
             let request = if version < 4 { request } else { request.with_states_filter(texts(states)) };
             if version < 5 { request } else { request.with_types_filter(texts(types)) }
         };
-        let answer = client.ask(To::Node(broker), request).await?;
+        let answer = client.call(To::Node(broker), request).await?;
         check(answer.error_code, None)?;
         check_filters(used_version, states, types)?;
         groups.extend(answer.groups);
@@ -120,7 +120,7 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
 
 async fn describe_new(client: &mut Client, coordinator: i32, id: &str) -> Result<Group, Error> {
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(id).into()]);
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let answer = client.call(To::Node(coordinator), |_| request).await?;
     let row = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
     check(row.error_code, row.error_message.as_ref())?;
     let partitions = |assignment: &Assignment| {
@@ -152,7 +152,7 @@ async fn describe_new(client: &mut Client, coordinator: i32, id: &str) -> Result
 
 async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Result<Group, Error> {
     let request = DescribeGroupsRequest::default().with_groups(vec![text(id).into()]);
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let answer = client.call(To::Node(coordinator), |_| request).await?;
     let row = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
     check(row.error_code, row.error_message.as_ref())?;
     let protocol = &*row.protocol_type;
@@ -183,7 +183,7 @@ async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Re
 pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let request = DeleteGroupsRequest::default().with_groups_names(vec![text(id).into()]);
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let answer = client.call(To::Node(coordinator), |_| request).await?;
     answer.results.iter().try_for_each(|row| check(row.error_code, None))
 }
 
@@ -246,7 +246,7 @@ async fn fetch_offsets(client: &mut Client, id: &str, require_stable: bool) -> R
         let group = OffsetFetchRequestGroup::default().with_group_id(text(id).into()).with_topics(None);
         request.with_groups(vec![group])
     };
-    let answer = client.ask(To::Node(coordinator), request).await?;
+    let answer = client.call(To::Node(coordinator), request).await?;
     check(answer.error_code, None)?;
     let mut offsets = BTreeMap::new();
     let mut add = |topic: &str, partition: i32, offset: i64, epoch: i32, error: i16| {
@@ -283,7 +283,7 @@ async fn fetch_offsets(client: &mut Client, id: &str, require_stable: bool) -> R
 pub async fn commit(client: &mut Client, id: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let positions = offsets.iter().map(|(partition, offset)| (partition.clone(), Committed::at(*offset))).collect();
-    check_commit(&client.ask(To::Node(coordinator), |_| commit_request(id, &positions)).await?)
+    check_commit(&client.call(To::Node(coordinator), |_| commit_request(id, &positions)).await?)
 }
 
 /// An OffsetCommit request that names no member.

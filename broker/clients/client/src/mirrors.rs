@@ -38,7 +38,7 @@ impl Client {
             let message =
                 format!("Broker {broker} does not report the mirror state of its partitions and groups: {error}");
             for mirror in &mut mirrors {
-                mirror.troubles.push(Trouble { topic: None, group: None, message: message.clone() });
+                mirror.errors.push(MirrorError { topic: None, group: None, message: message.clone() });
                 mirror.group_list = Some(Comparison::NotSeen(message.clone()));
             }
         }
@@ -49,7 +49,7 @@ impl Client {
     ///
     /// # Errors
     /// The broker refuses. `UnsupportedVersionException` if it is a Kafka or an older Milena.
-    pub async fn ask_about_mirrors(&mut self, request: &Request) -> Result<Answer, Error> {
+    pub async fn call_mirror_api(&mut self, request: &Request) -> Result<Response, Error> {
         let request = encode(request, self.settings().operation_timeout)?;
         decode(self.ask_own(To::Any, &request).await?.ok_or_else(unsupported)?)
     }
@@ -83,7 +83,7 @@ fn encode(request: &Request, time: Duration) -> Result<OwnRequest, Error> {
     Ok(OwnRequest { key: KEY, body, milena_version: MILENA_VERSION, time })
 }
 
-fn decode(body: Bytes) -> Result<Answer, Error> {
+fn decode(body: Bytes) -> Result<Response, Error> {
     let unreadable =
         |why: String| Error::local("InvalidRequestException", format!("The response cannot be read: {why}"));
     let (code, rest) = body.split_first_chunk().ok_or_else(|| unreadable("it is empty".to_owned()))?;
@@ -102,7 +102,7 @@ fn grouped<K: Ord, T>(values: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K
     groups.into_values().collect()
 }
 
-fn merge(answers: Vec<Answer>) -> Vec<Mirror> {
+fn merge(answers: Vec<Response>) -> Vec<Mirror> {
     let views = answers.into_iter().flat_map(|answer| answer.mirrors);
     grouped(views, |mirror| mirror.name.clone()).into_iter().filter_map(merge_mirror).collect()
 }
@@ -111,18 +111,18 @@ fn merge_mirror(mut views: Vec<Mirror>) -> Option<Mirror> {
     let mut mirror = views.pop()?;
     for view in views {
         mirror.topics.extend(view.topics);
-        mirror.troubles.extend(view.troubles);
+        mirror.errors.extend(view.errors);
         mirror.groups.extend(view.groups);
         mirror.missing_users.extend(view.missing_users);
         mirror.diverged.extend(view.diverged);
         mirror.group_list = mirror.group_list.max(view.group_list);
         mirror.acls = mirror.acls.max(view.acls);
-        mirror.sets_aside &= view.sets_aside;
+        mirror.quarantines &= view.quarantines;
     }
 
     mirror.topics = grouped(mirror.topics, |topic| topic.name.clone()).into_iter().filter_map(merge_topic).collect();
-    mirror.troubles.sort();
-    mirror.troubles.dedup();
+    mirror.errors.sort();
+    mirror.errors.dedup();
     mirror.groups.sort_by_key(|group| (group.name.clone(), group.age_ms));
     mirror.groups.dedup_by(|older, newer| older.name == newer.name);
     mirror.diverged.sort_by(|one, other| one.topic.cmp(&other.topic));
@@ -156,14 +156,14 @@ mod tests {
     use super::*;
 
     /// A broker's view of one topic, with the end of each partition that it leads.
-    fn view(state: State, ends: &[Option<i64>]) -> Answer {
+    fn view(state: State, ends: &[Option<i64>]) -> Response {
         let partition = |(index, end): (i32, &Option<i64>)| {
             let progress = end.map(|end| Progress { end, ..Progress::default() });
             Partition { index, progress, ..Partition::default() }
         };
         let topic = Topic { state, partitions: (0..).zip(ends).map(partition).collect(), ..Topic::default() };
-        let mirror = Mirror { topics: vec![topic], troubles: vec![Trouble::default()], ..Mirror::default() };
-        Answer { topics: Vec::new(), mirrors: vec![mirror] }
+        let mirror = Mirror { topics: vec![topic], errors: vec![MirrorError::default()], ..Mirror::default() };
+        Response { topics: Vec::new(), mirrors: vec![mirror] }
     }
 
     #[test]
@@ -180,7 +180,7 @@ mod tests {
     fn an_error_has_the_message_of_the_broker() {
         assert_eq!(decode(Bytes::from_static(b"\0\x2ano such mirror")), Err(Error::new(42, Some("no such mirror"))));
         assert_eq!(decode(Bytes::from_static(b"\0\x1f")), Err(Error::new(31, None)));
-        assert_eq!(decode(Bytes::from_static(b"\0\0{}")), Ok(Answer::default()));
+        assert_eq!(decode(Bytes::from_static(b"\0\0{}")), Ok(Response::default()));
         assert!(decode(Bytes::from_static(b"\0")).is_err());
     }
 }

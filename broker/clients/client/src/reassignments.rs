@@ -37,7 +37,7 @@ pub struct Reassignment {
 pub async fn ongoing(client: &mut Client) -> Result<Ongoing, Error> {
     let listed = client.operation("listPartitionReassignments", async |client| {
         let answer =
-            client.ask(To::Controller, |_| ListPartitionReassignmentsRequest::default().with_topics(None)).await?;
+            client.call(To::Controller, |_| ListPartitionReassignmentsRequest::default().with_topics(None)).await?;
         check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.topics)
     });
     let mut ongoing = Ongoing::new();
@@ -104,7 +104,7 @@ pub async fn alter(
     request: AlterPartitionReassignmentsRequest,
 ) -> Result<Vec<(TopicPartition, Error)>, Error> {
     let altered = client.operation("alterPartitionReassignments", async |client| {
-        let answer = client.ask(To::Controller, |_| request.clone()).await?;
+        let answer = client.call(To::Controller, |_| request.clone()).await?;
         check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.responses)
     });
     let topics = altered.await?;
@@ -133,7 +133,7 @@ pub async fn elect_leaders(
     });
     let request =
         ElectLeadersRequest::default().with_election_type(kind).with_topic_partitions(topics).with_timeout_ms(30_000);
-    let answer = client.ask(To::Controller, |_| request).await?;
+    let answer = client.call(To::Controller, |_| request).await?;
     check(answer.error_code, None)?;
     let rows = answer.replica_election_results.iter().flat_map(|topic| {
         topic.partition_result.iter().map(|row| {

@@ -33,7 +33,7 @@ pub struct SharePosition {
 pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let request = ShareGroupDescribeRequest::default().with_group_ids(vec![text(id).into()]);
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let answer = client.call(To::Node(coordinator), |_| request).await?;
     let row = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
     check(row.error_code, row.error_message.as_ref())?;
 
@@ -66,7 +66,7 @@ pub async fn positions(client: &mut Client, id: &str) -> Result<BTreeMap<TopicPa
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let request = DescribeShareGroupOffsetsRequest::default()
         .with_groups(vec![RequestedGroup::default().with_group_id(text(id).into()).with_topics(None)]);
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let answer = client.call(To::Node(coordinator), |_| request).await?;
 
     let mut positions = BTreeMap::new();
     for group in answer.groups {
@@ -100,7 +100,7 @@ pub async fn set_start_offsets(
     let request = AlterShareGroupOffsetsRequest::default().with_group_id(text(id).into()).with_topics(topics);
 
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let answer = client.call(To::Node(coordinator), |_| request).await?;
     check(answer.error_code, answer.error_message.as_ref()).map_err(|error| not_altered(error, offsets.keys()))?;
 
     let mut refused = BTreeMap::new();
@@ -132,7 +132,7 @@ pub async fn delete_offsets(
         .with_topics(topics.iter().map(topic).collect());
 
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let answer = client.call(To::Node(coordinator), |_| request).await?;
     check(answer.error_code, answer.error_message.as_ref())?;
     let rows = answer.responses.iter();
     Ok(rows.map(|row| (row.topic_name.to_string(), check(row.error_code, row.error_message.as_ref()))).collect())

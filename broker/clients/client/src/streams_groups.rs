@@ -37,7 +37,7 @@ pub async fn describe_topology(client: &mut Client, id: &str) -> Result<StreamsG
 async fn ask(client: &mut Client, id: &str, mut request: StreamsGroupDescribeRequest) -> Result<StreamsGroup, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     request.group_ids.push(id.into());
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let answer = client.call(To::Node(coordinator), |_| request).await?;
     let described = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
     check_text(described.error_code, described.error_message.as_deref())?;
     Ok(StreamsGroup { coordinator, described })

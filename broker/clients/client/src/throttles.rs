@@ -101,7 +101,7 @@ pub async fn try_to_alter(
     let resource = AlterConfigsResource::default().with_resource_type(resource_type).with_resource_name(name);
     let request =
         IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(configs.collect())]);
-    let rows = client.ask(to, |_| request).await?.responses;
+    let rows = client.call(to, |_| request).await?.responses;
     rows.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 

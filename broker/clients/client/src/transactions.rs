@@ -37,7 +37,7 @@ pub async fn list(client: &mut Client, filter: &Filter<'_>) -> Result<Vec<[Strin
             let request = if version < 1 { request } else { request.with_duration_filter(filter.duration_ms) };
             if version < 2 { request } else { request.with_transactional_id_pattern(filter.pattern.map(text)) }
         };
-        let answer = client.ask(To::Node(broker), request).await?;
+        let answer = client.call(To::Node(broker), request).await?;
         check(answer.error_code, None)?;
         rows.extend(answer.transaction_states.iter().map(|state| {
             let (id, state_name) = (state.transactional_id.to_string(), state.transaction_state.to_string());
@@ -52,7 +52,7 @@ pub async fn list(client: &mut Client, filter: &Filter<'_>) -> Result<Vec<[Strin
 pub async fn describe(client: &mut Client, id: &str) -> Result<(i32, TransactionState), Error> {
     let coordinator = client.coordinator(Coordinated::Transaction, id).await?;
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
-    let mut answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let mut answer = client.call(To::Node(coordinator), |_| request).await?;
     let state = answer.transaction_states.pop().filter(|state| state.error_code != ID_NOT_FOUND);
     let state = state.ok_or_else(|| {
         let why = "failed because the ID could not be found";
@@ -85,7 +85,7 @@ pub async fn producers(client: &mut Client, of: &[TopicPartition], broker: Optio
             TopicRequest::default().with_name(topic_name(name)).with_partition_indexes(indexes)
         };
         let request = DescribeProducersRequest::default().with_topics(topics.into_iter().map(topic).collect());
-        for topic in client.ask(To::Node(broker), |_| request).await?.topics {
+        for topic in client.call(To::Node(broker), |_| request).await?.topics {
             for row in topic.partitions {
                 check(row.error_code, row.error_message.as_ref())?;
                 let mut producers = row.active_producers;

@@ -135,7 +135,7 @@ impl Oidc {
             ("redirect_uri", &format!("{link}{CALLBACK}")),
             ("code_verifier", &derived("verifier", secret)),
         ];
-        let tokens = provider.tokens(&provider.ask(&form).await?, Some(&derived("nonce", secret))).await?;
+        let tokens = provider.tokens(&provider.call(&form).await?, Some(&derived("nonce", secret))).await?;
         Ok(Grant::begin(provider, tokens))
     }
 }

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 const REQUESTS_AT_ONCE: usize = 4;
-const ANSWER_BYTES_MAX: u64 = 16 << 20;
+const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 
 /// The keys of the console, without `console.`.
 pub(crate) type Properties = BTreeMap<String, String>;
@@ -51,7 +51,7 @@ impl Service {
             let rest = self.rest.within(deadline.saturating_duration_since(Instant::now()));
             let sent = spawn_blocking(move || {
                 let _turn = turn;
-                let answer = rest.send(method, &url, authorization.as_deref(), body.as_deref(), ANSWER_BYTES_MAX)?;
+                let answer = rest.send(method, &url, authorization.as_deref(), body.as_deref(), RESPONSE_BYTES_MAX)?;
                 Ok((answer.status().as_u16(), serde_json::from_slice(answer.body()).unwrap_or_default()))
             });
             sent.await.map_err(|error| error.to_string())?

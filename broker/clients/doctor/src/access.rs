@@ -75,7 +75,7 @@ pub(crate) async fn examine(client: &mut Client, principal: &str, application: &
 /// Checks the permissions that an admin tool, such as the doctor, needs on the cluster.
 pub(crate) async fn examine_cluster(client: &mut Client, principal: &str, report: &mut Report) {
     let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let allowed = client.ask(To::Any, |_| request).await.and_then(|answer| {
+    let allowed = client.call(To::Any, |_| request).await.and_then(|answer| {
         check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.cluster_authorized_operations)
     });
 
@@ -118,7 +118,7 @@ async fn topic_access(client: &mut Client, name: &str) -> Result<TopicAccess, Er
             .with_allow_auto_topic_creation(false)
             .with_include_topic_authorized_operations(true)
     };
-    let answer = client.ask(To::Any, request).await?;
+    let answer = client.call(To::Any, request).await?;
 
     let row = answer.topics.first().ok_or_else(|| Error::new(code::UNSUPPORTED_VERSION, None))?;
     match row.error_code {
@@ -135,13 +135,13 @@ async fn may_read_group(client: &mut Client, group: &str) -> Result<bool, Error>
         .with_group_id(text(group).into())
         .with_member_id(text(CLIENT_ID))
         .with_generation_id(-1);
-    Ok(client.ask(To::Any, |_| request).await?.error_code != GROUP_AUTHORIZATION_FAILED)
+    Ok(client.call(To::Any, |_| request).await?.error_code != GROUP_AUTHORIZATION_FAILED)
 }
 
 /// Asks any broker, which checks authorization first. InitProducerId would fence the running producer.
 async fn may_describe_transactions(client: &mut Client, id: &str) -> Result<bool, Error> {
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
-    let states = client.ask(To::Any, |_| request).await?.transaction_states;
+    let states = client.call(To::Any, |_| request).await?.transaction_states;
     Ok(states.iter().all(|state| state.error_code != TRANSACTIONAL_ID_AUTHORIZATION_FAILED))
 }
 

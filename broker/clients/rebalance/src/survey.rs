@@ -172,7 +172,8 @@ pub(crate) async fn configs(
         .with_resource_type(4)
         .with_resource_name(text(&id.to_string()))
         .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()));
-    let answer = client.ask(To::Node(id), |_| DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
+    let answer =
+        client.call(To::Node(id), |_| DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
     answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))?;
     Ok(answer.results.into_iter().flat_map(|row| row.configs).filter(|entry| keys.contains(&&*entry.name)).collect())
 }

@@ -131,7 +131,7 @@ async fn throttled(client: &mut Client) -> Result<Throttled, Error> {
                 .with_configuration_keys(Some(vec![text(LEADER_REPLICAS), text(FOLLOWER_REPLICAS)]))
         });
         let request = DescribeConfigsRequest::default().with_resources(resources.collect());
-        client.ask(To::Any, |_| request).await
+        client.call(To::Any, |_| request).await
     });
 
     // A topic that is deleted, or that this user may not see, has no entries.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use milena_client::records::Batch;
 use milena_protocol::{TopicPartition, control_record::ControlRecordType};
-use milena_storage::aside::{Aside, Fate, Sieve};
+use milena_storage::quarantine::{Fate, Quarantined, Sieve};
 
 use crate::{
     segment::Segment,
@@ -19,7 +19,7 @@ use sink::Sink;
 #[derive(Debug)]
 pub struct Export {
     /// Entries of the list, in its order.
-    pub entries: Vec<Aside>,
+    pub entries: Vec<Quarantined>,
     /// Where the records go.
     pub destination: Destination,
     /// Replaces the offset that an entry has noted.
@@ -80,7 +80,7 @@ impl Export {
     /// Each directory is a log. So are all single files of a partition.
     fn logs(&self) -> Result<Vec<Log>, End> {
         let (mut dirs, mut files) = (Vec::<Log>::new(), Vec::<Log>::new());
-        for Aside { path, segments, partition, own_from, .. } in &self.entries {
+        for Quarantined { path, segments, partition, own_from, .. } in &self.entries {
             let partition = partition
                 .clone()
                 .ok_or_else(|| End::failed(format!("Cannot determine the partition of {}", path.display())))?;
@@ -141,7 +141,7 @@ impl Log {
         let (mut sieve, mut number) = (Sieve::new(self.from), 0);
         for path in &self.segments {
             let (mut segment, mut position) = (Segment::open(path)?, 0);
-            let damaged = |position| {
+            let corrupt = |position| {
                 End::failed(format!(
                     "{} is corrupt at position {position}. Nothing was exported; use --print to view the records.",
                     path.display()
@@ -149,13 +149,13 @@ impl Log {
             };
             while let Some(batch) = segment.batch_at(position)? {
                 if !batch.crc_is_valid() {
-                    return Err(damaged(position));
+                    return Err(corrupt(position));
                 }
                 sieve.note(number, &batch.header(), marker(&batch)?);
                 (number, position) = (number + 1, position + batch.header().size_in_bytes() as u64);
             }
             if position < segment.length && Some(path) != self.segments.last() {
-                return Err(damaged(position));
+                return Err(corrupt(position));
             }
         }
         Ok(sieve)

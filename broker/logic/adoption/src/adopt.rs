@@ -18,12 +18,12 @@ use milena_metadata::{ConfigResourceType, MetadataImage, Record};
 use crate::kraft::KraftLog;
 use crate::names::Names;
 use crate::release::KAFKA_4_1;
-use crate::{Findings, OWN_FEATURES, Refusal};
+use crate::{Blocker, Findings, OWN_FEATURES};
 pub use dirs::{changed_effects, check_dirs};
 pub use report::report;
 
 /// Checks Kafka's image, and returns the one that Milena begins with. It has no `Cluster` record. Pure.
-pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Refusal>> {
+pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Blocker>> {
     let kafka = &log.image;
     let mut records = kafka.records();
     if records.is_empty() {
@@ -85,7 +85,7 @@ pub fn check(image: &MetadataImage) -> Findings {
         let reason = format!("{METADATA_VERSION} is {metadata_version}, but Milena supports {min} to {max}");
         let raise =
             "Run Kafka 3.3 or newer, and upgrade metadata.version with \"kafka-features.sh upgrade --metadata 3.3\"";
-        findings.refusals.push(Refusal::new(reason, if metadata_version < min { raise } else { "Try a newer Milena" }));
+        findings.refusals.push(Blocker::new(reason, if metadata_version < min { raise } else { "Try a newer Milena" }));
     }
 
     let unknown =
@@ -109,7 +109,7 @@ pub fn check(image: &MetadataImage) -> Findings {
     // Kafka 4.0 had share groups without a feature, and with other records. No later Kafka reads them either.
     let is_before_share_version = metadata_version < KAFKA_4_1 && !image.features.share_groups_enabled();
     if is_before_share_version && image.topics.by_name(SHARE_GROUPS_TOPIC).is_some() {
-        findings.refusals.push(Refusal::new(
+        findings.refusals.push(Blocker::new(
             "The cluster has used the early share groups of Kafka 4.0, whose records have a different format",
             format!(
                 "Delete the share groups and the topic {SHARE_GROUPS_TOPIC}. If a Kafka version after 4.0 created the \

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::names::Names;
 use crate::release::KAFKA_3_9;
 use crate::survey::{Survey, findings_of, refuse_duplicates};
-use crate::{Findings, Refusal, adopt, release};
+use crate::{Blocker, Findings, adopt, release};
 
 /// What a joined broker lacks, beside a cluster of Milena nodes.
 pub const OFF_WHILE_JOINED: [&str; 5] = [
@@ -35,7 +35,7 @@ const NEED_METADATA: [&str; 4] = [
 pub fn check(image: &MetadataImage) -> Findings {
     let (mut findings, level) = (adopt::check(image), image.features.metadata_version());
     if level < KAFKA_3_9 {
-        findings.refusals.push(Refusal::new(
+        findings.refusals.push(Blocker::new(
             format!("metadata.version is {level}, but joining needs {KAFKA_3_9} or higher"),
             "Run Kafka 3.9 or newer, and upgrade metadata.version with \"kafka-features.sh upgrade --metadata 3.9\"",
         ));

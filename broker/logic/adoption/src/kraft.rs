@@ -12,7 +12,7 @@ use milena_metadata::kraft::{Purpose, Replay, ReplayError};
 use milena_protocol::{BatchHeader, BatchView};
 use milena_storage::disk::{DirEntry, Disk};
 
-use crate::Refusal;
+use crate::Blocker;
 use crate::batches::{BatchFile, number, segment_base_offset};
 
 /// The directory of the log, in Kafka's `metadata.log.dir`.
@@ -42,20 +42,20 @@ pub struct KraftLog {
 pub enum ReadError {
     /// This copy does not count. Another node may have a sound one.
     #[error("{0}")]
-    Damaged(String),
+    Corrupt(String),
     /// The cluster cannot move.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] Blocker),
 }
 
 impl From<ReplayError> for ReadError {
     fn from(error: ReplayError) -> Self {
         let remedy = match error {
-            ReplayError::Corrupt(reason) => return Self::Damaged(reason),
+            ReplayError::Corrupt(reason) => return Self::Corrupt(reason),
             ReplayError::Unknown(_) => "Milena reads the logs of Apache Kafka 3.3 to 4.4. Try a newer Milena",
             ReplayError::Migrating => "Finish or revert the migration to KRaft with Kafka",
         };
-        Refusal::new(error.to_string(), remedy).into()
+        Blocker::new(error.to_string(), remedy).into()
     }
 }
 
@@ -64,21 +64,21 @@ impl ReadError {
         move |error| {
             let reason = format!("{} cannot be read: {error}", path.display());
             match error.kind() {
-                io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => Self::Damaged(reason),
-                _ => Refusal::new(reason, "Run Milena as the user that ran Kafka, and check the disk").into(),
+                io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => Self::Corrupt(reason),
+                _ => Blocker::new(reason, "Run Milena as the user that ran Kafka, and check the disk").into(),
             }
         }
     }
 
     fn in_file(self, path: &Path) -> Self {
         match self {
-            Self::Damaged(reason) => Self::damaged(path, &reason),
+            Self::Corrupt(reason) => Self::damaged(path, &reason),
             refused @ Self::Refused(_) => refused,
         }
     }
 
     fn damaged(path: &Path, reason: &str) -> Self {
-        Self::Damaged(format!("{} is corrupt: {reason}", path.display()))
+        Self::Corrupt(format!("{} is corrupt: {reason}", path.display()))
     }
 }
 
@@ -95,7 +95,7 @@ pub fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> Result<KraftLog, ReadEr
     let mut log = loop {
         let listing = list()?;
         match read_listed(disk, &dir, &listing) {
-            Err(ReadError::Damaged(_)) if attempts < ATTEMPTS && list()? != listing => attempts += 1,
+            Err(ReadError::Corrupt(_)) if attempts < ATTEMPTS && list()? != listing => attempts += 1,
             result => break result?,
         }
     };
@@ -212,7 +212,7 @@ impl Walk {
         self.expect_offset(header.base_offset)?;
         let is_epoch_valid = |last| epoch == last || (epoch > last && header.attributes.is_control());
         if !self.last_epoch.replace(epoch).is_none_or(is_epoch_valid) || header.next_offset() <= header.base_offset {
-            return Err(ReadError::Damaged(format!(
+            return Err(ReadError::Corrupt(format!(
                 "the batch at offset {} has an invalid header",
                 header.base_offset
             )));
@@ -224,7 +224,7 @@ impl Walk {
             return Ok(());
         }
         if header.base_offset > self.end_offset {
-            return Err(ReadError::Damaged(format!(
+            return Err(ReadError::Corrupt(format!(
                 "the log skips offset {}, where the snapshot ends",
                 self.end_offset
             )));
@@ -238,6 +238,6 @@ impl Walk {
         if offset == self.next_offset {
             return Ok(());
         }
-        Err(ReadError::Damaged(format!("it has offset {offset} where offset {} is expected", self.next_offset)))
+        Err(ReadError::Corrupt(format!("it has offset {offset} where offset {} is expected", self.next_offset)))
     }
 }

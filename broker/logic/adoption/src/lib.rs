@@ -21,14 +21,14 @@ const OWN_FEATURES: &str = "milena.";
 /// Why a cluster cannot move. Neither text ends with a full stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}. {remedy}")]
-pub struct Refusal {
+pub struct Blocker {
     /// What was found.
     pub reason: String,
     /// What the operator can do.
     pub remedy: String,
 }
 
-impl Refusal {
+impl Blocker {
     /// A refusal with these texts.
     pub fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { reason: reason.into(), remedy: remedy.into() }
@@ -39,7 +39,7 @@ impl Refusal {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
     /// Each of these forbids the move.
-    pub refusals: Vec<Refusal>,
+    pub refusals: Vec<Blocker>,
     /// These do not.
     pub warnings: Vec<String>,
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use crate::{Findings, Refusal};
+use crate::{Blocker, Findings};
 
 /// Maximum names in one message.
 const NAMED_MAX: usize = 5;
@@ -25,7 +25,7 @@ impl Names {
     /// Adds a refusal that lists the names after `reason`, unless there is no name.
     pub(crate) fn refuse(&self, findings: &mut Findings, reason: &str, remedy: &str) {
         if self.count > 0 {
-            findings.refusals.push(Refusal::new(format!("{reason}: {self}"), remedy));
+            findings.refusals.push(Blocker::new(format!("{reason}: {self}"), remedy));
         }
     }
 

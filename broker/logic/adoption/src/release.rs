@@ -13,7 +13,7 @@ use milena_metadata::mirror::MirrorState;
 use milena_metadata::{ConfigResourceType, MetadataImage, later_keys, topic_config};
 
 use crate::names::Names;
-use crate::{Findings, Refusal, networks};
+use crate::{Blocker, Findings, networks};
 pub use crashes::{LogEnds, keep_best_logs, log_ends};
 pub use dirs::check_dirs;
 pub(crate) use dirs::check_entries;
@@ -49,7 +49,7 @@ pub fn check(image: &MetadataImage) -> Findings {
     let mut findings = Findings::default();
     let level = image.features.metadata_version();
     if level < RELEASES[0].0 {
-        findings.refusals.push(Refusal::new("The metadata has no metadata.version", "Start Milena once"));
+        findings.refusals.push(Blocker::new("The metadata has no metadata.version", "Start Milena once"));
         return findings;
     }
 
@@ -60,7 +60,7 @@ pub fn check(image: &MetadataImage) -> Findings {
         (image.features.elr_enabled(), 23, "eligible leader replicas"),
     ];
     for (_, needed, what) in needs.into_iter().filter(|(is_used, needed, _)| *is_used && level < *needed) {
-        findings.refusals.push(Refusal::new(
+        findings.refusals.push(Blocker::new(
             format!("Kafka cannot store {what} at metadata.version {level}"),
             format!(
                 "Start Milena and remove them, or run \"kafka-features.sh upgrade --feature metadata.version={needed}\" and use Kafka {} or newer",

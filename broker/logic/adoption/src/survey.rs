@@ -15,7 +15,7 @@ use milena_storage::error::DiskError;
 use milena_storage::log_dir::{PartitionDir, PartitionDirKind};
 
 use crate::names::Names;
-use crate::{Findings, Refusal};
+use crate::{Blocker, Findings};
 
 /// The prefix of the directories that hold Milena's own metadata.
 const OWN_METADATA: &str = "milena-metadata";
@@ -150,7 +150,7 @@ pub(crate) fn findings_of(check: impl FnOnce(&mut Findings) -> Result<(), DiskEr
     let mut findings = Findings::default();
     if let Err(error) = check(&mut findings) {
         let reason = format!("A log dir cannot be read: {error}");
-        findings.refusals.push(Refusal::new(reason, "Run Milena as the user that owns the files, and check the disk"));
+        findings.refusals.push(Blocker::new(reason, "Run Milena as the user that owns the files, and check the disk"));
     }
     findings
 }

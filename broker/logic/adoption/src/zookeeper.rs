@@ -21,7 +21,7 @@ use milena_zookeeper::KafkaCluster;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use crate::Refusal;
+use crate::Blocker;
 use import::{Import, Obstacle, json};
 
 pub use topics::{in_sync_brokers, local_topic_ids};
@@ -36,9 +36,9 @@ const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
 pub fn image(
     znodes: &KafkaCluster,
     on_disks: &BTreeMap<i32, BTreeMap<String, Uuid>>,
-) -> Result<MetadataImage, Vec<Refusal>> {
+) -> Result<MetadataImage, Vec<Blocker>> {
     let Some(cluster_id) = znodes.cluster_id() else {
-        return Err(vec![Refusal::new(
+        return Err(vec![Blocker::new(
             "ZooKeeper has no cluster id in /cluster/id, so it does not contain the metadata of this Kafka cluster",
             "Check zookeeper.connect with its chroot, and start ZooKeeper on the data that Kafka used",
         )]);

@@ -39,7 +39,7 @@ pub struct Moment<'a, S> {
     /// The coordinator's part of the configuration, as it is now.
     pub settings: &'a S,
     /// By how many bytes what coordinators keep in memory may still grow, all shards of the broker together ([`Shard::weight`]).
-    pub room: usize,
+    pub memory_available: usize,
 }
 
 impl<S> Clone for Moment<'_, S> {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! let mut driver = Driver::<GroupShard>::new(GroupSettings::default());
-//! let ticket = driver.ask(request);     // driver.take(ticket): the answer, if there is one yet
+//! let ticket = driver.submit(request);     // driver.take(ticket): the answer, if there is one yet
 //! driver.advance(3_000);                // time passes, deadlines are met in their order
 //! driver.reload();                      // another broker reads the partition
 //! ```
@@ -70,7 +70,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
     }
 
     /// Asks, and returns the ticket under which the answer will be.
-    pub(crate) fn ask(&mut self, request: S::Request) -> Ticket {
+    pub(crate) fn submit(&mut self, request: S::Request) -> Ticket {
         self.asked += 1;
         let ticket = Ticket { id: self.asked, seed: self.asked.wrapping_mul(0x9e37_79b9_7f4a_7c15) };
         self.parked.insert(ticket.id, self.now);
@@ -81,7 +81,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
 
     /// Asks what is answered at once.
     pub(crate) fn call(&mut self, request: S::Request) -> S::Reply {
-        let ticket = self.ask(request);
+        let ticket = self.submit(request);
         self.take(ticket).expect("an answer at once")
     }
 
@@ -149,7 +149,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
             wall: WALL_AT_ZERO + self.now,
             image: &self.image,
             settings: &self.settings,
-            room: self.memory.saturating_sub(self.shard.weight()),
+            memory_available: self.memory.saturating_sub(self.shard.weight()),
         }
     }
 

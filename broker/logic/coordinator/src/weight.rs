@@ -14,9 +14,9 @@ use crate::small_map::SmallMap;
 /// tells all about one group is no larger.
 const PART: usize = 16;
 
-/// Whether something may weigh `after` that weighs `before`, while there is `room`.
-pub(crate) fn fits(before: usize, after: usize, room: usize) -> bool {
-    after <= before || after.saturating_mul(PART) <= room.saturating_add(before)
+/// Whether something may weigh `after` that weighs `before`, while there is `memory_available`.
+pub(crate) fn fits(before: usize, after: usize, memory_available: usize) -> bool {
+    after <= before || after.saturating_mul(PART) <= memory_available.saturating_add(before)
 }
 
 /// What takes memory because a client said so.

@@ -1,7 +1,7 @@
 //! ClusterMirrors, a request that Kafka does not have.
 //!
 //! It has only version 0, with header version 1. Its body is a [`Request`] as JSON. The answer has header version 0 and an error
-//! code. A message in UTF-8 follows an error, and an [`Answer`] as JSON follows the code 0.
+//! code. A message in UTF-8 follows an error, and an [`Response`] as JSON follows the code 0.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +56,7 @@ pub enum Change {
 /// What a broker answers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Answer {
+pub struct Response {
     /// The topics that `ChangeMirrorTopics` has changed, or found in the wanted state.
     pub topics: Vec<String>,
     /// The answer to `DescribeClusterMirrors`.
@@ -75,7 +75,8 @@ pub struct Mirror {
     /// The mirrored topics that the client may describe.
     pub topics: Vec<Topic>,
     /// What this broker cannot copy, and why.
-    pub troubles: Vec<Trouble>,
+    #[serde(rename = "troubles")]
+    pub errors: Vec<MirrorError>,
     /// The source's groups whose coordinator here is this broker.
     pub groups: Vec<Group>,
     /// The users of copied ACLs, and the source's SCRAM users, that have no SCRAM credential here.
@@ -87,7 +88,8 @@ pub struct Mirror {
     /// This cluster's topics that the source has taken over, and that have records of their own.
     pub diverged: Vec<Diverged>,
     /// Whether `Recover` keeps the logs. An older broker deletes them.
-    pub sets_aside: bool,
+    #[serde(rename = "sets_aside")]
+    pub quarantines: bool,
 }
 
 /// The result of comparing something in both clusters. Of several results, the greatest counts.
@@ -117,7 +119,7 @@ pub struct Diverged {
 /// A problem that hinders a mirror, other than a failed topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Trouble {
+pub struct MirrorError {
     /// The topic that it concerns.
     pub topic: Option<String>,
     /// The group that it concerns.
@@ -235,7 +237,8 @@ pub struct Progress {
     /// How many offsets the source has beyond the stop offset.
     pub late_records: Option<i64>,
     /// Why the copy makes no progress, or why it may soon fail.
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub error: Option<String>,
 }
 
 /// A transaction in one partition.

@@ -1,6 +1,6 @@
 //! The copy of one partition, as its leader here sees it.
 //!
-//! [`PartitionCopy::ask`] says what to ask the source, and `answers` what each answer means. `duties` has the work on our own log,
+//! [`PartitionCopy::next_request`] says what to ask the source, and `answers` what each answer means. `duties` has the work on our own log,
 //! the reports to the controller and the progress. Every committed offset holds the source's record, or the copy fails.
 //!
 //! Absent: truncation. A failure leaves the log as it is.
@@ -23,7 +23,7 @@ use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
 
-pub use answers::{Answer, Append};
+pub use answers::{Append, SourceResponse};
 pub use duties::{Chore, Notice};
 pub use losses::Quarantine;
 pub use past::Cleanup;
@@ -82,7 +82,7 @@ pub struct Local {
 
 /// A question to the source. Its answer counts only while the copy is in the same step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ask {
+pub struct SourceRequest {
     /// Whom to ask.
     pub route: Route,
     /// `None` asks ListOffsets for the log start and the high watermark.
@@ -135,7 +135,7 @@ pub struct PartitionCopy {
     last_timestamp: Timestamp,
     setbacks: u32,
     rests_until_ms: i64,
-    trouble: Option<String>,
+    error: Option<String>,
     reports_at_ms: i64,
     has_warned: bool,
     /// Whether the source's records after the stop offset are a copy of ours. `None` until the source has such records.
@@ -216,7 +216,7 @@ impl PartitionCopy {
             last_timestamp: 0,
             setbacks: 0,
             rests_until_ms: 0,
-            trouble: None,
+            error: None,
             reports_at_ms: 0,
             has_warned: false,
             is_followed_back: None,
@@ -263,7 +263,7 @@ impl PartitionCopy {
         self.enter(Phase::Fetching);
         self.lose_route();
         self.routing.trust();
-        (self.setbacks, self.rests_until_ms, self.reports_at_ms, self.trouble) = (0, 0, 0, None);
+        (self.setbacks, self.rests_until_ms, self.reports_at_ms, self.error) = (0, 0, 0, None);
     }
 
     /// The broker of the source that has led last. `None` if the copy has nothing to ask.
@@ -294,23 +294,23 @@ impl PartitionCopy {
             Verdict::Unchanged => {}
             Verdict::Routed => self.enter(Phase::Fetching),
             Verdict::Lost(reason) if self.terms.copies() => self.fail(reason),
-            Verdict::Lost(trouble) | Verdict::Unclear(trouble) => self.start_over(trouble, now),
+            Verdict::Lost(error) | Verdict::Unclear(error) => self.start_over(error, now),
         }
     }
 
     /// The source gives no Metadata.
-    pub fn on_no_listing(&mut self, trouble: String, now: Now) {
+    pub fn on_no_listing(&mut self, error: String, now: Now) {
         if self.needs_source() && self.routing.route().is_none() {
-            self.start_over(trouble, now);
+            self.start_over(error, now);
         }
     }
 
     /// What to ask the source now. Do not call it while an [`Append`] is under way.
-    pub fn ask(&mut self, local: Local, now: Now) -> Option<Ask> {
+    pub fn next_request(&mut self, local: Local, now: Now) -> Option<SourceRequest> {
         self.need(now)?;
         let route = self.routing.route()?;
         if !self.terms.copies() {
-            return Some(Ask { route, fetch: None, step: self.step, at: now });
+            return Some(SourceRequest { route, fetch: None, step: self.step, at: now });
         }
         if local.end != self.end {
             (self.end, self.checked) = (local.end, None);
@@ -327,7 +327,7 @@ impl PartitionCopy {
         }
 
         let (offset, compares) = match self.phase {
-            Phase::Locating { .. } => return Some(Ask { route, fetch: None, step: self.step, at: now }),
+            Phase::Locating { .. } => return Some(SourceRequest { route, fetch: None, step: self.step, at: now }),
             Phase::Skipping(start) => (start, false),
             _ if self.checked != Some(route) && !local.is_empty() => (local.end - 1, true),
             _ => (local.end, false),
@@ -341,7 +341,7 @@ impl PartitionCopy {
             is_behind: !compares && self.lag.source_end().is_some_and(|end| end > offset),
             is_probe: self.gap.is_some_and(is_due),
         };
-        Some(Ask { route, fetch: Some(fetch), step: self.step, at: now })
+        Some(SourceRequest { route, fetch: Some(fetch), step: self.step, at: now })
     }
 
     /// Whether the source's [`Cleanup`] should be read now. A paused copy also follows its changes.
@@ -388,16 +388,16 @@ impl PartitionCopy {
     }
 
     /// After a pause, looks for the source's leader and compares the last batch again.
-    fn start_over(&mut self, trouble: String, now: Now) {
+    fn start_over(&mut self, error: String, now: Now) {
         self.enter(Phase::Fetching);
         self.lose_route();
-        self.rest(trouble, now);
+        self.rest(error, now);
     }
 
-    fn rest(&mut self, trouble: String, now: Now) {
+    fn rest(&mut self, error: String, now: Now) {
         self.rests_until_ms = now.steady_ms + (PAUSE_MIN_MS << self.setbacks.min(10)).min(PAUSE_MAX_MS);
         self.setbacks = self.setbacks.saturating_add(1);
-        self.trouble = Some(trouble);
+        self.error = Some(error);
     }
 
     /// The offset below which our log has every record of the source.

@@ -112,7 +112,7 @@ pub fn ending(topics: &[Topic]) -> Step {
     for topic in topics.iter().filter(|topic| topic.state != State::Stopped) {
         for partition in topic.partitions.iter().filter(|partition| partition.stop_offset.is_none()) {
             let detail = match &partition.progress {
-                Some(progress) => progress.trouble.as_deref().unwrap_or("its leader is committing the last records"),
+                Some(progress) => progress.error.as_deref().unwrap_or("its leader is committing the last records"),
                 None => "no leader reports its state",
             };
             obstacles.add("the stop offset", topic, partition, detail);
@@ -137,18 +137,18 @@ fn obstacle(partition: &Partition, quiet_ms: Option<i64>) -> Option<(&'static st
     let Some(progress) = &partition.progress else {
         return Some(("a leader here", "no leader reports its state".to_owned()));
     };
-    let trouble = progress.trouble.as_ref().map(|trouble| format!("; {trouble}")).unwrap_or_default();
+    let error = progress.error.as_ref().map(|error| format!("; {error}")).unwrap_or_default();
     match (progress.lag_records, progress.open_transactions.first()) {
-        (None, _) => Some(("a response from the source", format!("the lag is unknown{trouble}"))),
+        (None, _) => Some(("a response from the source", format!("the lag is unknown{error}"))),
         (Some(0), None) if quiet_ms.is_some_and(|quiet_ms| quiet_ms >= QUIET_MS) => None,
         (Some(0), None) => {
-            Some(("10 s without a write at the source", format!("the end offset is {}{trouble}", progress.end)))
+            Some(("10 s without a write at the source", format!("the end offset is {}{error}", progress.end)))
         }
         (Some(0), Some(open)) => {
             let detail = format!("producer {} began it at offset {}", open.producer_id, open.first_offset);
             Some(("the end of a transaction", detail))
         }
-        (Some(lag), _) => Some(("the copy to catch up", format!("the lag is {lag} records{trouble}"))),
+        (Some(lag), _) => Some(("the copy to catch up", format!("the lag is {lag} records{error}"))),
     }
 }
 

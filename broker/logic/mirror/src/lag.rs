@@ -40,8 +40,8 @@ impl Topic {
     }
 
     /// The index and the trouble of each partition that has one.
-    pub fn troubles(&self) -> impl Iterator<Item = (i32, &str)> {
-        self.partitions.iter().filter_map(|it| Some((it.index, it.progress.as_ref()?.trouble.as_deref()?)))
+    pub fn errors(&self) -> impl Iterator<Item = (i32, &str)> {
+        self.partitions.iter().filter_map(|it| Some((it.index, it.progress.as_ref()?.error.as_deref()?)))
     }
 }
 

@@ -133,9 +133,9 @@ impl Stop {
 
 /// Recognises that compaction has removed the last batches of a log. A fetch there gets no batch, however often it asks.
 #[derive(Debug, Default)]
-pub struct EmptyAnswers(u8);
+pub struct EmptyResponses(u8);
 
-impl EmptyAnswers {
+impl EmptyResponses {
     /// Takes an answer that has no batch for `offset`, and names the end `end`. Returns whether a gap reaches up to there.
     pub fn show_gap(&mut self, offset: i64, end: i64) -> bool {
         self.0 += u8::from(offset < end);
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn three_empty_answers_below_their_end_show_a_gap() {
-        let mut answers = EmptyAnswers::default();
+        let mut answers = EmptyResponses::default();
         // A broker that throttles names no end.
         let shown = [9, -1, 9, 5, 9, 9].map(|end| answers.show_gap(5, end));
         assert_eq!(shown, [false, false, false, false, true, false]);

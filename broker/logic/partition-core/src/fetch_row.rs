@@ -6,7 +6,7 @@
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::{LeaderEpoch, Offset};
 
-use crate::follower::{FetchAnswer, FollowerFetch};
+use crate::follower::{FetchOutcome, FollowerFetch};
 
 /// Where a follower's log ends, and which leader it follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,22 +35,22 @@ impl FollowerFetch {
 }
 
 /// What a leader answered for one partition, with the batches `B`. Only
-/// [`PartitionCore::on_fetch_answer`](crate::PartitionCore::on_fetch_answer) opens it.
+/// [`PartitionCore::on_fetch_response`](crate::PartitionCore::on_fetch_answer) opens it.
 #[derive(Clone, Copy, Debug)]
-pub struct FetchRow<B> {
+pub struct FetchedPartition<B> {
     read_for: FetchPosition,
-    answer: FetchAnswer,
+    answer: FetchOutcome,
     batches: B,
 }
 
-impl<B> FetchRow<B> {
+impl<B> FetchedPartition<B> {
     /// A row that the leader read for the position `read_for`.
-    pub fn new(read_for: FetchPosition, answer: FetchAnswer, batches: B) -> Self {
+    pub fn new(read_for: FetchPosition, answer: FetchOutcome, batches: B) -> Self {
         Self { read_for, answer, batches }
     }
 
     /// The answer and its batches, if the row was read for a log at `position`.
-    pub(crate) fn open(self, position: FetchPosition) -> Option<(FetchAnswer, B)> {
+    pub(crate) fn open(self, position: FetchPosition) -> Option<(FetchOutcome, B)> {
         (self.read_for == position).then_some((self.answer, self.batches))
     }
 }

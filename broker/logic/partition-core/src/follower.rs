@@ -41,7 +41,7 @@ pub struct FollowerFetch {
 
 /// What the leader answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FetchAnswer {
+pub enum FetchOutcome {
     /// The batches from the fetch offset on. The first one may begin before it.
     Records {
         /// The batches; `None` without one.
@@ -137,11 +137,11 @@ impl Follower {
     }
 
     /// What an answer that was read for the end of `log` in `leader_epoch` does to that log, which may be stale.
-    pub(crate) fn on_answer(
+    pub(crate) fn on_response(
         &mut self,
         leader_epoch: LeaderEpoch,
         log: &LogPosition,
-        (answer, is_stale): (&FetchAnswer, bool),
+        (answer, is_stale): (&FetchOutcome, bool),
         epoch_end: impl FnOnce(LeaderEpoch) -> Option<EpochEndOffset>,
     ) -> FollowerAction {
         let log_end_offset = log.log_end_offset;
@@ -153,22 +153,22 @@ impl Follower {
 
         match *answer {
             // The leader was deposed, truncated and written again while it sent: these are not the records it promised (KAFKA-18723).
-            FetchAnswer::Records { batches: Some(batches), gap_end, .. }
+            FetchOutcome::Records { batches: Some(batches), gap_end, .. }
                 if batches.newest_epoch > leader_epoch || batches.first_offset > log_end_offset.max(gap_end) =>
             {
                 FollowerAction::None
             }
-            FetchAnswer::Records { log_start_offset, .. }
+            FetchOutcome::Records { log_start_offset, .. }
                 if log_start_offset >= log_end_offset && !is_empty && !self.has_common_record =>
             {
                 FollowerAction::StartAt(log_start_offset)
             }
-            FetchAnswer::Records { batches: Some(batches), log_start_offset, .. }
+            FetchOutcome::Records { batches: Some(batches), log_start_offset, .. }
                 if may_have_earlier_log && (batches.has_gap || batches.first_offset != log_end_offset) =>
             {
                 FollowerAction::StartAt(log_start_offset)
             }
-            FetchAnswer::Records { batches, high_watermark, log_start_offset, .. } => {
+            FetchOutcome::Records { batches, high_watermark, log_start_offset, .. } => {
                 self.has_common_record |= log_start_offset < log_end_offset || batches.is_some();
                 self.leader_high_watermark = high_watermark;
                 self.leader_log_start_offset = log_start_offset;
@@ -179,10 +179,10 @@ impl Follower {
                     _ => FollowerAction::None,
                 }
             }
-            FetchAnswer::Diverging(leaders) => {
+            FetchOutcome::Diverging(leaders) => {
                 FollowerAction::TruncateTo(truncation_offset(leaders, epoch_end(leaders.leader_epoch), log_end_offset))
             }
-            FetchAnswer::OutOfRange { log_start_offset, log_end_offset: leaders_end } => {
+            FetchOutcome::OutOfRange { log_start_offset, log_end_offset: leaders_end } => {
                 if leaders_end < log_end_offset {
                     FollowerAction::TruncateTo(leaders_end)
                 } else if log_start_offset > log_end_offset {
@@ -218,8 +218,8 @@ mod tests {
     const LOG: LogPosition =
         LogPosition { log_start_offset: 0, log_end_offset: 30, last_epoch: 4, flushed: 0, cleaned: 0 };
 
-    fn answered(answer: FetchAnswer, own: Option<EpochEndOffset>) -> FollowerAction {
-        Follower::new(1).on_answer(5, &LOG, (&answer, false), |_| own)
+    fn answered(answer: FetchOutcome, own: Option<EpochEndOffset>) -> FollowerAction {
+        Follower::new(1).on_response(5, &LOG, (&answer, false), |_| own)
     }
 
     fn batches(first_offset: Offset) -> FetchedBatches {
@@ -227,29 +227,29 @@ mod tests {
     }
 
     /// The answer of a leader whose log has nothing before these batches.
-    fn records(batches: Option<FetchedBatches>, log_start_offset: Offset) -> FetchAnswer {
+    fn records(batches: Option<FetchedBatches>, log_start_offset: Offset) -> FetchOutcome {
         let gap_end = batches.map_or(0, |batches| batches.first_offset);
-        FetchAnswer::Records { batches, high_watermark: 50, log_start_offset, gap_end, cleaned_everywhere: 0 }
+        FetchOutcome::Records { batches, high_watermark: 50, log_start_offset, gap_end, cleaned_everywhere: 0 }
     }
 
     #[test]
     fn truncates_to_the_earlier_end_of_a_common_epoch() {
-        assert_eq!(answered(FetchAnswer::Diverging(end(4, 25)), Some(end(4, 30))), FollowerAction::TruncateTo(25));
-        assert_eq!(answered(FetchAnswer::Diverging(end(3, 25)), Some(end(3, 20))), FollowerAction::TruncateTo(20));
+        assert_eq!(answered(FetchOutcome::Diverging(end(4, 25)), Some(end(4, 30))), FollowerAction::TruncateTo(25));
+        assert_eq!(answered(FetchOutcome::Diverging(end(3, 25)), Some(end(3, 20))), FollowerAction::TruncateTo(20));
     }
 
     /// The leader's epoch 3 is unknown here. All after epoch 2 differs, however long the leader's epoch 3 is (KIP-279).
     #[test]
     fn truncates_to_the_end_of_its_own_older_epoch_and_asks_again() {
-        assert_eq!(answered(FetchAnswer::Diverging(end(3, 28)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
-        assert_eq!(answered(FetchAnswer::Diverging(end(3, 8)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
+        assert_eq!(answered(FetchOutcome::Diverging(end(3, 28)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
+        assert_eq!(answered(FetchOutcome::Diverging(end(3, 8)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
     }
 
     /// As in Kafka, the leader's end of that epoch decides then.
     #[test]
     fn truncates_to_the_leaders_end_if_it_has_no_epoch_that_old() {
-        assert_eq!(answered(FetchAnswer::Diverging(end(3, 28)), None), FollowerAction::TruncateTo(28));
-        assert_eq!(answered(FetchAnswer::Diverging(end(3, 40)), None), FollowerAction::TruncateTo(30));
+        assert_eq!(answered(FetchOutcome::Diverging(end(3, 28)), None), FollowerAction::TruncateTo(28));
+        assert_eq!(answered(FetchOutcome::Diverging(end(3, 40)), None), FollowerAction::TruncateTo(30));
     }
 
     #[test]
@@ -264,7 +264,7 @@ mod tests {
     fn appends_after_a_gap_only_if_the_leader_has_nothing_there() {
         let answer = |first_offset, gap_end| {
             let batches = Some(batches(first_offset));
-            let answer = FetchAnswer::Records {
+            let answer = FetchOutcome::Records {
                 batches,
                 high_watermark: 50,
                 log_start_offset: 0,
@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn an_empty_log_begins_with_the_batch_in_which_the_leaders_log_starts() {
         let (answer, empty) = (records(Some(batches(28)), 30), LogPosition { log_start_offset: 30, ..LOG });
-        let action = Follower::new(1).on_answer(5, &empty, (&answer, false), |_| None);
+        let action = Follower::new(1).on_response(5, &empty, (&answer, false), |_| None);
         assert_eq!(action, FollowerAction::StartAtAndAppend(28));
         assert_eq!(
             answered(records(Some(batches(28)), 0), None),
@@ -297,7 +297,7 @@ mod tests {
         assert_eq!(answered(records(None, 29), None), FollowerAction::None);
         let mut follower = Follower::new(1);
         for log_start_offset in [29, 30] {
-            let action = follower.on_answer(5, &LOG, (&records(None, log_start_offset), false), |_| None);
+            let action = follower.on_response(5, &LOG, (&records(None, log_start_offset), false), |_| None);
             assert_eq!(action, FollowerAction::None, "the logs had a record in common, deleted by now");
         }
     }
@@ -305,7 +305,7 @@ mod tests {
     #[test]
     fn an_empty_log_at_the_leaders_start_has_no_record_in_common_with_it() {
         let (mut follower, empty) = (Follower::new(1), LogPosition { log_start_offset: 30, ..LOG });
-        assert_eq!(follower.on_answer(5, &empty, (&records(None, 30), false), |_| None), FollowerAction::None);
+        assert_eq!(follower.on_response(5, &empty, (&records(None, 30), false), |_| None), FollowerAction::None);
         assert!(!follower.has_common_record);
     }
 
@@ -314,7 +314,7 @@ mod tests {
         let mut follower = Follower { membership: Membership::Added, ..Follower::new(1) };
         let mut answer = |log: &LogPosition, first_offset, has_gap| {
             let batches = FetchedBatches { has_gap, ..batches(first_offset) };
-            follower.on_answer(5, log, (&records(Some(batches), 2), false), |_| None)
+            follower.on_response(5, log, (&records(Some(batches), 2), false), |_| None)
         };
         assert_eq!(answer(&LOG, 30, false), FollowerAction::Append);
         assert_eq!(answer(&LOG, 30, true), FollowerAction::StartAt(2));
@@ -327,7 +327,7 @@ mod tests {
 
     #[test]
     fn out_of_range_moves_it_into_the_leaders_log() {
-        let bounds = |log_start_offset, log_end_offset| FetchAnswer::OutOfRange { log_start_offset, log_end_offset };
+        let bounds = |log_start_offset, log_end_offset| FetchOutcome::OutOfRange { log_start_offset, log_end_offset };
         assert_eq!(answered(bounds(0, 20), None), FollowerAction::TruncateTo(20));
         assert_eq!(answered(bounds(40, 50), None), FollowerAction::StartAt(40));
         assert_eq!(answered(bounds(10, 50), None), FollowerAction::None);

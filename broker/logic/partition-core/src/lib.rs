@@ -28,12 +28,12 @@ mod sequence_gaps;
 
 pub use alter_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica};
 pub use context::{Context, Settings};
-pub use fetch_row::{FetchPosition, FetchRow};
-pub use follower::{FetchAnswer, FetchedBatches, FollowerAction, FollowerFetch};
+pub use fetch_row::{FetchPosition, FetchedPartition};
+pub use follower::{FetchOutcome, FetchedBatches, FollowerAction, FollowerFetch};
 pub use leader::ClientMetadata;
 pub use log_tail::log_tail;
 pub use partition_core::{Effects, PartitionCore};
-pub use published::{AckWait, Published, Refusal, Standing};
+pub use published::{AccessError, AckWait, Published, Standing};
 pub use reading::{ReadPosition, read_position};
 pub use refused_batches::RefusedBatches;
 pub use remote_replica::FollowerLog;

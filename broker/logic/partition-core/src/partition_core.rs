@@ -10,10 +10,10 @@ use milena_storage::{LogPosition, TransactionalWriter};
 
 use crate::alter_partition::{AlterPartition, AlterPartitionOutcome};
 use crate::context::{Context, Settings};
-use crate::fetch_row::{FetchPosition, FetchRow};
-use crate::follower::{FetchAnswer, Follower, FollowerAction, FollowerFetch, Membership};
+use crate::fetch_row::{FetchPosition, FetchedPartition};
+use crate::follower::{FetchOutcome, Follower, FollowerAction, FollowerFetch, Membership};
 use crate::leader::{ClientMetadata, Leader};
-use crate::published::{AckWait, Published, Refusal, Standing};
+use crate::published::{AccessError, AckWait, Published, Standing};
 use crate::reading::{ReadPosition, read_position};
 use crate::remote_replica::FollowerLog;
 use crate::sequence_gaps::SequenceGaps;
@@ -306,14 +306,14 @@ impl PartitionCore {
     ///
     /// # Errors
     /// `NotLeader` and what else makes the partition unavailable; `NotEnoughReplicas` for `acks=-1`.
-    pub fn check_append(&self, expected_epoch: Option<LeaderEpoch>, acks: i16) -> Result<LeaderEpoch, Refusal> {
+    pub fn check_append(&self, expected_epoch: Option<LeaderEpoch>, acks: i16) -> Result<LeaderEpoch, AccessError> {
         let published = self.published();
         let leader_epoch = published.check_leader(-1)?;
         if expected_epoch.is_some_and(|expected| expected != leader_epoch) {
-            return Err(Refusal::NotLeader);
+            return Err(AccessError::NotLeader);
         }
         if acks == -1 && !published.has_enough_in_sync {
-            return Err(Refusal::NotEnoughReplicas);
+            return Err(AccessError::NotEnoughReplicas);
         }
         Ok(leader_epoch)
     }
@@ -328,7 +328,7 @@ impl PartitionCore {
         writer: TransactionalWriter,
         last: impl FnOnce() -> Option<(ProducerEpoch, i32)>,
         now: impl FnOnce() -> Timestamp,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), AccessError> {
         if let Role::Led(leader) = &mut self.role { leader.sequence_gaps.check(writer, last, now) } else { Ok(()) }
     }
 
@@ -362,18 +362,18 @@ impl PartitionCore {
         fetch: &FollowerFetch,
         epoch_end: Option<EpochEndOffset>,
         context: &Context<'_>,
-    ) -> Result<(ReadPosition, Effects), Refusal> {
+    ) -> Result<(ReadPosition, Effects), AccessError> {
         self.published().check_leader(fetch.leader_epoch)?;
-        let Role::Led(leader) = &mut self.role else { return Err(Refusal::NotLeader) };
+        let Role::Led(leader) = &mut self.role else { return Err(AccessError::NotLeader) };
         if !leader.accepts(fetch, context) {
-            return Err(Refusal::NotLeader);
+            return Err(AccessError::NotLeader);
         }
 
         leader.on_offsets(fetch);
         let log = self.log;
         let position = read_position(fetch.fetch_offset, fetch.last_fetched_epoch, log.log_start_offset, epoch_end)?;
         if fetch.fetch_offset > log.log_end_offset && position == ReadPosition::Agrees {
-            return Err(Refusal::OffsetOutOfRange);
+            return Err(AccessError::OffsetOutOfRange);
         }
 
         let mut effects = Effects::default();
@@ -500,9 +500,9 @@ impl PartitionCore {
     ///
     /// # Errors
     /// Those of [`Published::check_leader`].
-    pub fn low_watermark(&self, context: &Context<'_>) -> Result<Offset, Refusal> {
+    pub fn low_watermark(&self, context: &Context<'_>) -> Result<Offset, AccessError> {
         self.published().check_leader(-1)?;
-        let Role::Led(leader) = &self.role else { return Err(Refusal::NotLeader) };
+        let Role::Led(leader) = &self.role else { return Err(AccessError::NotLeader) };
         Ok(leader.low_watermark(self.log.log_start_offset, context))
     }
 }
@@ -552,9 +552,9 @@ impl PartitionCore {
     /// log's own `end_offset_for_epoch`. Returns what to do with the row's batches, or
     /// `None` if the row was read for another position or leader epoch: it then changes nothing. Report the log with
     /// [`PartitionCore::on_log`] after the action.
-    pub fn on_fetch_answer<B>(
+    pub fn on_fetch_response<B>(
         &mut self,
-        row: FetchRow<B>,
+        row: FetchedPartition<B>,
         is_stale: bool,
         epoch_end: impl FnOnce(LeaderEpoch) -> Option<EpochEndOffset>,
         context: &Context<'_>,
@@ -567,10 +567,10 @@ impl PartitionCore {
             return (None, effects);
         };
 
-        if let FetchAnswer::Records { cleaned_everywhere, .. } = answer {
+        if let FetchOutcome::Records { cleaned_everywhere, .. } = answer {
             self.cleaned_everywhere = cleaned_everywhere.min(log.log_end_offset);
         }
-        let action = follower.on_answer(leader_epoch, &log, (&answer, is_stale), epoch_end);
+        let action = follower.on_response(leader_epoch, &log, (&answer, is_stale), epoch_end);
         if action == FollowerAction::None {
             self.advance(context, &mut effects);
         }

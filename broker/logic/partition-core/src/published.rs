@@ -6,7 +6,7 @@ use milena_protocol::{LeaderEpoch, Offset};
 
 /// Why a partition does not do what was asked. Each is one of Kafka's error codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum AccessError {
     /// NOT_LEADER_OR_FOLLOWER.
     #[error("this broker does not lead the partition")]
     NotLeader,
@@ -120,13 +120,13 @@ impl Published {
     ///
     /// # Errors
     /// `FencedLeaderEpoch`, `UnknownLeaderEpoch`, and what makes the partition unavailable altogether.
-    pub fn check_epoch(&self, current_leader_epoch: LeaderEpoch) -> Result<(), Refusal> {
+    pub fn check_epoch(&self, current_leader_epoch: LeaderEpoch) -> Result<(), AccessError> {
         match self.standing {
-            Standing::Deleted => Err(Refusal::Deleted),
-            Standing::Failed => Err(Refusal::Offline),
+            Standing::Deleted => Err(AccessError::Deleted),
+            Standing::Failed => Err(AccessError::Offline),
             _ if current_leader_epoch < 0 => Ok(()),
-            _ if current_leader_epoch < self.leader_epoch => Err(Refusal::FencedLeaderEpoch),
-            _ if current_leader_epoch > self.leader_epoch => Err(Refusal::UnknownLeaderEpoch),
+            _ if current_leader_epoch < self.leader_epoch => Err(AccessError::FencedLeaderEpoch),
+            _ if current_leader_epoch > self.leader_epoch => Err(AccessError::UnknownLeaderEpoch),
             Standing::Led | Standing::Followed { .. } | Standing::Stopped => Ok(()),
         }
     }
@@ -135,27 +135,27 @@ impl Published {
     ///
     /// # Errors
     /// As [`Published::check_epoch`], then `NotLeader`.
-    pub fn check_leader(&self, current_leader_epoch: LeaderEpoch) -> Result<LeaderEpoch, Refusal> {
+    pub fn check_leader(&self, current_leader_epoch: LeaderEpoch) -> Result<LeaderEpoch, AccessError> {
         self.check_epoch(current_leader_epoch)?;
-        if self.standing == Standing::Led { Ok(self.leader_epoch) } else { Err(Refusal::NotLeader) }
+        if self.standing == Standing::Led { Ok(self.leader_epoch) } else { Err(AccessError::NotLeader) }
     }
 
     /// Whether consumers may read here: followers serve them, too (KIP-392).
     ///
     /// # Errors
     /// As [`Published::check_leader`], but for followers.
-    pub fn check_replica(&self, current_leader_epoch: LeaderEpoch) -> Result<(), Refusal> {
+    pub fn check_replica(&self, current_leader_epoch: LeaderEpoch) -> Result<(), AccessError> {
         self.check_epoch(current_leader_epoch)?;
-        if self.standing == Standing::Stopped { Err(Refusal::NotLeader) } else { Ok(()) }
+        if self.standing == Standing::Stopped { Err(AccessError::NotLeader) } else { Ok(()) }
     }
 
     /// The high watermark, once it cannot be lower than what an earlier leader has shown.
     ///
     /// # Errors
     /// `OffsetNotAvailable` until it has reached the start of this leader epoch.
-    pub fn latest_offset(&self) -> Result<Offset, Refusal> {
+    pub fn latest_offset(&self) -> Result<Offset, AccessError> {
         if self.high_watermark < self.epoch_start_offset {
-            return Err(Refusal::OffsetNotAvailable);
+            return Err(AccessError::OffsetNotAvailable);
         }
         Ok(self.high_watermark)
     }
@@ -182,20 +182,20 @@ impl AckWait {
 
     /// The outcome as of `now`; `None` while it still waits. Another leader ends every wait, whatever the high watermark is:
     /// below it, another record may stand where this one was appended.
-    pub fn outcome(&self, now: &Published) -> Option<Result<(), Refusal>> {
+    pub fn outcome(&self, now: &Published) -> Option<Result<(), AccessError>> {
         let has_come = self.high_watermark.is_none_or(|offset| now.high_watermark >= offset)
             && self.flushed.is_none_or(|offset| now.flushed >= offset);
         match now.standing {
-            Standing::Failed => return Some(Err(Refusal::Offline)),
-            Standing::Deleted => return Some(Err(Refusal::Deleted)),
+            Standing::Failed => return Some(Err(AccessError::Offline)),
+            Standing::Deleted => return Some(Err(AccessError::Deleted)),
             Standing::Led if now.has_led_since(self.leader_epoch) => {}
-            Standing::Led | Standing::Followed { .. } | Standing::Stopped => return Some(Err(Refusal::NotLeader)),
+            Standing::Led | Standing::Followed { .. } | Standing::Stopped => return Some(Err(AccessError::NotLeader)),
         }
         if !has_come {
             return None;
         }
         let is_short = self.needs_in_sync && !now.has_enough_in_sync;
-        Some(if is_short { Err(Refusal::NotEnoughReplicasAfterAppend) } else { Ok(()) })
+        Some(if is_short { Err(AccessError::NotEnoughReplicasAfterAppend) } else { Ok(()) })
     }
 }
 
@@ -221,19 +221,19 @@ mod tests {
         let wait = AckWait::until_committed(3, 20);
         assert_eq!(wait.outcome(&led(3, 19)), None);
         assert_eq!(wait.outcome(&led(3, 20)), Some(Ok(())));
-        assert_eq!(wait.outcome(&led(4, 30)), Some(Err(Refusal::NotLeader)));
+        assert_eq!(wait.outcome(&led(4, 30)), Some(Err(AccessError::NotLeader)));
         assert_eq!(wait.outcome(&Published { leads_since: 2, ..led(4, 30) }), Some(Ok(())), "it has led all the time");
-        assert_eq!(wait.outcome(&Published { leads_since: 4, ..led(5, 30) }), Some(Err(Refusal::NotLeader)));
+        assert_eq!(wait.outcome(&Published { leads_since: 4, ..led(5, 30) }), Some(Err(AccessError::NotLeader)));
         let followed = Published { standing: Standing::Followed { leader: 2 }, ..led(4, 30) };
-        assert_eq!(wait.outcome(&followed), Some(Err(Refusal::NotLeader)));
+        assert_eq!(wait.outcome(&followed), Some(Err(AccessError::NotLeader)));
         let failed = Published { standing: Standing::Failed, ..led(3, 30) };
-        assert_eq!(wait.outcome(&failed), Some(Err(Refusal::Offline)));
+        assert_eq!(wait.outcome(&failed), Some(Err(AccessError::Offline)));
     }
 
     #[test]
     fn a_committed_record_with_too_few_replicas_left_is_reported_as_such() {
         let now = Published { has_enough_in_sync: false, ..led(3, 20) };
-        let refused = Some(Err(Refusal::NotEnoughReplicasAfterAppend));
+        let refused = Some(Err(AccessError::NotEnoughReplicasAfterAppend));
         let appended = AckWait { needs_in_sync: true, ..AckWait::until_committed(3, 20) };
         assert_eq!(appended.outcome(&now), refused);
         assert_eq!(AckWait::until_committed(3, 20).outcome(&now), Some(Ok(())), "what is committed may be read");
@@ -242,18 +242,18 @@ mod tests {
     #[test]
     fn epochs_are_compared_before_leadership() {
         let follower = Published { standing: Standing::Followed { leader: 2 }, ..led(5, 20) };
-        assert_eq!(follower.check_leader(4), Err(Refusal::FencedLeaderEpoch));
-        assert_eq!(follower.check_leader(6), Err(Refusal::UnknownLeaderEpoch));
-        assert_eq!(follower.check_leader(5), Err(Refusal::NotLeader));
-        assert_eq!(follower.check_leader(-1), Err(Refusal::NotLeader));
-        assert_eq!(follower.check_replica(4), Err(Refusal::FencedLeaderEpoch));
+        assert_eq!(follower.check_leader(4), Err(AccessError::FencedLeaderEpoch));
+        assert_eq!(follower.check_leader(6), Err(AccessError::UnknownLeaderEpoch));
+        assert_eq!(follower.check_leader(5), Err(AccessError::NotLeader));
+        assert_eq!(follower.check_leader(-1), Err(AccessError::NotLeader));
+        assert_eq!(follower.check_replica(4), Err(AccessError::FencedLeaderEpoch));
         assert_eq!(follower.check_replica(5), Ok(()));
         assert_eq!(led(5, 20).check_leader(-1), Ok(5));
     }
 
     #[test]
     fn a_new_leader_does_not_show_an_older_end() {
-        assert_eq!(led(5, 9).latest_offset(), Err(Refusal::OffsetNotAvailable));
+        assert_eq!(led(5, 9).latest_offset(), Err(AccessError::OffsetNotAvailable));
         assert_eq!(led(5, 10).latest_offset(), Ok(10));
     }
 }

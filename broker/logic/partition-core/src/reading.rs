@@ -8,7 +8,7 @@ use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
 
-use crate::published::Refusal;
+use crate::published::AccessError;
 
 /// Whether a reader's log agrees with this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,12 +29,12 @@ pub fn read_position(
     last_fetched_epoch: LeaderEpoch,
     log_start_offset: Offset,
     epoch_end: Option<EpochEndOffset>,
-) -> Result<ReadPosition, Refusal> {
+) -> Result<ReadPosition, AccessError> {
     if fetch_offset < log_start_offset {
-        return Err(Refusal::OffsetOutOfRange);
+        return Err(AccessError::OffsetOutOfRange);
     }
     if last_fetched_epoch != NO_LEADER_EPOCH {
-        let end = epoch_end.ok_or(Refusal::OffsetOutOfRange)?;
+        let end = epoch_end.ok_or(AccessError::OffsetOutOfRange)?;
         if end.leader_epoch < last_fetched_epoch || end.end_offset < fetch_offset {
             return Ok(ReadPosition::Diverges(end));
         }
@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn a_reader_that_names_no_epoch_only_has_to_be_in_range() {
         assert_eq!(read_position(10, -1, 5, None), Ok(ReadPosition::Agrees));
-        assert_eq!(read_position(4, -1, 5, None), Err(Refusal::OffsetOutOfRange));
+        assert_eq!(read_position(4, -1, 5, None), Err(AccessError::OffsetOutOfRange));
     }
 
     #[test]
@@ -66,13 +66,13 @@ mod tests {
 
     #[test]
     fn an_epoch_that_the_log_never_heard_of_is_out_of_range() {
-        assert_eq!(read_position(10, 3, 0, None), Err(Refusal::OffsetOutOfRange));
+        assert_eq!(read_position(10, 3, 0, None), Err(AccessError::OffsetOutOfRange));
     }
 
     /// A follower that stopped at 12 in epoch 5 meets a leader whose log starts at 20 with epoch 4. Told to truncate to the
     /// end of epoch 4, it would fetch from an offset that is gone.
     #[test]
     fn below_the_log_start_diverging_epochs_do_not_matter() {
-        assert_eq!(read_position(12, 5, 20, Some(end(4, 25))), Err(Refusal::OffsetOutOfRange));
+        assert_eq!(read_position(12, 5, 20, Some(end(4, 25))), Err(AccessError::OffsetOutOfRange));
     }
 }

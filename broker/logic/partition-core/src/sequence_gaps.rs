@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use milena_protocol::types::{ProducerEpoch, ProducerId, Timestamp};
 use milena_storage::TransactionalWriter;
 
-use crate::published::Refusal;
+use crate::published::AccessError;
 
 /// How long a new leader expects earlier batches: the default of `request.timeout.ms`, for which one may wait at the old leader.
 pub const SEQUENCE_GAPS_MS: Timestamp = 30_000;
@@ -50,7 +50,7 @@ impl SequenceGaps {
         writer: TransactionalWriter,
         last: impl FnOnce() -> Option<(ProducerEpoch, i32)>,
         now: impl FnOnce() -> Timestamp,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), AccessError> {
         let Some(until) = self.until else { return Ok(()) };
         let now = now();
         if now >= until {
@@ -65,7 +65,7 @@ impl SequenceGaps {
             Some((_, last_sequence)) => is_after(writer.base_sequence, last_sequence.wrapping_add(1)),
             None => !self.may_begin(writer, now),
         };
-        if leaves_gap { Err(Refusal::EarlierBatchExpected) } else { Ok(()) }
+        if leaves_gap { Err(AccessError::EarlierBatchExpected) } else { Ok(()) }
     }
 
     /// Whether an unknown producer may begin with this batch. A sequence above 0 is right if its state has expired or the topic was

@@ -15,7 +15,9 @@ pub use config::{Bounded, DeadLetterConfig, ShareConfig, ShareSettings};
 pub use letters::{Composed, Letters};
 pub use origin::Origin;
 pub use session::{FINAL_EPOCH, Member, PartitionId, Sessions};
-pub use window::{Ask, Batch, Cause, Change, Counted, DeadRecord, Refusal, Window, are_well_formed};
+pub use window::{
+    AcknowledgeError, AcquireRequest, Batch, Cause, Change, Counted, DeadRecord, Window, are_well_formed,
+};
 
 /// Milliseconds on a clock that never jumps.
 pub type Millis = i64;

@@ -125,7 +125,13 @@ impl Sessions {
     }
 
     /// Notes what a fetch found in a partition, and tells whether its answer names the partition. Call it in the order of the fetch.
-    pub fn must_answer(&mut self, member: &Member, partition: PartitionId, has_records: bool, has_error: bool) -> bool {
+    pub fn must_respond(
+        &mut self,
+        member: &Member,
+        partition: PartitionId,
+        has_records: bool,
+        has_error: bool,
+    ) -> bool {
         let Some(session) = self.by_member.get_mut(member) else { return true };
         if has_records && !std::mem::replace(&mut session.has_served, true) {
             session.served_first = Some(partition);
@@ -191,7 +197,7 @@ mod tests {
         assert_eq!(update(&mut sessions, &[2, 0, 1, 1, 3], &[3]), [0, 1, 2]);
         for expected in [[1, 2, 0], [2, 0, 1], [0, 1, 2]] {
             for served in [expected[2], expected[1]] {
-                sessions.must_answer(&member("g", "a"), (Uuid::nil(), served), true, false);
+                sessions.must_respond(&member("g", "a"), (Uuid::nil(), served), true, false);
             }
             assert_eq!(update(&mut sessions, &[], &[]), expected);
         }
@@ -204,7 +210,7 @@ mod tests {
         sessions.open(&member("g", "a"), 7, 1).unwrap();
         update(&mut sessions, &[0], &[]);
         let answers = [false, false, true, false, false]
-            .map(|has_error| sessions.must_answer(&member("g", "a"), (Uuid::nil(), 0), false, has_error));
+            .map(|has_error| sessions.must_respond(&member("g", "a"), (Uuid::nil(), 0), false, has_error));
         assert_eq!(answers, [true, false, true, true, false]);
     }
 

@@ -23,8 +23,8 @@ use milena_protocol::Offset;
 use milena_protocol::messages::share_state::StateBatch;
 
 use crate::{Millis, ShareConfig};
-pub use acknowledge::{Counted, Refusal, are_well_formed};
-pub use acquire::{Ask, Batch};
+pub use acknowledge::{AcknowledgeError, Counted, are_well_formed};
+pub use acquire::{AcquireRequest, Batch};
 pub use dead::{Cause, DeadRecord};
 
 /// The numbers of the states in `__share_group_state`.

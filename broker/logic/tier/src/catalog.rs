@@ -8,7 +8,7 @@ use milena_protocol::wire::{Reader, WireError, Writer};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 
 use crate::index::FoundSegment;
-use crate::object::{Damaged, Kind, Object, ObjectId};
+use crate::object::{CorruptObject, Kind, Object, ObjectId};
 
 /// Segments in a page.
 pub(crate) const PAGE_SEGMENTS: usize = 1024;
@@ -100,7 +100,7 @@ impl Segment {
 
 impl Manifest {
     /// Reads the manifest with this id.
-    pub fn decode(id: ObjectId, bytes: &[u8]) -> Result<Self, Damaged> {
+    pub fn decode(id: ObjectId, bytes: &[u8]) -> Result<Self, CorruptObject> {
         let catalog = id.object(Kind::Manifest).unseal(bytes, |reader| {
             Ok(Catalog {
                 id: Some(id),
@@ -121,7 +121,7 @@ impl Manifest {
     }
 
     /// Completes it with the bytes of [`Manifest::pages`].
-    pub fn with_pages(self, pages: &[Bytes]) -> Result<Catalog, Damaged> {
+    pub fn with_pages(self, pages: &[Bytes]) -> Result<Catalog, CorruptObject> {
         let mut segments = Vec::new();
         for (page, bytes) in self.pages().into_iter().zip(pages) {
             segments.extend(page.unseal(bytes, |reader| reader.array(SEGMENT_BYTES, Segment::decode))?);
@@ -134,7 +134,7 @@ impl Manifest {
         if catalog.is_whole() {
             Ok(catalog)
         } else {
-            Err(id.object(Kind::Manifest).damaged("there is a gap between its segments"))
+            Err(id.object(Kind::Manifest).corrupt("there is a gap between its segments"))
         }
     }
 }

@@ -7,7 +7,7 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{AbortedTransaction, batch_headers};
 
 use crate::catalog::Segment;
-use crate::object::{Damaged, Kind, Object, ObjectId};
+use crate::object::{CorruptObject, Kind, Object, ObjectId};
 
 /// The most bytes in a chunk, unless its only batch is larger.
 pub const CHUNK_BYTES: usize = 4 << 20;
@@ -45,10 +45,10 @@ pub struct FoundSegment {
 
 impl FoundSegment {
     /// Reads the bytes of an index, and the first ones of chunk 0. Without timestamps, retention counts from `now`.
-    pub fn decode(id: ObjectId, index: &[u8], head: &[u8], now: Timestamp) -> Result<Self, Damaged> {
+    pub fn decode(id: ObjectId, index: &[u8], head: &[u8], now: Timestamp) -> Result<Self, CorruptObject> {
         let chunks = SegmentIndex::decode(id, index)?.chunks;
         let first = BatchHeader::parse(head)
-            .map_err(|_| id.object(Kind::Chunk(0)).damaged("it does not begin with a batch"))?;
+            .map_err(|_| id.object(Kind::Chunk(0)).corrupt("it does not begin with a batch"))?;
         let max_timestamp = chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(-1);
         let extent = Extent {
             end: chunks.last().map_or(first.base_offset, |last| last.end),
@@ -70,16 +70,16 @@ impl FoundSegment {
 
 impl ChunkEntry {
     /// Checks the bytes that the store has for `chunk`.
-    pub fn check(&self, chunk: Object, bytes: &[u8]) -> Result<(), Damaged> {
+    pub fn check(&self, chunk: Object, bytes: &[u8]) -> Result<(), CorruptObject> {
         (milena_protocol::checksum::crc32c(bytes) == self.checksum)
             .then_some(())
-            .ok_or(chunk.damaged("its checksum is wrong"))
+            .ok_or(chunk.corrupt("its checksum is wrong"))
     }
 }
 
 impl SegmentIndex {
     /// Reads the index of the segment with this id.
-    pub fn decode(id: ObjectId, bytes: &[u8]) -> Result<Self, Damaged> {
+    pub fn decode(id: ObjectId, bytes: &[u8]) -> Result<Self, CorruptObject> {
         id.object(Kind::Index).unseal(bytes, |reader| {
             let chunks = reader.array(24, |reader| {
                 Ok(ChunkEntry {

@@ -17,6 +17,6 @@ mod tests;
 
 pub use catalog::{Catalog, Manifest, Segment, Successor};
 pub use index::{CHUNK_BYTES, ChunkEntry, FoundSegment, SegmentIndex, SegmentWriter};
-pub use object::{Damaged, Kind, MANIFESTS, Object, ObjectId, SEGMENTS};
+pub use object::{CorruptObject, Kind, MANIFESTS, Object, ObjectId, SEGMENTS};
 pub use rules::{check_successor, conflicts, is_upload_due, needs_restart, retained_start};
 pub use spans::{Span, Spans};

@@ -18,7 +18,7 @@ const FORMAT: i16 = 0;
 /// An object is not what was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the object {object} is corrupt: {reason}")]
-pub struct Damaged {
+pub struct CorruptObject {
     pub object: Object,
     /// What is wrong with it.
     pub reason: &'static str,
@@ -113,8 +113,8 @@ impl Object {
     }
 
     /// The error for this object.
-    pub fn damaged(self, reason: &'static str) -> Damaged {
-        Damaged { object: self, reason }
+    pub fn corrupt(self, reason: &'static str) -> CorruptObject {
+        CorruptObject { object: self, reason }
     }
 
     pub(crate) fn seal(self, body: impl FnOnce(&mut Writer<'_>)) -> Bytes {
@@ -131,13 +131,13 @@ impl Object {
         self,
         bytes: &[u8],
         body: impl FnOnce(&mut Reader<'_>) -> Result<T, WireError>,
-    ) -> Result<T, Damaged> {
+    ) -> Result<T, CorruptObject> {
         let checked = bytes.split_last_chunk().filter(|(bytes, checksum)| self.checksum(bytes) == **checksum);
-        let mut reader = Reader::new(checked.ok_or(self.damaged("its checksum is wrong"))?.0, Encoding::Flexible);
+        let mut reader = Reader::new(checked.ok_or(self.corrupt("its checksum is wrong"))?.0, Encoding::Flexible);
         if reader.int16() != Ok(FORMAT) {
-            return Err(self.damaged("its format is unknown"));
+            return Err(self.corrupt("its format is unknown"));
         }
-        body(&mut reader).map_err(|_| self.damaged("it cannot be decoded"))
+        body(&mut reader).map_err(|_| self.corrupt("it cannot be decoded"))
     }
 
     fn checksum(self, bytes: &[u8]) -> [u8; 4] {

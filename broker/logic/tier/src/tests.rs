@@ -49,7 +49,7 @@ impl Store {
         self.catalog = next.catalog;
     }
 
-    fn load(&self) -> Result<Catalog, Damaged> {
+    fn load(&self) -> Result<Catalog, CorruptObject> {
         let id = self.catalog.id.unwrap();
         let manifest = Manifest::decode(id, &self.objects[&id.object(Kind::Manifest)])?;
         let pages: Vec<Bytes> = manifest.pages().iter().map(|page| self.objects[page].clone()).collect();

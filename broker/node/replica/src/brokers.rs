@@ -23,7 +23,7 @@ pub(crate) use list_offsets::log_bounds;
 
 /// How long an answer may take. Markers wait for the disks of the other broker.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The API key of HighWatermarks, a request of our own (`handlers/support/own.rs`).
 pub const HIGH_WATERMARKS: i16 = 0x4D42;
 /// The API key of SchemaLog, another request of our own.
@@ -113,12 +113,12 @@ impl Brokers {
     ///
     /// # Errors
     /// The broker is not alive or did not answer. It may have acted on the request, and the request may still arrive after any later one.
-    pub async fn ask(&self, broker: i32, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
-        self.ask_before(None, broker, key, version, body).await
+    pub async fn call(&self, broker: i32, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
+        self.call_before(None, broker, key, version, body).await
     }
 
-    /// As [`Brokers::ask`], but sends nothing once the deadline has passed.
-    pub async fn ask_before(
+    /// As [`Brokers::call`], but sends nothing once the deadline has passed.
+    pub async fn call_before(
         &self,
         deadline: Option<Instant>,
         broker: i32,
@@ -181,7 +181,7 @@ impl Brokers {
             body.put_i32(*index);
         }
 
-        let mut answer = self.ask(broker, HIGH_WATERMARKS, 0, &body).await?;
+        let mut answer = self.call(broker, HIGH_WATERMARKS, 0, &body).await?;
         if answer.try_get_i16() != Ok(0) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
@@ -250,7 +250,7 @@ impl Brokers {
         stream.send(&request(self.id, api::API_VERSIONS, version, &body)?).await?;
 
         // In every version, the error code follows a header of version 0.
-        let mut answer = stream.receive(ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let mut answer = stream.receive(RESPONSE_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         frame::parse_response_header(&mut answer, 0).map_err(invalid)?;
         Ok((answer.clone().try_get_i16().ok().and_then(ResponseError::try_from_code), answer))
     }
@@ -292,7 +292,7 @@ impl Brokers {
 async fn exchange(stream: &mut PeerStream, from: i32, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
     let exchanged = async {
         stream.send(&request(from, key, version, body)?).await?;
-        stream.receive(ANSWER_BYTES_MAX).await
+        stream.receive(RESPONSE_BYTES_MAX).await
     };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, exchanged).await.map_err(|_| io::ErrorKind::TimedOut)??;
     body_of_answer(answer.ok_or(io::ErrorKind::UnexpectedEof)?, key, version)

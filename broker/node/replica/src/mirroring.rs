@@ -12,7 +12,7 @@ use milena_storage::{MIRRORED_OFFSET_MAX, Reason};
 use uuid::Uuid;
 
 use crate::node::ReplicaNode;
-use crate::replica::partition::{Partition, PartitionError, Refusal};
+use crate::replica::partition::{AccessError, Partition, PartitionError};
 use crate::tiering::{commit_start, raise_start};
 
 /// How long the controller may take to record a loss.
@@ -32,7 +32,7 @@ pub async fn start_mirror_at(
 ) -> Result<(), PartitionError> {
     partition.check_mirror_is_empty(leader_epoch)?;
     if !(0..=MIRRORED_OFFSET_MAX).contains(&base_offset) {
-        return Err(Refusal::OffsetOutOfRange.into());
+        return Err(AccessError::OffsetOutOfRange.into());
     }
 
     // The tier comes first. A log that starts after its tier looks as if it had lost segments.

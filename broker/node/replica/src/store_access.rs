@@ -25,12 +25,12 @@ use milena_config::{LiveConfig, RemoteConfig};
 use milena_metadata::record::Tier;
 use milena_metrics::Meter;
 use milena_metrics::activity::StoreState;
-use milena_object_store::{Answer, Failure, Filter, REQUEST_TIMEOUT, Store, StoreError};
+use milena_object_store::{Failure, Filter, REQUEST_TIMEOUT, Store, StoreError, StoreFuture};
 use milena_protocol::{Offset, kafka_uuid};
 use milena_storage::Reason;
 use milena_storage::disk::Disk;
 use milena_storage::env::Clock;
-use milena_tier::{CHUNK_BYTES, Catalog, Damaged, Kind, Manifest, Object, ObjectId, SegmentIndex};
+use milena_tier::{CHUNK_BYTES, Catalog, CorruptObject, Kind, Manifest, Object, ObjectId, SegmentIndex};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -68,7 +68,7 @@ pub enum TierError {
     Store(#[from] StoreError),
     /// The store has other bytes than were written.
     #[error(transparent)]
-    Damaged(#[from] Damaged),
+    Corrupt(#[from] CorruptObject),
     /// This broker failed.
     #[error("{0}")]
     Local(String),
@@ -77,7 +77,7 @@ pub enum TierError {
 impl TierError {
     /// Whether the store works, and has lost the object.
     pub(crate) fn is_lost(&self) -> bool {
-        matches!(self, Self::Damaged(_) | Self::Store(StoreError { kind: Failure::NotFound, .. }))
+        matches!(self, Self::Corrupt(_) | Self::Store(StoreError { kind: Failure::NotFound, .. }))
     }
 
     fn local(error: impl ToString) -> Self {
@@ -201,7 +201,8 @@ impl Remote {
     /// Writes an object. One without an answer is not written again: the first request may still change it.
     pub(crate) async fn put(&self, place: Place, object: Object, bytes: Bytes) -> Result<(), StoreError> {
         let mut pauses = WRITE_PAUSES_MS.into_iter();
-        while let Err(error) = self.ask(Request::Write, self.store.put(self.name(place, object), bytes.clone())).await {
+        while let Err(error) = self.call(Request::Write, self.store.put(self.name(place, object), bytes.clone())).await
+        {
             let pause = pauses.next().filter(|_| error.kind == Failure::Other).ok_or(error)?;
             tokio::time::sleep(Duration::from_millis(pause)).await;
         }
@@ -212,14 +213,14 @@ impl Remote {
     async fn get(&self, place: Place, object: Object, bytes_max: u64) -> Result<Bytes, StoreError> {
         // With one byte more, the end of the answer is read, and its connection is used again.
         let request = self.store.get(self.name(place, object), bytes_max.saturating_add(1));
-        let bytes = self.ask(Request::Read, request).await?;
+        let bytes = self.call(Request::Read, request).await?;
         self.fetches.bytes.add(bytes.len() as u64);
         Ok(bytes)
     }
 
     /// The size of an object, up to one byte more than `expected`; `None` if it is missing.
     pub(crate) async fn size(&self, place: Place, object: Object, expected: u64) -> Result<Option<u64>, StoreError> {
-        match self.ask(Request::Probe, self.store.size(self.name(place, object), expected.saturating_add(1))).await {
+        match self.call(Request::Probe, self.store.size(self.name(place, object), expected.saturating_add(1))).await {
             Err(error) if error.kind == Failure::NotFound => Ok(None),
             size => size.map(Some),
         }
@@ -230,7 +231,7 @@ impl Remote {
         if self.health.lock().state != StoreState::Ok {
             self.probe().await?;
         }
-        self.ask(Request::List, self.store.list(prefix, wanted, most)).await
+        self.call(Request::List, self.store.list(prefix, wanted, most)).await
     }
 
     /// Removes objects, and calls `on_removed` with the positions of some that are gone. A refused one does not keep the others.
@@ -242,9 +243,9 @@ impl Remote {
     ) -> Result<(), StoreError> {
         let (mut outcome, at_once) = (Ok(()), self.store.deletes_max());
         for (names, first) in names.chunks(at_once).zip((0..).step_by(at_once)) {
-            match self.ask(Request::Delete, self.store.delete(names.to_vec())).await {
+            match self.call(Request::Delete, self.store.delete(names.to_vec())).await {
                 Ok(()) => on_removed(first..first + names.len()),
-                Err(error) if matches!(error.kind, Failure::NoAnswer | Failure::NoBucket) => return Err(error),
+                Err(error) if matches!(error.kind, Failure::NoResponse | Failure::NoBucket) => return Err(error),
                 Err(error) => outcome = outcome.and(Err(error)),
             }
         }
@@ -254,10 +255,10 @@ impl Remote {
     /// Finds out whether the store works, by a listing without objects.
     pub(crate) async fn probe(&self) -> Result<(), StoreError> {
         let request = self.store.list(format!("{}probe/", self.root), Box::new(|_, _| true), 1);
-        self.ask(Request::Probe, request).await.map(drop)
+        self.call(Request::Probe, request).await.map(drop)
     }
 
-    async fn ask<T>(&self, kind: Request, request: Answer<T>) -> Result<T, StoreError> {
+    async fn call<T>(&self, kind: Request, request: StoreFuture<T>) -> Result<T, StoreError> {
         let (counts, timeout) = match kind {
             Request::Write => (Some(&self.copies), REQUEST_TIMEOUT),
             Request::Read => (Some(&self.fetches), REQUEST_TIMEOUT),
@@ -265,7 +266,7 @@ impl Remote {
             Request::List => (None, LIST_TIMEOUT),
             Request::Probe => (None, REQUEST_TIMEOUT),
         };
-        let late = |_| Err(Failure::NoAnswer.because(format_args!("no response within {} s", timeout.as_secs())));
+        let late = |_| Err(Failure::NoResponse.because(format_args!("no response within {} s", timeout.as_secs())));
         let outcome = tokio::time::timeout(timeout, request).await.unwrap_or_else(late);
         if let Some(counts) = counts {
             counts.requests.add(1);

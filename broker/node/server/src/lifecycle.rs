@@ -195,7 +195,7 @@ async fn heartbeat(node: &ReplicaNode, wish: Wish, patience: Duration) -> Result
         .with_want_shut_down(wish == Wish::Leave);
     let sent = node.replicas.host().mandate.now();
     // Not `Node::submit`: a broker that is slow to get new metadata lives all the same, and must hear that it is fenced.
-    let asked = node.controller.ask((1, request), Instant::now() + patience).await;
+    let asked = node.controller.call((1, request), Instant::now() + patience).await;
     let Submitted { response, offset } = asked.map_err(|error| code_of(&error))?;
     if let Some(error) = ResponseError::try_from_code(response.error_code) {
         return Err(error);
@@ -203,7 +203,7 @@ async fn heartbeat(node: &ReplicaNode, wish: Wish, patience: Duration) -> Result
 
     // A broker that leaves gives up each partition when it can name the next leader.
     if wish != Wish::Leave {
-        node.replicas.on_heartbeat_answer(response.is_fenced.then_some(offset));
+        node.replicas.on_heartbeat_response(response.is_fenced.then_some(offset));
     }
     let lease_end = (wish == Wish::Serve && !response.is_fenced).then(|| sent + node.certain_session());
     Ok(Answer { offset, should_shut_down: response.should_shut_down, lease_end })

@@ -45,7 +45,7 @@ pub(crate) async fn apply_all(
             () = async { drop(stop.wait_for(|stop| *stop).await) } => return,
             change = changes.next() => change,
             () = retry => {
-                node.replicas.retry_for_room(node.now()).await;
+                node.replicas.retry_when_space_is_free(node.now()).await;
                 continue;
             }
         };

@@ -22,7 +22,7 @@ pub(crate) trait MirrorLink: Send + Sync {
     fn add_findings(&self, described: &mut api::Mirror);
 
     /// Copies this broker's share of topics, configs, ACLs and group offsets now.
-    fn refresh(&self) -> BoxFuture<'_, Result<(), api::Trouble>>;
+    fn refresh(&self) -> BoxFuture<'_, Result<(), api::MirrorError>>;
 
     /// Makes these diverged topics failed ones.
     fn fail_diverged<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<(), String>>;

@@ -57,7 +57,7 @@ impl MirrorLink for Link {
     fn add_findings(&self, described: &mut api::Mirror) {
         let (found, image) = (self.admin.found(), self.node.image());
         let known: BTreeSet<_> = image.scram.users().collect();
-        described.troubles.extend(found.troubles.iter().cloned().chain(self.groups.troubles()));
+        described.errors.extend(found.errors.iter().cloned().chain(self.groups.errors()));
         if admin::is_in_charge(&self.node, &image) {
             found.add_comparisons(described);
         }
@@ -66,9 +66,13 @@ impl MirrorLink for Link {
         described.missing_users = found.users.iter().filter(|user| !known.contains(user.as_str())).cloned().collect();
     }
 
-    fn refresh(&self) -> BoxFuture<'_, Result<(), api::Trouble>> {
+    fn refresh(&self) -> BoxFuture<'_, Result<(), api::MirrorError>> {
         Box::pin(async move {
-            Box::pin(admin::round(self)).await.map_err(|message| api::Trouble { topic: None, group: None, message })?;
+            Box::pin(admin::round(self)).await.map_err(|message| api::MirrorError {
+                topic: None,
+                group: None,
+                message,
+            })?;
             Box::pin(groups::refresh(self)).await
         })
     }

@@ -16,7 +16,7 @@ use milena_protocol::Offset;
 use milena_replica::brokers::Brokers;
 use milena_replica::fetch::convert::Conversions;
 use milena_replica::fetch::follower_sessions::FollowerSessions;
-use milena_replica::fetch::session::{FetchSessions, HiddenRoom};
+use milena_replica::fetch::session::{FetchSessions, HiddenSessionMemory};
 use milena_replica::node::ReplicaNode;
 use milena_replica::scrubbing::Scrubber;
 use milena_storage::LogConfig;
@@ -58,7 +58,7 @@ pub struct Node {
     /// Fetch sessions of all connections.
     pub fetch_sessions: Mutex<FetchSessions>,
     /// The memory for consumers without a session.
-    pub hidden_room: HiddenRoom,
+    pub hidden_room: HiddenSessionMemory,
     /// The sessions and windows of share groups.
     pub shares: Arc<Shares>,
     /// The internal topics of streams groups that are being created.

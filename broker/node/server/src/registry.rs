@@ -248,7 +248,7 @@ async fn ask(
 }
 
 async fn ask_other(node: &Node, broker: i32, body: &[u8]) -> Result<(Answer, Bytes), Failure> {
-    let mut answer = node.brokers.ask(broker, SCHEMA_LOG, 0, body).await.map_err(|error| {
+    let mut answer = node.brokers.call(broker, SCHEMA_LOG, 0, body).await.map_err(|error| {
         Failure::passing(match error.kind() {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => format!(
                 "broker {broker} closed the connection. If it runs a release without a schema registry, upgrade it"

@@ -30,7 +30,7 @@ use milena_replica::departed::Departed;
 use milena_replica::fetch::convert::Conversions;
 use milena_replica::fetch::follower_sessions::FollowerSessions;
 use milena_replica::fetch::replication_quota::ReplicationQuotas;
-use milena_replica::fetch::session::{FetchSessions, HiddenRoom};
+use milena_replica::fetch::session::{FetchSessions, HiddenSessionMemory};
 use milena_replica::maintenance::reports;
 use milena_replica::metrics::LogCleanerMetrics;
 use milena_replica::node::ReplicaNode;
@@ -346,7 +346,7 @@ impl Opened {
             coordinators,
             auto_creation,
             fetch_sessions: Mutex::new(fetch_sessions),
-            hidden_room: HiddenRoom::default(),
+            hidden_room: HiddenSessionMemory::default(),
             shares,
             followers: FollowerSessions::default(),
             successors,

@@ -145,7 +145,7 @@ impl Successors {
 
     /// The partitions of which a follower knows a later leader epoch, or says nothing in time.
     async fn unconfirmed(&self, follower: i32, terms: &[Term]) -> Vec<PartitionId> {
-        let answer = timeout(PATIENCE, self.ask(follower, terms)).await.ok().and_then(Result::ok).unwrap_or_default();
+        let answer = timeout(PATIENCE, self.call(follower, terms)).await.ok().and_then(Result::ok).unwrap_or_default();
         // It compares the epochs first. Only then does it say that it does not lead.
         let confirmations = [NotLeaderOrFollower.code(), UnknownLeaderEpoch.code()];
         let mut rows = answer.topics.iter().flat_map(|topic| &topic.partitions);
@@ -155,14 +155,14 @@ impl Successors {
     }
 
     /// The rows of the answer are in the order of `terms`.
-    async fn ask(&self, follower: i32, terms: &[Term]) -> io::Result<OffsetForLeaderEpochResponse> {
+    async fn call(&self, follower: i32, terms: &[Term]) -> io::Result<OffsetForLeaderEpochResponse> {
         let turns =
             Arc::clone(self.turns.lock().entry(follower).or_insert_with(|| Semaphore::new(UNDER_WAY_MAX).into()));
         let _turn = turns.acquire().await.map_err(io::Error::other)?;
 
         let mut body = BytesMut::new();
         request(self.brokers.id, terms).encode(&mut body, VERSION).map_err(io::Error::other)?;
-        let mut answer = self.brokers.ask(follower, ApiKey::OffsetForLeaderEpoch as i16, VERSION, &body).await?;
+        let mut answer = self.brokers.call(follower, ApiKey::OffsetForLeaderEpoch as i16, VERSION, &body).await?;
         OffsetForLeaderEpochResponse::decode(&mut answer, VERSION).map_err(io::Error::other)
     }
 }

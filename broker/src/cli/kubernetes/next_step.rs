@@ -23,7 +23,7 @@ pub(super) enum Step<'a> {
 
 /// `pods` is in the order of node ids. `clusters` has the reports of the controllers, and is empty without a quorum.
 pub(super) fn next_step<'a>(pods: &'a [Pod], clusters: &[Cluster]) -> Step<'a> {
-    let troubled: Vec<(&Pod, String)> = pods.iter().filter_map(|pod| Some((pod, trouble(pod)?))).collect();
+    let troubled: Vec<(&Pod, String)> = pods.iter().filter_map(|pod| Some((pod, error(pod)?))).collect();
     let blocks = |pod: &Pod| match pod.state {
         State::Missing | State::Leaving => true,
         State::Starting | State::Troubled(_) if clusters.is_empty() => false,
@@ -49,8 +49,8 @@ pub(super) fn next_step<'a>(pods: &'a [Pod], clusters: &[Cluster]) -> Step<'a> {
 }
 
 /// Says why a pod is not healthy.
-fn trouble(pod: &Pod) -> Option<String> {
-    let trouble = match &pod.state {
+fn error(pod: &Pod) -> Option<String> {
+    let error = match &pod.state {
         State::Missing => "does not exist".to_owned(),
         State::Leaving => "is terminating".to_owned(),
         State::Down(reason) => format!("is not running: {reason}"),
@@ -60,7 +60,7 @@ fn trouble(pod: &Pod) -> Option<String> {
         State::Serving if pod.is_ready => return None,
         State::Serving => "is not ready yet".to_owned(),
     };
-    Some(format!("{} {trouble}", pod.name))
+    Some(format!("{} {error}", pod.name))
 }
 
 fn may_stop(pod: &Pod, pods: &[Pod], clusters: &[Cluster]) -> Result<(), String> {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
-use milena_storage::aside::{self, Aside};
+use milena_storage::quarantine::{self, Quarantined};
 use milena_storage::{OsDisk, Reason, removal};
 use milena_tools::{Destination, Export};
 
@@ -61,7 +61,7 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
     let Arguments { config, print, remove, .. } = arguments;
     let (mut all, mut unread) = (Vec::new(), None);
     for log_dir in load_file(config)?.log_dirs {
-        match aside::list(&OsDisk, &log_dir) {
+        match quarantine::list(&OsDisk, &log_dir) {
             Ok(found) => all.extend(found),
             Err(error) => unread = Some(error),
         }
@@ -99,7 +99,7 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
     }
 
     // All are looked up first, so that a wrong path removes nothing.
-    for Aside { path, .. } in remove.iter().map(|path| entry(&all, path)).collect::<Result<Vec<_>, _>>()? {
+    for Quarantined { path, .. } in remove.iter().map(|path| entry(&all, path)).collect::<Result<Vec<_>, _>>()? {
         removal::remove(&OsDisk, path, Reason::Command)
             .map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
         say(&format!("Removed {}.", path.display()));
@@ -107,7 +107,7 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn export(arguments: &Arguments, all: &[Aside]) -> Result<ExitCode, String> {
+fn export(arguments: &Arguments, all: &[Quarantined]) -> Result<ExitCode, String> {
     let wanted = arguments.export.iter().map(|path| entry(all, path)).collect::<Result<Vec<_>, _>>()?;
     wanted.iter().filter(|found| found.segments.is_empty()).for_each(|found| warn(&has_no_records(&found.path)));
     let destination = match (arguments.to_topic.clone(), arguments.bootstrap_server.clone()) {
@@ -128,7 +128,7 @@ fn has_no_records(path: &Path) -> String {
     format!("{} has no readable records", path.display())
 }
 
-fn entry<'a>(all: &'a [Aside], path: &Path) -> Result<&'a Aside, String> {
+fn entry<'a>(all: &'a [Quarantined], path: &Path) -> Result<&'a Quarantined, String> {
     let wanted = path.canonicalize().map_err(|error| format!("cannot open {}: {error}", path.display()))?;
     let found = all.iter().find(|found| found.path.canonicalize().is_ok_and(|found| found == wanted));
     found.ok_or_else(|| format!("{} is not a quarantined entry in a log dir of this node", path.display()))

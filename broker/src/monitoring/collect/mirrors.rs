@@ -24,7 +24,7 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, detail: Detail) {
         }
     }
     for mirror in &mirrors {
-        let count = mirror.troubles.len() + mirror.topics.iter().flat_map(Topic::troubles).count();
+        let count = mirror.errors.len() + mirror.topics.iter().flat_map(Topic::errors).count();
         out.put(&table::MIRROR_TROUBLES, &[&mirror.name], count);
     }
     for mirror in &mirrors {

@@ -21,7 +21,7 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, detail: Detail) {
 
     let led =
         scrubbing.partitions.iter().filter(|it| it.verdict > Verdict::NotSeen).map(|it| (&it.topic, it.partition));
-    let unsound: BTreeSet<_> = scrubbing.damaged.iter().map(|it| (&it.topic, it.partition)).chain(led).collect();
+    let unsound: BTreeSet<_> = scrubbing.corrupt.iter().map(|it| (&it.topic, it.partition)).chain(led).collect();
     out.put(&table::UNSOUND_PARTITIONS, &[], unsound.len());
     for partition in scrubbing.partitions.iter().filter(|_| detail.partitions > Partitions::None) {
         if let Some(verified_ms) = partition.verified_ms {

@@ -182,7 +182,7 @@ impl SimDisk {
     }
 
     /// The files can grow by only so many bytes, and by what is removed. `None` ends the limit, which outlasts a crash.
-    pub fn leave_room(&self, bytes: Option<usize>) {
+    pub fn limit_free_space(&self, bytes: Option<usize>) {
         let mut state = self.state.lock();
         state.capacity = bytes.map(|bytes| state.bytes_below(0) + bytes);
     }

@@ -17,14 +17,14 @@ use uuid::Uuid;
 use super::future_log::{UNFINISHED_MOVE, remove};
 use super::move_to::rename;
 use super::{Log, Replicated};
-use crate::aside;
 use crate::compaction::Pace;
 use crate::descriptors::BoundedDisk;
 use crate::error::{AppendError, DiskError, StorageError};
 use crate::open_log::OpenLog;
 use crate::partition_dir::unique_dir_name;
+use crate::quarantine;
 use crate::removal::{self, Reason};
-use crate::repair::DamagedLog;
+use crate::repair::CorruptLog;
 use crate::scan::headers;
 use crate::scrub::ScrubError;
 use crate::segment::Place;
@@ -80,7 +80,7 @@ impl Rebuild {
         old.copy_files(&open.dir, pace)?;
 
         let log =
-            DamagedLog { disk: Arc::clone(&open.disk), dir: open.dir.clone(), known_end_offset, is_compacted: true };
+            CorruptLog { disk: Arc::clone(&open.disk), dir: open.dir.clone(), known_end_offset, is_compacted: true };
         let repair = log.inspect().map_err(unfit)?;
         repair.apply()?;
         let (log, _) = Log::open(open).map_err(unfit)?;
@@ -135,7 +135,7 @@ impl Rebuild {
     fn exchange(&mut self, old: &Place, reason: &str) -> Result<PathBuf, DiskError> {
         let (home, copy) = (old.dir(), &self.log.place);
         let stray = home.with_file_name(unique_dir_name(&self.log.topic_partition, self.unique, "stray"));
-        aside::note_reason(old.disk(), &home, reason)?;
+        quarantine::note_reason(old.disk(), &home, reason)?;
 
         // From here on, a startup may make the copy the log.
         let spare = self.spare.0.take();

@@ -1,13 +1,13 @@
-//! Cuts a log after its last sound batch. Sound batches that follow the damage are [set aside](crate::aside), not removed.
+//! Cuts a log after its last sound batch. Sound batches that follow the damage are [set aside](crate::quarantine), not removed.
 
 use std::ops::Range;
 
 use milena_protocol::record_batch::LOG_OVERHEAD;
 
 use super::Loader;
-use crate::aside::Shelf;
 use crate::error::DiskError;
 use crate::partition_dir::SYNCED_MARK;
+use crate::quarantine::Shelf;
 use crate::removal::{self, Reason};
 use crate::repair::sound_ranges;
 use crate::segment::{INDEX, LOG, Segment, TIME_INDEX, TRANSACTION_INDEX};
@@ -28,8 +28,8 @@ impl Loader<'_> {
         }
         if bytes > 0 {
             match self.shelf().copy(segment, &sound) {
-                Ok(()) => self.report.bytes_set_aside += bytes,
-                Err(error) if error.is_full() => self.report.bytes_without_room += bytes,
+                Ok(()) => self.report.quarantined_bytes += bytes,
+                Err(error) if error.is_full() => self.report.discarded_bytes += bytes,
                 Err(error) => return Err(error),
             }
         }
@@ -51,7 +51,7 @@ impl Loader<'_> {
                 self.remove(&format!("{:020}{suffix}", segment.base_offset()))?;
             }
             self.shelf().take(segment)?;
-            self.report.bytes_set_aside += segment.size();
+            self.report.quarantined_bytes += segment.size();
         }
         self.remove_segment(segment, Reason::TornTail)
     }

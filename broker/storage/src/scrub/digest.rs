@@ -14,7 +14,7 @@ use siphasher::sip::SipHasher13;
 use super::error::ScrubError;
 use super::key_table::KeyTable;
 use super::live_keys::LiveKeys;
-use super::walk::{Damage, Walk};
+use super::walk::{Corruption, Walk};
 use crate::compaction::Pace;
 use crate::scan::ScannedBatch;
 use crate::view::LogReader;
@@ -60,7 +60,8 @@ pub struct Digest {
     /// One for each bucket. They mean nothing if there is damage.
     pub sums: Vec<u64>,
     /// The damaged segments, the oldest first.
-    pub damage: Vec<Damage>,
+    #[serde(rename = "damage")]
+    pub corruptions: Vec<Corruption>,
     /// An offset without a batch for each segment that has one, the newest first.
     pub gaps: Vec<Offset>,
     /// Whether a batch lacks records for some of its offsets, as after compaction.
@@ -160,8 +161,8 @@ impl LogReader {
         }
 
         let (gaps, is_thinned) = (walk.gaps.values().rev().take(FINDINGS_MAX).copied().collect(), walk.is_thinned);
-        let mut damage = walk.finish()?;
-        damage.truncate(FINDINGS_MAX);
-        Ok(Digest { sums, damage, gaps, is_thinned, keys, more_keys_from })
+        let mut corruptions = walk.finish()?;
+        corruptions.truncate(FINDINGS_MAX);
+        Ok(Digest { sums, corruptions, gaps, is_thinned, keys, more_keys_from })
     }
 }

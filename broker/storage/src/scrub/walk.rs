@@ -30,7 +30,7 @@ const MARKERS_MAX: usize = 100_000;
 
 /// A replica's own evidence that a segment is not what was written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Damage {
+pub struct Corruption {
     /// The segment's base offset.
     pub base_offset: Offset,
     /// Names the file, and says what is wrong.
@@ -46,7 +46,7 @@ pub(super) struct Walk<'a> {
     pub(super) view: View,
     pinned: BTreeMap<usize, Opened>,
     /// By the number of the segment.
-    damage: BTreeMap<usize, String>,
+    corruptions: BTreeMap<usize, String>,
     /// The first offset that a segment lacks between two batches, or before its first one.
     pub(super) gaps: BTreeMap<usize, Offset>,
     /// Whether a batch lacks records for some of its offsets.
@@ -69,7 +69,7 @@ impl<'a> Walk<'a> {
             cuts,
             view,
             pinned: BTreeMap::new(),
-            damage: BTreeMap::new(),
+            corruptions: BTreeMap::new(),
             gaps: BTreeMap::new(),
             is_thinned: false,
             skips_earlier_batches: false,
@@ -101,8 +101,8 @@ impl<'a> Walk<'a> {
         let mut transactions = Transactions { open, last_markers: BTreeMap::new() };
         for index in self.segments_of(offsets) {
             match self.check_segment(index, offsets, &mut transactions, pace, visit) {
-                Err(ScrubError::Read(ReadError::Corrupt(damage))) => {
-                    self.damage.insert(index, damage.to_string());
+                Err(ScrubError::Read(ReadError::Corrupt(corruptions))) => {
+                    self.corruptions.insert(index, corruptions.to_string());
                     // The markers after the damage were not met.
                     transactions.open.open.clear();
                 }
@@ -128,10 +128,10 @@ impl<'a> Walk<'a> {
             position,
             reason: reason.to_owned(),
         };
-        let damage = |suffix, position, reason: &str| ScrubError::Read(corrupt(suffix, position, reason).into());
+        let corruptions = |suffix, position, reason: &str| ScrubError::Read(corrupt(suffix, position, reason).into());
         let opened = self.pinned.get(&index).cloned().map_or_else(|| Opened::new(&segment, is_active), Ok)?;
         if opened.is_missing {
-            return Err(damage(LOG, 0, "the file is missing"));
+            return Err(corruptions(LOG, 0, "the file is missing"));
         }
 
         // The indexes of a segment that has left the log may be gone.
@@ -144,7 +144,7 @@ impl<'a> Walk<'a> {
         while let Some(scanned) = scan.next().map_err(|error: ScanError| error.at(&segment.path(LOG)))? {
             let (position, header) = (scanned.position, &scanned.header);
             if header.base_offset < next_offset || header.last_offset() >= end_offset {
-                return Err(damage(LOG, position, "the batch has unexpected offsets"));
+                return Err(corruptions(LOG, position, "the batch has unexpected offsets"));
             }
             if !pace(scanned.bytes.len()) {
                 return Err(ScrubError::Stopped);
@@ -176,33 +176,36 @@ impl<'a> Walk<'a> {
         if !is_active && next_offset.max(self.view.log_start_offset) < end_offset && !self.view.may_end_early(index) {
             let reason =
                 format!("the segment ends before offset {next_offset}, but the next segment begins at {end_offset}");
-            return Err(damage(LOG, size, &reason));
+            return Err(corruptions(LOG, size, &reason));
         }
         match indexes.and_then(|indexes| indexes.finish(next_offset)) {
-            Some(suffix) => Err(damage(suffix, 0, "the index does not match the batches of its segment")),
+            Some(suffix) => Err(corruptions(suffix, 0, "the index does not match the batches of its segment")),
             None => Ok(()),
         }
     }
 
     pub(super) fn has_found_damage(&self) -> bool {
-        !self.damage.is_empty()
+        !self.corruptions.is_empty()
     }
 
     /// The damage that the walks have found.
     ///
     /// # Errors
     /// `Changed` if what looks like damage may be a truncation, or a segment that has left the log.
-    pub(super) fn finish(self) -> Result<Vec<Damage>, ScrubError> {
+    pub(super) fn finish(self) -> Result<Vec<Corruption>, ScrubError> {
         let now = self.reader.view();
         let has_left =
             |old: &Arc<Segment>| !Arc::ptr_eq(old, &now.segments[now.segment_of(old.base_offset())]) || !old.is_live();
-        if self.reader.was_cut_since(self.cuts) || self.damage.keys().any(|index| has_left(&self.view.segments[*index]))
+        if self.reader.was_cut_since(self.cuts)
+            || self.corruptions.keys().any(|index| has_left(&self.view.segments[*index]))
         {
             return Err(ScrubError::Changed);
         }
-        let described =
-            |(index, reason): (usize, String)| Damage { base_offset: self.view.segments[index].base_offset(), reason };
-        Ok(self.damage.into_iter().map(described).collect())
+        let described = |(index, reason): (usize, String)| Corruption {
+            base_offset: self.view.segments[index].base_offset(),
+            reason,
+        };
+        Ok(self.corruptions.into_iter().map(described).collect())
     }
 }
 

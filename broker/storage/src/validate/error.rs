@@ -206,7 +206,7 @@ impl ValidationError {
     /// Whether the row names the true log start offset (v5+) if the append found this error; else it says -1, as it
     /// does for everything that [`check_produce`](super::check_produce) finds. The codes 2, 10 and 18 never name it
     /// (`ReplicaManager.appendToLocalLog`).
-    pub fn answers_log_start_offset(&self) -> bool {
+    pub fn reports_log_start_offset(&self) -> bool {
         matches!(self.code(), -1 | 32 | 87)
     }
 

@@ -7,7 +7,7 @@ fn replicas_with_other_segments_have_equal_digests() {
     let (one, other, _) = pair(1, false);
     assert_ne!(one.log.segments(), other.log.segments());
     assert_eq!(one.digest(Method::Batches), other.digest(Method::Batches));
-    assert_eq!(one.digest(Method::Batches).damage, []);
+    assert_eq!(one.digest(Method::Batches).corruptions, []);
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn compaction_does_not_change_the_live_keys() {
         clean(&mut cleaned.log, &cleaned.disk, NOW + (1 << 40)).unwrap();
         let mut other = other;
         append_batch(&mut other.log, keyed("last", Some("value"))).unwrap();
-        assert_eq!(cleaned.live_keys().damage, [], "seed {seed}");
+        assert_eq!(cleaned.live_keys().corruptions, [], "seed {seed}");
         assert_eq!(cleaned.live_keys().sums, other.live_keys().sums, "seed {seed}");
     }
 }
@@ -93,7 +93,7 @@ fn a_full_disk_fails_only_a_digest_that_needs_a_file() {
     let question = question(end, Method::LiveKeys { end, keyless_from: 0, is_thorough: true });
     replica.disk.fail_after(0, Fault::FullOfData);
     assert!(matches!(replica.log.reader().digest(&question, 3, &mut |_| true), Err(ScrubError::Read(_))));
-    assert_eq!(replica.live_keys().damage, []);
+    assert_eq!(replica.live_keys().corruptions, []);
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_real_disk_is_read_past_the_page_cache_at_any_length() {
     let value = "x".repeat(300_001);
     (0..8).for_each(|_| _ = append(&mut log, &[&value]));
     log.roll(NOW).unwrap();
-    let damage = |log: &Log| log.reader().digest(&question(8, Method::Batches), 1, &mut |_| true).unwrap().damage;
+    let damage = |log: &Log| log.reader().digest(&question(8, Method::Batches), 1, &mut |_| true).unwrap().corruptions;
     assert_eq!(damage(&log), []);
 
     let file =

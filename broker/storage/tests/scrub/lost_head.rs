@@ -19,13 +19,13 @@ fn lost_oldest_segments_come_back_although_the_power_fails_at_any_step() {
         let (mut replica, source, _) = pair(operation, false);
         assert!(lose_head(&mut replica) > 0);
         replica.disk.fail_after(operation, Fault::Stop);
-        let is_done = replica.mend(Aim::Head(0), &source).is_ok();
+        let is_done = replica.repair(Aim::Head(0), &source).is_ok();
         assert!(!is_done || replica.bytes() == source.bytes());
 
         replica.reopen(Crash::Power(operation));
         if replica.log.log_start_offset() > 0 {
             assert_eq!(replica.log.reader().lost_from(), Some(0), "operation {operation}");
-            assert!(!is_done && replica.mend(Aim::Head(0), &source).unwrap());
+            assert!(!is_done && replica.repair(Aim::Head(0), &source).unwrap());
         }
         assert!(
             replica.log.reader().lost_from().is_none() && replica.bytes() == source.bytes(),
@@ -45,13 +45,13 @@ fn deleted_records_are_not_lost_ones() {
     replica.log.delete_records(5, end, Reason::DeleteRecords).unwrap();
     replica.reopen(Crash::Process);
     assert_eq!((replica.log.reader().lost_from(), replica.log.log_start_offset()), (Some(5), start));
-    assert!(replica.mend(Aim::Head(0), &source).is_err());
+    assert!(replica.repair(Aim::Head(0), &source).is_err());
 
     // The log may begin inside a batch.
     let inside =
         headers(&source.bytes()).iter().find(|it| it.base_offset > 5 && it.records_count > 1).unwrap().last_offset();
     replica.log.delete_records(inside, end, Reason::DeleteRecords).unwrap();
-    assert!(replica.mend(Aim::Head(inside), &source).unwrap());
+    assert!(replica.repair(Aim::Head(inside), &source).unwrap());
     assert_eq!((replica.log.reader().lost_from(), replica.log.log_start_offset()), (None, inside));
     assert!(read_bytes(&replica.log.reader(), inside) == read_bytes(&source.log.reader(), inside));
 
@@ -74,7 +74,7 @@ fn retention_that_empties_a_log_on_a_full_disk_leaves_no_loss() {
         let last_epoch = replica.log.position().last_epoch;
         let can_overwrite = seed % 2 == 0;
         if can_overwrite {
-            replica.disk.leave_room(Some(0));
+            replica.disk.limit_free_space(Some(0));
         } else {
             replica.disk.fail_after(0, Fault::FullOfData);
         }

@@ -22,7 +22,7 @@ fn lose_second_segment(replica: &mut Replica, extensions: &[&str]) -> Offset {
 fn findings(replica: &Replica) -> [Vec<Offset>; 2] {
     let offsets = replica.log.log_start_offset()..replica.log.log_end_offset();
     let question = Question { offsets, ..question(0, Method::Batches) };
-    let damage = replica.log.reader().digest(&question, 1, &mut |_| true).unwrap().damage;
+    let damage = replica.log.reader().digest(&question, 1, &mut |_| true).unwrap().corruptions;
     [replica.log.reader().before_vanished(), damage.iter().map(|it| it.base_offset).collect()]
 }
 

@@ -195,7 +195,7 @@ impl Running {
             peer: local,
             local,
             by_token: false,
-            seat: None,
+            account: None,
             state: milena_server::handlers::connection_state::ConnectionState::default(),
         };
         let is_fetch = frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes());
@@ -205,7 +205,7 @@ impl Running {
             loop {
                 match reply {
                     Reply::Later(later) => reply = later.await,
-                    Reply::Answer(bytes, _) => return Some(bytes.to_vec()),
+                    Reply::Response(bytes, _) => return Some(bytes.to_vec()),
                     Reply::Chunks(chunks, _) => return Some(join(chunks)),
                     Reply::Nothing | Reply::Close(_) => return None,
                 }

@@ -93,7 +93,7 @@ pub(crate) async fn move_between_log_dirs(cluster: Arc<Cluster>) {
         tokio::time::sleep(Duration::from_millis(rand::random_range(0..PAUSE_MS_MAX))).await;
         let broker = rand::random_range(1..=cluster.world.brokers);
         let Some(request) = any_move(&cluster, broker) else { continue };
-        let answer = client.ask::<AlterReplicaLogDirsResponse>(broker, ApiKey::AlterReplicaLogDirs, 2, &request).await;
+        let answer = client.call::<AlterReplicaLogDirsResponse>(broker, ApiKey::AlterReplicaLogDirs, 2, &request).await;
         tracing::info!("broker {broker} is asked to move a replica to another log dir: {}", answer.is_ok());
     }
 }

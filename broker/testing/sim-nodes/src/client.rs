@@ -32,7 +32,7 @@ const BACKOFF: Duration = Duration::from_millis(100);
 const QUICK_RETRIES: u32 = 10;
 /// After that many failures in a row, and for a partition without a leader.
 const LONG_BACKOFF: Duration = Duration::from_millis(500);
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 static RESTARTS: AtomicU32 = AtomicU32::new(0);
 
@@ -84,7 +84,7 @@ impl Client {
     }
 
     /// Asks one broker. After an error its connection is closed.
-    pub(crate) async fn ask<T: Decodable>(
+    pub(crate) async fn call<T: Decodable>(
         &mut self,
         broker: i32,
         key: ApiKey,
@@ -128,7 +128,7 @@ impl Client {
         };
         let exchange = async {
             stream.send(frame).await?;
-            stream.receive(ANSWER_BYTES_MAX).await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
+            stream.receive(RESPONSE_BYTES_MAX).await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
         };
         let mut answer = tokio::time::timeout(timeout, exchange).await??;
         let header = ResponseHeader::decode(&mut answer, header_version).map_err(io::Error::other)?;
@@ -138,7 +138,7 @@ impl Client {
     }
 
     /// Asks the leader of a partition; `None` if there is no answer, and then another leader may be found next time.
-    pub(crate) async fn ask_leader<T: Decodable>(
+    pub(crate) async fn call_leader<T: Decodable>(
         &mut self,
         partition: i32,
         key: ApiKey,
@@ -160,7 +160,7 @@ impl Client {
         version: i16,
         request: &impl Encodable,
     ) -> Option<T> {
-        match self.ask(broker, key, version, request).await {
+        match self.call(broker, key, version, request).await {
             Ok(answer) => Some(answer),
             Err(error) => {
                 tracing::info!("no answer to {key:?} from broker {broker}: {error}");
@@ -240,7 +240,7 @@ impl Client {
         request: &impl Encodable,
     ) -> io::Result<T> {
         self.next = (self.next + 1) % self.brokers;
-        self.ask(self.next + 1, key, version, request).await
+        self.call(self.next + 1, key, version, request).await
     }
 
     /// Creates the topic with three replicas, or finds that it is there.

@@ -92,7 +92,7 @@ pub(crate) async fn alter_resource(
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
 
     let answer: io::Result<IncrementalAlterConfigsResponse> =
-        client.ask(broker, ApiKey::IncrementalAlterConfigs, 1, &request).await;
+        client.call(broker, ApiKey::IncrementalAlterConfigs, 1, &request).await;
     let code = answer.ok().and_then(|answer| Some(answer.responses.first()?.error_code));
     tracing::info!("{keys:?} of {name} become {value:?}: {code:?}");
     code == Some(0)

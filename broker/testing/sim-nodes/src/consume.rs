@@ -145,8 +145,8 @@ pub(crate) async fn try_fetch(client: &mut Client, source: Source, offset: i64) 
         .with_max_bytes(1024 * 1024)
         .with_topics(vec![topic]);
     let answer: FetchResponse = match replica {
-        Some(broker) => client.ask(broker, ApiKey::Fetch, 11, &request).await.ok()?,
-        None => client.ask_leader(partition, ApiKey::Fetch, 11, &request).await?,
+        Some(broker) => client.call(broker, ApiKey::Fetch, 11, &request).await.ok()?,
+        None => client.call_leader(partition, ApiKey::Fetch, 11, &request).await?,
     };
     Some(answer.responses.into_iter().flat_map(|topic| topic.partitions).next().expect("an answer names the partition"))
 }

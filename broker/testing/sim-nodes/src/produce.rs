@@ -118,7 +118,7 @@ pub(crate) async fn append(
         .with_topic_data(vec![topic]);
     let version = if matches!(transaction, Some((_, Version::BumpsEpoch))) { 12 } else { 9 };
     loop {
-        let answer: Option<ProduceResponse> = client.ask_leader(partition, ApiKey::Produce, version, &request).await;
+        let answer: Option<ProduceResponse> = client.call_leader(partition, ApiKey::Produce, version, &request).await;
         let Some(answer) = answer else { continue };
         let row = answer.responses.first().and_then(|topic| topic.partition_responses.first());
         let row = row.expect("an answer names the partition");

@@ -112,7 +112,7 @@ impl Life {
         let data = PartitionProduceData::default().with_records(Some(batch));
         let topic = TopicProduceData::default().with_topic_id(self.id).with_partition_data(vec![data]);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(3_000).with_topic_data(vec![topic]);
-        let answer: ProduceResponse = client.ask(leader, ApiKey::Produce, 13, &request).await.ok()?;
+        let answer: ProduceResponse = client.call(leader, ApiKey::Produce, 13, &request).await.ok()?;
         let row = answer.responses.first()?.partition_responses.first().filter(|row| row.error_code == 0)?;
         self.acknowledged.push(Batch { partition: 0, offset: row.base_offset, crc });
         Some(())

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_object_store::{Answer, Failure, Filter, REQUEST_TIMEOUT, Store};
+use milena_object_store::{Failure, Filter, REQUEST_TIMEOUT, Store, StoreFuture};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -176,7 +176,7 @@ pub(crate) fn put_back() {
 fn request<T: Send + 'static>(
     changes: Vec<Change>,
     answer: impl FnOnce(&Objects, Phase) -> Option<T> + Send + 'static,
-) -> Answer<T> {
+) -> StoreFuture<T> {
     let store = STATE.lock().astray.get(&host::current()).copied().unwrap_or_else(host::site);
     Box::pin(async move {
         sleep(up_to(LATENCY_MAX)).await;
@@ -191,7 +191,7 @@ fn request<T: Send + 'static>(
                 (Phase::Fails, _) if rand::random() => {
                     let late = changes.into_iter().filter(|_| rand::random());
                     state.late.extend(late.map(|change| (process::now() + up_to(LATENESS_MAX), store, change)));
-                    Err(Failure::NoAnswer.because("the simulated store fails"))
+                    Err(Failure::NoResponse.because("the simulated store fails"))
                 }
                 (Phase::SlowsDown, Some(true)) => Err(Failure::Other.because("503 SlowDown")),
                 (Phase::RefusesRemovals, Some(false)) => Err(Failure::Denied.because("403 AccessDenied")),
@@ -210,7 +210,7 @@ fn request<T: Send + 'static>(
 }
 
 impl Store for Simulated {
-    fn put(&self, name: String, bytes: Bytes) -> Answer<()> {
+    fn put(&self, name: String, bytes: Bytes) -> StoreFuture<()> {
         let (upload, mut uploads) = (Arc::<str>::from(name.as_str()), UPLOADS.lock());
         uploads.retain(|(_, name)| name.strong_count() > 0);
         uploads.push((host::current(), Arc::downgrade(&upload)));
@@ -223,7 +223,7 @@ impl Store for Simulated {
         })
     }
 
-    fn get(&self, name: String, bytes_max: u64) -> Answer<Bytes> {
+    fn get(&self, name: String, bytes_max: u64) -> StoreFuture<Bytes> {
         request(Vec::new(), move |objects, phase| {
             let mut bytes = objects.get(&name)?.to_vec();
             bytes.truncate(bytes_max as usize);
@@ -235,7 +235,7 @@ impl Store for Simulated {
         })
     }
 
-    fn list(&self, prefix: String, wanted: Filter, most: usize) -> Answer<Vec<String>> {
+    fn list(&self, prefix: String, wanted: Filter, most: usize) -> StoreFuture<Vec<String>> {
         request(Vec::new(), move |objects, _| {
             let all =
                 objects.iter().filter_map(|(name, bytes)| Some((name.strip_prefix(&prefix)?, bytes.len() as u64)));
@@ -243,7 +243,7 @@ impl Store for Simulated {
         })
     }
 
-    fn delete(&self, names: Vec<String>) -> Answer<()> {
+    fn delete(&self, names: Vec<String>) -> StoreFuture<()> {
         request(names.into_iter().map(|name| (name, None)).collect(), |_, _| Some(()))
     }
 }

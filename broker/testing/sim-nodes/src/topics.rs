@@ -45,7 +45,7 @@ pub(crate) async fn create(client: &mut Client, broker: i32, name: &str, validat
         .with_topics(vec![topic])
         .with_timeout_ms(4_000)
         .with_validate_only(validate_only);
-    let answer: io::Result<CreateTopicsResponse> = client.ask(broker, ApiKey::CreateTopics, 7, &request).await;
+    let answer: io::Result<CreateTopicsResponse> = client.call(broker, ApiKey::CreateTopics, 7, &request).await;
     answer.ok().and_then(|answer| answer.topics.first().map(|topic| topic.error_code))
 }
 

@@ -147,7 +147,7 @@ impl Producer {
             .with_transactional_id(Some(self.version.transactional_id()))
             .with_transaction_timeout_ms(TIMEOUT_MS);
         let answer: InitProducerIdResponse = self
-            .ask(ApiKey::InitProducerId, 4, &request, |answer: &InitProducerIdResponse| answer.error_code)
+            .call(ApiKey::InitProducerId, 4, &request, |answer: &InitProducerIdResponse| answer.error_code)
             .await
             .unwrap_or_else(|error| panic!("no producer id: {error}"));
         (self.id, self.epoch, self.sequences) = (answer.producer_id.0, answer.producer_epoch, [0; 2]);
@@ -168,7 +168,7 @@ impl Producer {
             .with_producer_epoch(self.epoch)
             .with_committed(commits);
         let version = if self.version == Version::BumpsEpoch { 5 } else { 3 };
-        match self.ask(ApiKey::EndTxn, version, &request, |answer: &EndTxnResponse| answer.error_code).await {
+        match self.call(ApiKey::EndTxn, version, &request, |answer: &EndTxnResponse| answer.error_code).await {
             Ok(answer) => {
                 if self.version == Version::BumpsEpoch {
                     (self.id, self.epoch, self.sequences) = (answer.producer_id.0, answer.producer_epoch, [0; 2]);
@@ -198,7 +198,7 @@ impl Producer {
             let mut codes = rows.map(|row| row.partition_error_code);
             codes.find(|code| ![0, ResponseError::OperationNotAttempted.code()].contains(code)).unwrap_or(0)
         };
-        self.ask(ApiKey::AddPartitionsToTxn, 3, &request, code).await.map(drop)
+        self.call(ApiKey::AddPartitionsToTxn, 3, &request, code).await.map(drop)
     }
 
     async fn write(&mut self, number: u32) -> Result<(), ResponseError> {
@@ -219,7 +219,7 @@ impl Producer {
         Ok(())
     }
 
-    async fn ask<T: Decodable>(
+    async fn call<T: Decodable>(
         &mut self,
         key: ApiKey,
         version: i16,

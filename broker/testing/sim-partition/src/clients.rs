@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use milena_partition_core::Refusal;
+use milena_partition_core::AccessError;
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::{BatchBuilder, Header};
 use milena_protocol::types::NO_LEADER_EPOCH;
@@ -120,7 +120,7 @@ impl Producer {
         }
     }
 
-    pub(crate) fn on_answer(
+    pub(crate) fn on_response(
         &mut self,
         connection: u64,
         batch: u64,
@@ -151,7 +151,7 @@ impl Producer {
             }
             // It is tried again at the next timeout, in order.
             Err(ProduceError::OutOfOrderSequence { .. } | ProduceError::Storage) => {}
-            Err(ProduceError::Refused(Refusal::EarlierBatchExpected)) => self.is_held_back |= is_oldest,
+            Err(ProduceError::Refused(AccessError::EarlierBatchExpected)) => self.is_held_back |= is_oldest,
             Err(ProduceError::Refused(_)) => self.connect(leader, world),
         }
     }
@@ -189,14 +189,19 @@ impl Consumer {
         world.send(Address::Consumer, Address::Broker(leader), self.connection, read);
     }
 
-    pub(crate) fn on_answer(&mut self, connection: u64, outcome: &Result<ReadAnswer, Refusal>, world: &mut World) {
+    pub(crate) fn on_response(
+        &mut self,
+        connection: u64,
+        outcome: &Result<ReadAnswer, AccessError>,
+        world: &mut World,
+    ) {
         if connection != self.connection {
             return;
         }
         self.asked = None;
         let answer = match outcome {
             Ok(answer) => answer,
-            Err(Refusal::OffsetOutOfRange) => {
+            Err(AccessError::OffsetOutOfRange) => {
                 if self.offset >= world.history.deleted_up_to {
                     let offset = self.offset;
                     world.history.violations.push(format!("consumer: offset {offset} was read and is out of range"));

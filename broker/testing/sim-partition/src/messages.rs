@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_metadata::MetadataImage;
 use milena_metadata::decide::ChangeTier;
 use milena_metadata::log_report::LogReport;
-use milena_partition_core::{AlterPartition, AlterPartitionOutcome, FetchAnswer, FollowerFetch, Refusal};
+use milena_partition_core::{AccessError, AlterPartition, AlterPartitionOutcome, FetchOutcome, FollowerFetch};
 use milena_protocol::file_range::FileRange;
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::{LeaderEpoch, Offset};
@@ -65,15 +65,15 @@ pub(crate) enum Message {
         fetch: FollowerFetch,
         high_watermark: Offset,
     },
-    FetchAnswer {
+    FetchOutcome {
         fetch: FollowerFetch,
-        answer: Result<FetchAnswer, Refusal>,
+        answer: Result<FetchOutcome, AccessError>,
         records: Payload,
     },
     /// A row that the leader has read for a fetch that the follower has not sent yet.
     RowAhead {
         fetch: FollowerFetch,
-        answer: FetchAnswer,
+        answer: FetchOutcome,
         records: Payload,
     },
     Produce {
@@ -91,7 +91,7 @@ pub(crate) enum Message {
         last_fetched_epoch: LeaderEpoch,
     },
     ReadAnswer {
-        outcome: Result<ReadAnswer, Refusal>,
+        outcome: Result<ReadAnswer, AccessError>,
     },
     DeleteRecords,
     ChangeTier(Box<ChangeTier>),
@@ -100,7 +100,7 @@ pub(crate) enum Message {
 /// Why a batch was not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProduceError {
-    Refused(Refusal),
+    Refused(AccessError),
     OutOfOrderSequence {
         sequence: i32,
         last_sequence: i32,

@@ -46,8 +46,8 @@ fn compare(replicas: &[Source], world: &mut World) -> Result<(), String> {
     let digests: Vec<_> = replicas.iter().flat_map(|(it, _)| it.digest(&question, KEYS_MAX, &mut |_| true)).collect();
     for digest in &digests {
         let differences = question.differences(&digests[0], digest);
-        if !differences.is_empty() || !digest.damage.is_empty() {
-            return Err(format!("{question:?} finds the differences {differences:?}, and {:?}", digest.damage));
+        if !differences.is_empty() || !digest.corruptions.is_empty() {
+            return Err(format!("{question:?} finds the differences {differences:?}, and {:?}", digest.corruptions));
         }
     }
     Ok(())

@@ -189,12 +189,12 @@ impl Simulation {
                         if let Message::ProduceAnswer { batch, outcome } = envelope.message {
                             let leader = self.leader_according_to_somebody().map(|(leader, _)| leader);
                             let producer = &mut self.producers[index];
-                            producer.on_answer(envelope.connection, batch, &outcome, leader, &mut self.world);
+                            producer.on_response(envelope.connection, batch, &outcome, leader, &mut self.world);
                         }
                     }
                     Address::Consumer => {
                         if let Message::ReadAnswer { outcome } = envelope.message {
-                            self.consumer.on_answer(envelope.connection, &outcome, &mut self.world);
+                            self.consumer.on_response(envelope.connection, &outcome, &mut self.world);
                         }
                     }
                 }

@@ -128,7 +128,7 @@ fn heartbeat(nodes: &Nodes, member_epoch: i32) {
     let mut client = Client::new(settings, servers, Servers::Brokers, |_| ());
     let sent = client.operation("heartbeat", async |client| {
         let coordinator = client.coordinator(Coordinated::Group, "app").await?;
-        milena_client::check(client.ask(To::Node(coordinator), |_| request.clone()).await?.error_code, None)
+        milena_client::check(client.call(To::Node(coordinator), |_| request.clone()).await?.error_code, None)
     });
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(sent).unwrap();
 }

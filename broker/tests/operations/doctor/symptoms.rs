@@ -39,8 +39,8 @@ impl Member {
         Self { client, runtime, id: StrBytes::new(), generation: -1 }
     }
 
-    fn ask<R: Request>(&mut self, request: R) -> R::Response {
-        self.runtime.block_on(self.client.ask(To::Node(1), |_| request)).expect("an answer")
+    fn call<R: Request>(&mut self, request: R) -> R::Response {
+        self.runtime.block_on(self.client.call(To::Node(1), |_| request)).expect("an answer")
     }
 
     /// Returns the error code.
@@ -53,7 +53,7 @@ impl Member {
         let request =
             request.with_protocols(vec![protocol]).with_session_timeout_ms(600_000).with_rebalance_timeout_ms(600_000);
         loop {
-            let answer = self.ask(request.clone().with_member_id(self.id.clone()));
+            let answer = self.call(request.clone().with_member_id(self.id.clone()));
             (self.id, self.generation) = (answer.member_id, answer.generation_id);
             if !PASSING.contains(&answer.error_code) {
                 return answer.error_code;
@@ -71,7 +71,7 @@ impl Member {
         let request = SyncGroupRequest::default().with_group_id(text("shop").into()).with_member_id(member.id.clone());
         let request = request.with_protocol_type(Some(text("consumer"))).with_protocol_name(Some(text("range")));
         assert_eq!(
-            member.ask(request.with_generation_id(member.generation).with_assignments(vec![assignment])).error_code,
+            member.call(request.with_generation_id(member.generation).with_assignments(vec![assignment])).error_code,
             0
         );
         member
@@ -81,7 +81,7 @@ impl Member {
         let row = OffsetCommitRequestPartition::default().with_committed_offset(offset);
         let topic = OffsetCommitRequestTopic::default().with_name(topic_name("orders")).with_partitions(vec![row]);
         let request = OffsetCommitRequest::default().with_group_id(text("shop").into()).with_member_id(self.id.clone());
-        let answer = self.ask(request.with_generation_id_or_member_epoch(self.generation).with_topics(vec![topic]));
+        let answer = self.call(request.with_generation_id_or_member_epoch(self.generation).with_topics(vec![topic]));
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }
 
@@ -145,7 +145,7 @@ fn refused_and_expelled_members_are_named_with_their_group() {
     assert_eq!(Member::connect(&nodes).join("other"), 23);
     for _ in 0..2 {
         let request = HeartbeatRequest::default().with_group_id(text("shop").into()).with_member_id(text("gone"));
-        assert_eq!(member.ask(request).error_code, 25);
+        assert_eq!(member.call(request).error_code, 25);
     }
 
     let diagnosis = until_findings(&words, &["member-refused", "members-expelled"]);
@@ -186,7 +186,7 @@ fn a_share_group_whose_member_takes_nothing_stands_still() {
     let mut member = Member::connect(&nodes);
     let join = ShareGroupHeartbeatRequest::default().with_group_id(text("shop").into()).with_member_id(text("idle"));
     let join = join.with_subscribed_topic_names(Some(vec![topic_name("orders")]));
-    let mut stay = || until("the member has joined", || (member.ask(join.clone()).error_code == 0).then_some(()));
+    let mut stay = || until("the member has joined", || (member.call(join.clone()).error_code == 0).then_some(()));
     stay();
     let diagnosis = until_findings(&words, &["group-stalled"]);
     assert_evidence(&diagnosis, "group-stalled", "group shop is at offset 0 of orders-0 with a lag of 3");

@@ -36,7 +36,7 @@ fn a_broker_acts_on_metadata_while_a_creation_is_blocked() {
 
     let request = config_change(ConfigResourceType::Topic, "late", "max.message.bytes", Some("1"));
     let altered: IncrementalAlterConfigsResponse =
-        node.cluster.ask(2, ApiKey::IncrementalAlterConfigs, 1, &request).unwrap();
+        node.cluster.call(2, ApiKey::IncrementalAlterConfigs, 1, &request).unwrap();
     assert_eq!(altered.responses[0].error_code, 0);
     node.until_acted("healthy");
     node.until_served(1, TOPIC, 0);

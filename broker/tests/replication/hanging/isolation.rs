@@ -203,7 +203,7 @@ fn a_returning_leader_truncates_all_its_partitions_with_few_checkpoints() {
                 let mut request = produce_request(BatchBuilder::new(), acks, "record");
                 request.topic_data[0].partition_data[0].index = index;
                 until("the record is acknowledged", || {
-                    let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
+                    let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &request)?;
                     (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
                 });
             }
@@ -226,7 +226,7 @@ fn a_returning_leader_truncates_all_its_partitions_with_few_checkpoints() {
         until("the follower leads", || {
             // The session of the killed broker would last too long.
             let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(1));
-            let _: UnregisterBrokerResponse = cluster.ask(3, ApiKey::UnregisterBroker, 0, &request)?;
+            let _: UnregisterBrokerResponse = cluster.call(3, ApiKey::UnregisterBroker, 0, &request)?;
             cluster.partition().filter(|partition| partition.leader_id == 2)
         });
 

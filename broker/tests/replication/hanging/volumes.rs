@@ -73,7 +73,7 @@ impl Hanging {
     fn aim(&self, topic: &'static str, log_dir: &Path, replica_id: i32) -> Aim {
         let mut request = about_the_topic();
         request.topics.as_mut().unwrap()[0].name = Some(topic_name(topic));
-        let metadata: MetadataResponse = self.cluster.ask(2, ApiKey::Metadata, 12, &request).unwrap();
+        let metadata: MetadataResponse = self.cluster.call(2, ApiKey::Metadata, 12, &request).unwrap();
         Aim { topic, topic_id: metadata.topics[0].topic_id, log_dir: log_dir.display().to_string(), replica_id }
     }
 
@@ -98,7 +98,7 @@ impl Hanging {
     /// Sends the oldest and the newest version of every API. Returns the connections whose requests wait for the disk.
     fn send_every_api(&self, stuck: &Aim, doomed: &Aim) -> Vec<Client> {
         let versions: ApiVersionsResponse =
-            self.cluster.ask(1, ApiKey::ApiVersions, 0, &ApiVersionsRequest::default()).unwrap();
+            self.cluster.call(1, ApiKey::ApiVersions, 0, &ApiVersionsRequest::default()).unwrap();
         let mut waiting = Vec::new();
         for api in &versions.api_keys {
             let key = api.api_key;

@@ -24,7 +24,7 @@ impl Cluster {
             // A segment ends by the timestamps of its records.
             batch.append(1_700_000_000_000 + 10 * next, None, Some(value.as_bytes()), []);
             request.topic_data[0].partition_data[0].records = Some(batch.build().unwrap().freeze());
-            let _: ProduceResponse = self.ask(self.leader(), ApiKey::Produce, 9, &request).unwrap();
+            let _: ProduceResponse = self.call(self.leader(), ApiKey::Produce, 9, &request).unwrap();
             let has_it = |id: &i32| self.segment(*id, next).metadata().is_ok_and(|file| file.len() > 0);
             until("the record has a segment", || nodes.iter().all(has_it).then_some(()));
             until("it is committed", || (self.offset(0, LATEST) > next).then_some(()));
@@ -224,7 +224,7 @@ fn a_broker_with_another_marked_store_commits_nothing() {
     let mut request = produce_request(BatchBuilder::new(), 1, "u");
     request.topic_data[0].name = topic_name("u");
     until("the record is acknowledged", || {
-        let answer: ProduceResponse = cluster.ask(3, ApiKey::Produce, 9, &request)?;
+        let answer: ProduceResponse = cluster.call(3, ApiKey::Produce, 9, &request)?;
         (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
     });
     cluster.until_doctor_says("is not the one that has this cluster's records");
@@ -260,7 +260,7 @@ fn the_disks_keep_their_copies_of_a_tier_that_is_lost() {
         for offset in 1..=2 {
             let mut request = produce_request(BatchBuilder::new(), 1, "tick");
             request.topic_data[0].name = topic_name("clock");
-            let _: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request).unwrap();
+            let _: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &request).unwrap();
             let line = format!("partition=clock-0] Deleting segments below offset {offset} ");
             until("retention runs", || cluster.log(1).contains(&line).then_some(()));
         }

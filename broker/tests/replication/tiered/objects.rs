@@ -19,7 +19,7 @@ impl Cluster {
             batch.append(time, None, Some(value.as_bytes()), []);
             let request = produce_to(TOPIC, 0, -1, batch.build().unwrap().freeze()).with_timeout_ms(5_000);
             until("the record is acknowledged", || {
-                let answer: ProduceResponse = cluster.ask(cluster.leader(), ApiKey::Produce, 9, &request)?;
+                let answer: ProduceResponse = cluster.call(cluster.leader(), ApiKey::Produce, 9, &request)?;
                 (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
             });
         }

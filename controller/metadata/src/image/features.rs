@@ -119,7 +119,7 @@ impl FeaturesImage {
     }
 
     /// Whether every node waits for the leader of the quorum as long as Kafka's keys say. Release 0.1.0 waits 600 ms.
-    pub fn has_patient_voters(&self) -> bool {
+    pub fn has_configured_voter_timeouts(&self) -> bool {
         self.has(1, WhileJoined::On)
     }
 

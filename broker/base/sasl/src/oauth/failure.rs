@@ -19,7 +19,7 @@ pub struct Failure {
 
 impl Failure {
     /// Reads an answer with an error status. Its body has no secret (RFC 6749, section 5.2).
-    pub fn of_answer(status: u16, body: &[u8]) -> Self {
+    pub fn from_response(status: u16, body: &[u8]) -> Self {
         let json: Value = serde_json::from_slice(body).unwrap_or_default();
         // The last two are Okta's.
         let fields = ["error", "error_description", "errorCode", "errorSummary"];

@@ -26,7 +26,7 @@ pub(crate) use provider::URL as TOKEN_URL;
 pub use provider::{Need, Provider};
 
 use crate::jaas::Modules;
-use crate::mechanism::{Identity, Refusal, split_gs2_header};
+use crate::mechanism::{Identity, MechanismError, split_gs2_header};
 use crate::settings::{ConfigError, SERVER_HANDLER, Settings, UNSECURED_VALIDATOR};
 use jwt::Jwt;
 
@@ -47,17 +47,20 @@ impl Validator {
     }
 
     /// Checks the client's first message. A [`Rejection`] is sent as a challenge before the authentication fails.
-    pub(crate) fn check(&self, message: &[u8], now_ms: i64) -> Result<Result<Identity, Rejection>, Refusal> {
-        let (requested, token) = parse(message).ok_or(Refusal::Hidden("the OAUTHBEARER message is malformed"))?;
+    pub(crate) fn check(&self, message: &[u8], now_ms: i64) -> Result<Result<Identity, Rejection>, MechanismError> {
+        let (requested, token) =
+            parse(message).ok_or(MechanismError::Hidden("the OAUTHBEARER message is malformed"))?;
         let checked = Jwt::parse(token).and_then(|jwt| match self {
             Self::Signed(rules) => rules.check(&jwt, now_ms),
             Self::Unsigned(rules) => rules.check(&jwt, now_ms),
         });
         match checked {
-            Ok(Identity { user, .. }) if !requested.is_empty() && requested != user => Err(Refusal::failed(&format!(
-                "Client requested an authorization id ({requested:.1000}) that is different from the token's principal \
+            Ok(Identity { user, .. }) if !requested.is_empty() && requested != user => {
+                Err(MechanismError::failed(&format!(
+                    "Client requested an authorization id ({requested:.1000}) that is different from the token's principal \
                  name ({user:.1000})"
-            ))),
+                )))
+            }
             checked => Ok(checked),
         }
     }

@@ -59,7 +59,7 @@ fn a_token_is_renewed_early_and_outlasts_a_provider_that_fails() {
 #[test]
 fn an_outage_is_retriable_only_after_the_first_token() {
     let provider = provider(ACCOUNT, &[]).unwrap();
-    let is_retriable = |status| provider.take(Err(Failure::of_answer(status, b"")), 0).unwrap_err().is_retriable;
+    let is_retriable = |status| provider.take(Err(Failure::from_response(status, b"")), 0).unwrap_err().is_retriable;
     assert!(!is_retriable(503));
     provider.take(Ok(format!(r#"{{"access_token":"{}"}}"#, token(100)).into()), 0).unwrap();
     assert_eq!([503, 401].map(is_retriable), [true, false]);

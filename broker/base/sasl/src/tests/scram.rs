@@ -3,7 +3,7 @@
 use milena_metadata::scram::ScramMechanism;
 
 use super::{ALICE, KNOWN, SALT, SCRAM, login, over, server};
-use crate::mechanism::Refusal;
+use crate::mechanism::MechanismError;
 use crate::scram::client::Account;
 use crate::scram::server::{Challenge, Lookup};
 use crate::secret::Secret;
@@ -14,7 +14,7 @@ const FIRST: &str = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
 const FINAL: &str =
     "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
 
-fn challenge(first: &str, server_nonce: &str) -> Result<(Challenge, String), Refusal> {
+fn challenge(first: &str, server_nonce: &str) -> Result<(Challenge, String), MechanismError> {
     let lookup = Lookup { hash: ScramMechanism::Sha256, image: &KNOWN, tokens: None, now_ms: 0 };
     Challenge::new(first.as_bytes(), &lookup, server_nonce)
 }
@@ -38,7 +38,7 @@ fn cve_2024_56128_the_nonce_of_the_final_message_is_checked() {
     let (server, _) = challenge(FIRST, "another").unwrap();
     assert_eq!(
         server.verify(FINAL.as_bytes()),
-        Err(Refusal::Hidden("the nonce does not match this exchange of SCRAM messages"))
+        Err(MechanismError::Hidden("the nonce does not match this exchange of SCRAM messages"))
     );
 }
 

@@ -46,7 +46,7 @@ pub(crate) enum Side {
 }
 
 /// Why a path is refused.
-enum Refusal {
+enum TrustError {
     /// The signatures do not lead to the truststore.
     Foreign,
     /// The reason, as a sentence about "it" or "its issuer".
@@ -91,9 +91,9 @@ impl Trust {
         let certificate = names::parse(certificate)?;
         self.judge(&certificate, issuers, side, now).map_err(|refusal| {
             let reason = match &refusal {
-                Refusal::Foreign if self.certificates.is_empty() => EMPTY,
-                Refusal::Foreign => "no authority in the truststore has signed it",
-                Refusal::Fault(reason) => reason,
+                TrustError::Foreign if self.certificates.is_empty() => EMPTY,
+                TrustError::Foreign => "no authority in the truststore has signed it",
+                TrustError::Fault(reason) => reason,
             };
             format!("the certificate of {} is rejected: {reason}", names::subject(&certificate)).into()
         })
@@ -105,13 +105,13 @@ impl Trust {
         issuers: &[CertificateDer<'_>],
         side: Side,
         now: UnixTime,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), TrustError> {
         if issuers.len() >= CHAIN_LENGTH_MAX {
-            return Err(Refusal::Fault(format!("its chain has more than {CHAIN_LENGTH_MAX} certificates")));
+            return Err(TrustError::Fault(format!("its chain has more than {CHAIN_LENGTH_MAX} certificates")));
         }
         let issuers: Result<Vec<_>, _> = issuers.iter().map(|issuer| names::parse(issuer)).collect();
-        let issuers = issuers.map_err(|_| Refusal::Fault("a certificate of its chain cannot be read".to_owned()))?;
-        algorithms::key_of(certificate).map_err(|fault| Refusal::Fault(format!("it {fault}")))?;
+        let issuers = issuers.map_err(|_| TrustError::Fault("a certificate of its chain cannot be read".to_owned()))?;
+        algorithms::key_of(certificate).map_err(|fault| TrustError::Fault(format!("it {fault}")))?;
 
         // As in Java, neither the dates nor the extensions count if the truststore has the certificate itself.
         if self.named(certificate.subject()).any(|trusted| trusted.as_raw() == certificate.as_raw()) {
@@ -120,12 +120,12 @@ impl Trust {
 
         let chain: Vec<_> = [certificate].into_iter().chain(&issuers).collect();
         let paths = self.path_in_order(&chain).map_or_else(|| possible_paths(&chain), |path| vec![path.to_vec()]);
-        let mut refusal = Refusal::Foreign;
+        let mut refusal = TrustError::Foreign;
         for path in paths {
             for root in self.named(path[path.len() - 1].issuer()) {
                 match path::check(&path, &root, side, now) {
                     Ok(()) => return Ok(()),
-                    Err(Refusal::Foreign) => {}
+                    Err(TrustError::Foreign) => {}
                     Err(fault) => refusal = fault,
                 }
             }

@@ -12,12 +12,17 @@ use x509_parser::x509::X509Version;
 
 use super::name_constraints::{Constraints, Place};
 use super::policies::Policies;
-use super::{Path, Refusal, Side, algorithms, form};
+use super::{Path, Side, TrustError, algorithms, form};
 use crate::names;
 
-pub(super) fn check(path: Path<'_, '_>, root: &X509Certificate<'_>, side: Side, now: UnixTime) -> Result<(), Refusal> {
+pub(super) fn check(
+    path: Path<'_, '_>,
+    root: &X509Certificate<'_>,
+    side: Side,
+    now: UnixTime,
+) -> Result<(), TrustError> {
     let blame = |certificate: &X509Certificate<'_>, fault: String| {
-        Refusal::Fault(if std::ptr::eq(certificate.as_raw(), path[0].as_raw()) {
+        TrustError::Fault(if std::ptr::eq(certificate.as_raw(), path[0].as_raw()) {
             format!("it {fault}")
         } else {
             format!("its issuer {} {fault}", names::subject(certificate))
@@ -29,7 +34,7 @@ pub(super) fn check(path: Path<'_, '_>, root: &X509Certificate<'_>, side: Side, 
     for certificate in path.iter().rev() {
         let key = algorithms::key_of(issuer).map_err(|fault| blame(issuer, fault))?;
         if !key.has_signed(certificate).map_err(|fault| blame(certificate, fault))? {
-            return Err(Refusal::Foreign);
+            return Err(TrustError::Foreign);
         }
         issuer = certificate;
     }

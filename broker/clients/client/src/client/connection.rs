@@ -42,13 +42,13 @@ impl Connection {
     }
 
     /// Sends a request and waits for its answer.
-    pub(super) async fn ask<R: Request>(
+    pub(super) async fn call<R: Request>(
         &mut self,
         request: &R,
         version: i16,
         time: Duration,
     ) -> Result<R::Response, Error> {
-        self.0.ask(request, version, time).await.map_err(failed)
+        self.0.call(request, version, time).await.map_err(failed)
     }
 
     /// The newest of the `known` versions of an API that the server speaks.
@@ -57,19 +57,19 @@ impl Connection {
     }
 
     /// Sends a request that is encoded already, and returns the body of its answer.
-    pub(super) async fn ask_encoded(
+    pub(super) async fn call_encoded(
         &mut self,
         key: i16,
         version: i16,
         body: &[u8],
         time: Duration,
     ) -> Result<Bytes, Error> {
-        self.0.ask_encoded(key, version, body, time).await.map_err(failed)
+        self.0.call_encoded(key, version, body, time).await.map_err(failed)
     }
 
     /// Sends version 0 of a request of Milena's own, and returns the body of its answer.
     pub(super) async fn ask_own(&mut self, key: i16, body: &[u8], time: Duration) -> Result<Bytes, Error> {
-        self.ask_encoded(key, 0, body, time).await
+        self.call_encoded(key, 0, body, time).await
     }
 
     /// Sends a request without waiting for its answer, and returns its correlation id.
@@ -91,7 +91,7 @@ impl Connection {
 pub(super) fn failed(error: RequestError) -> Error {
     match &error {
         RequestError::Broken(cause) => connection_error("The connection was lost", cause),
-        RequestError::OtherAnswer => Error::disconnected(error.to_string()),
+        RequestError::UnexpectedResponse => Error::disconnected(error.to_string()),
         RequestError::Unreadable(_) => Error::local("InvalidRequestException", error.to_string()),
         RequestError::Unsupported(_) => Error::local("UnsupportedVersionException", error.to_string()),
     }

@@ -33,7 +33,7 @@ impl Client {
 
 impl Link {
     /// Sends a request in the newest common version up to `version_max`. The node may hold it back for `wait`.
-    pub(crate) async fn ask<R: Request>(
+    pub(crate) async fn call<R: Request>(
         &mut self,
         version_max: i16,
         wait: Duration,
@@ -41,7 +41,7 @@ impl Link {
     ) -> Result<R::Response, Error> {
         let mut connection = self.take().await?;
         let version = connection.version::<R>()?.min(version_max);
-        let answer = connection.ask(&request(version), version, self.settings.request_timeout + wait).await?;
+        let answer = connection.call(&request(version), version, self.settings.request_timeout + wait).await?;
         self.connection = Some(connection);
         Ok(answer)
     }

@@ -1,7 +1,7 @@
 //! A client for the requests of administrators, with the retries and timeouts of Kafka's `KafkaAdminClient`.
 //!
 //! [`Client::operation`] repeats an operation until it succeeds, fails for good or runs out of time. Within it,
-//! [`Client::ask`] sends single requests to the node that [`To`] names. Nodes, the controller, coordinators and
+//! [`Client::call`] sends single requests to the node that [`To`] names. Nodes, the controller, coordinators and
 //! partition leaders are looked up when they are needed, and again after an error that says that they have changed.
 //!
 //! Both are generic, and have over a hundred callers. Their work is therefore in functions that return a `BoxFuture`, which are
@@ -214,15 +214,15 @@ impl Client {
     ///
     /// # Errors
     /// The node cannot be reached, does not answer in `request.timeout.ms` or does not serve the request.
-    pub async fn ask<R: Request>(&mut self, to: To, request: impl FnOnce(i16) -> R) -> Result<R::Response, Error> {
-        self.ask_up_to(to, kafka::highest_version::<R>(), request).await
+    pub async fn call<R: Request>(&mut self, to: To, request: impl FnOnce(i16) -> R) -> Result<R::Response, Error> {
+        self.call_up_to(to, kafka::highest_version::<R>(), request).await
     }
 
     /// The same in no version above `newest`.
     ///
     /// # Errors
-    /// Those of [`Client::ask`].
-    pub async fn ask_up_to<R: Request>(
+    /// Those of [`Client::call`].
+    pub async fn call_up_to<R: Request>(
         &mut self,
         to: To,
         newest: i16,
@@ -255,7 +255,7 @@ impl Client {
     ) -> BoxFuture<'_, Result<Bytes, Error>> {
         Box::pin(async move {
             let (address, mut connection) = self.connection_to(&address).await?;
-            let answer = connection.ask_encoded(key, version, &body, self.settings.request_timeout).await;
+            let answer = connection.call_encoded(key, version, &body, self.settings.request_timeout).await;
             // One that broke in the middle of an answer is dropped.
             if answer.as_ref().err().is_none_or(|error| !error.is_retriable) {
                 self.connections.insert(address, connection);
@@ -311,7 +311,7 @@ impl Client {
     async fn ask_metadata(&mut self, topics: Option<&[&str]>, may_create: bool) -> Result<MetadataResponse, Error> {
         let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = topics.map(|names| names.iter().map(topic).collect::<Vec<_>>());
-        self.ask(To::Any, |version| {
+        self.call(To::Any, |version| {
             let request = MetadataRequest::default().with_topics(topics);
             // Before version 4 the broker decides about it.
             if version < 4 { request } else { request.with_allow_auto_topic_creation(may_create) }
@@ -327,7 +327,7 @@ impl Client {
         let kind = self.servers as i8;
         let request =
             |_| DescribeClusterRequest::default().with_endpoint_type(kind).with_include_fenced_brokers(with_fenced);
-        let answer = self.ask(To::Any, request).await?;
+        let answer = self.call(To::Any, request).await?;
         check(answer.error_code, answer.error_message.as_ref())?;
         Ok(answer)
     }
@@ -342,7 +342,7 @@ impl Client {
             let request = FindCoordinatorRequest::default().with_key_type(of as i8);
             if version < 4 { request.with_key(key) } else { request.with_coordinator_keys(vec![key]) }
         };
-        let answer = self.ask(To::Any, request).await?;
+        let answer = self.call(To::Any, request).await?;
         let (code, message, id) = match answer.coordinators.first() {
             Some(row) => (row.error_code, row.error_message.as_ref(), row.node_id),
             None => (answer.error_code, answer.error_message.as_ref(), answer.node_id),

@@ -156,13 +156,13 @@ impl Client {
     ///
     /// # Errors
     /// The leader refuses for good.
-    pub async fn ask_leader<R: Request>(
+    pub async fn call_leader<R: Request>(
         &mut self,
         leader: i32,
         request: R,
         passing: &mut Option<Error>,
     ) -> Result<Option<R::Response>, Error> {
-        match self.ask(To::Node(leader), |_| request).await {
+        match self.call(To::Node(leader), |_| request).await {
             Err(error) if error.is_retriable => {
                 *passing = Some(error);
                 Ok(None)
@@ -192,7 +192,7 @@ impl Client {
                 .with_replica_id((-1).into())
                 .with_isolation_level(isolation_level)
                 .with_topics(topics.into_iter().map(topic).collect());
-            let Some(answer) = self.ask_leader(leader, request, &mut passing).await? else { continue };
+            let Some(answer) = self.call_leader(leader, request, &mut passing).await? else { continue };
             for topic in answer.topics {
                 for row in &topic.partitions {
                     match check(row.error_code, None) {

@@ -56,7 +56,7 @@ pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config
             .with_isolation_level(config.reads_committed.into())
             .with_topics(topics.collect())
     };
-    let answer = link.ask(VERSION_MAX, config.fetch_wait, request).await;
+    let answer = link.call(VERSION_MAX, config.fetch_wait, request).await;
     let answer = answer.and_then(|answer| check(answer.error_code, None).map(|()| answer));
     Fetched { node, link, asked: wanted.into_iter().map(|it| (it.partition, it.position)).collect(), answer }
 }

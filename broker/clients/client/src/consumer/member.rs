@@ -160,7 +160,7 @@ impl Member {
             .with_generation_id_or_member_epoch(self.epoch)
             .with_member_id(self.id.clone())
             .with_group_instance_id(self.instance_id());
-        let committed = self.ask(client, Duration::ZERO, |_| request).await.and_then(|answer| check_commit(&answer));
+        let committed = self.call(client, Duration::ZERO, |_| request).await.and_then(|answer| check_commit(&answer));
         if committed.as_ref().is_err_and(|error| error.is_retriable) {
             self.coordinator = None;
         }
@@ -168,7 +168,7 @@ impl Member {
         committed.map_err(|error| if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) { error.at_once() } else { error })
     }
 
-    async fn ask<R: Request>(
+    async fn call<R: Request>(
         &mut self,
         client: &mut Client,
         wait: Duration,
@@ -180,7 +180,7 @@ impl Member {
             let node = client.coordinator(Coordinated::Group, &self.config.id).await?;
             self.coordinator.insert(client.link(node).await?)
         };
-        link.ask(i16::MAX, wait, request).await
+        link.call(i16::MAX, wait, request).await
     }
 
     fn instance_id(&self) -> Option<StrBytes> {

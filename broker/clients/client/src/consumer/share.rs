@@ -160,7 +160,7 @@ impl ShareConsumer {
         if let Some(coordinator) = self.coordinator {
             let request = self.heartbeat_request(LEAVES);
             // If this fails, the session times out.
-            let _ = Box::pin(self.client.ask(To::Node(coordinator), |_| request)).await;
+            let _ = Box::pin(self.client.call(To::Node(coordinator), |_| request)).await;
         }
     }
 
@@ -227,7 +227,7 @@ impl ShareConsumer {
         let request = self
             .heartbeat_request(self.member_epoch)
             .with_subscribed_topic_names(Some(vec![topic_name(&self.topic_name)]));
-        let answer = self.client.ask(To::Node(coordinator), |_| request).await?;
+        let answer = self.client.call(To::Node(coordinator), |_| request).await?;
         check(answer.error_code, answer.error_message.as_ref())?;
 
         self.member_epoch = answer.member_epoch;

@@ -30,7 +30,7 @@ impl Identity {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(config.transactional_id.as_deref().map(|id| text(id).into()))
             .with_transaction_timeout_ms(config.transaction_timeout.as_millis() as i32);
-        let answer = client.ask(to, |_| request).await?;
+        let answer = client.call(to, |_| request).await?;
         check(answer.error_code, None)?;
         Ok(Self { id: answer.producer_id.0, epoch: answer.producer_epoch })
     }
@@ -50,7 +50,7 @@ impl Identity {
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(vec![topic]);
         let answer =
-            coordinator(client, id).await?.ask(ADD_PARTITIONS_VERSION_MAX, Duration::ZERO, |_| request).await?;
+            coordinator(client, id).await?.call(ADD_PARTITIONS_VERSION_MAX, Duration::ZERO, |_| request).await?;
         let mut rows = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
         rows.try_for_each(|row| check(row.partition_error_code, None))
     }
@@ -62,7 +62,7 @@ impl Identity {
             .with_producer_id(self.id.into())
             .with_producer_epoch(self.epoch)
             .with_committed(true);
-        let answer = coordinator(client, id).await?.ask(END_TXN_VERSION_MAX, Duration::ZERO, |_| request).await?;
+        let answer = coordinator(client, id).await?.call(END_TXN_VERSION_MAX, Duration::ZERO, |_| request).await?;
         check(answer.error_code, None)
     }
 }

@@ -38,7 +38,7 @@ use settings::{Login, Settings};
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const REQUESTS_AT_ONCE: usize = 8;
 /// Maximum size of an answer, which may be a list.
-const ANSWER_BYTES_MAX: u64 = 32 << 20;
+const RESPONSE_BYTES_MAX: u64 = 32 << 20;
 /// Maximum size of an answer with one schema.
 const SCHEMA_BYTES_MAX: u64 = 4 << 20;
 /// Maximum characters of a registry's text in an error.
@@ -123,7 +123,7 @@ impl Registry {
     /// No address answers, the status is not 2xx, or the answer is not JSON of at most 32 MiB.
     pub async fn call(&self, method: &str, path_and_query: &str, body: Option<&Json>) -> Result<Json, RegistryError> {
         let (method, path, body) = (method.to_owned(), path_and_query.to_owned(), body.map(Json::to_string));
-        self.on_a_thread(move |registry| registry.send(&method, &path, body.as_deref(), ANSWER_BYTES_MAX)).await
+        self.on_a_thread(move |registry| registry.send(&method, &path, body.as_deref(), RESPONSE_BYTES_MAX)).await
     }
 
     /// Returns a schema with its references. Schemas are cached, and failures for a short time. Exceeding `time`

@@ -110,7 +110,7 @@ impl Layout {
         let request = DescribeLogDirsRequest::default().with_topics(topics.map(|it| it.iter().map(row).collect()));
         let ask = async |client: &mut Client, broker| {
             may_describe_cluster(pool)?;
-            let answer = client.ask(To::Node(broker), |_| request.clone()).await?;
+            let answer = client.call(To::Node(broker), |_| request.clone()).await?;
             check(answer.error_code, None).map(|()| answer.results)
         };
         pool.read_each(self.brokers.keys().copied(), ask).await
@@ -229,7 +229,7 @@ async fn list_offsets(pool: &Pool, partitions: impl Iterator<Item = (i32, TopicP
             ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(rows.into_iter().map(row).collect())
         });
         let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
-        client.ask(To::Node(leader), |_| request.with_timeout_ms(5000)).await
+        client.call(To::Node(leader), |_| request.with_timeout_ms(5000)).await
     };
     let answers = pool.read_each(led.keys().copied(), ask).await;
 

@@ -58,7 +58,7 @@ async fn describe_resource(pool: &Pool, (to, kind, name): (To, i8, String)) -> R
             .with_resources(vec![resource.clone()])
             .with_include_documentation(version >= 3)
     };
-    let answer = pool.read(async |client| client.ask(to, request).await).await?;
+    let answer = pool.read(async |client| client.call(to, request).await).await?;
 
     let mut configs = Vec::new();
     for result in answer.results {
@@ -80,6 +80,6 @@ pub(crate) async fn alter(client: &mut Client, owner: Owner<'_>, key: &str, valu
         .with_resource_type(kind)
         .with_resource_name(text(&name))
         .with_configs(vec![config]);
-    let answer = client.ask(to, |_| IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await?;
+    let answer = client.call(to, |_| IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await?;
     answer.responses.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }

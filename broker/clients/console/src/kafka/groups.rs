@@ -37,7 +37,7 @@ pub(crate) struct Listing {
 
 pub(crate) async fn list(pool: &Pool) -> Result<Listing, Error> {
     let ask = async |client: &mut Client, broker| {
-        let answer = client.ask(To::Node(broker), |_| ListGroupsRequest::default()).await?;
+        let answer = client.call(To::Node(broker), |_| ListGroupsRequest::default()).await?;
         check(answer.error_code, None).map(|()| answer.groups)
     };
     let brokers = Layout::read(pool, Some(&[])).await?.brokers;
@@ -88,7 +88,7 @@ pub(crate) async fn describe_classic(pool: &Pool, group: &ListedGroup) -> Result
     };
     let ask = async |client: &mut Client| {
         let coordinator = client.coordinator(Coordinated::Group, &group.group_id).await?;
-        let mut answer = client.ask_up_to(To::Node(coordinator), 5, request).await?;
+        let mut answer = client.call_up_to(To::Node(coordinator), 5, request).await?;
         let row = answer.groups.pop().ok_or_else(|| missing("The group no longer exists."))?;
         check(row.error_code, None).map(|()| row)
     };

@@ -231,7 +231,7 @@ impl<'a> Reader<'a> {
                 .with_topics(vec![topic])
         };
 
-        let answer = pool.read(async |client| client.ask(To::Node(leader), request).await).await?;
+        let answer = pool.read(async |client| client.call(To::Node(leader), request).await).await?;
         check(answer.error_code, None).map(|()| answer)
     }
 

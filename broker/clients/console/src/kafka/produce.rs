@@ -47,7 +47,7 @@ pub(crate) async fn produce(
             .with_topic_data(vec![data])
     };
 
-    let answer = client.ask(To::Node(leader), request).await?;
+    let answer = client.call(To::Node(leader), request).await?;
     let row = answer.responses.iter().flat_map(|topic| &topic.partition_responses).next();
     let row = row.ok_or_else(|| Error::new(-1, None))?;
     check(row.error_code, row.error_message.as_ref()).map(|()| (index, row.base_offset))

@@ -81,7 +81,7 @@ pub(crate) async fn check_topic(pool: &Pool, name: &str, operation: Operation) -
 
 async fn on_cluster(pool: &Pool) -> Result<Allowed, Error> {
     let request = |_| DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
+    let answer = pool.read(async |client| client.call(To::Any, request).await).await?;
     check(answer.error_code, answer.error_message.as_ref()).map(|()| Allowed(answer.cluster_authorized_operations))
 }
 
@@ -98,7 +98,7 @@ async fn on_topics(pool: &Pool, name: Option<&str>) -> Result<Allowed, Error> {
             .with_allow_auto_topic_creation(false)
             .with_include_topic_authorized_operations(true)
     };
-    let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
+    let answer = pool.read(async |client| client.call(To::Any, request).await).await?;
     // Without a topic, nothing shows what the user may do.
     Ok(answer
         .topics

@@ -21,7 +21,7 @@ use crate::pool::Pool;
 pub(crate) async fn users(pool: &Pool) -> Result<Vec<(String, Vec<ScramMechanism>)>, Error> {
     may_describe_cluster(pool)?;
     let request = |_| DescribeUserScramCredentialsRequest::default().with_users(None);
-    let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
+    let answer = pool.read(async |client| client.call(To::Any, request).await).await?;
     check(answer.error_code, answer.error_message.as_ref())?;
 
     let users = answer.results.iter().map(|row| {
@@ -54,7 +54,7 @@ pub(crate) async fn set_password(
         request.deletions.push(ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(mechanism.id()));
     }
 
-    let answer = client.ask(To::Controller, |_| request).await?;
+    let answer = client.call(To::Controller, |_| request).await?;
     answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
@@ -62,7 +62,7 @@ pub(crate) async fn set_password(
 pub(crate) async fn acls(pool: &Pool) -> Result<Vec<Acl>, Error> {
     may_describe_cluster(pool)?;
     let request = |_| acl::request_for_all();
-    let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
+    let answer = pool.read(async |client| client.call(To::Any, request).await).await?;
     check(answer.error_code, answer.error_message.as_ref())?;
 
     let acls = answer.resources.iter().flat_map(|resource| {
@@ -92,7 +92,7 @@ pub(crate) async fn create_acls(client: &mut Client, acls: &[Acl]) -> Result<(),
             .with_operation(acl.operation.id())
             .with_permission_type(acl.permission.id())
     });
-    let answer = client.ask(To::Any, |_| CreateAclsRequest::default().with_creations(creations.collect())).await?;
+    let answer = client.call(To::Any, |_| CreateAclsRequest::default().with_creations(creations.collect())).await?;
     answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
@@ -105,7 +105,7 @@ pub(crate) async fn delete_acl(client: &mut Client, acl: &Acl) -> Result<(), Err
         .with_host_filter(Some(text(&acl.host)))
         .with_operation(acl.operation.id())
         .with_permission_type(acl.permission.id());
-    let answer = client.ask(To::Any, |_| DeleteAclsRequest::default().with_filters(vec![filter])).await?;
+    let answer = client.call(To::Any, |_| DeleteAclsRequest::default().with_filters(vec![filter])).await?;
     answer.filter_results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
@@ -121,7 +121,7 @@ pub(crate) struct Quota {
 
 pub(crate) async fn quotas(pool: &Pool) -> Result<Vec<Quota>, Error> {
     let ask = async |client: &mut Client| {
-        let answer = client.ask(To::Any, |_| DescribeClientQuotasRequest::default()).await?;
+        let answer = client.call(To::Any, |_| DescribeClientQuotasRequest::default()).await?;
         check(answer.error_code, answer.error_message.as_ref()).map(|()| answer)
     };
     let answer = pool.unless_denied("quotas", pool.read(ask)).await?;
@@ -152,6 +152,6 @@ pub(crate) async fn set_quota(
     let change =
         OpData::default().with_key(text(key)).with_value(value.unwrap_or_default()).with_remove(value.is_none());
     let entry = EntryData::default().with_entity(entity.iter().map(part).collect()).with_ops(vec![change]);
-    let answer = client.ask(To::Controller, |_| AlterClientQuotasRequest::default().with_entries(vec![entry])).await?;
+    let answer = client.call(To::Controller, |_| AlterClientQuotasRequest::default().with_entries(vec![entry])).await?;
     answer.entries.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }

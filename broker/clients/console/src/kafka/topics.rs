@@ -33,14 +33,14 @@ pub(crate) async fn create(
         .with_replication_factor(replicas.unwrap_or(-1) as i16)
         .with_configs(configs.iter().map(config).collect());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let answer = client.ask(To::Controller, |_| request).await?;
+    let answer = client.call(To::Controller, |_| request).await?;
     answer.topics.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
 pub(crate) async fn add_partitions(client: &mut Client, name: &str, count: i32) -> Result<(), Error> {
     let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
     let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let answer = client.ask(To::Controller, |_| request).await?;
+    let answer = client.call(To::Controller, |_| request).await?;
     answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
@@ -52,7 +52,7 @@ pub(crate) async fn delete(client: &mut Client, name: &str) -> Result<(), Error>
         }
         request.with_topics(vec![DeleteTopicState::default().with_name(Some(topic_name(name)))])
     };
-    let answer = client.ask(To::Controller, request).await?;
+    let answer = client.call(To::Controller, request).await?;
     answer.responses.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
@@ -72,7 +72,7 @@ pub(crate) async fn delete_records(
     for (leader, rows) in led {
         let topic = DeleteRecordsTopic::default().with_name(topic_name(&topic.name)).with_partitions(rows);
         let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-        let answer = client.ask(To::Node(leader), |_| request).await?;
+        let answer = client.call(To::Node(leader), |_| request).await?;
         answer.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))?;
     }
     Ok(())

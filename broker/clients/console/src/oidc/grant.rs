@@ -88,7 +88,7 @@ impl Grant {
 
     async fn refresh(&self, refresh_token: &str) -> Result<(), Failure> {
         let form = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
-        let response = self.provider.ask(&form).await?;
+        let response = self.provider.call(&form).await?;
         // The old refresh token may be used up, whatever the checks find.
         if let Some(new) = response.text("refresh_token") {
             self.refresh_token.replace(Some(new));
@@ -170,7 +170,7 @@ mod tests {
         let settings: BTreeMap<_, _> = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let oidc = Oidc::read(&settings, &settings, &JvmOptions::default()).unwrap().unwrap();
         let provider = Provider::discover(&oidc).await.map_err(|it| it.reason).unwrap();
-        let response = provider.ask(&[]).await.map_err(|it| it.reason).unwrap();
+        let response = provider.call(&[]).await.map_err(|it| it.reason).unwrap();
         let first = provider.tokens(&response, None).await.map_err(|it| it.reason).unwrap();
         let session = async {
             let grant = Grant::begin(provider, Tokens { refresh: Some("old".to_owned()), ..first });

@@ -86,7 +86,7 @@ impl Provider {
     }
 
     /// Asks for tokens.
-    pub(super) async fn ask(&self, form: &[(&str, &str)]) -> Result<Response, Failure> {
+    pub(super) async fn call(&self, form: &[(&str, &str)]) -> Result<Response, Failure> {
         // The keys come first: a code or a refresh token may be good for one request, whose answer must then not be lost.
         let keys = self.fetch_keys().await?;
         Ok(Response { json: self.post(&self.token, form).await?, keys })

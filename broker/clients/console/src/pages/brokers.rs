@@ -169,9 +169,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
 }
 
 /// Damage that waits for healing, and the last repairs. Nothing if the broker has had none.
-fn damage(Scrubbing { damaged, repairs, .. }: &Scrubbing) -> Markup {
+fn damage(Scrubbing { corrupt, repairs, .. }: &Scrubbing) -> Markup {
     let rows = html! {
-        @for it in damaged { tr {
+        @for it in corrupt { tr {
             td { (Text(&it.topic)) } td.number { (it.partition) }
             td { (badge("bad", "not repaired")) } td { (Text(&it.reason)) }
         } }
@@ -179,7 +179,7 @@ fn damage(Scrubbing { damaged, repairs, .. }: &Scrubbing) -> Markup {
             td { (Text(&it.topic)) } td.number { (it.partition) } td { (time(it.time_ms)) } td { (Text(&it.reason)) }
         } }
     };
-    html! { @if !damaged.is_empty() || !repairs.is_empty() {
+    html! { @if !corrupt.is_empty() || !repairs.is_empty() {
         (view::card("Corruption", view::table(&["Topic", ">Partition", "Repaired", "Cause"], rows, Markup::default())))
     } }
 }

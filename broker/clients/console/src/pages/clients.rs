@@ -136,12 +136,12 @@ fn refusals(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
 async fn transactions(visit: &Visit<'_>, layout: &Layout) -> Markup {
     let ask = async |client: &mut Client, broker| {
         let request = ListTransactionsRequest::default().with_state_filters(OPEN_STATES.map(text).into());
-        let listed = client.ask(To::Node(broker), |_| request).await?;
+        let listed = client.call(To::Node(broker), |_| request).await?;
         check(listed.error_code, None)?;
         let ids = listed.transaction_states.into_iter().map(|state| state.transactional_id);
         let request = DescribeTransactionsRequest::default()
             .with_transactional_ids(ids.take(TRANSACTIONS_PER_BROKER_MAX).collect());
-        Ok(client.ask(To::Node(broker), |_| request).await?.transaction_states)
+        Ok(client.call(To::Node(broker), |_| request).await?.transaction_states)
     };
 
     from_brokers(&visit.pool().read_each(layout.brokers.keys().copied(), ask).await, |answers| {

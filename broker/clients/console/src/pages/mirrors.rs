@@ -102,7 +102,7 @@ fn tone(topic: &Topic) -> &'static str {
 fn details(visit: &Visit<'_>, mirror: &Mirror) -> Markup {
     let topics: Vec<_> = mirror.topics.iter().filter(|topic| view::is_wanted(visit, &[&topic.name])).collect();
     let groups: Vec<_> = mirror.groups.iter().filter(|group| view::is_wanted(visit, &[&group.name])).collect();
-    let (troubles, more_troubles) = view::first(&mirror.troubles);
+    let (errors, more_troubles) = view::first(&mirror.errors);
     // The tables show records and single groups.
     let mut unseen = mirror.unseen();
     unseen.retain(|it| it.subject != Subject::Records && (it.subject != Subject::Groups || it.name.is_none()));
@@ -113,8 +113,8 @@ fn details(visit: &Visit<'_>, mirror: &Mirror) -> Markup {
                 h2 { (Text(&mirror.name)) }
                 span.faint { (Text(source(mirror))) " · cluster " code { (Text(&mirror.source_cluster_id)) } }
             }
-            @for trouble in troubles {
-                p.notice.warn { @if let Some(topic) = &trouble.topic { (Text(topic)) ": " } (Lines(&trouble.message)) }
+            @for error in errors {
+                p.notice.warn { @if let Some(topic) = &error.topic { (Text(topic)) ": " } (Lines(&error.message)) }
             }
             (more_troubles)
             @for unseen in unseen { p.notice { (badge("warn", "unverified")) " " (Text(&unseen.to_string())) } }
@@ -148,8 +148,8 @@ fn topic_table(topics: &[&Topic]) -> Markup {
             td.wrap {
                 @if let Some(reason) = &topic.reason {
                     (Lines(reason))
-                } @else if let Some((index, trouble)) = topic.troubles().next() {
-                    "Partition " (index) ": " (Lines(trouble))
+                } @else if let Some((index, error)) = topic.errors().next() {
+                    "Partition " (index) ": " (Lines(error))
                 }
             }
         } }

@@ -134,7 +134,7 @@ fn verified(scrubbed: Option<&ScrubbedPartition>) -> Markup {
             " "
             @match verdict {
                 Verdict::Different => (badge("bad", "different")),
-                Verdict::Damaged => (badge("bad", "corrupt")),
+                Verdict::Corrupt => (badge("bad", "corrupt")),
                 Verdict::NotSeen | Verdict::Equal => (badge("warn", "unverified")),
             }
             " " (Text(finding))

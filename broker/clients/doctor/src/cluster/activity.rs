@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use milena_client::{
     Client,
-    activity::{Activity, Aside, Refusal, Subject},
+    activity::{Activity, QuarantineUsage, RefusedClient, Subject},
 };
 
 use super::{ask_brokers, dead_letters, disks::size, joined, layout::Layout, schemas, scrubbing, store};
@@ -118,7 +118,7 @@ fn judge_retention(brokers: &[(i32, Activity)]) -> Vec<Finding> {
 fn judge_aside(brokers: &[(i32, Activity)]) -> Vec<Finding> {
     let mut seen = Observations::default();
     for (id, activity) in brokers {
-        for Aside { log_dir, count, bytes } in &activity.aside {
+        for QuarantineUsage { log_dir, count, bytes } in &activity.quarantined {
             let size = if *bytes < 1 << 20 {
                 format!("{bytes} bytes")
             } else {
@@ -154,7 +154,7 @@ fn judge_certificates(brokers: &[(i32, Activity)]) -> Vec<Finding> {
 
 /// Reports the refusals of the last hour, newest first. Each age is measured by the clock of its broker.
 fn judge_refusals(brokers: &[(i32, Activity)]) -> Vec<Finding> {
-    let mut recent: Vec<(i64, i32, &Refusal)> = Vec::new();
+    let mut recent: Vec<(i64, i32, &RefusedClient)> = Vec::new();
     for (id, activity) in brokers {
         // Skip the doctor's own denials: without permissions it causes a dozen, which would hide the others.
         let others = activity.refusals.iter().filter(|it| it.denied.is_none() || it.peer.client_id != CLIENT_ID);
@@ -175,8 +175,8 @@ fn judge_refusals(brokers: &[(i32, Activity)]) -> Vec<Finding> {
     seen.findings()
 }
 
-fn evidence(broker: i32, refusal: &Refusal, age_ms: i64) -> String {
-    let (Refusal { peer, count, denied, .. }, reason) = (refusal, refusal.full_reason());
+fn evidence(broker: i32, refusal: &RefusedClient, age_ms: i64) -> String {
+    let (RefusedClient { peer, count, denied, .. }, reason) = (refusal, refusal.full_reason());
     let names = [&peer.host, &peer.principal, &peer.client_id, &peer.software];
     let client = list(names.into_iter().filter(|name| !name.is_empty()));
 
@@ -226,7 +226,13 @@ mod tests {
     fn the_refusals_of_the_last_hour_are_listed_with_the_newest_first() {
         let peer = Peer { host: "::1".to_owned(), listener: "OUT".to_owned(), ..Peer::default() };
         let broker = |time_ms, count| {
-            let refusal = Refusal { time_ms, count, peer: peer.clone(), reason: "no".to_owned(), ..Refusal::default() };
+            let refusal = RefusedClient {
+                time_ms,
+                count,
+                peer: peer.clone(),
+                reason: "no".to_owned(),
+                ..RefusedClient::default()
+            };
             Activity { now_ms: HOUR_MS, refusals: vec![refusal], ..Activity::default() }
         };
 

@@ -163,7 +163,7 @@ async fn describe(
             .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()))
     };
     let request = DescribeConfigsRequest::default().with_resources(names.into_iter().map(resource).collect());
-    Ok(client.ask(to, |_| request).await?.results)
+    Ok(client.call(to, |_| request).await?.results)
 }
 
 fn configs(row: &DescribeConfigsResult) -> Result<Configs, Error> {

@@ -21,7 +21,7 @@ pub(super) async fn examine(client: &mut Client, layout: &mut Layout, report: &m
     // A description waits for every broker, but any broker knows whether there is a mirror.
     if !layout.silent.is_empty() {
         let request = Request::DescribeClusterMirrors { mirror: None };
-        if within(SHORT, client.ask_about_mirrors(&request)).await.is_ok_and(|answer| answer.mirrors.is_empty()) {
+        if within(SHORT, client.call_mirror_api(&request)).await.is_ok_and(|answer| answer.mirrors.is_empty()) {
             return;
         }
     }
@@ -39,9 +39,9 @@ pub(super) async fn examine(client: &mut Client, layout: &mut Layout, report: &m
 fn judge(mirrors: &[Mirror]) -> Vec<Finding> {
     let mut seen = Observations::default();
     for mirror in mirrors {
-        for trouble in &mirror.troubles {
-            let topic = trouble.topic.as_ref().map(|topic| format!(", topic {topic}")).unwrap_or_default();
-            seen.add(&kinds::MIRROR_TROUBLE, format!("mirror {}{topic}: {}", mirror.name, trouble.message), []);
+        for error in &mirror.errors {
+            let topic = error.topic.as_ref().map(|topic| format!(", topic {topic}")).unwrap_or_default();
+            seen.add(&kinds::MIRROR_TROUBLE, format!("mirror {}{topic}: {}", mirror.name, error.message), []);
         }
         // Records, and the configs of paused and failed topics, have findings of their own.
         let held: BTreeSet<_> = mirror.topics.iter().filter(|it| !it.is_copied()).map(|it| &it.name).collect();
@@ -80,10 +80,10 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
         State::Mirroring | State::Stopped => {}
     }
 
-    if let Some((index, trouble)) = topic.troubles().next() {
-        let more = topic.troubles().count() - 1;
+    if let Some((index, error)) = topic.errors().next() {
+        let more = topic.errors().count() - 1;
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        seen.add(&kinds::MIRROR_TROUBLE, format!("{place}, partition {index}{more}: {trouble}"), []);
+        seen.add(&kinds::MIRROR_TROUBLE, format!("{place}, partition {index}{more}: {error}"), []);
     }
     let unknown = list(topic.with_unknown_lag().map(|partition| partition.index));
     if !unknown.is_empty() {
@@ -110,7 +110,7 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
 
 #[cfg(test)]
 mod tests {
-    use milena_client::mirrors::{Comparison::Equal, Group, Partition, Progress, Trouble};
+    use milena_client::mirrors::{Comparison::Equal, Group, MirrorError, Partition, Progress};
 
     use super::*;
     use crate::report::ids;
@@ -154,9 +154,9 @@ mod tests {
         let late = |late| Some(Progress { late_records: Some(late), ..Progress::default() });
         check(State::Stopped, late(0), &[]);
         check(State::Stopped, late(1), &["mirror-late-records"]);
-        check(State::Mirroring, Some(Progress { trouble: Some("no".to_owned()), ..lag(0, 0) }), &["mirror-trouble"]);
+        check(State::Mirroring, Some(Progress { error: Some("no".to_owned()), ..lag(0, 0) }), &["mirror-trouble"]);
         assert_eq!(
-            ids(&judge(&[Mirror { troubles: vec![Trouble::default()], ..Mirror::default() }])),
+            ids(&judge(&[Mirror { errors: vec![MirrorError::default()], ..Mirror::default() }])),
             ["mirror-trouble"]
         );
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use milena_client::{
     activity::Activity,
-    verification::{REPAIRS_WINDOW_MS, Repair, ScrubbedPartition, Trouble, Verdict},
+    verification::{LogProblem, REPAIRS_WINDOW_MS, Repair, ScrubbedPartition, Verdict},
 };
 
 use crate::{
@@ -35,20 +35,20 @@ pub(super) fn judge(brokers: &[(i32, Activity)]) -> Vec<Finding> {
             let (kind, more) = match verdict {
                 Verdict::Equal => continue,
                 Verdict::NotSeen => (&kinds::NOT_VERIFIED, ""),
-                Verdict::Damaged => (&kinds::PARTITION_DAMAGED, ""),
+                Verdict::Corrupt => (&kinds::PARTITION_DAMAGED, ""),
                 Verdict::Different => (&kinds::REPLICAS_DIFFER, " --prefer BROKER"),
             };
             let last = verified_ms.map_or("never verified".to_owned(), |it| format!("last verified {}", time(it)));
             seen.add(kind, format!("{topic}-{partition}, {last}: {finding}"), verify(topic, *partition, more));
         }
-        for Trouble { topic, partition, reason } in &scrubbing.damaged {
+        for LogProblem { topic, partition, reason } in &scrubbing.corrupt {
             let evidence = format!("{topic}-{partition} on broker {id}: {reason}");
             seen.add(&kinds::PARTITION_DAMAGED, evidence, [tool("recover-partitions", "")]);
         }
-        for Trouble { topic, partition, reason } in &scrubbing.kept {
+        for LogProblem { topic, partition, reason } in &scrubbing.kept {
             seen.add(&kinds::OLD_LOG_KEPT, format!("on broker {id}, {reason}"), verify(topic, *partition, ""));
         }
-        for Trouble { topic, partition, reason } in &scrubbing.unverified {
+        for LogProblem { topic, partition, reason } in &scrubbing.unverified {
             seen.add(&kinds::OLD_LOG_UNVERIFIED, format!("on broker {id}, {reason}"), verify(topic, *partition, ""));
         }
 

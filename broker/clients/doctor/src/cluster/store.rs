@@ -42,7 +42,7 @@ pub(super) fn examine(brokers: &[(i32, Activity)], mut gaps: Vec<String>, report
             }
             StoreState::Denied => &kinds::STORE_DENIED,
             StoreState::NoBucket => &kinds::STORE_BUCKET_MISSING,
-            StoreState::NoAnswer => &kinds::STORE_UNREACHABLE,
+            StoreState::NoResponse => &kinds::STORE_UNREACHABLE,
             StoreState::Failed => &kinds::STORE_FAILING,
         };
         let seconds = activity.now_ms.saturating_sub(tiering.since_ms).max(0) / 1_000;
@@ -73,7 +73,7 @@ mod tests {
         for (state, id) in [
             (StoreState::Denied, "store-denied"),
             (StoreState::NoBucket, "store-bucket-missing"),
-            (StoreState::NoAnswer, "store-unreachable"),
+            (StoreState::NoResponse, "store-unreachable"),
             (StoreState::Failed, "store-failing"),
         ] {
             let findings = report(state, false).findings;

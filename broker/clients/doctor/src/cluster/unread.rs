@@ -94,7 +94,7 @@ async fn fetch(
         FetchRequest::default().with_isolation_level(is_stable.into()).with_topics(vec![topic])
     };
 
-    let answer = client.ask(To::Node(leader), request).await?;
+    let answer = client.call(To::Node(leader), request).await?;
     check(answer.error_code, None)?;
     // A throttled answer has no partitions.
     let row = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();

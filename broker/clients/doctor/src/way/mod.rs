@@ -160,7 +160,7 @@ fn kind_of(stop: &Stop) -> &'static Kind {
     match stop {
         Stop::Name(_) => &kinds::NAME_UNKNOWN,
         Stop::Tcp(_) => &kinds::PORT_UNREACHABLE,
-        Stop::NoAnswer(_) => &kinds::NOT_KAFKA,
+        Stop::NoResponse(_) => &kinds::NOT_KAFKA,
         Stop::Controller => &kinds::CONTROLLER_PORT,
         Stop::OnlyTls => &kinds::TLS_REQUIRED,
         Stop::OnlyPlainText => &kinds::TLS_NOT_OFFERED,

@@ -34,7 +34,7 @@ pub(super) struct Walk {
 pub(super) enum Stop {
     Name(String),
     Tcp(String),
-    NoAnswer(String),
+    NoResponse(String),
     Controller,
     OnlyTls,
     OnlyPlainText,
@@ -51,7 +51,7 @@ impl fmt::Display for Stop {
         match self {
             Self::Name(reason) => write!(formatter, "the DNS lookup fails: {reason}"),
             Self::Tcp(reason) => write!(formatter, "the TCP connection fails: {reason}"),
-            Self::NoAnswer(reason) => write!(formatter, "TCP works, but a request fails: {reason}"),
+            Self::NoResponse(reason) => write!(formatter, "TCP works, but a request fails: {reason}"),
             Self::Controller => formatter.write_str("the port responds to ApiVersions, but does not serve Metadata"),
             Self::OnlyTls => {
                 formatter.write_str("a plain-text request fails, but the port responds to a TLS handshake")
@@ -93,7 +93,7 @@ pub(super) async fn identify(settings: &Settings, address: &Address, expected: i
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let mut client = Port { settings, address }.client(settings.connector.clone());
 
-    for row in client.ask(To::Any, |_| request).await?.results {
+    for row in client.call(To::Any, |_| request).await?.results {
         let rest = row.error_message.as_ref().and_then(|it| it.strip_prefix("Unexpected broker id, expected "));
         if let Some(id) = rest.and_then(|rest| rest.split([' ', ',']).next()?.parse().ok()) {
             return Ok(id);
@@ -133,7 +133,7 @@ impl Port<'_> {
             (Err(_), Some(_)) => self.answers_plain_text().await.then_some(Stop::OnlyPlainText),
             (Err(_), None) => self.answers_tls().await.then_some(Stop::OnlyTls),
         };
-        stop.unwrap_or(Stop::NoAnswer(error.message))
+        stop.unwrap_or(Stop::NoResponse(error.message))
     }
 
     async fn answers_plain_text(&self) -> bool {
@@ -156,7 +156,7 @@ impl Port<'_> {
     /// request.
     async fn mechanisms(&self, connector: Connector) -> Result<String, Error> {
         let request = SaslHandshakeRequest::default().with_mechanism(text("MILENA-DOCTOR"));
-        Ok(list(self.client(connector).ask(To::Any, |_| request).await?.mechanisms))
+        Ok(list(self.client(connector).call(To::Any, |_| request).await?.mechanisms))
     }
 
     fn client(&self, connector: Connector) -> Client {

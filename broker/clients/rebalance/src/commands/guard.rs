@@ -35,7 +35,7 @@ impl Guard {
             let mut client =
                 connect("milena-guard", &self.bootstrap_server, self.command_config.as_deref(), read).await?;
             let updated = client.operation("updateFeatures", async |client| {
-                let answer = client.ask(To::Controller, |_| request.clone()).await?;
+                let answer = client.call(To::Controller, |_| request.clone()).await?;
                 check(answer.error_code, answer.error_message.as_ref())?;
                 answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
             });

@@ -103,7 +103,7 @@ pub(crate) async fn delete_offsets(
         let request = OffsetDeleteRequest::default()
             .with_group_id(text(group).into())
             .with_topics(topics.into_iter().map(topic).collect());
-        let answer = client.ask(To::Node(coordinator), |_| request).await?;
+        let answer = client.call(To::Node(coordinator), |_| request).await?;
         check(answer.error_code, None)?;
         let rows = answer.topics.iter().flat_map(|topic| {
             topic

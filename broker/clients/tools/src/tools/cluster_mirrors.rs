@@ -170,7 +170,7 @@ async fn configure(session: &mut Session<'_>, action: &str, config: BTreeMap<Str
         "create" => (format!("Created mirror {mirror}."), Request::CreateClusterMirror { mirror, config }),
         _ => (format!("Altered mirror {mirror}."), Request::AlterClusterMirror { mirror, config }),
     };
-    session.ask(&request).await?;
+    session.call(&request).await?;
     session.say([line]);
     Ok(())
 }
@@ -178,7 +178,7 @@ async fn configure(session: &mut Session<'_>, action: &str, config: BTreeMap<Str
 async fn delete(session: &mut Session<'_>) -> Result<(), Error> {
     let mirror = session.name().to_owned();
     let line = format!("Deleted mirror {mirror}. Its topics are kept.");
-    session.ask(&Request::DeleteClusterMirror { mirror }).await?;
+    session.call(&Request::DeleteClusterMirror { mirror }).await?;
     session.say([line]);
     Ok(())
 }
@@ -198,7 +198,7 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
     let before: BTreeMap<String, State> =
         session.mirror().await?.topics.into_iter().map(|topic| (topic.name, topic.state)).collect();
     let (mirror, include) = (session.name().to_owned(), session.topics.texts.clone());
-    session.ask(&Request::StartMirrorTopics { mirror, include, exclude: exclude.texts.clone() }).await?;
+    session.call(&Request::StartMirrorTopics { mirror, include, exclude: exclude.texts.clone() }).await?;
     let failure = session.refresh().await?;
     let mirror = session.mirror().await?;
 
@@ -216,7 +216,7 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
     session.say(describe::problems(&mirror));
     session.say(failure.clone());
 
-    let troubled = mirror.troubles.iter().filter_map(|trouble| trouble.topic.as_deref());
+    let troubled = mirror.errors.iter().filter_map(|error| error.topic.as_deref());
     let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed).map(|topic| &*topic.name);
     let refused = troubled.filter(|name| !mirrored.contains(name)).chain(failed);
     let refused = refused.chain(mirror.diverged.iter().map(|diverged| &*diverged.topic));

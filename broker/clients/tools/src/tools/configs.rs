@@ -194,7 +194,7 @@ pub(super) async fn alter(client: &mut Client, entity: &Entity, changes: &Change
     let node = node(client, entity);
     client
         .operation("incrementalAlterConfigs", async |client| {
-            let answer = client.ask(node, |_| request.clone()).await?;
+            let answer = client.call(node, |_| request.clone()).await?;
             let rows = answer.responses.iter().map(|row| check(row.error_code, row.error_message.as_ref()));
             rows.collect::<Result<(), Error>>().map_err(Error::at_once)
         })
@@ -242,7 +242,7 @@ pub(super) async fn names(client: &mut Client, kind: Kind) -> Result<Vec<String>
             let request = ListConfigResourcesRequest::default().with_resource_types(vec![kind.resource()]);
             // Version 0 knows only client metrics.
             let request = |version| if version == 0 { ListConfigResourcesRequest::default() } else { request };
-            let answer = client.ask(To::Any, request).await?;
+            let answer = client.call(To::Any, request).await?;
             check(answer.error_code, None)?;
             let mut names: Vec<String> =
                 answer.config_resources.iter().map(|it| it.resource_name.to_string()).collect();
@@ -264,7 +264,7 @@ pub(super) async fn configs(client: &mut Client, entity: &Entity) -> Result<Vec<
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
     let mut configs = Vec::new();
     let node = node(client, entity);
-    for row in client.ask(node, |_| request).await?.results {
+    for row in client.call(node, |_| request).await?.results {
         check(row.error_code, row.error_message.as_ref()).map_err(Error::at_once)?;
         configs.extend(row.configs);
     }

@@ -159,7 +159,7 @@ async fn ask<R: Request + Clone>(
     error_code: impl Fn(&R::Response) -> i16,
 ) -> Result<R::Response, End> {
     let answer = client.operation(call, async |client| {
-        let answer = client.ask(To::Any, |_| request.clone()).await?;
+        let answer = client.call(To::Any, |_| request.clone()).await?;
         check(error_code(&answer), None).map(|()| answer)
     });
     answer.await.map_err(End::of_class)

@@ -84,7 +84,7 @@ async fn delete(
         let request = DeleteRecordsRequest::default()
             .with_topics(topics.into_iter().map(topic).collect())
             .with_timeout_ms(30_000);
-        let Some(answer) = client.ask_leader(leader, request, &mut passing).await? else { continue };
+        let Some(answer) = client.call_leader(leader, request, &mut passing).await? else { continue };
         for topic in answer.topics {
             for row in &topic.partitions {
                 let partition = TopicPartition::new(&topic.name, row.partition_index);

@@ -195,7 +195,7 @@ impl Update<'_> {
             .with_feature_updates(updates.collect())
             .with_validate_only(self.dry_run);
         let answer = client.operation("updateFeatures", async |client| {
-            let answer = client.ask(To::Controller, |_| request.clone()).await?;
+            let answer = client.call(To::Controller, |_| request.clone()).await?;
             check(answer.error_code, answer.error_message.as_ref())?;
             Ok(answer)
         });

@@ -61,7 +61,7 @@ fn list(ids: &BTreeSet<i32>) -> String {
 async fn describe(client: &mut Client, ids: &BTreeSet<i32>) -> Result<BTreeMap<i32, DescribeLogDirsResponse>, Error> {
     let mut found = BTreeMap::new();
     for id in ids {
-        let answer = client.ask(To::Node(*id), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
+        let answer = client.call(To::Node(*id), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
         check(answer.error_code, None)?;
         found.insert(*id, answer);
     }

@@ -214,7 +214,7 @@ impl Wanted {
 
         // This renews the addresses, so that a broker is found after its restart.
         client.topics(Some(&[]), false).await?;
-        let answer = client.ask(To::Node(broker), request).await?;
+        let answer = client.call(To::Node(broker), request).await?;
         check(answer.error_code, None)?;
 
         let mut rows = Vec::new();

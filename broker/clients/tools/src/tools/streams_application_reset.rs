@@ -311,7 +311,7 @@ async fn remove_members(client: &mut Client, group: &Group) -> Result<(), Error>
     let members = group.members.iter().map(identity).collect();
     let request = LeaveGroupRequest::default().with_group_id(text(&group.id).into()).with_members(members);
 
-    let answer = client.ask(To::Node(group.coordinator), |_| request).await?;
+    let answer = client.call(To::Node(group.coordinator), |_| request).await?;
     check(answer.error_code, None)?;
     // An unknown member has left in the meantime.
     answer

@@ -265,7 +265,7 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), End> {
                 }
             }
             let request = CreatePartitionsRequest::default().with_topics(topics).with_timeout_ms(CHANGE_TIMEOUT_MS);
-            let answer = client.ask(To::Controller, |_| request).await?;
+            let answer = client.call(To::Controller, |_| request).await?;
             answer
                 .results
                 .iter()

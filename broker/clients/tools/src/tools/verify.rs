@@ -89,9 +89,9 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     }
 
     let (_, verdicts) = state.into_inner();
-    let [equal, different, damaged, unseen] = [Verdict::Equal, Verdict::Different, Verdict::Damaged, Verdict::NotSeen]
+    let [equal, different, corrupt, unseen] = [Verdict::Equal, Verdict::Different, Verdict::Corrupt, Verdict::NotSeen]
         .map(|it| verdicts.get(&it).copied().unwrap_or(0));
-    let summary = format!("Partitions: {equal} equal, {different} different, {damaged} damaged, {unseen} not seen.");
+    let summary = format!("Partitions: {equal} equal, {different} different, {corrupt} damaged, {unseen} not seen.");
     Err(if equal == total { End::said(summary) } else { End::failed_aloud(summary) })
 }
 
@@ -137,7 +137,7 @@ fn lines(Request { topic, partition, .. }: &Request, verification: &Verification
     let verdict = match verification.verdict {
         Verdict::Equal => "equal",
         Verdict::NotSeen => "not seen",
-        Verdict::Damaged => "damaged",
+        Verdict::Corrupt => "damaged",
         Verdict::Different => "different",
     };
     let repairs = verification.repairs.iter().map(|repair| format!("{topic}-{partition} repaired: {repair}"));

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::kraft::KraftLog;
 use crate::names::Names;
-use crate::{Findings, Refusal, adopt};
+use crate::{Blocker, Findings, adopt};
 
 /// A refusal repeats at most so much of a path.
 const NAME_BYTES_MAX: usize = 400;
@@ -113,7 +113,7 @@ impl<'a> Import<'a> {
     }
 
     /// Adds the checks and the records that every adoption has.
-    pub(super) fn finish(self) -> Result<MetadataImage, Vec<Refusal>> {
+    pub(super) fn finish(self) -> Result<MetadataImage, Vec<Blocker>> {
         let mut findings = Findings::default();
         for (obstacle, cases) in &self.obstacles {
             let (reason, remedy) = obstacle.texts();

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use super::import::{Import, Obstacle, json};
-use crate::Refusal;
+use crate::Blocker;
 
 const TOPICS: &str = "/brokers/topics";
 const REASSIGNMENT: &str = "/admin/reassign_partitions";
@@ -54,16 +54,16 @@ struct Topic {
 }
 
 /// The topic ids in this node's `partition.metadata` files, by topic. Only reads.
-pub fn local_topic_ids(dirs: &[LogDir]) -> Result<BTreeMap<String, Uuid>, Refusal> {
+pub fn local_topic_ids(dirs: &[LogDir]) -> Result<BTreeMap<String, Uuid>, Blocker> {
     let mut found = BTreeMap::new();
     for dir in dirs {
-        let listed = dir.partitions().map_err(|error| Refusal::new(error.to_string(), "Make the log dir readable"))?;
+        let listed = dir.partitions().map_err(|error| Blocker::new(error.to_string(), "Make the log dir readable"))?;
         for partition in listed.into_iter().filter(|partition| partition.kind == PartitionDirKind::Current) {
             let Some(id) = partition.topic_id.filter(|id| !id.is_nil()) else { continue };
             let topic = partition.topic_partition.topic.to_string();
             let (first_id, first) = found.entry(topic).or_insert_with(|| (id, partition.path.clone()));
             if *first_id != id {
-                return Err(Refusal::new(
+                return Err(Blocker::new(
                     format!("{} and {} have different topic ids", first.display(), partition.path.display()),
                     "If one of the two directories is left over from a deleted topic, move it out of the log dir. \
                      Otherwise delete the partition.metadata files whose id differs from ZooKeeper's",

@@ -74,7 +74,7 @@ fn comparable(mut log: KraftLog) -> KraftLog {
 
 #[track_caller]
 fn assert_damaged(log: Result<KraftLog, ReadError>, part: &str) {
-    let Err(ReadError::Damaged(reason)) = log else { panic!("{log:?}") };
+    let Err(ReadError::Corrupt(reason)) = log else { panic!("{log:?}") };
     assert_says(&[reason], &[part]);
 }
 

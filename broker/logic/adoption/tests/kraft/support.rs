@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use milena_adoption::Refusal;
+use milena_adoption::Blocker;
 use milena_adoption::kraft::{self, KraftLog, ReadError};
 use milena_metadata::record::{ConfigRecord, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
 use milena_metadata::{MetadataImage, Record, UNASSIGNED_DIRECTORY};
@@ -94,7 +94,7 @@ pub(crate) fn cluster(level: i16, partition: PartitionRecord, more: &[Record]) -
     MetadataImage::from_records(&records, 99, 4)
 }
 
-pub(crate) fn adopt(image: MetadataImage) -> Result<MetadataImage, Vec<Refusal>> {
+pub(crate) fn adopt(image: MetadataImage) -> Result<MetadataImage, Vec<Blocker>> {
     milena_adoption::adopt::image(&KraftLog { epoch: 4, end_offset: 100, image, voters: None })
 }
 

@@ -226,7 +226,9 @@ impl GroupShard {
     /// Whoever brings no more than before always may.
     fn within_room(&self, at: At<'_>, outcome: Outcome<Self>, refusal: impl FnOnce() -> GroupReply) -> Outcome<Self> {
         let is_fine = |soft: &GroupSoft| match soft {
-            GroupSoft::Put(name, group) => fits(self.groups.weight_of(name), name.len() + group.weight(), at.room),
+            GroupSoft::Put(name, group) => {
+                fits(self.groups.weight_of(name), name.len() + group.weight(), at.memory_available)
+            }
             _ => true,
         };
         if outcome.soft.iter().all(is_fine) { outcome } else { Outcome::reply(refusal()) }

@@ -198,11 +198,11 @@ impl Groups {
 
     /// Asks to join, with the detour over MEMBER_ID_REQUIRED that newer clients make.
     pub(crate) fn begin_join(&mut self, member: &mut Member) -> Ticket {
-        let ticket = self.ask(member.join());
+        let ticket = self.submit(member.join());
         match self.take_join(ticket) {
             Some(response) if response.error_code == 79 => {
                 member.id = response.member_id.to_string();
-                self.ask(member.join())
+                self.submit(member.join())
             }
             Some(response) => panic!("{response:?}"),
             None => ticket,
@@ -221,7 +221,7 @@ impl Groups {
         }
         let parts: Vec<_> = members.iter().map(|member| (member.id.as_str(), member.id.as_bytes())).collect();
         let assignment = |member: &Member| if member.leads { &parts[..] } else { &[] };
-        let tickets: Vec<_> = members.iter().map(|member| self.ask(member.sync(assignment(member)))).collect();
+        let tickets: Vec<_> = members.iter().map(|member| self.submit(member.sync(assignment(member)))).collect();
         for (member, ticket) in members.iter().zip(tickets) {
             let response = self.take_sync(ticket).expect("synced");
             assert_eq!((response.error_code, &response.assignment[..]), (0, member.id.as_bytes()));

@@ -117,7 +117,7 @@ fn members_with_giant_metadata_leave_memory_to_others_and_give_it_back() {
     let mut refused = 0;
     for metadata_bytes in [3 << 20, 1 << 20, 100 << 10] {
         for index in 0..200 {
-            let ticket = groups.ask(giant(&format!("giant-{metadata_bytes}-{index}"), metadata_bytes).join());
+            let ticket = groups.submit(giant(&format!("giant-{metadata_bytes}-{index}"), metadata_bytes).join());
             if let Some(response) = groups.take_join(ticket) {
                 assert_eq!(response.error_code, 15, "clients find the coordinator again, and ask again");
                 refused += 1;
@@ -131,7 +131,7 @@ fn members_with_giant_metadata_leave_memory_to_others_and_give_it_back() {
     let mut newcomer = Member::new("usual", &["orders"]);
     let joins = groups.begin_join(&mut newcomer);
     assert_eq!(groups.heartbeat(&usual[0]).error_code, 27);
-    let again = usual.each_ref().map(|member| groups.ask(member.join()));
+    let again = usual.each_ref().map(|member| groups.submit(member.join()));
     for ticket in again.into_iter().chain([joins]) {
         assert_eq!(groups.take_join(ticket).map(|response| response.error_code), Some(0));
     }
@@ -139,7 +139,7 @@ fn members_with_giant_metadata_leave_memory_to_others_and_give_it_back() {
     // Nobody has heard of the giants again.
     groups.advance(2 * 1_800_000);
     assert!(groups.shard.weight() < MEMORY / 20, "{}", groups.shard.weight());
-    let ticket = groups.ask(giant("giant", 1 << 20).join());
+    let ticket = groups.submit(giant("giant", 1 << 20).join());
     assert_eq!(groups.take_join(ticket), None, "it waits for others, as it should");
 }
 
@@ -150,7 +150,7 @@ fn one_group_takes_only_a_part_of_the_memory_however_many_are_in_it() {
     let mut groups = Groups::new(GroupSettings::default());
     groups.memory = MEMORY;
     for _ in 0..100 {
-        groups.ask(giant("group", 1 << 20).join());
+        groups.submit(giant("group", 1 << 20).join());
     }
     assert!((MEMORY / 32..=MEMORY / 16).contains(&groups.shard.weight()), "{}", groups.shard.weight());
 }

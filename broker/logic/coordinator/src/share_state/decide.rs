@@ -199,5 +199,9 @@ fn check_room(
     after: &ShareSnapshotValue,
 ) -> Result<(), StateError> {
     let before = before.map_or(0, |state| weight(key, &state.value));
-    if fits(before, weight(key, after), at.room) { Ok(()) } else { Err(ResponseError::CoordinatorNotAvailable.into()) }
+    if fits(before, weight(key, after), at.memory_available) {
+        Ok(())
+    } else {
+        Err(ResponseError::CoordinatorNotAvailable.into())
+    }
 }

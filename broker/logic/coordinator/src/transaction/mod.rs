@@ -76,7 +76,7 @@ impl TransactionShard {
     fn within_room(&self, at: Moment<'_, TransactionSettings>, outcome: Outcome<Self>) -> Outcome<Self> {
         let is_fine = outcome.records.iter().all(|TransactionRecord { transactional_id, value }| {
             let after = value.as_ref().map_or(0, |value| transactional_id.len() + value.weight());
-            fits(self.transactions.weight_of(transactional_id), after, at.room)
+            fits(self.transactions.weight_of(transactional_id), after, at.memory_available)
         });
         if is_fine { outcome } else { refuse(ResponseError::CoordinatorNotAvailable) }
     }

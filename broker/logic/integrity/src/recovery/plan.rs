@@ -31,7 +31,8 @@ pub enum Way {
     /// An election or a repair follows without an operator, or none is needed.
     Wait,
     /// This broker has not responded, so there is no plan yet.
-    AskAgain(i32),
+    #[serde(rename = "AskAgain")]
+    RequestAgain(i32),
     /// An unclean election of this broker.
     Elect(i32),
     /// This broker declares its corrupt or missing records lost. It is then elected, if the partition needs that.
@@ -64,7 +65,7 @@ impl fmt::Display for Way {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Way::Wait => write!(formatter, "wait for the automatic election or repair"),
-            Way::AskAgain(id) => write!(formatter, "wait until broker {id} responds or is fenced"),
+            Way::RequestAgain(id) => write!(formatter, "wait until broker {id} responds or is fenced"),
             Way::Elect(id) => write!(formatter, "elect broker {id}"),
             Way::DeclareLost(id) => {
                 write!(formatter, "keep the log of broker {id}, and declare its corrupt or missing records lost")
@@ -106,7 +107,7 @@ impl PartitionState {
     /// The way out that loses least.
     pub fn plan(&self) -> Plan {
         if let Some(silent) = self.replicas.iter().find(|replica| replica.condition == Condition::Silent) {
-            return self.without_loss(Way::AskAgain(silent.id));
+            return self.without_loss(Way::RequestAgain(silent.id));
         }
         let Some(history) = History::of(self) else { return self.without_any_log() };
         let Some(Candidate { way, loss, .. }) = self.best(&history) else {

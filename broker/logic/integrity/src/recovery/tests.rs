@@ -183,7 +183,7 @@ fn a_replica_that_cannot_be_read_is_not_empty() {
         let plan = leaderless([absent, Condition::Read(log(&HISTORY, 4, None))]).plan();
         assert_eq!((plan.way, plan.loss.is_unknown, plan.start_first), (Way::Elect(2), true, vec![1]));
     }
-    assert_eq!(leaderless([Condition::Silent, Condition::WithoutLog]).plan().way, Way::AskAgain(1));
+    assert_eq!(leaderless([Condition::Silent, Condition::WithoutLog]).plan().way, Way::RequestAgain(1));
 
     let plan = leaderless([Condition::Down, Condition::WithoutLog]).plan();
     assert_eq!((plan.way, plan.loss.is_unknown, plan.start_first), (Way::Elect(2), true, vec![1]));

@@ -10,7 +10,7 @@ use milena_protocol::{LeaderEpoch, Offset};
 
 use super::batches::{self, Batch};
 use super::routing::refusal;
-use super::{Ask, Fetch, Gap, Local, Now, PAUSE_MAX_MS, PAUSE_MIN_MS, PROOFS, PartitionCopy, Phase};
+use super::{Fetch, Gap, Local, Now, PAUSE_MAX_MS, PAUSE_MIN_MS, PROOFS, PartitionCopy, Phase, SourceRequest};
 
 /// How long a compacted partition gets no records before the first probe.
 const STARVED_MS: i64 = 1_000;
@@ -19,7 +19,7 @@ const GAP_PAUSE_MS: i64 = 250;
 
 /// What the source says about one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
+pub enum SourceResponse {
     /// It has served the fetch.
     Records {
         /// Batches, of which the last may be cut. There may be none.
@@ -64,7 +64,7 @@ pub struct Append {
 
 /// A fetch that the source has served.
 struct Served<'a> {
-    ask: &'a Ask,
+    request: &'a SourceRequest,
     fetch: Fetch,
     records: Bytes,
     start: Offset,
@@ -76,41 +76,41 @@ struct Served<'a> {
 
 impl PartitionCopy {
     /// Takes an answer. If the fetch compares and has records, `last_batch` must be that of our log.
-    pub fn on_answer(
+    pub fn on_response(
         &mut self,
-        ask: &Ask,
-        answer: Answer,
+        request: &SourceRequest,
+        answer: SourceResponse,
         last_batch: Option<&[u8]>,
         local: Local,
         now: Now,
     ) -> Option<Append> {
-        if ask.step != self.step || (self.terms.copies() && local.end != self.end) {
+        if request.step != self.step || (self.terms.copies() && local.end != self.end) {
             return None;
         }
-        match (answer, ask.fetch) {
-            (Answer::Records { records, start, end, lost, is_idle }, Some(fetch)) if end >= 0 => {
+        match (answer, request.fetch) {
+            (SourceResponse::Records { records, start, end, lost, is_idle }, Some(fetch)) if end >= 0 => {
                 self.source_lost = cover(&self.source_lost, &lost);
-                let served = Served { ask, fetch, records, start, end, is_idle, local, now };
+                let served = Served { request, fetch, records, start, end, is_idle, local, now };
                 return self.on_served(&served, last_batch).unwrap_or_else(|error| {
                     self.start_over(format!("the batches at offset {} cannot be read: {error}", fetch.offset), now);
                     None
                 });
             }
-            (Answer::Bounds { start, end, log_end }, None) if start >= 0 && end >= 0 => {
-                self.on_bounds(ask, start..end, log_end, local, now);
+            (SourceResponse::Bounds { start, end, log_end }, None) if start >= 0 && end >= 0 => {
+                self.on_bounds(request, start..end, log_end, local, now);
             }
-            (Answer::Diverging(shared), Some(fetch)) if fetch.last_fetched_epoch >= 0 => self.fail(format!(
+            (SourceResponse::Diverging(shared), Some(fetch)) if fetch.last_fetched_epoch >= 0 => self.fail(format!(
                 "the source has lost records (leader epoch {}) that this cluster has already copied. The logs diverge \
                  at offset {} or before, and this cluster's log ends at {}",
                 fetch.last_fetched_epoch,
                 shared.min(local.end - 1),
                 local.end
             )),
-            (Answer::Refused(code), Some(fetch)) if code == ResponseError::OffsetOutOfRange.code() => {
+            (SourceResponse::Refused(code), Some(fetch)) if code == ResponseError::OffsetOutOfRange.code() => {
                 self.enter(Phase::Locating { refused: Some(fetch.offset) });
             }
-            (Answer::Refused(code), _) => self.start_over(refusal(code), now),
-            (Answer::Broken(trouble), _) => self.start_over(trouble, now),
+            (SourceResponse::Refused(code), _) => self.start_over(refusal(code), now),
+            (SourceResponse::Broken(trouble), _) => self.start_over(trouble, now),
             _ => self.start_over("the source's response does not match the request".to_owned(), now),
         }
         None
@@ -121,14 +121,14 @@ impl PartitionCopy {
         match outcome {
             Ok(end) => {
                 (self.end, self.last_epoch) = (end, append.last_epoch);
-                (self.is_new, self.setbacks, self.trouble) = (false, 0, None);
+                (self.is_new, self.setbacks, self.error) = (false, 0, None);
             }
             Err(error) => self.rest(format!("this broker cannot append at offset {}: {error}", append.at), now),
         }
     }
 
     fn on_served(&mut self, served: &Served<'_>, last_batch: Option<&[u8]>) -> Result<Option<Append>, String> {
-        let &Served { ask, fetch, end, local, .. } = served;
+        let &Served { request, fetch, end, local, .. } = served;
         let batches = batches::walk(&served.records)?;
         if batches.first().is_some_and(|first| first.end() <= fetch.offset) {
             return Err("the source returned a batch that ends before the requested offset".to_owned());
@@ -147,14 +147,14 @@ impl PartitionCopy {
         match batches.first() {
             Some(theirs) => self.compare(served, theirs, last_batch)?,
             // Compaction has removed the batch, and everything after it.
-            None if is_exhausted => self.checked = Some(ask.route),
+            None if is_exhausted => self.checked = Some(request.route),
             None => {}
         }
         Ok(None)
     }
 
     fn compare(&mut self, served: &Served<'_>, theirs: &Batch<'_>, last_batch: Option<&[u8]>) -> Result<(), String> {
-        let (ask, end) = (served.ask, served.local.end);
+        let (request, end) = (served.request, served.local.end);
         let ours = batches::walk(last_batch.unwrap_or_default())?;
         theirs.check_crc()?;
         let first = theirs.first_offset()?;
@@ -178,7 +178,7 @@ impl PartitionCopy {
             self.last_epoch = theirs.epoch();
         }
         self.last_timestamp = ours.first().map_or(0, Batch::max_timestamp).min(served.now.wall_ms);
-        self.checked = Some(ask.route);
+        self.checked = Some(request.route);
         Ok(())
     }
 
@@ -188,7 +188,7 @@ impl PartitionCopy {
         batches: &[Batch<'_>],
         is_exhausted: bool,
     ) -> Result<Option<Append>, String> {
-        let &Served { ask, fetch, end, local, now, .. } = served;
+        let &Served { request, fetch, end, local, now, .. } = served;
         let first = batches.first().map(Batch::first_offset).transpose()?;
         let at = first.map_or(fetch.offset, |first| first.min(fetch.offset));
         if fetch.offset > local.end {
@@ -222,7 +222,7 @@ impl PartitionCopy {
             return Ok(None);
         }
 
-        self.checked = Some(ask.route);
+        self.checked = Some(request.route);
         self.routing.trust();
         if self.terms.stored.joins_at.is_some() {
             self.enter(Phase::Joined);
@@ -234,14 +234,14 @@ impl PartitionCopy {
             return Ok(None);
         }
         self.source_start = served.start.min(fetch.offset);
-        self.lag.on_end(end, ask.at, now);
+        self.lag.on_end(end, request.at, now);
 
         if batches.is_empty() && at == local.end {
             self.on_nothing_new(served, is_exhausted);
             return Ok(None);
         }
         if local.is_empty() {
-            self.lag.begin(Reached { offset: at, at_ms: ask.at.wall_ms });
+            self.lag.begin(Reached { offset: at, at_ms: request.at.wall_ms });
         }
         self.gap = None;
         let records = served.records.slice(..batches.iter().map(Batch::size).sum::<usize>());
@@ -254,7 +254,7 @@ impl PartitionCopy {
         if !is_exhausted {
             return;
         }
-        (self.is_new, self.setbacks, self.trouble) = (false, 0, None);
+        (self.is_new, self.setbacks, self.error) = (false, 0, None);
         if self.is_ending() && local.high_watermark == local.end && !local.has_open_transaction {
             self.enter(Phase::Locating { refused: None });
         } else if end > local.end {
@@ -293,10 +293,10 @@ impl PartitionCopy {
     /// Whether the copy goes on across a gap. It waits for the source's configs, or fails if the source may have removed a tombstone
     /// or a marker that our records need.
     fn may_cross(&mut self, gap: Range<Offset>, served: &Served<'_>) -> bool {
-        let &Served { ask, local, now, .. } = served;
-        if !self.past.on_gap(ask.at) {
+        let &Served { request, local, now, .. } = served;
+        if !self.past.on_gap(request.at) {
             let refusal = self.past.refusal.as_ref();
-            self.trouble = refusal.map(|reason| {
+            self.error = refusal.map(|reason| {
                 format!(
                     "the source has a gap in its offsets, and the topic's configs cannot be \
                     read to check whether compaction caused it: {reason}"
@@ -323,13 +323,20 @@ impl PartitionCopy {
         false
     }
 
-    fn on_bounds(&mut self, ask: &Ask, bounds: Range<Offset>, log_end: Option<Offset>, local: Local, now: Now) {
+    fn on_bounds(
+        &mut self,
+        request: &SourceRequest,
+        bounds: Range<Offset>,
+        log_end: Option<Offset>,
+        local: Local,
+        now: Now,
+    ) {
         let Range { start, end } = bounds;
         self.lag.on_certain_end(end);
         let Phase::Locating { refused } = self.phase else {
             // The partition has a stop offset.
-            self.lag.on_end(end, ask.at, now);
-            (self.rests_until_ms, self.setbacks, self.trouble) = (now.steady_ms + PAUSE_MAX_MS, 0, None);
+            self.lag.on_end(end, request.at, now);
+            (self.rests_until_ms, self.setbacks, self.error) = (now.steady_ms + PAUSE_MAX_MS, 0, None);
             return;
         };
 
@@ -350,27 +357,27 @@ impl PartitionCopy {
             self.enter(Phase::Skipping(start));
         } else if refused.is_some() {
             // The source has deleted the batch to compare, but nothing after it.
-            self.checked = Some(ask.route);
-        } else if !self.may_end_at(end, ask, local) {
+            self.checked = Some(request.route);
+        } else if !self.may_end_at(end, request, local) {
             self.rests_until_ms = now.steady_ms + PAUSE_MIN_MS;
         } else if let Some(log_end) = log_end.filter(|log_end| *log_end > end) {
             // The source has acknowledged these records if their producer uses acks=1.
             let last = log_end - 1;
-            let trouble = format!(
+            let error = format!(
                 "the source has not committed the offsets {end} to {last}: start its missing replicas, or lower its \
                  min.insync.replicas (both in the source cluster)"
             );
             self.enter(Phase::Locating { refused: None });
-            self.rest(trouble, now);
+            self.rest(error, now);
         } else {
             self.enter(Phase::Complete(end));
         }
     }
 
-    fn may_end_at(&self, end: Offset, ask: &Ask, local: Local) -> bool {
+    fn may_end_at(&self, end: Offset, request: &SourceRequest, local: Local) -> bool {
         self.is_ending()
             && self.terms.stored.joins_at.is_none()
-            && self.checked == Some(ask.route)
+            && self.checked == Some(request.route)
             && self.committed_up_to(local) == end
             && !local.has_open_transaction
     }

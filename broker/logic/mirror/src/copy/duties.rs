@@ -82,7 +82,7 @@ impl PartitionCopy {
         }
         match outcome {
             Ok(Some(end)) => {
-                (self.reports_at_ms, self.trouble) = (0, None);
+                (self.reports_at_ms, self.error) = (0, None);
                 self.enter(Phase::Closed(end));
             }
             Ok(None) => self.start_over("a transaction is open".to_owned(), now),
@@ -92,7 +92,7 @@ impl PartitionCopy {
 
     /// Notes why the log start could not follow.
     pub fn on_start_refused(&mut self, error: &str) {
-        self.trouble = Some(format!("this broker cannot advance its log start offset to that of the source: {error}"));
+        self.error = Some(format!("this broker cannot advance its log start offset to that of the source: {error}"));
     }
 
     /// Whether the caller should list the open transactions again.
@@ -184,7 +184,7 @@ impl PartitionCopy {
     }
 
     /// Whether to ask if the source mirrors this partition from this cluster: it has later records, or another topic of this name.
-    pub fn asks_who_wrote(&self, now: Now) -> bool {
+    pub fn needs_writer_check(&self, now: Now) -> bool {
         let Some(stop_offset) = self.terms.stored.stop_offset else { return false };
         let has_changed = self.routing.has_doubt() || self.lag.recent_end(now).is_some_and(|end| end > stop_offset);
         has_changed && self.is_followed_back != Some(true) && now.steady_ms >= self.asks_who_wrote_at_ms
@@ -215,13 +215,13 @@ impl PartitionCopy {
             end: local.high_watermark,
             source_end: self.lag.source_end(),
             aborted_transactions: self.aborted_transactions.clone(),
-            trouble: self.failure().map(str::to_owned).or_else(|| self.trouble.clone()),
+            error: self.failure().map(str::to_owned).or_else(|| self.error.clone()),
             ..Progress::default()
         };
         let recent_end = self.lag.recent_end(now);
         if let Some(stop_offset) = self.terms.stored.stop_offset {
             let late_records = match self.is_followed_back {
-                Some(true) => return Progress { late_records: Some(0), trouble: None, ..known },
+                Some(true) => return Progress { late_records: Some(0), error: None, ..known },
                 Some(false) if known.source_end > Some(stop_offset) => known.source_end.map(|end| end - stop_offset),
                 _ => recent_end.filter(|end| *end <= stop_offset).map(|_| 0),
             };
@@ -237,13 +237,13 @@ impl PartitionCopy {
                  catch up. A higher delete.retention.ms at the source helps only after the copy has caught up"
             )
         });
-        let troubles: Vec<String> = known.trouble.iter().cloned().chain(threat).chain(self.held_start(local)).collect();
+        let errors: Vec<String> = known.error.iter().cloned().chain(threat).chain(self.held_start(local)).collect();
         Progress {
             lag_records,
             lag_ms: lag_records.and_then(|lag| if lag == 0 { Some(0) } else { age_ms }),
             quiet_ms: self.lag.quiet_ms(now),
             open_transactions: self.open_transactions.clone(),
-            trouble: (!troubles.is_empty()).then(|| troubles.join("; ")),
+            error: (!errors.is_empty()).then(|| errors.join("; ")),
             ..known
         }
     }

@@ -21,7 +21,7 @@ use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset, TopicPartition};
 use uuid::Uuid;
 
-use super::{Answer, Ask};
+use super::{SourceRequest, SourceResponse};
 
 /// The first version of Fetch with `last_fetched_epoch`, and the last one with topic names.
 const LAST_EPOCH_VERSION: i16 = 12;
@@ -38,7 +38,7 @@ pub struct Wanted {
     /// Its name in both clusters.
     pub name: TopicPartition,
     /// What it asks.
-    pub ask: Ask,
+    pub request: SourceRequest,
 }
 
 /// The limits of one Fetch.
@@ -99,7 +99,7 @@ impl Session {
 
     /// The next Fetch and its version. Call [`Session::answers`] or [`Session::reset`] before the next one.
     pub fn request(&mut self, wanted: &[Wanted], limits: Limits) -> (FetchRequest, i16) {
-        let by_id = limits.version > LAST_EPOCH_VERSION && wanted.iter().all(|it| !it.ask.route.topic_id.is_nil());
+        let by_id = limits.version > LAST_EPOCH_VERSION && wanted.iter().all(|it| !it.request.route.topic_id.is_nil());
         let version = if by_id { limits.version } else { limits.version.min(LAST_EPOCH_VERSION) };
         if by_id != self.by_id {
             self.by_id = by_id;
@@ -108,10 +108,10 @@ impl Session {
         self.round += 1;
 
         // The partitions that are behind share the answer, so that each of them soon gets its turn.
-        let behind = wanted.iter().filter(|it| it.ask.fetch.is_some_and(|fetch| fetch.is_behind)).count();
+        let behind = wanted.iter().filter(|it| it.request.fetch.is_some_and(|fetch| fetch.is_behind)).count();
         let share = (limits.bytes / behind.max(1) as i32).max(PARTITION_BYTES_MIN);
         let mut changed = Vec::new();
-        for (place, Wanted { name, ask }) in wanted.iter().enumerate() {
+        for (place, Wanted { name, request: ask }) in wanted.iter().enumerate() {
             let Some(fetch) = ask.fetch else { continue };
             let topic = if by_id { Topic::Id(ask.route.topic_id) } else { Topic::Name(Arc::clone(&name.topic)) };
             let entry = self.entries.entry((topic.clone(), name.partition)).or_default();
@@ -164,10 +164,10 @@ impl Session {
     }
 
     /// The answer for each of the `count` questions of the last request. `None` where the source has said nothing.
-    pub fn answers(&mut self, count: usize, response: FetchResponse) -> Vec<Option<Answer>> {
+    pub fn answers(&mut self, count: usize, response: FetchResponse) -> Vec<Option<SourceResponse>> {
         if response.error_code != 0 {
             // The source evicts sessions. Only the refusal of a full request concerns the partitions.
-            let refusal = (self.epoch <= 0).then_some(Answer::Refused(response.error_code));
+            let refusal = (self.epoch <= 0).then_some(SourceResponse::Refused(response.error_code));
             self.reset();
             return vec![refusal; count];
         }
@@ -190,11 +190,11 @@ impl Session {
                     entry.served_in = self.round;
                 }
                 answers[entry.wanted.1] = Some(if row.error_code != 0 {
-                    Answer::Refused(row.error_code)
+                    SourceResponse::Refused(row.error_code)
                 } else if row.diverging_epoch.end_offset >= 0 {
-                    Answer::Diverging(row.diverging_epoch.end_offset)
+                    SourceResponse::Diverging(row.diverging_epoch.end_offset)
                 } else {
-                    Answer::Records { records, start, end, lost, is_idle }
+                    SourceResponse::Records { records, start, end, lost, is_idle }
                 });
             }
         }
@@ -202,7 +202,7 @@ impl Session {
             if let Some((start, end, lost)) = entry.told.clone()
                 && omits_only_the_unchanged
             {
-                answers[entry.wanted.1].get_or_insert(Answer::Records {
+                answers[entry.wanted.1].get_or_insert(SourceResponse::Records {
                     records: Bytes::new(),
                     start,
                     end,
@@ -229,7 +229,11 @@ impl Wanted {
             let partition = |it: &Self| {
                 ListOffsetsPartition::default()
                     .with_partition_index(it.name.partition)
-                    .with_current_leader_epoch(if version >= 4 { it.ask.route.leader_epoch } else { NO_LEADER_EPOCH })
+                    .with_current_leader_epoch(if version >= 4 {
+                        it.request.route.leader_epoch
+                    } else {
+                        NO_LEADER_EPOCH
+                    })
                     .with_timestamp(timestamp)
             };
             let topics = wanted.chunk_by(|one, next| one.name.topic == next.name.topic).map(|rows| {
@@ -252,15 +256,17 @@ impl Wanted {
         starts: &ListOffsetsResponse,
         ends: &ListOffsetsResponse,
         log_ends: &ListOffsetsResponse,
-    ) -> Vec<Answer> {
+    ) -> Vec<SourceResponse> {
         let (starts, ends, log_ends) = (offsets(starts), offsets(ends), offsets(log_ends));
         let answer = |it: &Self| {
             let key = (&*it.name.topic, it.name.partition);
             let log_end = log_ends.get(&key).copied().and_then(Result::ok);
             match starts.get(&key).copied().zip(ends.get(&key).copied()) {
-                Some((Ok(start), Ok(end))) => Answer::Bounds { start, end, log_end },
-                Some((Err(code), _) | (_, Err(code))) => Answer::Refused(code),
-                None => Answer::Broken("the source's ListOffsets response does not contain the partition".to_owned()),
+                Some((Ok(start), Ok(end))) => SourceResponse::Bounds { start, end, log_end },
+                Some((Err(code), _) | (_, Err(code))) => SourceResponse::Refused(code),
+                None => SourceResponse::Broken(
+                    "the source's ListOffsets response does not contain the partition".to_owned(),
+                ),
             }
         };
         wanted.iter().map(answer).collect()

@@ -17,7 +17,10 @@ use milena_protocol::records::BatchBuilder;
 use uuid::Uuid;
 
 use super::batches::{Batch, walk};
-use super::{Answer, Ask, Chore, Cleanup, Listing, Local, Need, Notice, Now, PartitionCopy, Quarantine, Route, Terms};
+use super::{
+    Chore, Cleanup, Listing, Local, Need, Notice, Now, PartitionCopy, Quarantine, Route, SourceRequest, SourceResponse,
+    Terms,
+};
 use crate::api::Progress;
 
 const SOURCE_ID: Uuid = Uuid::from_u128(7);
@@ -105,7 +108,7 @@ struct World {
     /// Replaces the Metadata of the source's three brokers. A missing one does not answer.
     listings: Option<Vec<Listing>>,
     /// Replaces the answers to Fetch and ListOffsets.
-    answer: Option<Answer>,
+    answer: Option<SourceResponse>,
     findings: Vec<Finding>,
     notices: Vec<Notice>,
 }
@@ -193,9 +196,9 @@ impl World {
         for _ in 0..time_ms / STEP_MS {
             self.elapsed_ms += STEP_MS;
             self.list();
-            if let Some(ask) = self.copy.ask(self.local(), self.now()) {
-                let answer = self.serve(&ask);
-                self.take(&ask, answer);
+            if let Some(request) = self.copy.next_request(self.local(), self.now()) {
+                let answer = self.serve(&request);
+                self.take(&request, answer);
             }
             self.look();
         }
@@ -214,37 +217,37 @@ impl World {
         }
     }
 
-    fn serve(&self, ask: &Ask) -> Answer {
+    fn serve(&self, request: &SourceRequest) -> SourceResponse {
         let (start, end) = (self.source.start, self.lower_end.unwrap_or(self.source.end));
         if let Some(answer) = &self.answer {
             return answer.clone();
         }
-        if ask.route != self.route {
-            return Answer::Refused(ResponseError::NotLeaderOrFollower.code());
+        if request.route != self.route {
+            return SourceResponse::Refused(ResponseError::NotLeaderOrFollower.code());
         }
-        let Some(fetch) = ask.fetch else {
-            let refusal = Answer::Refused(ResponseError::OffsetNotAvailable.code());
+        let Some(fetch) = request.fetch else {
+            let refusal = SourceResponse::Refused(ResponseError::OffsetNotAvailable.code());
             return if self.lower_end.is_some() {
                 refusal
             } else {
-                Answer::Bounds { start, end, log_end: self.log_end }
+                SourceResponse::Bounds { start, end, log_end: self.log_end }
             };
         };
         let ends_early = |(epoch, end): &&(i32, Offset)| *epoch == fetch.last_fetched_epoch && *end < fetch.offset;
         if let Some((_, end)) = self.epoch_ends.iter().find(ends_early).filter(|_| fetch.offset >= start) {
-            return Answer::Diverging(*end);
+            return SourceResponse::Diverging(*end);
         }
         if !(start..=self.source.end).contains(&fetch.offset) {
-            return Answer::Refused(ResponseError::OffsetOutOfRange.code());
+            return SourceResponse::Refused(ResponseError::OffsetOutOfRange.code());
         }
         let served = self.source.batches.iter().filter(|batch| end_of(batch) > fetch.offset && end_of(batch) <= end);
         let records: Bytes = served.take(2).flat_map(|batch| batch.iter().copied()).collect();
-        Answer::Records { is_idle: records.is_empty(), records, start, end, lost: self.lost.clone() }
+        SourceResponse::Records { is_idle: records.is_empty(), records, start, end, lost: self.lost.clone() }
     }
 
-    fn take(&mut self, ask: &Ask, answer: Answer) {
+    fn take(&mut self, request: &SourceRequest, answer: SourceResponse) {
         let (local, now, last_batch) = (self.local(), self.now(), self.ours.batches.last().cloned());
-        let Some(append) = self.copy.on_answer(ask, answer, last_batch.as_deref(), local, now) else { return };
+        let Some(append) = self.copy.on_response(request, answer, last_batch.as_deref(), local, now) else { return };
         if append.moves_log {
             assert!(self.ours.batches.is_empty());
             (self.ours.start, self.ours.end) = (append.at, append.at);
@@ -300,7 +303,7 @@ impl World {
         self.run(10_000);
         assert_eq!(self.copy.failure(), None);
         let progress = self.progress();
-        assert_eq!((self.ours.end, progress.lag_records, progress.trouble), (end, Some(0), None));
+        assert_eq!((self.ours.end, progress.lag_records, progress.error), (end, Some(0), None));
     }
 
     /// The copy fails with these words, and our log stays as it is.
@@ -318,7 +321,7 @@ impl World {
         let before = self.ours.clone();
         self.run(60_000);
         let progress = self.progress();
-        assert!(progress.trouble.as_ref().is_some_and(|trouble| trouble.contains(words)), "{progress:?}");
+        assert!(progress.error.as_ref().is_some_and(|error| error.contains(words)), "{progress:?}");
         assert_eq!((self.copy.failure(), &self.ours, progress.lag_records), (None, &before, None));
     }
 }
@@ -331,7 +334,7 @@ fn lag_is_unknown_until_the_source_answers_and_after_it_falls_silent() {
 
     world.elapsed_ms += 11_000;
     assert_eq!(world.progress(), Progress { source_end: Some(0), ..Progress::default() });
-    world.answer = Some(Answer::Broken("no connection".to_owned()));
+    world.answer = Some(SourceResponse::Broken("no connection".to_owned()));
     world.check_waits("no connection");
 }
 
@@ -399,10 +402,10 @@ fn a_start_past_our_end_fails_unless_its_batch_begins_there() {
 fn an_answer_from_before_a_pause_is_dropped() {
     let mut world = World::caught_up();
     world.source.push(batch(20, 30, 3));
-    let ask = world.copy.ask(world.local(), world.now()).unwrap();
+    let request = world.copy.next_request(world.local(), world.now()).unwrap();
     world.set(MirrorState::Paused);
     world.set(MirrorState::Mirroring);
-    world.take(&ask, world.serve(&ask));
+    world.take(&request, world.serve(&request));
     assert_eq!(world.ours.end, 20);
 }
 
@@ -411,12 +414,12 @@ fn a_refused_append_is_shown_and_asked_for_again_after_a_pause() {
     let mut world = World::caught_up();
     world.source.push(batch(20, 30, 3));
     let (local, now) = (world.local(), world.now());
-    let ask = world.copy.ask(local, now).unwrap();
-    let append = world.copy.on_answer(&ask, world.serve(&ask), None, local, now).unwrap();
+    let request = world.copy.next_request(local, now).unwrap();
+    let append = world.copy.on_response(&request, world.serve(&request), None, local, now).unwrap();
     world.copy.on_appended(&append, Err("the disk is full".to_owned()), now);
 
-    assert!(world.progress().trouble.unwrap().contains("the disk is full"));
-    assert_eq!(world.copy.ask(local, now), None);
+    assert!(world.progress().error.unwrap().contains("the disk is full"));
+    assert_eq!(world.copy.next_request(local, now), None);
     world.check_copies_up_to(30);
 }
 
@@ -425,7 +428,7 @@ fn nonsense_of_the_source_is_a_trouble() {
     let unordered: Bytes = [batch(30, 40, 3), batch(20, 30, 3)].concat().into();
     for records in [unordered, batch(0, 10, 3), batch(Offset::MAX - 1, Offset::MAX, 3), vec![0xff; 99].into()] {
         let mut world = World::caught_up();
-        world.answer = Some(Answer::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
+        world.answer = Some(SourceResponse::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
         world.check_waits("cannot be read");
     }
 }
@@ -434,7 +437,7 @@ fn nonsense_of_the_source_is_a_trouble() {
 fn a_batch_that_is_cut_off_is_left_out() {
     let mut world = World::caught_up();
     let records = [batch(20, 30, 3), batch(30, 40, 3).slice(..70)].concat().into();
-    world.answer = Some(Answer::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
+    world.answer = Some(SourceResponse::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
     world.run(STEP_MS);
     assert_eq!((world.ours.end, world.progress().lag_records), (30, Some(10)));
 }

@@ -24,7 +24,7 @@ pub const TOPIC_NAMES: i16 = 9;
 const NAMED_MAX: usize = 5;
 
 /// What the source says about one group.
-pub type Answer = Result<Committed, ResponseError>;
+pub type GroupResult = Result<Committed, ResponseError>;
 /// Gives the id of a topic here, if this partition of it is mirrored.
 pub type Find<'a> = &'a dyn Fn(&str, i32) -> Option<Uuid>;
 
@@ -89,7 +89,12 @@ pub fn committed_request(groups: &[Arc<str>], version: i16) -> OffsetFetchReques
 }
 
 /// The answer for each group that [`committed_request`] has asked about.
-pub fn committed(groups: &[Arc<str>], version: i16, response: &OffsetFetchResponse, find: Find<'_>) -> Vec<Answer> {
+pub fn committed(
+    groups: &[Arc<str>],
+    version: i16,
+    response: &OffsetFetchResponse,
+    find: Find<'_>,
+) -> Vec<GroupResult> {
     // The two forms of the answer have the same fields in different types.
     macro_rules! rows {
         ($topics:expr) => {
@@ -113,7 +118,7 @@ pub fn committed(groups: &[Arc<str>], version: i16, response: &OffsetFetchRespon
         return vec![offsets(response.error_code, rows!(response.topics), find)];
     }
     let answered: BTreeMap<&str, _> = response.groups.iter().map(|group| (group.group_id.as_str(), group)).collect();
-    let answer = |name: &Arc<str>| -> Answer {
+    let answer = |name: &Arc<str>| -> GroupResult {
         let group = answered.get(&**name).ok_or(ResponseError::UnknownServerError)?;
         offsets(group.error_code, rows!(group.topics), find)
     };
@@ -129,9 +134,13 @@ pub fn start_offsets_request(groups: &[Arc<str>]) -> DescribeShareGroupOffsetsRe
 }
 
 /// The answer for each share group.
-pub fn start_offsets(groups: &[Arc<str>], response: &DescribeShareGroupOffsetsResponse, find: Find<'_>) -> Vec<Answer> {
+pub fn start_offsets(
+    groups: &[Arc<str>],
+    response: &DescribeShareGroupOffsetsResponse,
+    find: Find<'_>,
+) -> Vec<GroupResult> {
     let answered: BTreeMap<&str, _> = response.groups.iter().map(|group| (group.group_id.as_str(), group)).collect();
-    let answer = |name: &Arc<str>| -> Answer {
+    let answer = |name: &Arc<str>| -> GroupResult {
         let group = answered.get(&**name).ok_or(ResponseError::UnknownServerError)?;
         let rows = group.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |row| {
@@ -150,7 +159,7 @@ pub fn start_offsets(groups: &[Arc<str>], response: &DescribeShareGroupOffsetsRe
     groups.iter().map(answer).collect()
 }
 
-fn offsets<'a>(error_code: i16, rows: impl Iterator<Item = Row<'a>>, find: Find<'_>) -> Answer {
+fn offsets<'a>(error_code: i16, rows: impl Iterator<Item = Row<'a>>, find: Find<'_>) -> GroupResult {
     let mut found = Committed::default();
     match ResponseError::try_from_code(error_code) {
         None => {}

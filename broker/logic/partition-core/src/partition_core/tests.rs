@@ -68,10 +68,10 @@ fn log(log_end_offset: Offset, flushed: Offset) -> LogPosition {
 }
 
 /// The answer of a leader that has committed 12 records, and has nothing before `first_offset`.
-fn records(first_offset: Option<Offset>, log_start_offset: Offset) -> FetchAnswer {
+fn records(first_offset: Option<Offset>, log_start_offset: Offset) -> FetchOutcome {
     let batches = first_offset.map(|first_offset| FetchedBatches { first_offset, newest_epoch: 3, has_gap: false });
     let gap_end = first_offset.unwrap_or(0);
-    FetchAnswer::Records { batches, high_watermark: 12, log_start_offset, gap_end, cleaned_everywhere: 0 }
+    FetchOutcome::Records { batches, high_watermark: 12, log_start_offset, gap_end, cleaned_everywhere: 0 }
 }
 
 impl Test {
@@ -79,14 +79,14 @@ impl Test {
         self.run(|core, context| core.next_fetch(context)).expect("another broker leads").1.position()
     }
 
-    fn answer(&mut self, read_for: FetchPosition, answer: FetchAnswer) -> (Option<FollowerAction>, Effects) {
-        let (row, is_stale) = (FetchRow::new(read_for, answer, ()), self.is_stale);
-        let (opened, effects) = self.run(|core, context| core.on_fetch_answer(row, is_stale, |_| None, context));
+    fn answer(&mut self, read_for: FetchPosition, answer: FetchOutcome) -> (Option<FollowerAction>, Effects) {
+        let (row, is_stale) = (FetchedPartition::new(read_for, answer, ()), self.is_stale);
+        let (opened, effects) = self.run(|core, context| core.on_fetch_response(row, is_stale, |_| None, context));
         (opened.map(|(action, ())| action), effects)
     }
 
     /// Answers the follower's next fetch.
-    fn answer_next(&mut self, answer: FetchAnswer) -> Option<FollowerAction> {
+    fn answer_next(&mut self, answer: FetchOutcome) -> Option<FollowerAction> {
         let position = self.position();
         self.answer(position, answer).0
     }
@@ -113,7 +113,7 @@ impl Test {
         self.run(|core, context| core.on_metadata(registration, context))
     }
 
-    fn fetch(&mut self, replica_id: i32, broker_epoch: i64, fetch_offset: Offset) -> Result<Effects, Refusal> {
+    fn fetch(&mut self, replica_id: i32, broker_epoch: i64, fetch_offset: Offset) -> Result<Effects, AccessError> {
         let fetch = FollowerFetch {
             replica_id,
             broker_epoch,
@@ -166,7 +166,7 @@ fn the_slowest_in_sync_replica_holds_the_high_watermark() {
 #[test]
 fn below_min_insync_replicas_nothing_is_taken_and_nothing_is_committed() {
     let mut test = Test::leading(&[1]);
-    assert_eq!(test.core.check_append(None, -1), Err(Refusal::NotEnoughReplicas));
+    assert_eq!(test.core.check_append(None, -1), Err(AccessError::NotEnoughReplicas));
     assert_eq!(test.core.check_append(None, 1), Ok(3));
     assert_eq!(test.high_watermark(), 5);
     let settings = Settings { min_in_sync_replicas: 1, flush_messages: i64::MAX, replica_lag_time_max_ms: LAG_MS };
@@ -252,10 +252,10 @@ fn who_may_not_join() {
     test.image = brokers(&[3], [11, 12, 13]);
     assert_eq!(test.fetch(3, 13, 10).unwrap().alter_partition, None, "it is fenced");
     test.image = brokers(&[], [11, 12, 14]);
-    assert_eq!(test.fetch(3, 13, 10), Err(Refusal::NotLeader), "it is an earlier incarnation");
+    assert_eq!(test.fetch(3, 13, 10), Err(AccessError::NotLeader), "it is an earlier incarnation");
     assert_eq!(test.fetch(3, 15, 10).unwrap().alter_partition, None, "its registration is not known here yet");
-    assert_eq!(test.fetch(3, 14, 10), Err(Refusal::NotLeader), "a newer incarnation has fetched");
-    assert_eq!(test.fetch(4, 14, 10), Err(Refusal::NotLeader), "it is no replica");
+    assert_eq!(test.fetch(3, 14, 10), Err(AccessError::NotLeader), "a newer incarnation has fetched");
+    assert_eq!(test.fetch(4, 14, 10), Err(AccessError::NotLeader), "it is no replica");
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn a_row_for_another_position_changes_nothing() {
     _ = test.metadata(&registration(2, 3, 7, &[2, 3]));
     let (present, before) = (test.position(), test.core.clone());
     let answers = [
-        FetchAnswer::Records {
+        FetchOutcome::Records {
             batches: None,
             high_watermark: 12,
             log_start_offset: 3,
@@ -357,8 +357,8 @@ fn a_row_for_another_position_changes_nothing() {
             cleaned_everywhere: 9,
         },
         records(Some(20), 0),
-        FetchAnswer::Diverging(EpochEndOffset { leader_epoch: 1, end_offset: 2 }),
-        FetchAnswer::OutOfRange { log_start_offset: 40, log_end_offset: 50 },
+        FetchOutcome::Diverging(EpochEndOffset { leader_epoch: 1, end_offset: 2 }),
+        FetchOutcome::OutOfRange { log_start_offset: 40, log_end_offset: 50 },
     ];
     for read_for in [
         FetchPosition { fetch_offset: 20, ..present },
@@ -394,7 +394,7 @@ fn a_wait_goes_on_in_the_next_epoch_of_the_same_leader() {
     _ = test.run(|core, context| core.on_settings(settings, context));
     assert_eq!(wait.outcome(&test.core.published()), Some(Ok(())));
     _ = test.metadata(&registration(1, 7, 11, &[1]));
-    assert_eq!(wait.outcome(&test.core.published()), Some(Err(Refusal::NotLeader)), "another led in epoch 6");
+    assert_eq!(wait.outcome(&test.core.published()), Some(Err(AccessError::NotLeader)), "another led in epoch 6");
 }
 
 #[test]
@@ -403,21 +403,21 @@ fn waits_end_with_the_term_and_the_end_of_a_partition_is_final() {
     let wait = test.core.acknowledgement(-1, 10).expect("2 has not fetched yet");
     assert_eq!(wait.outcome(&test.core.published()), None);
     _ = test.metadata(&registration(2, 4, 8, &[1, 2]));
-    assert_eq!(wait.outcome(&test.core.published()), Some(Err(Refusal::NotLeader)));
+    assert_eq!(wait.outcome(&test.core.published()), Some(Err(AccessError::NotLeader)));
     test.core.on_failed();
     _ = test.metadata(&registration(1, 5, 9, &[1, 2]));
-    assert_eq!(test.core.check_append(None, 1), Err(Refusal::Offline));
+    assert_eq!(test.core.check_append(None, 1), Err(AccessError::Offline));
     test.core.on_deleted();
-    assert_eq!(wait.outcome(&test.core.published()), Some(Err(Refusal::Deleted)));
+    assert_eq!(wait.outcome(&test.core.published()), Some(Err(AccessError::Deleted)));
 }
 
 #[test]
 fn a_coordinator_appends_only_in_the_epoch_in_which_it_decided() {
     let mut test = Test::leading(&[1, 2]);
     assert_eq!(test.core.check_append(Some(3), -1), Ok(3));
-    assert_eq!(test.core.check_append(Some(2), -1), Err(Refusal::NotLeader));
+    assert_eq!(test.core.check_append(Some(2), -1), Err(AccessError::NotLeader));
     test.core.on_stopped();
-    assert_eq!(test.core.check_append(None, 1), Err(Refusal::NotLeader));
+    assert_eq!(test.core.check_append(None, 1), Err(AccessError::NotLeader));
 }
 
 #[test]
@@ -478,7 +478,7 @@ fn tombstones_wait_until_every_replica_has_compacted_them() {
     assert_eq!(report(&mut test, 3, 0), 0, "an emptied replica may copy records before their marker");
 
     _ = test.metadata(&registration(2, 4, 8, &[1, 2]));
-    let answer = FetchAnswer::Records {
+    let answer = FetchOutcome::Records {
         batches: None,
         high_watermark: 10,
         log_start_offset: 0,
@@ -497,7 +497,7 @@ fn a_log_with_a_later_epoch_is_led_only_in_a_still_later_one() {
     let mut test = Test::new(i64::MAX);
     _ = test.run(|core, context| core.on_log(LogPosition { last_epoch: 12, ..log(10, 10) }, context));
     _ = test.metadata(&registration(1, 3, 7, &[1, 2]));
-    assert_eq!((test.core.epoch_ahead(), test.core.check_append(None, 1)), (Some(12), Err(Refusal::NotLeader)));
+    assert_eq!((test.core.epoch_ahead(), test.core.check_append(None, 1)), (Some(12), Err(AccessError::NotLeader)));
 
     assert_eq!(test.metadata(&registration(1, 13, 8, &[1, 2])).start_leader_epoch, Some(13));
     assert_eq!((test.core.epoch_ahead(), test.core.check_append(None, 1)), (None, Ok(13)));

@@ -17,22 +17,23 @@ const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 
 /// Why acknowledgements do not count: Kafka's error and its message.
-pub type Refusal = (ResponseError, &'static str);
+pub type AcknowledgeError = (ResponseError, &'static str);
 
-const NOT_FOUND: Refusal =
+const NOT_FOUND: AcknowledgeError =
     invalid_state("Batch record not found. The request batch offsets are not found in the cache.");
-const FIRST_TOO_HIGH: Refusal =
+const FIRST_TOO_HIGH: AcknowledgeError =
     (ResponseError::InvalidRequest, "Batch record not found. The first offset in request is past acquired records.");
-const LAST_TOO_HIGH: Refusal =
+const LAST_TOO_HIGH: AcknowledgeError =
     (ResponseError::InvalidRequest, "Batch record not found. The last offset in request is past acquired records.");
-const BATCH_NOT_ACQUIRED: Refusal =
+const BATCH_NOT_ACQUIRED: AcknowledgeError =
     invalid_state("The batch cannot be acknowledged. The batch is not in the acquired state.");
-const OFFSET_NOT_ACQUIRED: Refusal = invalid_state("The offset cannot be acknowledged. The offset is not acquired.");
-const BATCH_OF_OTHER: Refusal = invalid_state("Member is not the owner of batch record");
-const OFFSET_OF_OTHER: Refusal = invalid_state("Member is not the owner of offset");
-const NO_RENEWALS: Refusal = invalid_state("Renewing acquisition locks is not enabled for the group.");
+const OFFSET_NOT_ACQUIRED: AcknowledgeError =
+    invalid_state("The offset cannot be acknowledged. The offset is not acquired.");
+const BATCH_OF_OTHER: AcknowledgeError = invalid_state("Member is not the owner of batch record");
+const OFFSET_OF_OTHER: AcknowledgeError = invalid_state("Member is not the owner of offset");
+const NO_RENEWALS: AcknowledgeError = invalid_state("Renewing acquisition locks is not enabled for the group.");
 
-const fn invalid_state(message: &'static str) -> Refusal {
+const fn invalid_state(message: &'static str) -> AcknowledgeError {
     (ResponseError::InvalidRecordState, message)
 }
 
@@ -76,7 +77,7 @@ impl Window {
         batches: &[AcknowledgementBatch],
         now: Millis,
         config: &ShareConfig,
-    ) -> Result<Counted, Refusal> {
+    ) -> Result<Counted, AcknowledgeError> {
         let mut checked_until = self.start_offset;
         for batch in batches.iter().filter(|batch| batch.last_offset >= self.start_offset) {
             let offsets = batch.first_offset.max(self.start_offset)..batch.last_offset.saturating_add(1);
@@ -115,7 +116,7 @@ impl Window {
         Ok(counted)
     }
 
-    fn check_held(&self, member: &str, offsets: Range<Offset>) -> Result<(), Refusal> {
+    fn check_held(&self, member: &str, offsets: Range<Offset>) -> Result<(), AcknowledgeError> {
         self.runs.range(..=offsets.start).next_back().ok_or(NOT_FOUND)?;
         let end = self.runs.range(..offsets.end).next_back().map_or(Offset::MIN, |(_, run)| run.end);
         if end < offsets.end {

@@ -23,7 +23,7 @@ pub struct Batch {
 
 /// What a member asks for.
 #[derive(Clone, Debug)]
-pub struct Ask {
+pub struct AcquireRequest {
     /// The member's id.
     pub member: Arc<str>,
     /// Most records.
@@ -38,7 +38,7 @@ pub struct Ask {
 
 /// A delivery while it is put together.
 struct Delivery<'a> {
-    ask: &'a Ask,
+    request: &'a AcquireRequest,
     batches: &'a [Batch],
     /// The state of its records.
     acquired: State,
@@ -72,7 +72,7 @@ impl Window {
     /// Acquires records among `batches`, which a read from the offset `from` on has found. Returns ascending ranges.
     pub fn acquire(
         &mut self,
-        ask: &Ask,
+        request: &AcquireRequest,
         from: Offset,
         batches: &[Batch],
         now: Millis,
@@ -84,12 +84,12 @@ impl Window {
         // A full window takes no new records, and still delivers those inside it.
         let free = i64::from(config.partition_max_record_locks) - self.width();
         let (room, end) = match free {
-            1.. => (ask.max_records.min(free), last.offsets.end),
-            _ => (ask.max_records, last.offsets.end.min(self.end())),
+            1.. => (request.max_records.min(free), last.offsets.end),
+            _ => (request.max_records, last.offsets.end.min(self.end())),
         };
         let lock_ends = now + Millis::from(config.record_lock_duration_ms);
-        let acquired = State::Acquired { member: Arc::clone(&ask.member), lock_ends };
-        let mut delivery = Delivery { ask, batches, acquired, config, room, ranges: Vec::new() };
+        let acquired = State::Acquired { member: Arc::clone(&request.member), lock_ends };
+        let mut delivery = Delivery { request, batches, acquired, config, room, ranges: Vec::new() };
 
         let mut offset = first.offsets.start.max(self.start_offset);
         while offset < end && delivery.room > 0 {
@@ -125,10 +125,10 @@ impl Window {
 
         let mut start = unknown.start;
         let borders = delivery.batches.iter().map(|batch| batch.offsets.start).filter(|border| *border < end);
-        for border in borders.filter(|_| !delivery.ask.is_exact).chain([end]) {
-            if border == end || border - start >= delivery.ask.batch_size.max(1) {
+        for border in borders.filter(|_| !delivery.request.is_exact).chain([end]) {
+            if border == end || border - start >= delivery.request.batch_size.max(1) {
                 self.runs.insert(start, Run::new(start..border, State::Available, 0));
-                let taken = start..if delivery.ask.is_exact { limit } else { border };
+                let taken = start..if delivery.request.is_exact { limit } else { border };
                 delivery.room -= taken.end - taken.start;
                 delivery.ranges.push(self.take(taken, &delivery.acquired));
                 start = border;
@@ -148,12 +148,12 @@ impl Window {
         let available = self.runs.range(part.clone()).filter(|(_, run)| run.is_available());
         let available: Vec<(Offset, Run)> = available.map(|(first, run)| (*first, run.clone())).collect();
         let is_halved = available.iter().any(|(_, run)| run.delivery_count >= halved_from);
-        if is_halved && !(delivery.ask.is_first && delivery.ranges.is_empty()) {
+        if is_halved && !(delivery.request.is_first && delivery.ranges.is_empty()) {
             delivery.room = 0;
             return part.end;
         }
 
-        let (mut taken, mut most) = (0, if delivery.ask.is_exact { delivery.room } else { i64::MAX });
+        let (mut taken, mut most) = (0, if delivery.request.is_exact { delivery.room } else { i64::MAX });
         for (first, run) in available {
             if limit > 2 && run.delivery_count == limit - 1 {
                 most = 1;

@@ -53,7 +53,7 @@ pub(super) async fn high_watermarks(
     // Kafka refuses a partition that a request names twice.
     let mut offsets: BTreeMap<_, _> = partitions.iter().filter_map(name).map(|name| (name, None)).collect();
     let topics = offsets.keys().map(|(name, index)| topic(name, *index, -1, LATEST)).collect();
-    let response = decode(brokers.ask(leader, KEY, VERSION, &encode(CONSUMER, topics)?).await?)?;
+    let response = decode(brokers.call(leader, KEY, VERSION, &encode(CONSUMER, topics)?).await?)?;
 
     for topic in &response.topics {
         let rows = topic.partitions.iter().filter(|row| row.error_code == 0 && row.offset >= 0);

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_net::Seat;
+use milena_net::MemoryAccount;
 use milena_protocol::Offset;
 use milena_protocol::file_range::Chunk;
 use milena_protocol::legacy::message_set::Magic;
@@ -20,11 +20,11 @@ use milena_storage::error::DiskError;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::read::checked;
-use crate::replica::partition::{FetchSpec, LocalRange, Partition, PartitionError, Refusal};
+use crate::replica::partition::{AccessError, FetchSpec, LocalRange, Partition, PartitionError};
 
 /// What one answer holds of converted records, unless the first batch alone is larger. Kafka 3.9 converts while it
 /// sends; here an answer is made before it is sent.
-pub const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Conversions that run at once in the whole process.
 const AT_ONCE: usize = 2;
 /// Answers of converted records that are made at once: what was made counts as an answer only when it is whole.
@@ -62,13 +62,13 @@ impl Default for Conversions {
 impl Conversions {
     /// Waits until an answer may be made; to be held until it is. There was room when the request came, but many may
     /// have waited for records or for their turn since, and all that they are answered at once must not fill the memory.
-    pub async fn answer(&self, seat: Option<&Seat>) -> Result<SemaphorePermit<'_>, ConvertError> {
+    pub async fn answer(&self, account: Option<&MemoryAccount>) -> Result<SemaphorePermit<'_>, ConvertError> {
         loop {
-            if let Some(seat) = seat {
-                seat.room_for_an_answer().await;
+            if let Some(account) = account {
+                account.wait_for_response_memory().await;
             }
             let permit = self.answers.acquire().await.map_err(|_| ConvertError::Ended)?;
-            if seat.is_none_or(Seat::has_room_for_an_answer) {
+            if account.is_none_or(MemoryAccount::has_response_memory) {
                 return Ok(permit);
             }
         }
@@ -99,7 +99,7 @@ impl Conversions {
             offset = converted.next_offset;
             next = match partition.fetch(FetchSpec { fetch_offset: offset, min_one_batch: true, ..spec }).await {
                 // Deleted since, or cut off: the next fetch begins anew.
-                Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => break,
+                Err(PartitionError::Refused(AccessError::OffsetOutOfRange)) => break,
                 fetched => fetched?.found.take_local(),
             };
         }

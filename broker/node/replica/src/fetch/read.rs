@@ -21,7 +21,7 @@ use super::warm;
 use crate::metrics::traffic::Counted;
 use crate::replica::host::Host;
 use crate::replica::partition::{
-    Check, FetchSpec, Fetched, Found, Isolation, LocalRange, Partition, PartitionError, Refusal,
+    AccessError, Check, FetchSpec, Fetched, Found, Isolation, LocalRange, Partition, PartitionError,
 };
 
 /// A partition that the reader may read.
@@ -67,7 +67,7 @@ pub struct Wait {
 
 /// The result for one partition.
 #[derive(Debug)]
-pub struct Row {
+pub struct PartitionRead {
     /// Its index in the [`Slots`].
     pub slot: usize,
     /// What the reader has asked for.
@@ -120,7 +120,7 @@ impl Wait {
     }
 }
 
-impl Row {
+impl PartitionRead {
     /// The bytes that are planned and not yet checked.
     pub fn planned_bytes(&self) -> usize {
         self.outcome.as_ref().map_or(0, |fetched| fetched.found.bytes())
@@ -162,7 +162,7 @@ impl Row {
 }
 
 impl Room {
-    fn take(&mut self, row: &Row) {
+    fn take(&mut self, row: &PartitionRead) {
         let bytes = row.planned_bytes();
         if row.is_known() {
             self.bytes = self.bytes.saturating_sub(bytes as i32).max(0);
@@ -173,7 +173,7 @@ impl Room {
 
 impl Read<'_> {
     /// Waits for records. Returns a row for each slot that is not quiet, in the order of reading.
-    pub async fn records(&self, slots: &mut Slots, cold: warm::ColdReads) -> Vec<Row> {
+    pub async fn records(&self, slots: &mut Slots, cold: warm::ColdReads) -> Vec<PartitionRead> {
         let mut rows = self.planned(slots).await;
         for row in &mut rows {
             let (Ok(fetched), Some(partition)) = (&mut row.outcome, &row.partition) else { continue };
@@ -187,7 +187,7 @@ impl Read<'_> {
     }
 
     /// The same with plans instead of records, for a caller that may shorten them.
-    pub async fn planned(&self, slots: &mut Slots) -> Vec<Row> {
+    pub async fn planned(&self, slots: &mut Slots) -> Vec<PartitionRead> {
         let mut rows = self.plan_due(slots, Pass::First).await;
         // As in Kafka, a read of the tier has a wait of its own, whatever the reader has asked for.
         let mut deadline = self.download_wait(&rows).map(|wait| Instant::now() + wait).or(self.wait.deadline);
@@ -239,7 +239,7 @@ impl Read<'_> {
     }
 
     /// Plans the due slots, and returns the rows of those that stay due. Whatever happens from here on reaches the waiter.
-    async fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<Row> {
+    async fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<PartitionRead> {
         let (mut room, mut rows) = (self.room(), Vec::new());
         slots.waiter.set_count(self.enough_bytes());
         // As in Kafka, a negative limit fails only the first partition, even if that one is quiet.
@@ -261,7 +261,7 @@ impl Read<'_> {
                 Err(Failure::UnknownTopicId | Failure::UnknownPartition)
                     if pass == Pass::AfterWait && slots.was_known(slot) =>
                 {
-                    found = Err(Failure::Partition(Refusal::Deleted.into()));
+                    found = Err(Failure::Partition(AccessError::Deleted.into()));
                 }
                 Err(_) => _ = slots.take_reads(slot),
             }
@@ -299,12 +299,12 @@ impl Read<'_> {
         }
     }
 
-    async fn row(&self, slot: usize, wanted: &Wanted, found: Readable, room: &mut Room) -> Row {
+    async fn row(&self, slot: usize, wanted: &Wanted, found: Readable, room: &mut Room) -> PartitionRead {
         let (outcome, partition) = match found {
             Ok(partition) => (self.plan(&partition, wanted.position, room).await, Some(partition)),
             Err(failure) => (Err(failure), None),
         };
-        let row = Row { slot, wanted: wanted.clone(), partition, outcome, records: None };
+        let row = PartitionRead { slot, wanted: wanted.clone(), partition, outcome, records: None };
         room.take(&row);
         row
     }
@@ -331,19 +331,19 @@ impl Read<'_> {
     }
 
     /// `remote.fetch.max.wait.ms`, if a partition waits for the tier.
-    fn download_wait(&self, rows: &[Row]) -> Option<Duration> {
+    fn download_wait(&self, rows: &[PartitionRead]) -> Option<Duration> {
         let remote = self.host.remote.get()?;
-        rows.iter().any(Row::is_downloading).then(|| remote.fetch_wait())
+        rows.iter().any(PartitionRead::is_downloading).then(|| remote.fetch_wait())
     }
 
     /// The bytes to wait for; `None` if the read is to return. Those of its `partitions` that have no row are quiet.
-    async fn missing(&self, rows: &[Row], partitions: usize) -> Option<i64> {
+    async fn missing(&self, rows: &[PartitionRead], partitions: usize) -> Option<i64> {
         // No record of another partition waits for a download.
         let awaits_download = self.download_wait(rows).is_some();
         let min_bytes = if awaits_download { 1 } else { self.enough_bytes() };
-        let bytes: usize = rows.iter().map(Row::planned_bytes).sum();
-        let is_any_known = partitions > rows.len() || rows.iter().any(Row::is_known);
-        if bytes as i64 >= min_bytes || !is_any_known || rows.iter().any(Row::has_news) {
+        let bytes: usize = rows.iter().map(PartitionRead::planned_bytes).sum();
+        let is_any_known = partitions > rows.len() || rows.iter().any(PartitionRead::is_known);
+        if bytes as i64 >= min_bytes || !is_any_known || rows.iter().any(PartitionRead::has_news) {
             return None;
         }
         Some(min_bytes - self.bytes_to_be_had(rows).await).filter(|missing| *missing > 0)
@@ -351,7 +351,7 @@ impl Read<'_> {
 
     /// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
     /// or in the tier has a backlog and never waits, whatever its `min_bytes`.
-    async fn bytes_to_be_had(&self, rows: &[Row]) -> i64 {
+    async fn bytes_to_be_had(&self, rows: &[PartitionRead]) -> i64 {
         let mut bytes = 0;
         for row in rows {
             bytes += self.bytes_in(row).await.unwrap_or(0);
@@ -359,7 +359,7 @@ impl Read<'_> {
         bytes
     }
 
-    async fn bytes_in(&self, row: &Row) -> Option<i64> {
+    async fn bytes_in(&self, row: &PartitionRead) -> Option<i64> {
         let Position { fetch_offset, max_bytes, .. } = row.wanted.position;
         let bound = row.outcome.as_ref().ok()?.bound(self.isolation);
         if fetch_offset >= bound || row.is_downloading() {

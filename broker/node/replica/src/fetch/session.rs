@@ -200,9 +200,9 @@ pub fn next_epoch(epoch: i32) -> i32 {
 
 /// The memory that all hidden sessions share.
 #[derive(Debug)]
-pub struct HiddenRoom(Arc<Semaphore>);
+pub struct HiddenSessionMemory(Arc<Semaphore>);
 
-impl Default for HiddenRoom {
+impl Default for HiddenSessionMemory {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(PARTITIONS_OF_ALL_MAX)))
     }
@@ -222,7 +222,7 @@ impl HiddenSession {
     }
 
     /// Keeps the slots of an answered fetch, if there is room.
-    pub fn keep(&mut self, mut slots: Box<Slots>, room: &HiddenRoom) {
+    pub fn keep(&mut self, mut slots: Box<Slots>, room: &HiddenSessionMemory) {
         slots.shrink(PARTITIONS_MAX);
         let weight = slots.weight();
         if self.memory.as_ref().map(OwnedSemaphorePermit::num_permits) != Some(weight) {
@@ -321,7 +321,7 @@ mod tests {
 
     #[test]
     fn hidden_sessions_share_their_room_and_free_it_with_their_connection() {
-        let room = HiddenRoom(Arc::new(Semaphore::new(10)));
+        let room = HiddenSessionMemory(Arc::new(Semaphore::new(10)));
         let kept = |session: &mut HiddenSession, partitions| {
             let mut slots = session.take();
             slots.begin_full();

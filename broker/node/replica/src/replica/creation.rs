@@ -84,7 +84,7 @@ impl Creations {
 }
 
 impl Replicas {
-    /// Waits until [`Replicas::retry_for_room`] has work: a log has lacked room, is healed, or is late. Cancel-safe.
+    /// Waits until [`Replicas::retry_when_space_is_free`] has work: a log has lacked room, is healed, or is late. Cancel-safe.
     pub async fn has_waiting_logs(&self) {
         while self.waiting_for_room.lock().is_empty() && self.creations.under_way.lock().is_empty() {
             self.has_healed.notified().await;
@@ -92,7 +92,7 @@ impl Replicas {
     }
 
     /// Takes late logs in, and tries again those that wait. Never call it while [`Replicas::apply`] runs.
-    pub async fn retry_for_room(self: &Arc<Self>, now: Timestamp) {
+    pub async fn retry_when_space_is_free(self: &Arc<Self>, now: Timestamp) {
         let image = self.image();
         self.take_in_ended(&image, now).await;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use milena_metadata::MetadataImage;
-use milena_metrics::verification::Trouble;
+use milena_metrics::verification::LogProblem;
 use milena_protocol::{Offset, TopicPartition};
 use milena_storage::env::Env;
 use milena_storage::error::DiskError;
@@ -46,8 +46,8 @@ pub struct Directory {
     /// The number and the bytes of what lies aside, as last counted.
     aside: Mutex<(usize, u64)>,
     /// The old logs that were kept after a reassignment or a rebuild, each with the reason.
-    kept: Mutex<Vec<Trouble>>,
-    has_new_aside: AtomicBool,
+    kept: Mutex<Vec<LogProblem>>,
+    has_new_quarantined: AtomicBool,
     /// Takes no new partitions (KIP-1066).
     cordoned: AtomicBool,
     /// What lies there and could not be opened: nobody knows its state, so no stop is a clean one.
@@ -165,7 +165,7 @@ impl Directories {
                     has_unlisted_holes: AtomicBool::new(false),
                     aside: Mutex::default(),
                     kept: Mutex::default(),
-                    has_new_aside: AtomicBool::new(true),
+                    has_new_quarantined: AtomicBool::new(true),
                     cordoned: AtomicBool::new(false),
                     unopened: Mutex::default(),
                     space_query: Arc::new(Semaphore::new(1)),
@@ -512,23 +512,23 @@ impl Directories {
                 self.path(log_dir).display(), report.recovered_segments, report.scanned_bytes, report.truncated_bytes
             );
         }
-        if report.bytes_set_aside > 0 {
+        if report.quarantined_bytes > 0 {
             self.all[log_dir].note_aside();
             tracing::warn!(
                 target: "kafka.log.UnifiedLog",
                 "{name} was truncated to offset {}, where its log is corrupt or has a gap. The {} bytes after that \
                  offset are quarantined: run \"milena storage aside\" to list them",
-                log.log_end_offset(), report.bytes_set_aside
+                log.log_end_offset(), report.quarantined_bytes
             );
         }
-        if report.bytes_without_room > 0 {
+        if report.discarded_bytes > 0 {
             tracing::warn!(
                 target: "kafka.log.UnifiedLog",
                 "Recovery of {name} discarded {} bytes of valid batches that followed a corrupt or incomplete batch: \
-                 there is not enough disk space to quarantine them", report.bytes_without_room
+                 there is not enough disk space to quarantine them", report.discarded_bytes
             );
         }
-        if report.was_corrupt && report.truncated_bytes > 0 && report.bytes_set_aside + report.bytes_without_room == 0 {
+        if report.was_corrupt && report.truncated_bytes > 0 && report.quarantined_bytes + report.discarded_bytes == 0 {
             tracing::warn!(
                 target: "kafka.log.UnifiedLog",
                 "Recovery of {name} discarded {} corrupt bytes at the end of its log, which now ends at offset {}. A \
@@ -539,7 +539,7 @@ impl Directories {
         Ok(OpenedLog {
             log,
             high_watermark: 0,
-            has_lost_batches: report.bytes_set_aside + report.bytes_without_room > 0,
+            has_lost_batches: report.quarantined_bytes + report.discarded_bytes > 0,
         })
     }
 

@@ -62,7 +62,7 @@ impl Replicas {
                     (PartitionDirKind::Current, Some(_), _) if !is_ours => {
                         // A node that is only a controller has not waited for current metadata.
                         if knows_broker(image, self.host.id, self.host.broker_epoch) {
-                            self.directories.set_aside(log_dir, &directory.topic_partition, None);
+                            self.directories.quarantine(log_dir, &directory.topic_partition, None);
                         } else {
                             report_strange(&directory);
                         }

@@ -74,11 +74,11 @@ impl Following {
     }
 
     /// The partition has something new to say to its leader.
-    pub fn ask(&self, partition: &Partition) {
+    pub fn mark_due(&self, partition: &Partition) {
         let key = key_of(partition);
         let leaders = self.leaders.lock();
         if let Some(lanes) = leaders.of.get(&key).and_then(|leader| leaders.all.get(leader)) {
-            lanes.of(&key).ask([key]);
+            lanes.of(&key).mark_due([key]);
         }
     }
 
@@ -170,14 +170,14 @@ impl Followed {
     }
 
     /// These have to be asked for, as far as the leader still leads them.
-    pub fn ask(&self, keys: impl IntoIterator<Item = Key>) {
+    pub fn mark_due(&self, keys: impl IntoIterator<Item = Key>) {
         let partitions = &mut *self.partitions.lock();
         partitions.due.extend(keys.into_iter().filter(|key| partitions.all.contains_key(key)));
         self.has_due.notify_one();
     }
 
     /// All have to be asked for: the leader has forgotten this broker.
-    pub fn ask_all(&self) {
+    pub fn mark_all_due(&self) {
         let partitions = &mut *self.partitions.lock();
         partitions.due = partitions.all.keys().copied().collect();
         self.has_due.notify_one();

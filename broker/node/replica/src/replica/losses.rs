@@ -36,7 +36,7 @@ impl Replicas {
         partition: &PartitionRegistration,
     ) -> bool {
         let id = self.host.id;
-        // `retry_for_room` creates those that wait for room.
+        // `retry_when_space_is_free` creates those that wait for room.
         if !self.host.integrity.of((topic.id, index), Integrity::has_no_log)
             || self.waiting_for_room.lock().contains_key(&(topic.id, index))
         {

@@ -61,7 +61,7 @@ use directories::Directories;
 use host::Host;
 use moves::Moves;
 use parallel::{in_parallel, side_by_side};
-use partition::{Partition, Refusal, mirror_phase};
+use partition::{AccessError, Partition, mirror_phase};
 use removed_names::RemovedNames;
 use unproven::UnprovenLogs;
 
@@ -225,17 +225,17 @@ impl Replicas {
 
     /// A hosted partition. `Deleted` if there is none, `NotLeader` if this broker has no replica of it, `Offline` if its
     /// log could not be opened.
-    pub fn get(&self, topic_id: Uuid, partition: i32) -> Result<Arc<Partition>, Refusal> {
+    pub fn get(&self, topic_id: Uuid, partition: i32) -> Result<Arc<Partition>, AccessError> {
         let topics = self.topics.load();
         match topics.get(&topic_id).and_then(|partitions| partitions.get(&partition)) {
-            Some(partition) if partition.is_offline() => Err(Refusal::Offline),
+            Some(partition) if partition.is_offline() => Err(AccessError::Offline),
             Some(partition) => Ok(Arc::clone(partition)),
             None => {
                 let image = self.image();
                 Err(match image.topics.partition_by_id(topic_id, partition) {
-                    Some(registration) if registration.replicas.contains(&self.host.id) => Refusal::Offline,
-                    Some(_) => Refusal::NotLeader,
-                    None => Refusal::Deleted,
+                    Some(registration) if registration.replicas.contains(&self.host.id) => AccessError::Offline,
+                    Some(_) => AccessError::NotLeader,
+                    None => AccessError::Deleted,
                 })
             }
         }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::Replicas;
-use super::partition::{Partition, Refusal};
+use super::partition::{AccessError, Partition};
 
 /// Longest name of a directory.
 const DIR_NAME_BYTES_MAX: usize = 255;
@@ -44,7 +44,7 @@ pub enum AlterLogDirError {
     Offline,
     /// The partition is not here, or not yet.
     #[error(transparent)]
-    Partition(#[from] Refusal),
+    Partition(#[from] AccessError),
 }
 
 /// Every move of this broker.
@@ -160,7 +160,7 @@ impl Replicas {
     /// Blocks for the disks.
     fn move_to(&self, name: &TopicPartition, target: usize) -> Result<(), AlterLogDirError> {
         let partition = match self.by_name(name) {
-            Err(error @ (Refusal::NotLeader | Refusal::Deleted)) => {
+            Err(error @ (AccessError::NotLeader | AccessError::Deleted)) => {
                 self.directories.wish(name, target);
                 return Err(error.into());
             }
@@ -181,9 +181,9 @@ impl Replicas {
         self.begin_move(partition, target, Uuid::from_u128(rand::random())).ok_or(AlterLogDirError::Offline)
     }
 
-    fn by_name(&self, name: &TopicPartition) -> Result<Arc<Partition>, Refusal> {
+    fn by_name(&self, name: &TopicPartition) -> Result<Arc<Partition>, AccessError> {
         let image = self.image();
-        let topic = image.topics.by_name(&name.topic).ok_or(Refusal::Deleted)?;
+        let topic = image.topics.by_name(&name.topic).ok_or(AccessError::Deleted)?;
         self.get(topic.id, name.partition)
     }
 

@@ -44,7 +44,7 @@ impl NamedPositions {
     }
 
     /// The response has a row for this partition.
-    pub fn on_row(&mut self, key: Key, high_watermark: Offset) {
+    pub fn on_partition_response(&mut self, key: Key, high_watermark: Offset) {
         if let Some(named) = self.named.get_mut(&key) {
             named.high_watermark = high_watermark;
             self.due.insert(key);
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(fetches(positions, &[(0, 5), (1, 6), (2, 7)], &[]), [(0, 5, -1), (1, 6, -1), (2, 7, -1)]);
         assert_eq!(fetches(positions, &[], &[]), []);
 
-        (0..3).for_each(|index| positions.on_row((7, index), 4));
+        (0..3).for_each(|index| positions.on_partition_response((7, index), 4));
         assert_eq!(fetches(positions, &[(1, 9)], &[2]), [(0, 5, 4), (1, 9, 4)]);
         assert_eq!(fetches(positions, &[(2, 0)], &[]), [(2, 0, -1)]);
     }

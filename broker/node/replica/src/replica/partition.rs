@@ -43,9 +43,9 @@ use super::waiting_followers::WaitingFollowers;
 use crate::metrics::traffic::{Counted, Meters};
 use crate::wake_chain;
 
-pub use following::{ExpectedTruncation, LeadersAnswer};
+pub use following::{ExpectedTruncation, LeaderResponse};
 use metadata::Pending;
-pub use milena_partition_core::Refusal;
+pub use milena_partition_core::AccessError;
 use mirroring::Mirrored;
 pub(super) use mirroring::{in_phase, mirror_phase};
 pub use outcome::{AckWait, AppendFailure, Appended, PartitionError};
@@ -234,11 +234,11 @@ impl Partition {
     }
 
     /// The append lock. The wait for it ends with the leadership, as a disk that hangs may hold it. Cancel-safe.
-    async fn lock_while_leading(&self) -> Result<MutexGuard<'_, Log>, Refusal> {
+    async fn lock_while_leading(&self) -> Result<MutexGuard<'_, Log>, AccessError> {
         let refusal = async {
             let mut published = self.published.subscribe();
             let has_ended = Box::pin(published.wait_for(|now| now.standing != Standing::Led)).await;
-            has_ended.ok().and_then(|now| now.check_leader(-1).err()).unwrap_or(Refusal::NotLeader)
+            has_ended.ok().and_then(|now| now.check_leader(-1).err()).unwrap_or(AccessError::NotLeader)
         };
         tokio::select! {
             biased;
@@ -308,10 +308,10 @@ impl Partition {
         let delete = |log: &mut Log| {
             // In a later leadership these offsets may name other records.
             if self.leader_epoch() != Some(leader_epoch) {
-                return Err(Refusal::NotLeader.into());
+                return Err(AccessError::NotLeader.into());
             }
             log.delete_records(up_to, self.high_watermark(), reason).map_err(|error| match error {
-                StorageError::OffsetOutOfRange(_) => Refusal::OffsetOutOfRange.into(),
+                StorageError::OffsetOutOfRange(_) => AccessError::OffsetOutOfRange.into(),
                 other => PartitionError::Storage(other),
             })
         };
@@ -427,7 +427,7 @@ impl Partition {
         }
         if now.followed_leader().is_some() && now.flushed != before.flushed {
             // It may have held back what is on stable storage now.
-            self.host.following.ask(self);
+            self.host.following.mark_due(self);
         }
         if now.cleaned_everywhere != before.cleaned_everywhere {
             self.followers.on_offsets_moved(self);

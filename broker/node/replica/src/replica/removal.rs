@@ -113,7 +113,7 @@ impl Replicas {
         if let Err(error) = log.close(now) {
             tracing::error!(target: "kafka.log.LogManager", "cannot close {}: {error}", partition.topic_partition);
         }
-        self.directories.set_aside(partition.log_dir(), &partition.topic_partition, own_from);
+        self.directories.quarantine(partition.log_dir(), &partition.topic_partition, own_from);
         self.directories.forget(partition.log_dir());
     }
 

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_partition_core::{FetchAnswer, FetchPosition};
+use milena_partition_core::{FetchOutcome, FetchPosition};
 use milena_storage::Cuts;
 
 use super::messages::{Answer, Row};
 use crate::node::ReplicaNode;
 use crate::replica::followed::Key;
 use crate::replica::hanging::RowKind;
-use crate::replica::partition::{AppendFailure, ExpectedTruncation, LeadersAnswer, Partition, PartitionError, Refusal};
+use crate::replica::partition::{
+    AccessError, AppendFailure, ExpectedTruncation, LeaderResponse, Partition, PartitionError,
+};
 
 /// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
 const USELESS_ANSWERS_MAX: u32 = 6;
@@ -74,7 +76,7 @@ impl Applying {
         match &mut self.row.answer {
             // A slice would keep the whole response in memory.
             Answer::Records { records, .. } => *records = Bytes::copy_from_slice(records),
-            Answer::Other(FetchAnswer::Diverging(end)) => {
+            Answer::Other(FetchOutcome::Diverging(end)) => {
                 self.truncation = Some(self.partition.expect_truncation(*end));
             }
             _ => {}
@@ -94,9 +96,9 @@ impl Applying {
         let name = &partition.topic_partition;
         let answer = match self.row.answer {
             Answer::Records { ref records, high_watermark, log_start_offset, gap_end, cleaned_everywhere } => {
-                LeadersAnswer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
+                LeaderResponse::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
             }
-            Answer::Other(answer) => LeadersAnswer::Other(answer),
+            Answer::Other(answer) => LeaderResponse::Other(answer),
             Answer::OutOfRange => return false,
             Answer::Refused(error) => {
                 tracing::debug!(
@@ -108,7 +110,7 @@ impl Applying {
         };
 
         let write_checkpoints = || node.replicas.lower_bounds(partition);
-        match partition.on_fetch_answer(*read_for, answer, node.now(), write_checkpoints).await {
+        match partition.on_fetch_response(*read_for, answer, node.now(), write_checkpoints).await {
             Ok(is_useful) => {
                 if !is_useful && *failures == USELESS_ANSWERS_MAX {
                     tracing::warn!(
@@ -122,7 +124,7 @@ impl Applying {
                 is_useful
             }
             // The partition waits for what it needs of the tier.
-            Err(AppendFailure::Partition(PartitionError::Refused(Refusal::OffsetNotAvailable))) => false,
+            Err(AppendFailure::Partition(PartitionError::Refused(AccessError::OffsetNotAvailable))) => false,
             Err(error) => {
                 if *failures == 0 {
                     tracing::warn!(

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use milena_net::PeerStream;
-use milena_partition_core::FetchAnswer;
+use milena_partition_core::FetchOutcome;
 use milena_protocol::fetch_request::{Lane, Replica};
 use milena_protocol::{LeaderEpoch, TopicPartition};
 use tokio::time::{Instant, timeout};
@@ -24,7 +24,7 @@ const IDLE_ANSWERS: i32 = 6;
 /// on a write.
 const PARTITIONS_MAX: usize = 1_000;
 /// The leader sends at least one batch, however large it is.
-const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
+const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// An open connection.
 pub(super) struct Connection {
@@ -90,7 +90,7 @@ impl Connection {
     async fn open_session(&mut self) -> io::Result<()> {
         self.send(&[], self.next_limits()).await?;
         self.receive().await?;
-        self.window.on_answer(0, false, Instant::now());
+        self.window.on_response(0, false, Instant::now());
         if self.has_session() { Ok(()) } else { Err(io::Error::other("the leader does not know this broker yet")) }
     }
 
@@ -142,7 +142,7 @@ impl Connection {
     }
 
     async fn receive(&mut self) -> io::Result<Vec<Row>> {
-        let received = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, self.answer_timeout).await;
+        let received = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, self.answer_timeout).await;
         let (session_id, rows) = messages::answer(&received?.ok_or(io::ErrorKind::UnexpectedEof)?)?;
         if self.is_kafka || !self.has_session() {
             self.session.id = session_id;
@@ -165,7 +165,7 @@ impl Connection {
         }
         Ok(match log_bounds(&mut self.stream, follower, name, leader_epoch).await? {
             Ok([log_start_offset, log_end_offset]) => {
-                Answer::Other(FetchAnswer::OutOfRange { log_start_offset, log_end_offset })
+                Answer::Other(FetchOutcome::OutOfRange { log_start_offset, log_end_offset })
             }
             Err(error) => Answer::Refused(error),
         })

@@ -137,7 +137,7 @@ impl Fetcher {
     /// Fetches until the connection fails. Returns `Ok` when the SASL session or the throttle needs a new connection, or when rows
     /// in flight could be taken for answers to later fetches.
     async fn follow(&self, mut connection: Connection) -> io::Result<()> {
-        self.followed.ask_all();
+        self.followed.mark_all_due();
         let mut fetches = Fetches { slow: SlowRows::new(self.node.replicas.directories().len()), ..Fetches::default() };
         let mut throttled = Throttled::default();
         let quota = &self.node.replication_quotas.follower;
@@ -158,7 +158,7 @@ impl Fetcher {
                     fetches.refused.served(&key);
                     throttled.remove(&key);
                     // The partition may have returned to this leader, and its new fetch was removed just now.
-                    self.followed.ask([key]);
+                    self.followed.mark_due([key]);
                 }
                 if !self.ask_for_due(&mut connection, &mut throttled, &mut fetches).await? {
                     return Ok(());
@@ -172,24 +172,24 @@ impl Fetcher {
                 rows = connection.answer(), if connection.window.under_way() > 0 => {
                     self.take_rows(rows?, &mut connection, &mut fetches).await?;
                     if !connection.has_session() {
-                        self.followed.ask(connection.asked.end_session());
+                        self.followed.mark_due(connection.asked.end_session());
                     }
-                    throttled.on_answer();
+                    throttled.on_response();
                 }
                 () = self.followed.due(), if may_ask => {}
-                () = limits.next() => self.followed.ask(throttled.take_all()),
+                () = limits.next() => self.followed.mark_due(throttled.take_all()),
                 () = quota.relief(&*self.node.clock), if (may_ask || connection.is_kafka) && throttled.is_ready() => {
                     let Limits { response_bytes, partition_bytes, .. } = connection.next_limits();
                     // Unless `num.replica.fetchers` is set, all fetchers together ask for as many throttled partitions as one would.
                     let sharing = if self.node.settings().num_replica_fetchers.is_none() { self.lane.count } else { 1 };
                     let count = (response_bytes / partition_bytes.max(1) / i32::from(sharing)).max(1) as usize;
-                    self.followed.ask(throttled.next_turn(count.min(connection.partitions_max())));
+                    self.followed.mark_due(throttled.next_turn(count.min(connection.partitions_max())));
                     if !may_ask {
                         // A Kafka always has a request. This turn is named after its answer, and no other may begin before.
                         throttled.on_request(connection.window.under_way());
                     }
                 }
-                () = fetches.refused.over() => self.followed.ask(fetches.refused.take(Instant::now())),
+                () = fetches.refused.over() => self.followed.mark_due(fetches.refused.take(Instant::now())),
             }
         }
     }
@@ -230,7 +230,7 @@ impl Fetcher {
                 None => connection.asked.remove(&key),
             }
         }
-        connection.window.on_answer(bytes, continues_stream, received);
+        connection.window.on_response(bytes, continues_stream, received);
 
         // One request then reports all quick rows.
         fetches.slow.start();

@@ -12,9 +12,11 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use milena_partition_core::{FetchAnswer, FetchPosition, FollowerFetch};
+use milena_partition_core::{FetchOutcome, FetchPosition, FollowerFetch};
 use milena_protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, Replica, Stream};
-use milena_protocol::fetch_response::{CLEANED_EVERYWHERE, GAP_END, KEEPS_WAITING, NEXT_ROW, NextRow, READ_FOR};
+use milena_protocol::fetch_response::{
+    CLEANED_EVERYWHERE, CONTINUATION, Continuation, GAP_END, KEEPS_WAITING, READ_FOR,
+};
 use milena_protocol::wire::{Encoding, Reader, WireError};
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
@@ -127,7 +129,7 @@ pub(super) struct Row {
     /// Whether the leader still holds the question.
     pub(super) keeps_waiting: bool,
     /// The row that the leader sends next without being asked.
-    pub(super) next: Option<NextRow>,
+    pub(super) next: Option<Continuation>,
     pub(super) answer: Answer,
 }
 
@@ -146,7 +148,7 @@ pub(super) enum Answer {
         gap_end: Offset,
         cleaned_everywhere: Offset,
     },
-    Other(FetchAnswer),
+    Other(FetchOutcome),
     /// OFFSET_OUT_OF_RANGE as Kafka sends it, without the bounds of its log.
     OutOfRange,
     Refused(ResponseError),
@@ -194,9 +196,9 @@ fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireErr
             KEEPS_WAITING => keeps_waiting = true,
             READ_FOR => position = Some((field.int32()?, field.int64()?)),
             GAP_END => gap_end = field.int64()?,
-            NEXT_ROW => {
+            CONTINUATION => {
                 let (stream, last_fetched_epoch, fetch_offset) = (field.int32()?, field.int32()?, field.int64()?);
-                next = Some(NextRow { stream, last_fetched_epoch, fetch_offset });
+                next = Some(Continuation { stream, last_fetched_epoch, fetch_offset });
             }
             _ => {}
         }
@@ -213,10 +215,10 @@ fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireErr
     let answer = match (ResponseError::try_from_code(error_code), diverging.filter(|end| end.end_offset >= 0)) {
         (Some(ResponseError::OffsetOutOfRange), _) if log_start_offset.min(high_watermark) < 0 => Answer::OutOfRange,
         (Some(ResponseError::OffsetOutOfRange), _) => {
-            Answer::Other(FetchAnswer::OutOfRange { log_start_offset, log_end_offset: high_watermark })
+            Answer::Other(FetchOutcome::OutOfRange { log_start_offset, log_end_offset: high_watermark })
         }
         (Some(error), _) => Answer::Refused(error),
-        (None, Some(end)) => Answer::Other(FetchAnswer::Diverging(end)),
+        (None, Some(end)) => Answer::Other(FetchOutcome::Diverging(end)),
         (None, None) => Answer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere },
     };
     Ok(Row { key: (topic, index), leader_epoch, read_for, keeps_waiting, next, answer })
@@ -246,14 +248,14 @@ mod tests {
     #[test]
     fn an_answer_is_read_whole_or_not_at_all() {
         let records = Bytes::from_static(b"batches");
-        let next = Some(NextRow { stream: 3, last_fetched_epoch: 2, fetch_offset: 12 });
+        let next = Some(Continuation { stream: 3, last_fetched_epoch: 2, fetch_offset: 12 });
         let frame = frame(PartitionResponse {
             current_leader: Some(LeaderIdAndEpoch { leader_id: -1, leader_epoch: 2 }),
             cleaned_everywhere: 6,
             keeps_waiting: true,
             read_for: Some(Diverging { epoch: 1, end_offset: 5 }),
             gap_end: 8,
-            next_row: next,
+            continuation: next,
             records: vec![Chunk::Bytes(records.clone())],
             ..row(0)
         });
@@ -280,8 +282,8 @@ mod tests {
         assert_eq!(answer_of(row(0)), records(Offset::MAX), "an earlier release may have any gap");
         let diverging = PartitionResponse { diverging_epoch: Some(Diverging { epoch: 2, end_offset: 6 }), ..row(0) };
         let end = EpochEndOffset { leader_epoch: 2, end_offset: 6 };
-        assert_eq!(answer_of(diverging), Answer::Other(FetchAnswer::Diverging(end)));
-        let bounds = FetchAnswer::OutOfRange { log_start_offset: 4, log_end_offset: 9 };
+        assert_eq!(answer_of(diverging), Answer::Other(FetchOutcome::Diverging(end)));
+        let bounds = FetchOutcome::OutOfRange { log_start_offset: 4, log_end_offset: 9 };
         assert_eq!(answer_of(row(ResponseError::OffsetOutOfRange.code())), Answer::Other(bounds));
         let of_kafka = PartitionResponse::new(3, ResponseError::OffsetOutOfRange.code());
         assert_eq!(answer_of(of_kafka), Answer::OutOfRange, "its bounds of -1 must never truncate a log");

@@ -14,7 +14,7 @@ use std::sync::Weak;
 
 use milena_partition_core::FetchPosition;
 use milena_protocol::fetch_request::Stream;
-use milena_protocol::fetch_response::NextRow;
+use milena_protocol::fetch_response::Continuation;
 
 use super::messages::{Asked, Row};
 use crate::replica::followed::Key;
@@ -115,7 +115,7 @@ impl Questions {
         if read_for != awaited || row.next.is_some_and(|next| Some(next.stream) != open.asked.stream.id()) {
             return None;
         }
-        if let Some(NextRow { last_fetched_epoch, fetch_offset, .. }) = row.next {
+        if let Some(Continuation { last_fetched_epoch, fetch_offset, .. }) = row.next {
             open.ahead = Some(FetchPosition { fetch_offset, last_fetched_epoch, ..awaited });
         }
         let stays = row.keeps_waiting || row.next.is_some();
@@ -187,7 +187,7 @@ mod tests {
 
     /// Whether the row of this stream from one offset to the next is taken.
     fn takes(questions: &mut Questions, stream: i32, from: i64, fetch_offset: i64) -> bool {
-        let next = Some(NextRow { stream, last_fetched_epoch: 1, fetch_offset });
+        let next = Some(Continuation { stream, last_fetched_epoch: 1, fetch_offset });
         answered(questions, &Row { next, ..row(at(from).fetch.position()) }).is_some()
     }
 

@@ -62,7 +62,7 @@ impl Throttled {
         self.answers_left = under_way;
     }
 
-    pub(super) fn on_answer(&mut self) {
+    pub(super) fn on_response(&mut self) {
         self.answers_left = self.answers_left.saturating_sub(1);
     }
 }
@@ -82,9 +82,9 @@ mod tests {
             assert_eq!(throttled.next_turn(2), expected.map(key));
             assert!(expected.iter().all(|index| throttled.admits(key(*index))));
             throttled.on_request(2);
-            throttled.on_answer();
+            throttled.on_response();
             assert!(!throttled.is_ready(), "that was the answer to an earlier request");
-            throttled.on_answer();
+            throttled.on_response();
             assert!(expected.iter().all(|index| !throttled.admits(key(*index))));
         }
     }

@@ -94,7 +94,7 @@ impl Window {
     }
 
     /// The oldest request has got so many bytes of records.
-    pub(super) fn on_answer(&mut self, bytes: usize, continues_stream: bool, now: Instant) {
+    pub(super) fn on_response(&mut self, bytes: usize, continues_stream: bool, now: Instant) {
         let Some((sent, limit)) = self.sent.pop_front() else { return };
         let took = now.saturating_duration_since(sent);
         self.round_trip = self.round_trip.min(took);
@@ -119,7 +119,7 @@ mod tests {
         let [round_trip, row] = [round_trip_ms, row_ms].map(|ms| Duration::from_secs_f64(ms / 1e3));
         let (mut window, start) = (Window::new(10 * ROW, ROW), Instant::now());
         window.on_request(start - round_trip);
-        window.on_answer(0, false, start);
+        window.on_response(0, false, start);
 
         let (mut now, mut most, mut longest) = (start, 0, Duration::ZERO);
         for _ in 0..1_000 {
@@ -136,7 +136,7 @@ mod tests {
             let sent = window.sent[0].0;
             now = now.max(sent + round_trip) + row;
             longest = longest.max(now - sent);
-            window.on_answer(ROW, is_stream, now);
+            window.on_response(ROW, is_stream, now);
         }
         (1_000.0 / (now - start).as_secs_f64(), most, longest)
     }

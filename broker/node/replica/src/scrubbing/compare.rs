@@ -13,7 +13,7 @@ use milena_integrity::Peer;
 use milena_metadata::PartitionRegistration;
 use milena_protocol::Offset;
 use milena_storage::LogReader;
-use milena_storage::scrub::{Damage, Digest, Method, Question};
+use milena_storage::scrub::{Corruption, Digest, Method, Question};
 use tokio::time::sleep;
 
 use super::api::{Answer, Ask, Job, Status, Urgency};
@@ -51,7 +51,7 @@ pub(super) struct Comparison<'a> {
 pub(super) enum Outcome {
     Equal,
     /// For each party.
-    Damaged(Vec<Vec<Damage>>),
+    Corrupt(Vec<Vec<Corruption>>),
     Different(Difference),
 }
 
@@ -87,7 +87,7 @@ impl Scrubber {
         id: u64,
         work: impl Future<Output = T>,
     ) -> T {
-        let ask_each = |ask: Ask| join_all(brokers.iter().map(move |broker| self.ask(*broker, place, ask.clone())));
+        let ask_each = |ask: Ask| join_all(brokers.iter().map(move |broker| self.call(*broker, place, ask.clone())));
         let renew = async {
             loop {
                 sleep(HOLD_TIME / 4).await;
@@ -113,15 +113,15 @@ impl Scrubber {
         let mut round = Round { offsets: offsets.clone(), is_of_keys, differences: 0 };
         let mut pauses = PAUSES_MS.into_iter().filter(|_| !is_of_old_log);
         loop {
-            let (question, statuses, digests) = match self.ask_all(comparison, &round).await {
+            let (question, statuses, digests) = match self.call_all(comparison, &round).await {
                 Ok(answers) => answers,
                 Err(reason) => {
                     sleep(Duration::from_millis(pauses.next().ok_or(reason)?)).await;
                     continue;
                 }
             };
-            if digests.iter().any(|digest| !digest.damage.is_empty()) {
-                return Ok(Outcome::Damaged(digests.into_iter().map(|digest| digest.damage).collect()));
+            if digests.iter().any(|digest| !digest.corruptions.is_empty()) {
+                return Ok(Outcome::Corrupt(digests.into_iter().map(|digest| digest.corruptions).collect()));
             }
             let ranges: Vec<_> = digests.iter().map(|digest| question.differences(&digests[0], digest)).collect();
             let all = || ranges.iter().flatten();
@@ -147,7 +147,7 @@ impl Scrubber {
         }
     }
 
-    async fn ask_all(
+    async fn call_all(
         self: &Arc<Self>,
         comparison: &Comparison<'_>,
         round: &Round,
@@ -183,7 +183,7 @@ impl Scrubber {
         while !later.is_empty() {
             let listing = Question { offsets: later.clone(), method: Method::Keys, ..*question };
             let listed = self.digest_of(new, place, listing, urgency).await?;
-            if !listed.damage.is_empty() {
+            if !listed.corruptions.is_empty() {
                 return Ok(vec![Digest::default(), listed]);
             }
             later.start = listed.more_keys_from.map_or(later.end, |from| from.max(later.start + 1));
@@ -200,7 +200,7 @@ impl Scrubber {
     pub(super) async fn status_of(self: &Arc<Self>, party: &Party, place: Place) -> Result<Status, String> {
         match party {
             Party::Old(_, status) => Ok(status.clone()),
-            Party::Replica(broker) => match self.ask(*broker, place, Ask::Status).await? {
+            Party::Replica(broker) => match self.call(*broker, place, Ask::Status).await? {
                 Answer::Status(status) => Ok(status),
                 _ => Err(format!("broker {broker} did not return the status of its replica")),
             },

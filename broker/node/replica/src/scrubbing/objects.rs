@@ -15,7 +15,7 @@ use milena_tier::{CHUNK_BYTES, Kind, Object, ObjectId, SEGMENTS, Segment, Segmen
 use parking_lot::Mutex;
 
 use crate::node::ReplicaNode;
-use crate::replica::partition::{Partition, PartitionError, Refusal};
+use crate::replica::partition::{AccessError, Partition, PartitionError};
 use crate::store_access::{Place, Remote, TierError};
 
 /// The most segments with lost objects that one scrub looks at.
@@ -49,7 +49,7 @@ impl<'a> LocalCopy<'a> {
         let remote = remote_of(node)?;
         let catalog = remote.catalog(self.place, id).await?;
         for segment in catalog.from(start).iter().take_while(|segment| segment.base < end) {
-            Objects { node, remote, copy: self, segment }.mend(start).await?;
+            Objects { node, remote, copy: self, segment }.repair(start).await?;
         }
         Ok(())
     }
@@ -93,7 +93,7 @@ pub(super) async fn scrub(node: &ReplicaNode, partition: &Arc<Partition>) -> Res
     let suspects =
         catalog.segments.iter().zip(found).filter(|(it, found)| *found != (it.index_bytes, it.chunks, it.extent.bytes));
     for (segment, _) in suspects.filter(|(segment, _)| !has_expired(segment)).take(SUSPECTS_MAX) {
-        match (Objects { node, remote, copy, segment }).mend(0).await {
+        match (Objects { node, remote, copy, segment }).repair(0).await {
             Ok(repair) => scrubbed.repairs.extend(repair),
             Err(_) if has_expired(segment) => {}
             Err(PartitionError::Tier(error)) if error.is_lost() => {
@@ -116,7 +116,7 @@ struct Objects<'a> {
 
 impl Objects<'_> {
     /// Uploads the segment's lost objects again, for records from `start` on. Returns a sentence about the repair, if there was one.
-    async fn mend(&self, start: Offset) -> Result<Option<String>, PartitionError> {
+    async fn repair(&self, start: Offset) -> Result<Option<String>, PartitionError> {
         let (place, segment) = (self.copy.place, self.segment);
         let index = self.remote.index_unless_lost(place, segment).await?;
         let mut lost = Vec::from_iter(index.is_none().then_some(Kind::Index));
@@ -139,7 +139,7 @@ impl Objects<'_> {
             None => self.upload_index().await?,
         };
         if !is_uploaded {
-            return Err(TierError::from(first.damaged(
+            return Err(TierError::from(first.corrupt(
                 "the object is missing or incomplete, and there is no local copy of its segment to upload again",
             ))
             .into());
@@ -215,7 +215,7 @@ impl Objects<'_> {
             let end = segment.extent.end;
             reader.aborted_transactions(segment.base, end).and_then(|aborted| Ok((aborted, reader.producers_at(end)?)))
         });
-        let (aborted, producers) = lists.await.map_err(|_| Refusal::Offline)?.map_err(local)?;
+        let (aborted, producers) = lists.await.map_err(|_| AccessError::Offline)?.map_err(local)?;
         // Nothing is written before the chunks are known to be those of the catalog.
         let Some(bytes) = writer.replace_index(&segment, aborted, producers.into()) else { return Ok(false) };
         let index = SegmentIndex::decode(segment.id, &bytes).map_err(TierError::from)?;
@@ -226,7 +226,7 @@ impl Objects<'_> {
     async fn read_chunk(&self, offsets: Range<Offset>) -> Result<Bytes, PartitionError> {
         let reader = Arc::clone(&self.copy.reader);
         let read = crate::env::in_background("remote-upload", move || first_chunk(&reader, offsets));
-        Ok(read.await.ok_or(Refusal::Offline)?.map_err(local)?.into())
+        Ok(read.await.ok_or(AccessError::Offline)?.map_err(local)?.into())
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use milena_integrity::{Check, LANES, OldLog, Peer, lane};
-use milena_metrics::verification::Trouble;
+use milena_metrics::verification::LogProblem;
 use milena_protocol::Offset;
 use milena_storage::LogReader;
 use milena_storage::scrub::ClosedLog;
@@ -71,7 +71,7 @@ impl Scrubber {
                 Err(reason) => format!("{} uses {bytes} bytes: {reason}", path.display()),
             };
 
-            let trouble = Trouble { topic: log.name.topic.to_string(), partition: log.name.partition, reason };
+            let trouble = LogProblem { topic: log.name.topic.to_string(), partition: log.name.partition, reason };
             self.unverified.lock().insert(path.clone(), trouble);
             let mut changes = replicas.changes();
             sleep(PAUSE).await;
@@ -169,7 +169,7 @@ impl Scrubber {
         let lost_offsets = old.lost_offsets(registration, &peers);
         let equal = match &outcome {
             Outcome::Equal => new.log_start_offset..stable_end.min(marker.high_watermark),
-            Outcome::Different(_) | Outcome::Damaged(_) => 0..0,
+            Outcome::Different(_) | Outcome::Corrupt(_) => 0..0,
         };
         if OldLog::has_lost_records(&lost_offsets, &equal, |offsets| may_have_batch(&copy.reader, offsets)) {
             return lost(lost_offsets);
@@ -201,7 +201,7 @@ impl Scrubber {
                 };
                 uncertain(format!("broker {broker} differs at the offsets {offsets}, but {doubt}"))
             }
-            Outcome::Damaged(damage) => match (damage[0].first(), damage[1].first()) {
+            Outcome::Corrupt(damage) => match (damage[0].first(), damage[1].first()) {
                 (Some(own), _) => uncertain(format!(
                     "the old log is corrupt and cannot be compared with the current replicas: {}",
                     own.reason

@@ -138,7 +138,7 @@ impl Scrubber {
         // A broker of an older release cannot describe its replica. That matters only if the partition waits.
         let image = self.node.image();
         let waits = image.topics.partition_by_id(place.0, place.1).is_some_and(|it| is_waiting(it));
-        if matches!(plan.way, Way::AskAgain(_)) && !waits {
+        if matches!(plan.way, Way::RequestAgain(_)) && !waits {
             plan.way = Way::Wait;
         }
 

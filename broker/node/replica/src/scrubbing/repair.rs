@@ -23,7 +23,7 @@ use milena_metadata::PartitionRegistration;
 use milena_metadata::decide::is_internal;
 use milena_protocol::{LeaderEpoch, Offset, TopicPartition};
 use milena_storage::compaction::Pace;
-use milena_storage::scrub::{Aim, Damage, Method, Question, ScrubError};
+use milena_storage::scrub::{Aim, Corruption, Method, Question, ScrubError};
 use milena_storage::{LogConfig, LogReader};
 use tokio::sync::{Mutex, MutexGuard, RwLock};
 use tokio::task::JoinSet;
@@ -257,7 +257,7 @@ impl Scrubber {
             self.on_scrub(partition, &segment, &found);
             let reason = self.host().integrity.of(*place, |it| it.corrupt.get(&segment.start).cloned());
             if let Some(reason) = reason {
-                repairs.extend(self.mend(target, Aim::Damage(segment.start), reason, &[]).await?);
+                repairs.extend(self.repair_segment(target, Aim::Corruption(segment.start), reason, &[]).await?);
             }
             self.host().change_findings(*place, |it| it.suspects.retain(|it| ![suspect, segment.start].contains(it)));
         }
@@ -276,10 +276,10 @@ impl Scrubber {
         reader: &Arc<LogReader>,
         first: Offset,
         last: Offset,
-    ) -> Result<Vec<Damage>, ScrubError> {
+    ) -> Result<Vec<Corruption>, ScrubError> {
         let offsets = first.max(reader.log_start_offset())..reader.end_after_bytes(last, 0);
         let question = Question { offsets, method: Method::Batches, secret: [0; 2] };
-        Ok(self.reading.digest(Arc::clone(reader), question, Urgency::Now).await?.damage)
+        Ok(self.reading.digest(Arc::clone(reader), question, Urgency::Now).await?.corruptions)
     }
 
     /// Gets the status of the other replicas, and calls `decide`. An incomplete leader first waits for the election of another one.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_metrics::Rates;
-use milena_metrics::verification::{ScrubbedPartition, Scrubbing, Trouble, Verification};
+use milena_metrics::verification::{LogProblem, ScrubbedPartition, Scrubbing, Verification};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -42,7 +42,7 @@ pub struct Scrubber {
     storing: Arc<tokio::sync::Mutex<()>>,
     pub(super) repairs: Repairs,
     /// The old logs whose check has not succeeded yet.
-    pub(super) unverified: Mutex<BTreeMap<PathBuf, Trouble>>,
+    pub(super) unverified: Mutex<BTreeMap<PathBuf, LogProblem>>,
     pub(super) stopping: watch::Sender<bool>,
 }
 
@@ -115,7 +115,7 @@ impl Scrubber {
             _ = stopping.wait_for(|is_stopping| *is_stopping) => {
                 Err(format!("broker {} is shutting down", self.node.id))
             }
-            answer = Box::pin(self.brokers.ask(broker, REPLICA_CHECK, 0, &body)) => {
+            answer = Box::pin(self.brokers.call(broker, REPLICA_CHECK, 0, &body)) => {
                 api::decode(answer.map_err(|_| "it is not responding")?)
             }
         }
@@ -144,11 +144,11 @@ impl Scrubber {
             let ((topic, partition), reason) = (named(place)?, findings.integrity.reason()?);
             let obstacle =
                 findings.obstacle.as_ref().map(|obstacle| format!("; it cannot be repaired yet, because {obstacle}"));
-            Some(Trouble { topic, partition, reason: format!("{reason}{}", obstacle.unwrap_or_default()) })
+            Some(LogProblem { topic, partition, reason: format!("{reason}{}", obstacle.unwrap_or_default()) })
         });
         Scrubbing {
             partitions,
-            damaged: damaged.collect(),
+            corrupt: damaged.collect(),
             kept: self
                 .node
                 .replicas

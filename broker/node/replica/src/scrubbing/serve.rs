@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use milena_metadata::integrity::cover;
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::LogReader;
-use milena_storage::scrub::{Damage, Piece, Question, Wanted};
+use milena_storage::scrub::{Corruption, Piece, Question, Wanted};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -45,7 +45,7 @@ impl Scrubber {
     }
 
     /// Asks this broker or another one. A refusal names the broker. Cancel-safe.
-    pub(super) async fn ask(self: &Arc<Self>, broker: i32, place: Place, ask: Ask) -> Reply {
+    pub(super) async fn call(self: &Arc<Self>, broker: i32, place: Place, ask: Ask) -> Reply {
         let reply = if broker == self.node.id {
             self.answer(place, ask).await
         } else {
@@ -58,7 +58,7 @@ impl Scrubber {
     pub(super) async fn run_job(self: &Arc<Self>, broker: i32, place: Place, job: Job) -> Reply {
         let ask = Ask::Job(rand::random(), job);
         loop {
-            match self.ask(broker, place, ask.clone()).await? {
+            match self.call(broker, place, ask.clone()).await? {
                 Answer::Running => {}
                 answer => return Ok(answer),
             }
@@ -237,12 +237,12 @@ impl Scrubber {
         // The files of a deleted topic are missing, too.
         self.hosted(place)?;
 
-        self.on_scrub(&partition, &offsets, &digest.damage);
+        self.on_scrub(&partition, &offsets, &digest.corruptions);
         Ok(Answer::Digest(digest))
     }
 
     /// The segments that begin in `offsets` were read from the device, and these are corrupt.
-    pub(super) fn on_scrub(&self, partition: &Partition, offsets: &Range<Offset>, found: &[Damage]) {
+    pub(super) fn on_scrub(&self, partition: &Partition, offsets: &Range<Offset>, found: &[Corruption]) {
         self.host().change_findings(partition.place(), |findings| {
             // A read takes its bytes from the page cache, which may be corrupt while the device is sound.
             let is_confirmed = |base_offset: Offset| found.iter().any(|it| it.base_offset == base_offset);
@@ -250,7 +250,7 @@ impl Scrubber {
                 .integrity
                 .corrupt
                 .retain(|it, _| findings.is_offline || !offsets.contains(it) || is_confirmed(*it));
-            for Damage { base_offset, reason } in found {
+            for Corruption { base_offset, reason } in found {
                 if findings.add_corrupt(*base_offset, reason.clone()) {
                     events::emit(Event::CorruptionFound(partition.topic_partition.clone()));
                     tracing::error!(

@@ -170,7 +170,7 @@ impl Scrubber {
                     name.topic, name.partition
                 );
             }
-            Verdict::Damaged => {
+            Verdict::Corrupt => {
                 events::emit(Event::Unrepairable(name.clone()));
                 tracing::error!(
                     target: TARGET,
@@ -276,11 +276,11 @@ impl<'a> Pass<'a> {
             self.note_corruption(&outcome);
             let (verdict, mut findings, jobs) = match outcome {
                 Outcome::Equal => break,
-                Outcome::Damaged(_) => {
+                Outcome::Corrupt(_) => {
                     let damaged = self.corrupt.iter();
                     let (findings, jobs) =
                         damaged.map(|(id, reason)| (format!("Broker {id}: {reason}"), (*id, Job::Heal))).unzip();
-                    (Verdict::Damaged, findings, jobs)
+                    (Verdict::Corrupt, findings, jobs)
                 }
                 Outcome::Different(difference) => {
                     differing = self.differing_in(&difference);
@@ -305,7 +305,7 @@ impl<'a> Pass<'a> {
 
     /// A replica may repair itself before this pass asks it to. The pass reports that corruption, too.
     fn note_corruption(&mut self, outcome: &Outcome) {
-        let damage = if let Outcome::Damaged(damage) = outcome { &damage[..] } else { &[] };
+        let damage = if let Outcome::Corrupt(damage) = outcome { &damage[..] } else { &[] };
         let found = self.brokers.iter().zip(damage).filter_map(|(id, it)| Some((*id, it.first()?.reason.clone())));
         let before = std::mem::replace(&mut self.corrupt, found.collect());
         for (id, reason) in before.into_iter().filter(|(id, _)| !self.corrupt.contains_key(id)) {
@@ -337,7 +337,7 @@ impl<'a> Pass<'a> {
 
     async fn mark(&self, brokers: &[i32], differs: bool) {
         for broker in brokers {
-            _ = self.scrubber.ask(*broker, self.partition.place(), Ask::Differs(differs)).await;
+            _ = self.scrubber.call(*broker, self.partition.place(), Ask::Differs(differs)).await;
         }
     }
 
@@ -416,7 +416,7 @@ impl<'a> Pass<'a> {
                 self.heal(vec![(broker, Job::Heal)], &mut findings).await;
                 for finding in findings {
                     self.find(
-                        Verdict::Damaged,
+                        Verdict::Corrupt,
                         format!("Broker {broker} has lost its oldest segments of this partition. {finding}"),
                     );
                 }
@@ -475,7 +475,7 @@ impl<'a> Pass<'a> {
             return self.find(Verdict::NotSeen, format!("Remote storage was not checked: {reason}"));
         }
         for loss in losses {
-            self.find(Verdict::Damaged, loss);
+            self.find(Verdict::Corrupt, loss);
         }
     }
 }

@@ -119,7 +119,7 @@ impl CachedChunk {
         min_one_batch: bool,
     ) -> Result<Option<(FileRange, Offset)>, TierError> {
         let lacks =
-            || self.object.damaged("an offset is missing from the object, although the segment's index lists it");
+            || self.object.corrupt("an offset is missing from the object, although the segment's index lists it");
         let span = self.spans.holding(offset).ok_or_else(lacks)?;
         let first = if span.is_shared {
             span.find(&self.read(std::slice::from_ref(span))?, offset).ok_or_else(lacks)?

@@ -56,10 +56,10 @@ impl Health {
             None | Some(Failure::NotFound) => StoreState::Ok,
             Some(Failure::Denied) => StoreState::Denied,
             Some(Failure::NoBucket) => StoreState::NoBucket,
-            Some(Failure::NoAnswer) => StoreState::NoAnswer,
+            Some(Failure::NoResponse) => StoreState::NoResponse,
             Some(Failure::Other) => StoreState::Failed,
         };
-        let refused_at = (!matches!(state, StoreState::Ok | StoreState::NoAnswer)).then_some(now);
+        let refused_at = (!matches!(state, StoreState::Ok | StoreState::NoResponse)).then_some(now);
         match request {
             Request::Write => self.refused_at[0] = refused_at,
             Request::Delete => self.refused_at[1] = refused_at,
@@ -86,7 +86,7 @@ mod tests {
     fn a_read_does_not_clear_a_refused_write_or_removal() {
         let mut health = Health::new(0);
         for (failure, request, now, expected) in [
-            (Some(Failure::NoAnswer), Request::Write, 1, StoreState::NoAnswer),
+            (Some(Failure::NoResponse), Request::Write, 1, StoreState::NoResponse),
             (Some(Failure::NotFound), Request::Read, 2, StoreState::Ok),
             (Some(Failure::Denied), Request::Write, 3, StoreState::Denied),
             (None, Request::Read, 4, StoreState::Denied),

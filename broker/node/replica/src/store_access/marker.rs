@@ -48,7 +48,7 @@ impl Remote {
     }
 
     pub(crate) async fn has_marker(&self, id: Option<Uuid>) -> Result<bool, StoreError> {
-        match self.ask(Request::Probe, self.store.get(self.marker(id), 1 << 10)).await {
+        match self.call(Request::Probe, self.store.get(self.marker(id), 1 << 10)).await {
             Err(error) if error.kind == Failure::NotFound => Ok(false),
             outcome => outcome.map(|_| true),
         }
@@ -59,7 +59,7 @@ impl Remote {
             return Ok(());
         }
         let text = Bytes::from_static(b"Milena writes segments only to a store that has this object.\n");
-        let outcome = self.ask(Request::Probe, self.store.put(self.marker(id), text)).await;
+        let outcome = self.call(Request::Probe, self.store.put(self.marker(id), text)).await;
         self.health.lock().note(outcome.as_ref().err(), Request::Write, self.clock.now());
         outcome
     }

@@ -261,7 +261,7 @@ impl Remote {
             let entry = *index
                 .chunks
                 .get(number as usize)
-                .ok_or(object.damaged("the segment's index does not list this object"))?;
+                .ok_or(object.corrupt("the segment's index does not list this object"))?;
             let _reader = self.readers.enter(|| self.live.settings().remote_log_reader_threads).await;
             let (bytes, files) = (self.get(place, object, entry.bytes.into()).await?, Arc::clone(&self.files));
             self.fetch_pace

@@ -16,26 +16,26 @@ struct Busy {
 }
 
 impl Busy {
-    fn change(&self) -> Answer<()> {
+    fn change(&self) -> StoreFuture<()> {
         let is_refused = self.requests.fetch_add(1, Ordering::Relaxed) < self.refusals;
         Box::pin(ready(if is_refused { Err(Failure::Other.because("SlowDown")) } else { Ok(()) }))
     }
 }
 
 impl Store for Busy {
-    fn put(&self, _: String, _: Bytes) -> Answer<()> {
+    fn put(&self, _: String, _: Bytes) -> StoreFuture<()> {
         self.change()
     }
 
-    fn get(&self, name: String, _: u64) -> Answer<Bytes> {
+    fn get(&self, name: String, _: u64) -> StoreFuture<Bytes> {
         Box::pin(ready(Err(Failure::NotFound.because(name))))
     }
 
-    fn list(&self, _: String, _: Filter, _: usize) -> Answer<Vec<String>> {
+    fn list(&self, _: String, _: Filter, _: usize) -> StoreFuture<Vec<String>> {
         Box::pin(ready(Ok(Vec::new())))
     }
 
-    fn delete(&self, _: Vec<String>) -> Answer<()> {
+    fn delete(&self, _: Vec<String>) -> StoreFuture<()> {
         self.change()
     }
 }

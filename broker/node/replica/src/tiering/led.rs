@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::buffers::Buffers;
 use crate::node::ReplicaNode;
-use crate::replica::partition::{Partition, PartitionError, Refusal};
+use crate::replica::partition::{AccessError, Partition, PartitionError};
 use crate::scrubbing::Scrubber;
 use crate::store_access::{Gate, Inside, Remote, TierError};
 
@@ -153,7 +153,7 @@ pub(crate) async fn commit_start(
         submit(node, request(node, TierChange::Start, leader_epoch, wanted)).await;
         partition.fetch_waiters.wake_all();
     }
-    if is_committed() { Ok(()) } else { Err(Refusal::NotLeader.into()) }
+    if is_committed() { Ok(()) } else { Err(AccessError::NotLeader.into()) }
 }
 
 /// A partition that this broker leads.

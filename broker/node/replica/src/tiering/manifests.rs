@@ -16,7 +16,7 @@ use super::gap::{self, Verdict};
 use super::garbage::Garbage;
 use super::led::{Led, Pauses, request, submit};
 use super::upload::{upload, upload_gap};
-use crate::replica::partition::{PartitionError, Refusal};
+use crate::replica::partition::{AccessError, PartitionError};
 use crate::store_access::TierError;
 
 /// Maximum manifests of one listing.
@@ -193,7 +193,7 @@ impl<'a> Manifests<'a> {
     /// A listing would add load to a store that asks for less. Only a request without an answer can leave an unknown object.
     fn on_failed_upload(&mut self, written: Vec<Object>, error: &PartitionError) {
         self.garbage.add_unread(written);
-        if !matches!(error, PartitionError::Tier(TierError::Store(error)) if error.kind != Failure::NoAnswer) {
+        if !matches!(error, PartitionError::Tier(TierError::Store(error)) if error.kind != Failure::NoResponse) {
             self.garbage.look_for_orphans();
         }
     }
@@ -332,7 +332,11 @@ impl<'a> Manifests<'a> {
             let store_id = Some(duties.check_store().await?);
             let request = request(&duties.node, change, self.led.leader_epoch, wanted);
             submit(&duties.node, ChangeTier { based_on: tier.version, store_id, ..request }).await;
-            if ObjectId::of_manifest(&self.led.tier()) == Some(id) { Ok(()) } else { Err(Refusal::NotLeader.into()) }
+            if ObjectId::of_manifest(&self.led.tier()) == Some(id) {
+                Ok(())
+            } else {
+                Err(AccessError::NotLeader.into())
+            }
         };
         commit.await.inspect_err(|_: &PartitionError| self.garbage.look_for_orphans())?;
 

@@ -11,7 +11,7 @@ use milena_tier::{CHUNK_BYTES, Kind, Object, ObjectId, Segment, SegmentWriter};
 use tokio::task::{JoinError, JoinSet};
 
 use super::led::Led;
-use crate::replica::partition::{PartitionError, Refusal};
+use crate::replica::partition::{AccessError, PartitionError};
 use crate::store_access::TierError;
 
 /// Writes the chunks and the index of a segment that begins at `base`. Every batch is verified on its way, and so is a gap.
@@ -99,7 +99,7 @@ async fn put_chunks(
             (closed, writer, chunk)
         });
         let chunk;
-        (closed, writer, chunk) = read.await.ok_or(Refusal::Offline)?;
+        (closed, writer, chunk) = read.await.ok_or(AccessError::Offline)?;
         let (object, bytes) = chunk.map_err(|error| led.partition.on_read_error(error, cuts))?;
 
         duties.remote.pace_upload(bytes.len()).await;
@@ -115,5 +115,5 @@ async fn put_chunks(
 }
 
 fn succeeded(put: Result<Result<(), TierError>, JoinError>) -> Result<(), PartitionError> {
-    Ok(put.map_err(|_| Refusal::Offline)??)
+    Ok(put.map_err(|_| AccessError::Offline)??)
 }

@@ -42,7 +42,7 @@ impl<S: Sender> Batches<S> {
     }
 
     /// Queues a question and returns its answer, or `None` if this broker stops. A cancelled call sends nothing more.
-    pub(super) async fn ask(self: &Arc<Self>, broker: i32, question: S::Question) -> Option<S::Answer> {
+    pub(super) async fn call(self: &Arc<Self>, broker: i32, question: S::Question) -> Option<S::Answer> {
         let (caller, answer) = oneshot::channel();
         {
             let mut queues = self.queues.lock();
@@ -123,7 +123,7 @@ mod tests {
         let ask = async |(at, number): (u64, i64)| {
             tokio::time::sleep(Duration::from_millis(at)).await;
             let patience = Duration::from_millis(if number == 7 { 1 } else { 10_000 });
-            tokio::time::timeout(patience, batches.ask(2, number)).await.ok().flatten()
+            tokio::time::timeout(patience, batches.call(2, number)).await.ok().flatten()
         };
         let answers = join_all((0..).step_by(10).zip([1, 2, 3, 4, 5, 6, 7, 5, 8]).map(ask)).await;
         assert_eq!(answers, [Some(2), Some(4), Some(6), Some(8), Some(10), Some(12), None, Some(10), Some(16)]);

@@ -180,7 +180,7 @@ impl Effects {
             coordinator_epoch,
             partitions,
         };
-        let reply = until_applied(|| self.transactions.ask(transactional_id, request.clone())).await;
+        let reply = until_applied(|| self.transactions.call(transactional_id, request.clone())).await;
         if let Ok(TransactionReply::Error(error)) = reply {
             tracing::debug!(target: "kafka.coordinator.transaction", "the markers of {transactional_id} are no longer needed: {error}");
         }
@@ -199,12 +199,12 @@ impl Effects {
             producer,
             new_producer_id: None,
         };
-        let reply = self.transactions.ask(transactional_id, request.clone()).await.settled().await;
+        let reply = self.transactions.call(transactional_id, request.clone()).await.settled().await;
         if let Ok(TransactionReply::NeedsProducerId) = reply
             && let Ok(producer_id) = self.producer_ids.next().await
         {
             let request = request.with_new_producer_id(producer_id);
-            self.transactions.ask(transactional_id, request).await.settled().await.ok();
+            self.transactions.call(transactional_id, request).await.settled().await.ok();
         }
     }
 }

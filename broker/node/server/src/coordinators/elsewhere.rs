@@ -77,7 +77,7 @@ impl Elsewhere {
             transaction_number: number,
         };
         let answer = if self.replicas.image().features.takes_markers_together() {
-            self.markers.ask(broker, marker).await
+            self.markers.call(broker, marker).await
         } else {
             self.markers.ask_alone(broker, marker).await
         };
@@ -115,7 +115,7 @@ impl Elsewhere {
             .with_producer_epoch(producer.producer_epoch)
             .with_verify_only(verify_only)
             .with_topics(partitions.iter().map(topic).collect());
-        let answer = self.additions.ask(coordinator, transaction).await;
+        let answer = self.additions.call(coordinator, transaction).await;
         let topics = match answer.unwrap_or(Err(ResponseError::CoordinatorNotAvailable)) {
             Ok(topics) => topics,
             Err(error) => return all(partitions, error),
@@ -147,7 +147,7 @@ impl Sender for MarkerSender {
             let version = self.0.version(broker, ApiKey::WriteTxnMarkers, MARKERS_VERSION).await?;
             let mut body = BytesMut::new();
             request.encode(&mut body, version).map_err(io::Error::other)?;
-            let mut answer = self.0.ask(broker, ApiKey::WriteTxnMarkers as i16, version, &body).await?;
+            let mut answer = self.0.call(broker, ApiKey::WriteTxnMarkers as i16, version, &body).await?;
             WriteTxnMarkersResponse::decode(&mut answer, version).map_err(io::Error::other)
         };
         let mut response = asked.await.unwrap_or_else(|error| {
@@ -179,7 +179,7 @@ impl Sender for AdditionSender {
             let mut body = BytesMut::new();
             request.encode(&mut body, ADD_PARTITIONS_VERSION).map_err(io::Error::other)?;
             let key = ApiKey::AddPartitionsToTxn as i16;
-            let mut answer = self.0.ask(coordinator, key, ADD_PARTITIONS_VERSION, &body).await?;
+            let mut answer = self.0.call(coordinator, key, ADD_PARTITIONS_VERSION, &body).await?;
             AddPartitionsToTxnResponse::decode(&mut answer, ADD_PARTITIONS_VERSION).map_err(io::Error::other)
         };
         let mut response = asked.await.unwrap_or_else(|error| {

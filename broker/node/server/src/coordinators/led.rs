@@ -18,7 +18,7 @@ use milena_protocol::control_record::EndTransactionMarker;
 use milena_protocol::record_batch::BATCH_HEADER_BYTES;
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::{Codec, LeaderEpoch, Level, Offset, Timestamp};
-use milena_replica::replica::partition::{AckWait, AppendFailure, Partition, PartitionError, Refusal};
+use milena_replica::replica::partition::{AccessError, AckWait, AppendFailure, Partition, PartitionError};
 use milena_storage::error::ProducerStateError;
 use milena_storage::{AppendError, AppendOrigin, Reason};
 use parking_lot::Mutex;
@@ -305,7 +305,7 @@ impl<S: Shard> Led<S> {
     }
 
     /// Decides one request. `origin`: what is known of the transaction that its records belong to.
-    pub(super) async fn ask(
+    pub(super) async fn call(
         &self,
         request: S::Request,
         origin: AppendOrigin,
@@ -362,7 +362,7 @@ impl<S: Shard> Led<S> {
         origin: AppendOrigin,
     ) -> Result<Option<AckWait>, AppendFailure> {
         let mut status = self.status.lock().await;
-        let Status::Active(active) = &mut *status else { return Err(Refusal::NotLeader.into()) };
+        let Status::Active(active) = &mut *status else { return Err(AccessError::NotLeader.into()) };
         let now = self.around.wall();
         let batch = marker.batch(producer.producer_id, producer.producer_epoch, now);
         let appended = self.partition.append_in_term(self.leader_epoch, batch, origin, now).await?;
@@ -544,7 +544,7 @@ fn is_too_large(error: &AppendFailure) -> bool {
 /// What a client hears when the coordinator's own partition refuses (`CoordinatorOperationExceptionHelper`).
 fn code_of(error: &AppendFailure) -> ResponseError {
     match error {
-        AppendFailure::Partition(PartitionError::Refused(Refusal::NotEnoughReplicas))
+        AppendFailure::Partition(PartitionError::Refused(AccessError::NotEnoughReplicas))
         | AppendFailure::Log(AppendError::DiskFull(_)) => ResponseError::CoordinatorNotAvailable,
         AppendFailure::Partition(_)
         | AppendFailure::Log(AppendError::Disk(_) | AppendError::Offline | AppendError::Corrupt(_)) => {

@@ -9,7 +9,7 @@ use milena_protocol::legacy::{MessageSetError, MessageView};
 use milena_protocol::record_batch::{BatchError, BatchView, batches};
 use milena_protocol::records::records;
 use milena_protocol::{Codec, CompressionError, Offset, compression};
-use milena_replica::replica::partition::{Partition, PartitionError, Refusal};
+use milena_replica::replica::partition::{AccessError, Partition, PartitionError};
 use milena_storage::StorageError;
 
 /// Bytes read at once; a batch that is larger is read whole.
@@ -31,7 +31,7 @@ pub(super) enum LoadError {
     LacksHead,
     /// A batch is not sound.
     #[error("the batch at offset {0} is corrupt")]
-    Damaged(Offset),
+    Corrupt(Offset),
     /// A batch cannot be decompressed.
     #[error("the batch at offset {offset} cannot be decompressed: {error}")]
     Compression {
@@ -62,7 +62,7 @@ impl LoadError {
     pub(super) fn passes(&self) -> bool {
         match self {
             Self::Partition(PartitionError::Storage(StorageError::Disk(error))) => error.is_full(),
-            Self::Partition(PartitionError::Refused(refusal)) => *refusal == Refusal::OffsetOutOfRange,
+            Self::Partition(PartitionError::Refused(refusal)) => *refusal == AccessError::OffsetOutOfRange,
             Self::LacksHead => true,
             _ => false,
         }
@@ -86,7 +86,7 @@ pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) 
         next_offset = replay(shard, &buffer, next_offset, &mut decompressed)?;
         // A read brings at least one whole batch, or something is wrong with it.
         if next_offset == before {
-            return Err(LoadError::Damaged(before));
+            return Err(LoadError::Corrupt(before));
         }
     }
     Ok(())
@@ -107,20 +107,20 @@ fn replay<S: Shard>(
                 let end = batch.header().next_offset();
                 if end > next_offset {
                     if !batch.crc_is_valid() {
-                        return Err(LoadError::Damaged(next_offset));
+                        return Err(LoadError::Corrupt(next_offset));
                     }
                     apply_batch(shard, &batch, decompressed)?;
                 }
                 end
             }
             Some(Err(BatchError::OldMagic { .. })) => {
-                let message = MessageView::parse(rest).map_err(|_| LoadError::Damaged(next_offset))?;
+                let message = MessageView::parse(rest).map_err(|_| LoadError::Corrupt(next_offset))?;
                 if message.offset() >= next_offset {
                     apply_message(shard, &message, decompressed)?;
                 }
                 message.offset().saturating_add(1)
             }
-            Some(Err(_)) => return Err(LoadError::Damaged(next_offset)),
+            Some(Err(_)) => return Err(LoadError::Corrupt(next_offset)),
             None => return Ok(next_offset),
         };
         next_offset = next_offset.max(end);
@@ -156,7 +156,7 @@ fn apply_record<S: Shard>(shard: &mut S, at: RecordContext, key: &[u8], value: O
 fn apply_batch<S: Shard>(shard: &mut S, batch: &BatchView<'_>, decompressed: &mut Vec<u8>) -> Result<(), LoadError> {
     let header = batch.header();
     let offset = header.base_offset;
-    let codec = header.attributes.codec().map_err(|_| LoadError::Damaged(offset))?;
+    let codec = header.attributes.codec().map_err(|_| LoadError::Corrupt(offset))?;
     let bytes = if codec == Codec::None {
         batch.record_bytes()
     } else {
@@ -166,7 +166,7 @@ fn apply_batch<S: Shard>(shard: &mut S, batch: &BatchView<'_>, decompressed: &mu
     };
     let producer = ProducerIdAndEpoch { producer_id: header.producer_id, producer_epoch: header.producer_epoch };
     for record in records(bytes, header.records_count) {
-        let record = record.map_err(|_| LoadError::Damaged(offset))?;
+        let record = record.map_err(|_| LoadError::Corrupt(offset))?;
         let (key, value) = (record.key.unwrap_or_default(), record.value);
         if header.attributes.is_control() {
             if let Some(marker) = EndTransactionMarker::parse(key, value.unwrap_or_default()) {

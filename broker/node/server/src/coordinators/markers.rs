@@ -16,7 +16,7 @@ use milena_metadata::record::NO_LEADER;
 use milena_protocol::LeaderEpoch;
 use milena_protocol::control_record::EndTransactionMarker;
 use milena_replica::replica::Replicas;
-use milena_replica::replica::partition::{AckWait, AppendFailure, PartitionError, Refusal};
+use milena_replica::replica::partition::{AccessError, AckWait, AppendFailure, PartitionError};
 use milena_storage::AppendError;
 use milena_storage::AppendOrigin;
 use milena_storage::env::Clock;
@@ -140,11 +140,11 @@ async fn committed(appended: Result<Option<AckWait>, ResponseError>, deadline: I
 
 fn code_of(error: &AppendFailure) -> ResponseError {
     match error {
-        AppendFailure::Partition(PartitionError::Refused(Refusal::NotEnoughReplicas)) => {
+        AppendFailure::Partition(PartitionError::Refused(AccessError::NotEnoughReplicas)) => {
             ResponseError::NotEnoughReplicas
         }
-        AppendFailure::Partition(PartitionError::Refused(Refusal::Offline)) => ResponseError::KafkaStorageError,
-        AppendFailure::Partition(PartitionError::Refused(Refusal::Mirrored | Refusal::MirrorStopping)) => {
+        AppendFailure::Partition(PartitionError::Refused(AccessError::Offline)) => ResponseError::KafkaStorageError,
+        AppendFailure::Partition(PartitionError::Refused(AccessError::Mirrored | AccessError::MirrorStopping)) => {
             ResponseError::PolicyViolation
         }
         AppendFailure::Partition(_) => ResponseError::NotLeaderOrFollower,

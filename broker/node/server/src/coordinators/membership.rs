@@ -58,7 +58,7 @@ impl Coordinators {
                 partitions: partitions.clone(),
             },
         };
-        match self.transactions.ask(transactional_id, request).await.settled().await {
+        match self.transactions.call(transactional_id, request).await.settled().await {
             Ok(TransactionReply::Done) => BTreeMap::new(),
             Ok(TransactionReply::Verified(errors)) => known(errors),
             Ok(TransactionReply::Error(error)) | Err(error) => known(all(&partitions, error)),

@@ -47,7 +47,7 @@ impl Blocks {
         (id.ok_or(wanted_since + PATIENCE), fetches)
     }
 
-    fn on_answer(&mut self, block: Option<Range<ProducerId>>) {
+    fn on_response(&mut self, block: Option<Range<ProducerId>>) {
         self.is_fetching = false;
         if block.is_some() {
             (self.next, self.wanted_since) = (block, None);
@@ -115,7 +115,7 @@ impl ProducerIds {
         };
 
         let has_block = block.is_some();
-        self.blocks.lock().on_answer(block);
+        self.blocks.lock().on_response(block);
         if has_block {
             self.has_block.notify_waiters();
         }
@@ -132,17 +132,17 @@ mod tests {
         let (mut blocks, start) = (Blocks::default(), Instant::now());
         assert_eq!(blocks.take(start), (Err(start + PATIENCE), true));
         assert_eq!(blocks.take(start + PATIENCE), (Err(start + PATIENCE), false));
-        blocks.on_answer(None);
+        blocks.on_response(None);
         assert_eq!(blocks.take(start + TIMEOUT), (Err(start + PATIENCE), true));
     }
 
     #[test]
     fn the_next_block_is_fetched_before_the_present_one_ends() {
         let (mut blocks, now) = (Blocks::default(), Instant::now());
-        blocks.on_answer(Some(0..1000));
+        blocks.on_response(Some(0..1000));
         let fetched_at: Vec<_> = (0..950).filter(|id| blocks.take(now) != (Ok(*id), false)).collect();
         assert_eq!(fetched_at, [900]);
-        blocks.on_answer(Some(3000..4000));
+        blocks.on_response(Some(3000..4000));
         assert!((950..1000).chain(3000..3100).all(|id| blocks.take(now) == (Ok(id), false)));
     }
 }

@@ -18,7 +18,7 @@ use milena_protocol::control_record::EndTransactionMarker;
 use milena_protocol::coordinator_key::partition_for;
 use milena_protocol::{Codec, LeaderEpoch, Timestamp, TopicPartition};
 use milena_replica::replica::Replicas;
-use milena_replica::replica::partition::{AckWait, AppendFailure, Refusal};
+use milena_replica::replica::partition::{AccessError, AckWait, AppendFailure};
 use milena_storage::AppendOrigin;
 use milena_storage::env::Clock;
 use parking_lot::Mutex;
@@ -79,7 +79,13 @@ impl<S: Shard> Surroundings<S> {
     pub(super) fn moment<T>(&self, decide: impl FnOnce(Moment<'_, S::Settings>) -> T) -> T {
         let (image, settings) = (self.replicas.image(), self.live.settings());
         let settings = (self.settings)(&settings);
-        decide(Moment { now: self.now(), wall: self.wall(), image: &image, settings, room: self.memory.free_bytes() })
+        decide(Moment {
+            now: self.now(),
+            wall: self.wall(),
+            image: &image,
+            settings,
+            memory_available: self.memory.free_bytes(),
+        })
     }
 
     pub(super) fn effect(&self, effect: S::Effect) {
@@ -151,12 +157,12 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// Asks the shard that keeps a key. NOT_COORDINATOR if another broker does.
-    pub async fn ask(&self, key: &str, request: S::Request) -> Answer<Result<S::Reply, ResponseError>> {
-        self.ask_as(key, request, AppendOrigin::Coordinator).await
+    pub async fn call(&self, key: &str, request: S::Request) -> Answer<Result<S::Reply, ResponseError>> {
+        self.call_as(key, request, AppendOrigin::Coordinator).await
     }
 
     /// The same for a producer's transaction whose coordinator was asked.
-    pub async fn ask_as(
+    pub async fn call_as(
         &self,
         key: &str,
         request: S::Request,
@@ -164,17 +170,17 @@ impl<S: Shard> Runtime<S> {
     ) -> Answer<Result<S::Reply, ResponseError>> {
         let partition = self.partition_of(&self.around.replicas.image(), key);
         match partition.and_then(|partition| self.find(partition)) {
-            Some(led) => led.ask(request, origin).await,
+            Some(led) => led.call(request, origin).await,
             None => Answer::Now(Err(ResponseError::NotCoordinator)),
         }
     }
 
     /// Asks every shard of this broker.
-    pub async fn ask_all(&self, request: impl Fn() -> S::Request) -> Vec<Result<S::Reply, ResponseError>> {
+    pub async fn call_all(&self, request: impl Fn() -> S::Request) -> Vec<Result<S::Reply, ResponseError>> {
         let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();
         let requests: Vec<_> = led.into_iter().map(|led| (led, request())).collect();
         let ask = |(led, request): (Arc<Led<S>>, _)| async move {
-            led.ask(request, AppendOrigin::Coordinator).await.settled().await
+            led.call(request, AppendOrigin::Coordinator).await.settled().await
         };
         join_all(requests.into_iter().map(ask)).await
     }
@@ -197,7 +203,7 @@ impl<S: Shard> Runtime<S> {
     ) -> Result<Option<AckWait>, AppendFailure> {
         match self.find(partition).filter(|led| leader_epoch.is_none_or(|epoch| epoch == led.leader_epoch)) {
             Some(led) => led.end_transaction(producer, marker, origin).await,
-            None => Err(Refusal::NotLeader.into()),
+            None => Err(AccessError::NotLeader.into()),
         }
     }
 

@@ -29,9 +29,9 @@ pub struct ShareGroups {
 
 impl ShareGroups {
     /// Asks a group's coordinator, which must be this broker.
-    pub async fn ask(&self, group: &Arc<str>, request: ShareStateRequest) -> Result<ShareStateStep, StateError> {
+    pub async fn call(&self, group: &Arc<str>, request: ShareStateRequest) -> Result<ShareStateStep, StateError> {
         let asked = GroupRequest::ShareState { group: Arc::clone(group), request };
-        match self.groups.ask(group, asked).await.settled().await? {
+        match self.groups.call(group, asked).await.settled().await? {
             GroupReply::ShareState(step) => {
                 step.map_err(|(error, message)| StateError { error, message: Some(message.into()) })
             }
@@ -43,7 +43,7 @@ impl ShareGroups {
     pub async fn alter(&self, initialization: &Initialization) -> Result<Failures, StateError> {
         let failures = self.initialize(initialization).await;
         let (failed, done) = initialization.start_offsets.keys().partition(|it| failures.contains_key(it));
-        self.ask(&initialization.group, ShareStateRequest::Initialized { heartbeat_at: None, done, failed }).await?;
+        self.call(&initialization.group, ShareStateRequest::Initialized { heartbeat_at: None, done, failed }).await?;
         Ok(failures)
     }
 
@@ -57,7 +57,7 @@ impl ShareGroups {
         let errors: BTreeMap<_, _> = failures.into_iter().map(|((topic, _), failure)| (topic, failure.error)).collect();
 
         let deleted = partitions.iter().map(|(topic, _)| *topic).filter(|topic| !errors.contains_key(topic));
-        self.ask(group, ShareStateRequest::Deleted(deleted.collect())).await?;
+        self.call(group, ShareStateRequest::Deleted(deleted.collect())).await?;
         Ok(errors)
     }
 
@@ -98,7 +98,7 @@ impl ShareGroups {
             }
         };
         // If the group does not hear of it, it begins again later.
-        let _ = self.ask(group, report).await;
+        let _ = self.call(group, report).await;
     }
 
     /// Stops at a failure, so that the group's next attempt does not overtake this one.

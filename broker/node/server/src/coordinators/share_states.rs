@@ -91,23 +91,23 @@ impl ShareStates {
         state_epoch: i32,
         start_offset: Offset,
     ) -> Result<(), StateError> {
-        self.ask(key, StateRequest::Initialize { state_epoch, start_offset }).await.map(drop)
+        self.call(key, StateRequest::Initialize { state_epoch, start_offset }).await.map(drop)
     }
 
     /// Reads the state, and fences the earlier leaders of the partition.
     pub async fn read(self: &Arc<Self>, key: &SharePartitionKey, leader_epoch: i32) -> Result<StoredState, StateError> {
-        let StateReply { summary, batches } = self.ask(key, StateRequest::Read { leader_epoch }).await?;
+        let StateReply { summary, batches } = self.call(key, StateRequest::Read { leader_epoch }).await?;
         Ok(StoredState { state_epoch: summary.state_epoch, start_offset: summary.start_offset, batches })
     }
 
     /// Adds to the state. A finished record stays finished, and the start offset does not fall.
     pub async fn write(self: &Arc<Self>, key: &SharePartitionKey, write: StateWrite) -> Result<(), StateError> {
-        self.ask(key, StateRequest::Write(write)).await.map(drop)
+        self.call(key, StateRequest::Write(write)).await.map(drop)
     }
 
     /// Reads the state without its batches. A former coordinator may answer this.
     pub async fn summary(self: &Arc<Self>, key: &SharePartitionKey) -> Result<StateSummary, StateError> {
-        Ok(self.ask(key, StateRequest::Summary).await?.summary)
+        Ok(self.call(key, StateRequest::Summary).await?.summary)
     }
 
     /// Deletes the state, if there is one.
@@ -115,10 +115,10 @@ impl ShareStates {
         if !self.has_topic() {
             return Ok(());
         }
-        self.ask(key, StateRequest::Delete).await.map(drop)
+        self.call(key, StateRequest::Delete).await.map(drop)
     }
 
-    async fn ask(&self, key: &SharePartitionKey, request: StateRequest) -> Result<StateReply, StateError> {
+    async fn call(&self, key: &SharePartitionKey, request: StateRequest) -> Result<StateReply, StateError> {
         if !self.is_stored {
             return Ok(StateReply { summary: StateSummary::UNKNOWN, batches: Vec::new() });
         }
@@ -142,10 +142,10 @@ impl ShareStates {
         let name = key.to_string();
         let broker = self.local.coordinator_of(&name).ok_or(ResponseError::CoordinatorNotAvailable)?;
         if broker == self.broker_id {
-            return self.local.ask(&name, (key.clone(), request, None)).await.settled().await?;
+            return self.local.call(&name, (key.clone(), request, None)).await.settled().await?;
         }
         let deadline = Instant::now() + self.local.commit_timeout() + NETWORK_TIME;
-        let answer = timeout_at(deadline, self.remote.ask(broker, (key.clone(), request, deadline))).await;
+        let answer = timeout_at(deadline, self.remote.call(broker, (key.clone(), request, deadline))).await;
         answer.ok().flatten().ok_or(ResponseError::CoordinatorNotAvailable)?
     }
 

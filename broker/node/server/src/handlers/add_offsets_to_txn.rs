@@ -43,7 +43,7 @@ pub(super) async fn handle(
         client_transaction_version: 0,
     };
     let version = context.version;
-    coordinators.transactions.ask(&request.transactional_id, asked).await.map(move |reply| {
+    coordinators.transactions.call(&request.transactional_id, asked).await.map(move |reply| {
         let (Ok(TransactionReply::Error(error)) | Err(error)) = reply else {
             return AddOffsetsToTxnResponse::default();
         };

@@ -120,7 +120,7 @@ async fn add(
         let partitions = partitions.clone();
         TransactionRequest::AddPartitions { transactional_id, producer, partitions, client_transaction_version }
     };
-    let reply = context.node.coordinators.transactions.ask(&transaction.transactional_id, asked).await.settled().await;
+    let reply = context.node.coordinators.transactions.call(&transaction.transactional_id, asked).await.settled().await;
     let errors = match reply {
         Ok(TransactionReply::Verified(errors)) => errors,
         Ok(TransactionReply::Error(error)) | Err(error) => all(&|_, _| Some(error)),

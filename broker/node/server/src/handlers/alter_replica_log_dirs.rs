@@ -12,7 +12,7 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use milena_protocol::TopicPartition;
 use milena_replica::replica::moves::AlterLogDirError;
-use milena_replica::replica::partition::Refusal;
+use milena_replica::replica::partition::AccessError;
 
 use super::context::Context;
 use super::support::errors::code_of_refusal;
@@ -56,7 +56,7 @@ fn code(error: &AlterLogDirError) -> ResponseError {
         AlterLogDirError::NameTooLong => ResponseError::InvalidTopicException,
         AlterLogDirError::Cordoned => ResponseError::InvalidReplicaAssignment,
         AlterLogDirError::Offline => ResponseError::KafkaStorageError,
-        AlterLogDirError::Partition(Refusal::NotLeader) => ResponseError::ReplicaNotAvailable,
+        AlterLogDirError::Partition(AccessError::NotLeader) => ResponseError::ReplicaNotAvailable,
         AlterLogDirError::Partition(refusal) => code_of_refusal(*refusal),
     }
 }

@@ -72,7 +72,7 @@ async fn alter(
     topics.sort_by_key(|(is_found, _)| *is_found);
 
     let (groups, group) = (&context.node.coordinators.share_groups, Arc::from(&**request.group_id));
-    if let ShareStateStep::Initialize(step) = groups.ask(&group, ShareStateRequest::Alter(start_offsets)).await? {
+    if let ShareStateStep::Initialize(step) = groups.call(&group, ShareStateRequest::Alter(start_offsets)).await? {
         let failures = groups.alter(&step).await?;
         for (_, topic) in &mut topics {
             for partition in &mut topic.partitions {

@@ -73,7 +73,7 @@ pub(super) fn unsupported_version(correlation_id: i32) -> Reply {
     frame.put_u32(0);
     frame.put_i32(correlation_id);
     response.encode(&mut frame, 0).expect("version 0 has no field that could be refused");
-    Reply::Answer(finish(frame), response.outcome())
+    Reply::Response(finish(frame), response.outcome())
 }
 
 fn finalized(name: &str, level: i16) -> FinalizedFeatureKey {
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn an_unsupported_version_is_answered_in_sixteen_bytes() {
-        let Reply::Answer(bytes, _) = unsupported_version(7) else { panic!("an answer") };
+        let Reply::Response(bytes, _) = unsupported_version(7) else { panic!("an answer") };
         assert_eq!(&bytes[..], [0, 0, 0, 16, 0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
     }
 }

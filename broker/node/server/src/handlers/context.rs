@@ -8,7 +8,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError;
 use milena_coordinator::Client;
 use milena_metadata::{Call, Sender};
-use milena_net::Seat;
+use milena_net::MemoryAccount;
 use milena_protocol::api;
 use milena_protocol::frame::put_response_header;
 use milena_protocol::principal::Principal;
@@ -44,7 +44,7 @@ pub struct ConnectionInfo {
     /// Whether the peer has authenticated with a delegation token.
     pub by_token: bool,
     /// Its part of the memory that all connections share; a test may have none.
-    pub seat: Option<Arc<Seat>>,
+    pub account: Option<Arc<MemoryAccount>>,
     /// The state that its requests have left.
     pub state: ConnectionState,
 }

@@ -45,7 +45,7 @@ pub(super) async fn handle(
 }
 
 async fn ask(context: &Context<'_>, group: &str) -> Answer<Result<GroupReply, ResponseError>> {
-    context.node.coordinators.groups.ask(group, GroupRequest::DeleteGroup { group: group.into() }).await
+    context.node.coordinators.groups.call(group, GroupRequest::DeleteGroup { group: group.into() }).await
 }
 
 /// A share group goes after its state at the share coordinator.

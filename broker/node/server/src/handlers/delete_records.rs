@@ -19,7 +19,7 @@ use super::support::errors::code_of;
 use super::support::partitions::partition_by_name;
 use super::support::permission::OnTopic;
 use milena_metadata::decide::is_internal;
-use milena_replica::replica::partition::{Partition, PartitionError, Refusal};
+use milena_replica::replica::partition::{AccessError, Partition, PartitionError};
 use milena_storage::Reason;
 
 /// Even a request without a timeout waits this long for the controller.
@@ -111,7 +111,7 @@ async fn delete_tiered(context: &Context<'_>, partition: &Partition, offset: i64
     let (leader_epoch, high_watermark) = (partition.check_leader(-1)?, partition.high_watermark());
     let offset = if offset == -1 { high_watermark } else { offset };
     if !(0..=high_watermark).contains(&offset) {
-        return Err(Refusal::OffsetOutOfRange.into());
+        return Err(AccessError::OffsetOutOfRange.into());
     }
     let start = offset.max(partition.log_start_offset());
     milena_replica::tiering::raise_start(

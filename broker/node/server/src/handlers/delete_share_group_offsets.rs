@@ -56,7 +56,7 @@ async fn delete(
 
     let (groups, group) = (&context.node.coordinators.share_groups, Arc::from(&**request.group_id));
     let asked = ShareStateRequest::Delete(allowed.iter().filter_map(|(id, _)| *id).collect());
-    let ShareStateStep::Partitions(partitions) = groups.ask(&group, asked).await? else { return Ok(denied) };
+    let ShareStateStep::Partitions(partitions) = groups.call(&group, asked).await? else { return Ok(denied) };
     let errors = groups.delete(&group, &partitions).await?;
 
     let with_state: BTreeSet<Uuid> = partitions.iter().map(|(topic, _)| *topic).collect();

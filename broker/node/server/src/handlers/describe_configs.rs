@@ -29,7 +29,7 @@ const CLIENT_METRICS: i8 = 16;
 /// First version that tells a key's type.
 const TYPES: i16 = 3;
 
-type Refusal = (ResponseError, String);
+type ResourceError = (ResponseError, String);
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -98,7 +98,7 @@ fn describe(
     context: &Context<'_>,
     image: &MetadataImage,
     resource: &DescribeConfigsResource,
-) -> Result<Vec<ConfigEntry>, Refusal> {
+) -> Result<Vec<ConfigEntry>, ResourceError> {
     let name = resource.resource_name.as_str();
     match resource.resource_type {
         TOPIC => describe_topic(context, image, name),
@@ -117,7 +117,7 @@ fn describe(
     }
 }
 
-fn describe_topic(context: &Context<'_>, image: &MetadataImage, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+fn describe_topic(context: &Context<'_>, image: &MetadataImage, name: &str) -> Result<Vec<ConfigEntry>, ResourceError> {
     if let Err(error) = validate_topic_name(name) {
         return Err((ResponseError::InvalidTopicException, error.to_string()));
     }
@@ -138,7 +138,7 @@ fn describe_topic(context: &Context<'_>, image: &MetadataImage, name: &str) -> R
     Ok(described)
 }
 
-fn describe_group(context: &Context<'_>, image: &MetadataImage, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+fn describe_group(context: &Context<'_>, image: &MetadataImage, name: &str) -> Result<Vec<ConfigEntry>, ResourceError> {
     if name.is_empty() {
         return Err((ResponseError::InvalidRequest, "Group name must not be empty".to_owned()));
     }
@@ -146,7 +146,7 @@ fn describe_group(context: &Context<'_>, image: &MetadataImage, name: &str) -> R
     Ok(entries(group_config::describe(image.configs.get(&group), &context.node.layers(image))))
 }
 
-fn describe_subscription(image: &MetadataImage, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+fn describe_subscription(image: &MetadataImage, name: &str) -> Result<Vec<ConfigEntry>, ResourceError> {
     if name.is_empty() {
         return Err((ResponseError::InvalidRequest, "Client metrics subscription name must not be empty".to_owned()));
     }
@@ -172,7 +172,7 @@ fn entries(configs: Vec<EffectiveConfig>) -> Vec<ConfigEntry> {
 }
 
 /// The resource must be this broker.
-fn own_id(context: &Context<'_>, name: &str, or_empty: bool) -> Result<(), Refusal> {
+fn own_id(context: &Context<'_>, name: &str, or_empty: bool) -> Result<(), ResourceError> {
     let expected = context.node.id;
     let id: i32 = name
         .parse()

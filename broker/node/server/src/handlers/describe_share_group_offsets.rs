@@ -85,7 +85,7 @@ async fn all_topics(
     group: &Arc<str>,
     describe: OnTopic,
 ) -> Result<Vec<RequestedTopic>, ResponseError> {
-    let listed = context.node.coordinators.share_groups.ask(group, ShareStateRequest::List).await;
+    let listed = context.node.coordinators.share_groups.call(group, ShareStateRequest::List).await;
     let ShareStateStep::Partitions(partitions) = listed.map_err(|failure| failure.error)? else {
         return Ok(Vec::new());
     };

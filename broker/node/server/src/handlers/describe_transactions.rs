@@ -31,7 +31,7 @@ pub(super) async fn handle(
         } else if id.is_empty() {
             refused(ResponseError::InvalidRequest)
         } else {
-            match context.node.coordinators.transactions.ask(&id, asked).await.settled().await {
+            match context.node.coordinators.transactions.call(&id, asked).await.settled().await {
                 Ok(TransactionReply::Described(state)) => state,
                 Ok(TransactionReply::Error(error)) | Err(error) => refused(error),
                 Ok(reply) => unreachable!("unexpected reply: {reply:?}"),

@@ -22,7 +22,7 @@ use milena_partition_core::ClientMetadata;
 use milena_protocol::fetch_request::{FetchRequest, FetchTopic};
 use milena_protocol::fetch_response::{FetchResponse, PartitionResponse, TopicResponse};
 use milena_replica::fetch::ColdReads;
-use milena_replica::fetch::convert::ANSWER_BYTES_MAX;
+use milena_replica::fetch::convert::RESPONSE_BYTES_MAX;
 use milena_replica::fetch::read::{self, Failure, Read, Readable, Source, Wait};
 use milena_replica::fetch::session::{FINAL_EPOCH, Kind, NO_SESSION, SessionRequest};
 use milena_replica::fetch::slots::{Slots, TopicKey, Viewer, Wanted};
@@ -148,7 +148,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
             min_bytes: request.min_bytes,
             max_bytes: request.max_bytes.min(context.node.settings().fetch_max_bytes),
             // Converted records are counted after their conversion.
-            each_bytes_max: magic.map(|_| ANSWER_BYTES_MAX as i32),
+            each_bytes_max: magic.map(|_| RESPONSE_BYTES_MAX as i32),
             wait: Wait::from_now(request.max_wait_ms),
             host: context.node.replicas.host(),
         };
@@ -182,7 +182,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
 }
 
 /// The bytes that count against `consumer_byte_rate`: the records, and the fields of the partitions that have some.
-fn charged_bytes(rows: &[read::Row]) -> usize {
+fn charged_bytes(rows: &[read::PartitionRead]) -> usize {
     const FIELD_BYTES: usize = 42;
     rows.iter().filter_map(|row| row.records.as_ref()).map(|records| FIELD_BYTES + records.len()).sum()
 }

@@ -23,7 +23,7 @@ use super::support::wire::text;
 use crate::registry_topic::{POLICY, PROTECTED, REFUSED, is_compact};
 
 type Key = (i8, String);
-type Refusal = (ResponseError, String);
+type ResourceError = (ResponseError, String);
 
 /// `AlterConfigOp.OpType.DELETE`
 const DELETE: i8 = 1;
@@ -101,7 +101,11 @@ enum Road {
     Done,
 }
 
-fn preprocess(context: &Context<'_>, resource: &AlterConfigsResource, validate_only: bool) -> Result<Road, Refusal> {
+fn preprocess(
+    context: &Context<'_>,
+    resource: &AlterConfigsResource,
+    validate_only: bool,
+) -> Result<Road, ResourceError> {
     match resource.resource_type {
         BROKER => validate_broker(context, resource).map(|()| Road::Controller),
         BROKER_LOGGER => {
@@ -121,7 +125,7 @@ fn preprocess(context: &Context<'_>, resource: &AlterConfigsResource, validate_o
     }
 }
 
-fn validate_broker(context: &Context<'_>, resource: &AlterConfigsResource) -> Result<(), Refusal> {
+fn validate_broker(context: &Context<'_>, resource: &AlterConfigsResource) -> Result<(), ResourceError> {
     let scope = altered_broker(context, &resource.resource_name)?;
     // Unknown operations are the controller's to refuse.
     let Some(alterations) = alterations(resource) else { return Ok(()) };

@@ -21,7 +21,7 @@ pub(super) async fn handle(
     let (states, types) = (lower(&request.states_filter), lower(&request.types_filter));
     let asked = || GroupRequest::ListGroups { client: context.client(), states: states.clone(), types: types.clone() };
     let mut groups = Vec::new();
-    for reply in context.node.coordinators.groups.ask_all(asked).await {
+    for reply in context.node.coordinators.groups.call_all(asked).await {
         match reply {
             Ok(GroupReply::ListGroups(listed)) => groups.extend(listed),
             // It has moved: its new coordinator lists its groups.

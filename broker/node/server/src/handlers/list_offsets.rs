@@ -22,7 +22,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::protocol::{Decodable as _, Encodable as _};
 use milena_metadata::image::MetadataImage;
-use milena_replica::replica::partition::{Partition, PartitionError, Refusal};
+use milena_replica::replica::partition::{AccessError, Partition, PartitionError};
 use milena_share::PartitionId;
 use tokio::time::timeout;
 
@@ -274,7 +274,7 @@ impl Question {
         };
         match found {
             Some(found) if found.largest_decompressed > self.partition.config().record_bytes_max() => {
-                Err(Refusal::RecordTooLarge.into())
+                Err(AccessError::RecordTooLarge.into())
             }
             Some(found) => {
                 Ok(Found { timestamp: found.timestamp, offset: found.offset, leader_epoch: found.leader_epoch })

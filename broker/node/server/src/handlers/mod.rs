@@ -117,7 +117,7 @@ const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// What a request comes to.
 pub enum Reply {
     /// One piece of memory, the frame's length included.
-    Answer(Bytes, Outcome),
+    Response(Bytes, Outcome),
     /// Memory and file ranges.
     Chunks(Vec<Chunk>, Outcome),
     /// The state has changed; the answer waits for replicas or a disk.
@@ -411,7 +411,7 @@ fn encode_with<E: std::fmt::Display>(
         tracing::error!(target: "kafka.server.KafkaApis", "cannot encode {} v{}: {error}", head.api_name(), head.version);
         return Reply::Close("the response cannot be encoded".to_owned());
     }
-    Reply::Answer(finish(frame), outcome)
+    Reply::Response(finish(frame), outcome)
 }
 
 /// Fills in the length that [`Head::put`] left open.

@@ -77,19 +77,19 @@ struct Row {
 }
 
 enum Outcome {
-    Refused(Refusal),
+    Refused(ProduceError),
     Appended { appended: Appended, partition: Arc<Partition> },
 }
 
 #[derive(Clone)]
-struct Refusal {
+struct ProduceError {
     code: i16,
     message: Option<String>,
     record_errors: Vec<(i32, String)>,
     log_start_offset: i64,
 }
 
-impl From<ResponseError> for Refusal {
+impl From<ResponseError> for ProduceError {
     fn from(error: ResponseError) -> Self {
         Self { code: error.code(), message: None, record_errors: Vec::new(), log_start_offset: -1 }
     }
@@ -170,7 +170,7 @@ async fn append_all(
     let mut refusal = match (&malformed, &transactional_id) {
         (Some(error), _) => Some(refusal_of_validation(error, -1)),
         (None, None) if is_transactional => Some(ResponseError::TransactionalIdAuthorizationFailed.into()),
-        (None, Some(id)) if is_transactional => write_transaction.check(context, id).err().map(Refusal::from),
+        (None, Some(id)) if is_transactional => write_transaction.check(context, id).err().map(ProduceError::from),
         (None, _) => None,
     };
     for topic in &mut topics {
@@ -230,7 +230,7 @@ fn find_topic<'a>(
 }
 
 /// Keeps a refusal for the doctor and the console.
-fn remember(context: &Context<'_>, topic: Option<&TopicImage>, bytes: usize, refusal: &Refusal) {
+fn remember(context: &Context<'_>, topic: Option<&TopicImage>, bytes: usize, refusal: &ProduceError) {
     let (node, who) = (context.node, &context.connection.state.connected);
     node.counters.clients.on_error(node.now(), who, (context.key, refusal.code), || {
         let Some(topic) = topic else { return (None, String::new()) };
@@ -299,7 +299,7 @@ async fn append_in_order(
     admissions: &Admissions,
     acks: i16,
     now: Timestamp,
-) -> Result<(Appended, Arc<Partition>), Refusal> {
+) -> Result<(Appended, Arc<Partition>), ProduceError> {
     let refusals = &context.connection.state.refusals;
     let (key, steady) = ((topic_key, partition.index), || context.node.clock.monotonic());
     let header = partition.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());
@@ -312,7 +312,7 @@ async fn append_in_order(
     appended.map_err(|refusal| {
         let code = refusals.lock().code(key, sequence, refusal.code, steady());
         let message = refusal.message.or_else(|| mirror_message(context, topic.ok()?, key.1, code));
-        Refusal { code, message, ..refusal }
+        ProduceError { code, message, ..refusal }
     })
 }
 
@@ -336,7 +336,7 @@ async fn append(
     admissions: &Admissions,
     acks: i16,
     now: Timestamp,
-) -> Result<(Appended, Arc<Partition>), Refusal> {
+) -> Result<(Appended, Arc<Partition>), ProduceError> {
     let topic = topic?;
     if !topic.partitions.contains_key(&partition.index) {
         return Err(ResponseError::UnknownTopicOrPartition.into());
@@ -363,12 +363,12 @@ async fn append(
     Err(refusal)
 }
 
-fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> Refusal {
+fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> ProduceError {
     let error = match failure {
-        AppendFailure::Partition(PartitionError::Refused(milena_partition_core::Refusal::EarlierBatchExpected)) => {
+        AppendFailure::Partition(PartitionError::Refused(milena_partition_core::AccessError::EarlierBatchExpected)) => {
             let message =
                 "The leader has changed, and the new leader expects an earlier batch from this producer first.";
-            return Refusal { message: Some(message.to_owned()), ..ResponseError::NotEnoughReplicas.into() };
+            return ProduceError { message: Some(message.to_owned()), ..ResponseError::NotEnoughReplicas.into() };
         }
         AppendFailure::Partition(error) => return code_of(error).into(),
         AppendFailure::Log(error) => error,
@@ -382,7 +382,7 @@ fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> Refusal {
                 ProducerStateError::InvalidTxnState(_) => ResponseError::InvalidTxnState,
                 ProducerStateError::TransactionCoordinatorFenced(_) => ResponseError::TransactionCoordinatorFenced,
             };
-            return Refusal { log_start_offset, ..code.into() };
+            return ProduceError { log_start_offset, ..code.into() };
         }
         AppendError::UnexpectedAppendOffset(_) => ResponseError::UnknownServerError,
         AppendError::Disk(error) => {
@@ -397,12 +397,12 @@ fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> Refusal {
 
 /// Codes and texts of `LogValidator` and `ReplicaManager.appendToLocalLog`. Only what the append itself finds is
 /// answered with the log's start; an earlier refusal says -1.
-fn refusal_of_validation(error: &ValidationError, log_start_offset: i64) -> Refusal {
-    Refusal {
+fn refusal_of_validation(error: &ValidationError, log_start_offset: i64) -> ProduceError {
+    ProduceError {
         code: error.code(),
         message: error.error_message(),
         record_errors: error.record_errors().collect(),
-        log_start_offset: if error.answers_log_start_offset() { log_start_offset } else { -1 },
+        log_start_offset: if error.reports_log_start_offset() { log_start_offset } else { -1 },
     }
 }
 

@@ -12,7 +12,7 @@ use milena_protocol::Chunk;
 use milena_protocol::messages::flexible::{Field as _, Records, Sink};
 use milena_protocol::messages::share_fetch::{FetchedPartition, FetchedTopic, ShareFetchRequest, ShareFetchResponse};
 use milena_replica::fetch::read::Wait;
-use milena_share::{Ask, FINAL_EPOCH, Member, PartitionId, ShareConfig};
+use milena_share::{AcquireRequest, FINAL_EPOCH, Member, PartitionId, ShareConfig};
 
 use super::context::Context;
 use super::support::acknowledgements::{Acknowledged, Leaders, check_partition, member};
@@ -106,10 +106,10 @@ async fn serve(
 
     let mut rows: BTreeMap<PartitionId, FetchedPartition> = {
         let mut sessions = shares.sessions();
-        let must_answer = |(partition, row): &(PartitionId, FetchedPartition)| {
-            sessions.must_answer(&member, *partition, !row.acquired_records.is_empty(), row.error_code != 0)
+        let must_respond = |(partition, row): &(PartitionId, FetchedPartition)| {
+            sessions.must_respond(&member, *partition, !row.acquired_records.is_empty(), row.error_code != 0)
         };
-        rows.into_iter().filter(must_answer).collect()
+        rows.into_iter().filter(must_respond).collect()
     };
     for (partition, verdict) in acknowledged.verdicts().await {
         let row = rows.entry(partition).or_default();
@@ -206,7 +206,7 @@ async fn fetch(
     let quotas = ConsumerQuotas::of(context);
     let quota_bytes = quotas.as_ref().map_or(i32::MAX, |quotas| quotas.bytes_max(context));
     let max_bytes = request.max_bytes.min(context.node.settings().fetch_max_bytes).min(quota_bytes).max(1);
-    let ask = Ask {
+    let ask = AcquireRequest {
         member: Arc::clone(&member.id),
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),
@@ -214,7 +214,8 @@ async fn fetch(
         is_exact: request.share_acquire_mode == RECORD_LIMIT,
     };
     let (shares, group) = (&context.node.shares, &member.group);
-    let fetch = Fetch { shares, group, config, ask, min_bytes: request.min_bytes.min(max_bytes), max_bytes, wait };
+    let fetch =
+        Fetch { shares, group, config, request: ask, min_bytes: request.min_bytes.min(max_bytes), max_bytes, wait };
 
     let mut outcomes = Vec::new();
     let reading = async {

@@ -69,7 +69,7 @@ pub(super) async fn handle(
 
     let (group, mut failed) = (request.group_id.clone(), transactional_response(&request, 0));
     let asked = GroupRequest::TxnOffsetCommit { client: context.client(), request };
-    let reply = context.node.coordinators.groups.ask_as(&group, asked, origin).await;
+    let reply = context.node.coordinators.groups.call_as(&group, asked, origin).await;
     reply.map(move |reply| match reply {
         Ok(GroupReply::TxnOffsetCommit(response)) => finish(response),
         Ok(reply) => unreachable!("unexpected reply: {reply:?}"),

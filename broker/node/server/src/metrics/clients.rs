@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use kafka_protocol::ResponseError;
 use milena_metrics::Meter;
-use milena_metrics::activity::{Denied, Peer, Refusal, RefusalKind, Subject};
+use milena_metrics::activity::{Denied, Peer, RefusalKind, RefusedClient, Subject};
 use milena_protocol::errors::name as error_name;
 use milena_protocol::principal::Principal;
 use milena_protocol::{Timestamp, api};
@@ -53,7 +53,7 @@ pub struct Clients {
     /// By the address of their memory.
     open: Mutex<BTreeMap<usize, Arc<Connected>>>,
     /// The newest first.
-    refusals: Mutex<VecDeque<Refusal>>,
+    refusals: Mutex<VecDeque<RefusedClient>>,
     /// In the order of [`REFUSAL_KINDS`].
     pub refused: [Meter; 5],
 }
@@ -107,7 +107,11 @@ impl Clients {
         denied: Option<Denied>,
     ) {
         let denied = denied.map(|denied| Denied { name: shortened(&denied.name).into(), ..denied });
-        self.add(now, who, Refusal { kind, reason: shortened(reason).into(), denied, ..Refusal::default() });
+        self.add(
+            now,
+            who,
+            RefusedClient { kind, reason: shortened(reason).into(), denied, ..RefusedClient::default() },
+        );
     }
 
     /// Remembers the error of a request, if a retry does not cure it. `about` gives the subject and the detail.
@@ -122,15 +126,19 @@ impl Clients {
             let reason =
                 format!("{} failed with {}", api::find(key).map_or("A request", |api| api.name), error_name(code));
             let (subject, detail) = about();
-            self.add(now, who, Refusal { reason, subject, detail: shortened(&detail).into(), ..Refusal::default() });
+            self.add(
+                now,
+                who,
+                RefusedClient { reason, subject, detail: shortened(&detail).into(), ..RefusedClient::default() },
+            );
         }
     }
 
-    fn add(&self, now: Timestamp, who: &Connected, refusal: Refusal) {
+    fn add(&self, now: Timestamp, who: &Connected, refusal: RefusedClient) {
         if let Some(index) = REFUSAL_KINDS.iter().position(|(known, _)| *known == refusal.kind) {
             self.refused[index].add(1);
         }
-        let mut new = Refusal { time_ms: now, count: 1, peer: who.peer(), ..refusal };
+        let mut new = RefusedClient { time_ms: now, count: 1, peer: who.peer(), ..refusal };
 
         let mut refusals = self.refusals.lock();
         let same = refusals.iter().position(|old| {
@@ -141,7 +149,7 @@ impl Clients {
         refusals.push_front(new);
     }
 
-    pub(crate) fn refusals(&self) -> Vec<Refusal> {
+    pub(crate) fn refusals(&self) -> Vec<RefusedClient> {
         self.refusals.lock().iter().cloned().collect()
     }
 }

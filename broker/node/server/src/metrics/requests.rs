@@ -16,11 +16,11 @@ const VERSIONS: usize = 20;
 
 /// The last two entries are the parts of Fetch. An API takes memory from its first request on.
 #[derive(Debug)]
-pub struct Requests([OnceLock<Box<Answered>>; KEYS + 2]);
+pub struct Requests([OnceLock<Box<CompletedRequests>>; KEYS + 2]);
 
 /// The answered requests of one API.
 #[derive(Debug, Default)]
-pub struct Answered {
+pub struct CompletedRequests {
     pub versions: [Meter; VERSIONS],
     pub without_error: Meter,
     pub errors: Mutex<BTreeMap<i16, Meter>>,
@@ -55,7 +55,7 @@ impl Requests {
     }
 
     /// The APIs that were asked, under Kafka's names for their metrics.
-    pub fn all(&self) -> impl Iterator<Item = (&'static str, &Answered)> {
+    pub fn all(&self) -> impl Iterator<Item = (&'static str, &CompletedRequests)> {
         self.0.iter().enumerate().filter_map(|(key, answered)| {
             let name = if key < KEYS { api::find(key as i16)?.name } else { PARTS_OF_FETCH[key - KEYS] };
             Some((name, &**answered.get()?))
@@ -63,7 +63,7 @@ impl Requests {
     }
 }
 
-impl Answered {
+impl CompletedRequests {
     fn add(&self, version: i16, took: Duration) {
         if let Some(meter) = self.versions.get(version as usize) {
             meter.add(1);

@@ -77,7 +77,7 @@ pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Re
 }
 
 fn differs(found: &mut Found, message: String) {
-    found.trouble(None, message.as_str());
+    found.error(None, message.as_str());
     found.acls.get_or_insert(Comparison::Different(message));
 }
 
@@ -101,7 +101,7 @@ pub(super) async fn adopt(link: &Link, joining: &mut [SourceTopic]) -> Result<()
 /// All ACLs of the source, or why it refuses them. `None` if it has no authorizer. Fails if it does not answer.
 async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
     let request = acl::request_for_all();
-    let answer = match link.source.ask(None, move |_| request).await {
+    let answer = match link.source.call(None, move |_| request).await {
         Ok(answer) => answer,
         Err(error) if error.is_unsupported() => return Ok(None),
         Err(error) => return Err(error.to_string()),
@@ -145,7 +145,7 @@ fn wanted(
             let message = "an ACL that denies Write to User:* blocks producers in this cluster. The mirror copied \
                  this ACL because it existed at the source before mirroring began. If the ACL was meant only to stop \
                  the source's producers for the cutover, remove it from this cluster";
-            found.trouble(Some(topic.as_str()), message);
+            found.error(Some(topic.as_str()), message);
         }
     }
     Ok(Some(wanted.acls.into_iter().collect()))
@@ -187,7 +187,7 @@ fn has_ended(state: MirrorState) -> bool {
 /// Reads the source's SCRAM users. The list is only a hint, so a refusal is not reported as a trouble.
 async fn learn_scram_users(link: &Link, found: &mut Found) {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-    if let Ok(answer) = link.source.ask(None, move |_| request).await {
+    if let Ok(answer) = link.source.call(None, move |_| request).await {
         let users = answer.results.iter().filter(|row| row.error_code == 0).take(USERS_MAX);
         found.users.extend(users.map(|row| row.user.to_string()));
     }

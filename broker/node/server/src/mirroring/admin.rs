@@ -10,7 +10,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use milena_metadata::MetadataImage;
 use milena_metadata::mirror::{Mirror, MirrorState};
-use milena_mirror::api::{self, Comparison, Diverged, Trouble};
+use milena_mirror::api::{self, Comparison, Diverged, MirrorError};
 use milena_protocol::errors;
 use parking_lot::Mutex;
 
@@ -34,7 +34,7 @@ pub(super) struct Status {
 /// What a round reports.
 #[derive(Default)]
 pub(super) struct Found {
-    pub(super) troubles: BTreeSet<Trouble>,
+    pub(super) errors: BTreeSet<MirrorError>,
     /// The users of copied ACLs, and the source's SCRAM users.
     pub(super) users: BTreeSet<String>,
     pub(super) acls: Option<Comparison>,
@@ -65,9 +65,9 @@ impl Found {
     }
 
     /// Notes a trouble of one topic, or of the mirror.
-    pub(super) fn trouble(&mut self, topic: Option<&str>, message: impl Into<String>) {
+    pub(super) fn error(&mut self, topic: Option<&str>, message: impl Into<String>) {
         let message = message.into().replace(char::is_control, " ");
-        self.troubles.insert(Trouble { topic: topic.map(str::to_owned), group: None, message });
+        self.errors.insert(MirrorError { topic: topic.map(str::to_owned), group: None, message });
     }
 }
 
@@ -98,13 +98,13 @@ pub(super) async fn round(link: &Link) -> Result<(), String> {
     let outcome = Box::pin(copy(link, &mut found)).await;
     let before = link.admin.found();
     if let Err(reason) = &outcome {
-        found.trouble(None, reason.as_str());
+        found.error(None, reason.as_str());
         found.failure = Some(reason.replace(char::is_control, " "));
         found.configs.clear();
         found.users.clone_from(&before.users);
     }
 
-    for Trouble { topic, message, .. } in found.troubles.difference(&before.troubles).take(LOGGED_MAX) {
+    for MirrorError { topic, message, .. } in found.errors.difference(&before.errors).take(LOGGED_MAX) {
         let topic = topic.as_ref().map(|topic| format!(" with topic {topic}")).unwrap_or_default();
         tracing::warn!(target: LOGGER, "Mirror {} has a problem{topic}: {message}", link.name);
     }

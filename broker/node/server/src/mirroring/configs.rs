@@ -28,7 +28,7 @@ pub(super) async fn read<'a>(
     found: &mut Found,
 ) -> Result<Vec<Configured<'a>>, String> {
     let request = description_of(topics.iter().map(|(name, _)| *name), None);
-    let answer = link.source.ask(None, move |_| request).await.map_err(|error| error.to_string())?;
+    let answer = link.source.call(None, move |_| request).await.map_err(|error| error.to_string())?;
     Ok(configured(link, topics, &answer, found))
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn update(link: &Link, topics: &Topics<'_>, found: &mut Found) 
     for row in answer.responses.iter().filter(|row| row.error_code != 0) {
         let reason = row.error_message.as_deref().unwrap_or_else(|| errors::name(row.error_code));
         let message = format!("the topic's configs from the source cannot be set in this cluster: {reason}");
-        found.trouble(Some(row.resource_name.as_str()), message.as_str());
+        found.error(Some(row.resource_name.as_str()), message.as_str());
         found.configs.insert(row.resource_name.to_string(), Comparison::Different(message));
     }
     Ok(())
@@ -102,7 +102,7 @@ fn configured<'a>(
         found.configs.insert(name.to_owned(), comparison);
         match configs {
             Ok(configs) => configured.push((name, listed, configs)),
-            Err(reason) => found.trouble(Some(name), reason),
+            Err(reason) => found.error(Some(name), reason),
         }
     }
     configured

@@ -123,7 +123,7 @@ impl Tasks {
             reports::start(link, &all, &mut self.reporting, now);
         }
         self.ask_for_leaders(link, &all, now);
-        if is_free(&mut self.asking_who_wrote) && all.iter().any(|led| led.copy.lock().asks_who_wrote(now)) {
+        if is_free(&mut self.asking_who_wrote) && all.iter().any(|led| led.copy.lock().needs_writer_check(now)) {
             self.asking_who_wrote.spawn(Box::pin(leaders::ask_who_wrote(Arc::clone(link))));
         }
         if is_free(&mut self.asking_cleanup) {
@@ -153,7 +153,7 @@ impl Tasks {
             }
         }
         if is_free(&mut self.asking_all) && !of_all.is_empty() {
-            self.asking_all.spawn(Box::pin(leaders::ask_all(Arc::clone(link), of_all)));
+            self.asking_all.spawn(Box::pin(leaders::call_all(Arc::clone(link), of_all)));
         }
     }
 }

@@ -22,7 +22,7 @@ fn describe_mirror(node: &Node, image: &MetadataImage, mirror: &Mirror) -> api::
         name: mirror.name.to_string(),
         config: secrets::described(&mirror.config),
         source_cluster_id: mirror.source_cluster_id.to_string(),
-        sets_aside: true,
+        quarantines: true,
         ..api::Mirror::default()
     };
     let link = node.mirrors.get(mirror);

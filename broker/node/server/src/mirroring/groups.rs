@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_metadata::image::MetadataImage;
-use milena_mirror::api::{self, Comparison, Group, Trouble};
+use milena_mirror::api::{self, Comparison, Group, MirrorError};
 use milena_mirror::offsets::Memory;
 use milena_mirror::offsets::requests::Committed;
 use milena_protocol::Timestamp;
@@ -42,7 +42,7 @@ pub(crate) struct Status {
     memory: tokio::sync::Mutex<Memory>,
     /// Each group, with the time at which the source was asked for its offsets.
     groups: Mutex<Vec<(Group, Timestamp)>>,
-    troubles: Mutex<Vec<Trouble>>,
+    errors: Mutex<Vec<MirrorError>>,
     /// Whether the last round has listed all groups.
     list: Mutex<Option<Comparison>>,
     /// The group of a schema registry that runs at the source.
@@ -68,19 +68,19 @@ impl Status {
     }
 
     /// What the last round could not copy.
-    pub(crate) fn troubles(&self) -> Vec<Trouble> {
-        self.troubles.lock().clone()
+    pub(crate) fn errors(&self) -> Vec<MirrorError> {
+        self.errors.lock().clone()
     }
 }
 
 /// The first troubles of a round.
 #[derive(Default)]
-struct Troubles(Mutex<BTreeSet<Trouble>>);
+struct Troubles(Mutex<BTreeSet<MirrorError>>);
 
 impl Troubles {
     fn add(&self, topic: Option<&str>, group: Option<&str>, message: String) {
         let mut all = self.0.lock();
-        all.insert(Trouble { topic: topic.map(str::to_owned), group: group.map(str::to_owned), message });
+        all.insert(MirrorError { topic: topic.map(str::to_owned), group: group.map(str::to_owned), message });
         if all.len() > TROUBLES_MAX {
             all.pop_last();
         }
@@ -99,7 +99,7 @@ impl Troubles {
     }
 
     fn first(&self) -> Option<String> {
-        self.0.lock().first().map(|trouble| trouble.message.clone())
+        self.0.lock().first().map(|error| error.message.clone())
     }
 }
 
@@ -112,38 +112,38 @@ pub(crate) async fn run(link: Arc<Link>) {
 }
 
 /// Copies the offsets that the source has now. The error is the first trouble.
-pub(crate) async fn refresh(link: &Link) -> Result<(), Trouble> {
+pub(crate) async fn refresh(link: &Link) -> Result<(), MirrorError> {
     let deadline = Instant::now() + REFRESH_TIME;
     loop {
         match Box::pin(round(link)).await {
             None => return Ok(()),
-            Some(trouble) if Instant::now() >= deadline => return Err(trouble),
+            Some(error) if Instant::now() >= deadline => return Err(error),
             Some(_) => sleep(REFRESH_PAUSE).await,
         }
     }
 }
 
 /// Returns the first trouble.
-async fn round(link: &Link) -> Option<Trouble> {
-    let (mut memory, troubles) = (link.groups.memory.lock().await, Troubles::default());
+async fn round(link: &Link) -> Option<MirrorError> {
+    let (mut memory, errors) = (link.groups.memory.lock().await, Troubles::default());
     let has_topics = link.node.image().mirrors.topics_of(&link.name).next().is_some();
     if has_topics {
-        copy(link, &mut memory, &troubles).await;
+        copy(link, &mut memory, &errors).await;
     } else {
         *memory = Memory::default();
     }
 
-    let troubles: Vec<_> = troubles.0.into_inner().into_iter().collect();
+    let errors: Vec<_> = errors.0.into_inner().into_iter().collect();
     *link.groups.groups.lock() = memory.shown();
-    link.groups.troubles.lock().clone_from(&troubles);
-    troubles.into_iter().next()
+    link.groups.errors.lock().clone_from(&errors);
+    errors.into_iter().next()
 }
 
-async fn copy(link: &Link, memory: &mut Memory, troubles: &Troubles) {
+async fn copy(link: &Link, memory: &mut Memory, errors: &Troubles) {
     let (node, asked_at) = (&*link.node, link.node.now());
     let known: Vec<_> = memory.known().cloned().collect();
-    let (mut listed, list) = Box::pin(listing::list(link, &known, troubles)).await;
-    let is_complete = troubles.first().is_none();
+    let (mut listed, list) = Box::pin(listing::list(link, &known, errors)).await;
+    let is_complete = errors.first().is_none();
     *link.groups.list.lock() = Some(list);
     if !listed.is_empty() && node.image().topics.by_name(OFFSETS_TOPIC).is_none() {
         Box::pin(node.create_topics_automatically(
@@ -155,12 +155,12 @@ async fn copy(link: &Link, memory: &mut Memory, troubles: &Troubles) {
     }
 
     let image = node.image();
-    let homes = keep_own(link, &image, &mut listed, troubles);
+    let homes = keep_own(link, &image, &mut listed, errors);
     memory.note(&homes, is_complete, &led(node.id, &image), asked_at);
 
-    let read = reading::read(link, &image, listed, troubles).await;
+    let read = reading::read(link, &image, listed, errors).await;
     let partitions = read.iter().flat_map(|group| group.committed.offsets.keys().copied()).collect();
-    let ends = ends::find(link, partitions, troubles).await;
+    let ends = ends::find(link, partitions, errors).await;
 
     let mut planned = Vec::new();
     for Read { name, is_share_group, committed } in read {
@@ -191,7 +191,7 @@ async fn copy(link: &Link, memory: &mut Memory, troubles: &Troubles) {
                     watch.confirm(group, steps, &copied.offsets, asked_at);
                 }
                 (Ok(_), None) => {}
-                (Err(reason), _) => troubles.of_group(name, reason),
+                (Err(reason), _) => errors.of_group(name, reason),
             }
         }
     }
@@ -208,16 +208,16 @@ fn keep_own(
     link: &Link,
     image: &MetadataImage,
     listed: &mut Vec<Listed>,
-    troubles: &Troubles,
+    errors: &Troubles,
 ) -> BTreeMap<Arc<str>, i32> {
     let mut homes = BTreeMap::new();
     listed.retain(|group| {
         let Some(home) = link.node.coordinators.groups.partition_of(image, &group.name) else {
-            troubles.of_all(format_args!("{OFFSETS_TOPIC} cannot be created. Check offsets.topic.replication.factor"));
+            errors.of_all(format_args!("{OFFSETS_TOPIC} cannot be created. Check offsets.topic.replication.factor"));
             return false;
         };
         let Some(partition) = image.topics.partition(OFFSETS_TOPIC, home).filter(|it| it.has_leader()) else {
-            troubles.of_group(
+            errors.of_group(
                 &group.name,
                 format_args!("{OFFSETS_TOPIC}-{home} has no leader. Start the brokers that host it"),
             );

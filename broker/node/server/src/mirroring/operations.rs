@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use milena_metadata::MetadataImage;
 use milena_metadata::decide::validate_topic_name;
 use milena_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState, UPGRADE_FIRST};
-use milena_mirror::api::{Change, Trouble};
+use milena_mirror::api::{Change, MirrorError};
 use milena_mirror::selection::{self, Mirrored, Selection};
 use milena_mirror::settings::Settings;
 
@@ -18,12 +18,12 @@ use crate::node::Node;
 
 /// Kafka's error code, and a message for the operator.
 #[derive(Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct OperationError {
     pub(crate) code: i16,
     pub(crate) message: String,
 }
 
-impl Refusal {
+impl OperationError {
     pub(crate) fn new(error: ResponseError, message: impl Into<String>) -> Self {
         Self { code: error.code(), message: message.into() }
     }
@@ -47,47 +47,53 @@ impl Refusal {
 }
 
 /// Refuses a name that no mirror may have. The others are safe in a log line.
-pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
-    validate_topic_name(name)
-        .map_err(|_| Refusal::invalid("a mirror name must consist of 1 to 249 ASCII letters, digits, '.', '_' and '-'"))
+pub(crate) fn check_name(name: &str) -> Result<(), OperationError> {
+    validate_topic_name(name).map_err(|_| {
+        OperationError::invalid("a mirror name must consist of 1 to 249 ASCII letters, digits, '.', '_' and '-'")
+    })
 }
 
 /// Checks that the cluster's version allows mirrors.
 /// The controller checks this too, but a controller of an earlier release cannot read the change, and never answers.
-pub(crate) async fn check_version(node: &Node) -> Result<(), Refusal> {
+pub(crate) async fn check_version(node: &Node) -> Result<(), OperationError> {
     if node.image().is_joined() {
         let message = "Mirrors do not work while Milena brokers are joined to an Apache Kafka cluster";
-        return Err(Refusal::new(ResponseError::UnsupportedVersion, message));
+        return Err(OperationError::new(ResponseError::UnsupportedVersion, message));
     }
     if !node.image().features.allows_mirrors() {
-        admin::catch_up(node).await.map_err(Refusal::no_controller)?;
+        admin::catch_up(node).await.map_err(OperationError::no_controller)?;
     }
     if node.image().features.allows_mirrors() {
         Ok(())
     } else {
-        Err(Refusal::new(ResponseError::UnsupportedVersion, UPGRADE_FIRST))
+        Err(OperationError::new(ResponseError::UnsupportedVersion, UPGRADE_FIRST))
     }
 }
 
-pub(crate) async fn create(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), Refusal> {
+pub(crate) async fn create(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), OperationError> {
     let config = MirrorConfig(config);
     let source_cluster_id = Box::pin(greet(node, name, &config)).await?;
     submit(node, name, MirrorChange::Create { config, source_cluster_id }).await.map(drop)
 }
 
-pub(crate) async fn alter(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), Refusal> {
+pub(crate) async fn alter(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), OperationError> {
     newest(node, name).await?;
     let config = MirrorConfig(config);
     let source_cluster_id = Box::pin(greet(node, name, &config)).await?;
     submit(node, name, MirrorChange::Alter { config, source_cluster_id }).await.map(drop)
 }
 
-pub(crate) async fn delete(node: &Node, name: &str) -> Result<(), Refusal> {
+pub(crate) async fn delete(node: &Node, name: &str) -> Result<(), OperationError> {
     submit(node, name, MirrorChange::Delete).await.map(drop)
 }
 
-pub(crate) async fn start(node: &Node, name: &str, include: &[String], exclude: &[String]) -> Result<(), Refusal> {
-    let rules = selection::start_rules(include, exclude).map_err(Refusal::invalid)?;
+pub(crate) async fn start(
+    node: &Node,
+    name: &str,
+    include: &[String],
+    exclude: &[String],
+) -> Result<(), OperationError> {
+    let rules = selection::start_rules(include, exclude).map_err(OperationError::invalid)?;
     submit(node, name, MirrorChange::AddRules(rules)).await.map(drop)
 }
 
@@ -98,18 +104,18 @@ pub(crate) async fn change(
     patterns: &[String],
     change: Change,
     may_describe: impl Fn(&str) -> bool,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Vec<String>, OperationError> {
     let (image, mirror) = newest(node, name).await?;
-    let matched = selection::matching(patterns, &topics_of(&image, name)).map_err(Refusal::invalid)?;
+    let matched = selection::matching(patterns, &topics_of(&image, name)).map_err(OperationError::invalid)?;
     if !matched.iter().all(|topic| may_describe(topic.name)) {
         let message = "the topic patterns match topics that you are not authorized to describe";
-        return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, message));
+        return Err(OperationError::new(ResponseError::TopicAuthorizationFailed, message));
     }
     if change == Change::Recover {
-        check_copied_again(&mirror, &matched).map_err(Refusal::invalid)?;
+        check_copied_again(&mirror, &matched).map_err(OperationError::invalid)?;
     }
 
-    let (decided, names) = selection::decide(change, patterns, &matched).map_err(Refusal::invalid)?;
+    let (decided, names) = selection::decide(change, patterns, &matched).map_err(OperationError::invalid)?;
     if let Some(decided) = decided {
         submit(node, name, decided).await?;
     }
@@ -117,11 +123,15 @@ pub(crate) async fn change(
 }
 
 /// Copies this broker's share now, with the newest keys and the newest metadata.
-pub(crate) async fn refresh(node: &Node, name: &str, may_see: impl Fn(&Trouble) -> bool) -> Result<(), Refusal> {
+pub(crate) async fn refresh(
+    node: &Node,
+    name: &str,
+    may_see: impl Fn(&MirrorError) -> bool,
+) -> Result<(), OperationError> {
     match link(node, name).await?.refresh().await {
         Ok(()) => Ok(()),
-        Err(trouble) if may_see(&trouble) => Err(Refusal::unavailable(trouble.message)),
-        Err(_) => Err(Refusal::unavailable(
+        Err(error) if may_see(&error) => Err(OperationError::unavailable(error.message)),
+        Err(_) => Err(OperationError::unavailable(
             "the mirror cannot copy the offsets of a group or topic. The details are hidden, because you are not \
              authorized to describe that group or topic",
         )),
@@ -129,40 +139,50 @@ pub(crate) async fn refresh(node: &Node, name: &str, may_see: impl Fn(&Trouble) 
 }
 
 /// Makes these diverged topics failed ones.
-pub(crate) async fn fail_diverged(node: &Node, name: &str, topics: &[String]) -> Result<(), Refusal> {
-    link(node, name).await?.fail_diverged(topics).await.map_err(Refusal::invalid)
+pub(crate) async fn fail_diverged(node: &Node, name: &str, topics: &[String]) -> Result<(), OperationError> {
+    link(node, name).await?.fail_diverged(topics).await.map_err(OperationError::invalid)
 }
 
 /// The link with the newest keys.
-async fn link(node: &Node, name: &str) -> Result<Arc<dyn MirrorLink>, Refusal> {
+async fn link(node: &Node, name: &str) -> Result<Arc<dyn MirrorLink>, OperationError> {
     let (_, mirror) = newest(node, name).await?;
     let link = tokio::time::timeout(CONTROLLER_TIMEOUT, node.mirrors.wait_for(&mirror)).await;
-    link.map_err(|_| Refusal::unavailable(format!("broker {} has not started the mirror", node.id)))
+    link.map_err(|_| OperationError::unavailable(format!("broker {} has not started the mirror", node.id)))
 }
 
 /// Returns the topics or ACLs that the controller has left out, each with the reason.
-pub(super) async fn submit(node: &Node, name: &str, change: MirrorChange) -> Result<Vec<(String, String)>, Refusal> {
+pub(super) async fn submit(
+    node: &Node,
+    name: &str,
+    change: MirrorChange,
+) -> Result<Vec<(String, String)>, OperationError> {
     let outcome = node.submit(ChangeMirror { mirror: name.into(), change }, CONTROLLER_TIMEOUT).await;
-    let outcome = outcome.map_err(Refusal::no_controller)?;
+    let outcome = outcome.map_err(OperationError::no_controller)?;
     match outcome.error {
-        Some((code, message)) => Err(Refusal { code, message }),
+        Some((code, message)) => Err(OperationError { code, message }),
         None => Ok(outcome.refused),
     }
 }
 
 /// Checks the keys, connects with them, and returns the source's cluster id.
-async fn greet(node: &Node, name: &str, config: &MirrorConfig) -> Result<Arc<str>, Refusal> {
+async fn greet(node: &Node, name: &str, config: &MirrorConfig) -> Result<Arc<str>, OperationError> {
     let source = Source::new(node, name, config, None);
-    let metadata = source.metadata(Some(&[])).await.map_err(Refusal::invalid_config)?;
-    metadata.cluster_id.as_deref().map(Arc::from).ok_or_else(|| Refusal::invalid_config("the source has no cluster id"))
+    let metadata = source.metadata(Some(&[])).await.map_err(OperationError::invalid_config)?;
+    metadata
+        .cluster_id
+        .as_deref()
+        .map(Arc::from)
+        .ok_or_else(|| OperationError::invalid_config("the source has no cluster id"))
 }
 
-async fn newest(node: &Node, name: &str) -> Result<(Arc<MetadataImage>, Arc<Mirror>), Refusal> {
-    admin::catch_up(node).await.map_err(Refusal::no_controller)?;
+async fn newest(node: &Node, name: &str) -> Result<(Arc<MetadataImage>, Arc<Mirror>), OperationError> {
+    admin::catch_up(node).await.map_err(OperationError::no_controller)?;
     let image = node.image();
     match image.mirrors.get(name).cloned() {
         Some(mirror) => Ok((image, mirror)),
-        None => Err(Refusal::new(ResponseError::ResourceNotFound, format!("The mirror '{name}' does not exist."))),
+        None => {
+            Err(OperationError::new(ResponseError::ResourceNotFound, format!("The mirror '{name}' does not exist.")))
+        }
     }
 }
 

@@ -114,16 +114,16 @@ impl Source {
     }
 
     /// Asks one broker, or any. `make` gets the highest version that both sides speak.
-    pub(crate) async fn ask<R: Request>(
+    pub(crate) async fn call<R: Request>(
         &self,
         broker: Option<i32>,
         make: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, SourceError> {
-        self.ask_up_to(broker, i16::MAX, make).await
+        self.call_up_to(broker, i16::MAX, make).await
     }
 
     /// The same with no version above `highest`.
-    pub(crate) async fn ask_up_to<R: Request>(
+    pub(crate) async fn call_up_to<R: Request>(
         &self,
         broker: Option<i32>,
         highest: i16,
@@ -134,7 +134,7 @@ impl Source {
             Some(id) => self.one(id).await?,
         };
         let answer = match open.connection.version::<R>(highest) {
-            Ok(version) => open.connection.ask(&make(version), version, open.silence).await,
+            Ok(version) => open.connection.call(&make(version), version, open.silence).await,
             Err(error) => Err(error),
         };
 
@@ -157,7 +157,7 @@ impl Source {
         if open.connection.milena_version() >= MIRRORS_VERSION {
             let request = api::Request::DescribeClusterMirrors { mirror: None };
             let body = serde_json::to_vec(&request).expect("a request has only strings as keys");
-            let answer = open.connection.ask_encoded(api::KEY, 0, &body, open.silence).await;
+            let answer = open.connection.call_encoded(api::KEY, 0, &body, open.silence).await;
             let answer = answer.map_err(|error| open.peer.failed(Step::Request, &error))?;
             mirrors = described_mirrors(&answer).map_err(|reason| open.peer.refused(&reason))?;
         }
@@ -240,7 +240,7 @@ impl Source {
         if version < 4 {
             return Err(open.peer.refused("is too old: a source must be Kafka 2.8 or newer"));
         }
-        let answer = open.connection.ask(&metadata_request(topics), version, open.silence).await;
+        let answer = open.connection.call(&metadata_request(topics), version, open.silence).await;
         let answer = answer.map_err(|error| open.peer.failed(step, &error))?;
 
         let found = answer.cluster_id.as_deref().filter(|id| !id.is_empty());
@@ -336,7 +336,7 @@ impl Open {
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
             .with_cluster_id(metadata.cluster_id.clone())
             .with_node_id(broker);
-        let answer = self.connection.ask(&expected, IDENTITY_VERSION, self.silence).await;
+        let answer = self.connection.call(&expected, IDENTITY_VERSION, self.silence).await;
         let answer = answer.map_err(|error| self.peer.failed(Step::Request, &error))?;
         if answer.error_code == ResponseError::RebootstrapRequired.code() {
             return Err(self.peer.refused(
@@ -355,12 +355,12 @@ impl SourceConnection {
     }
 
     /// Sends a request, and waits while the bytes of its answer keep coming.
-    pub(crate) async fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, SourceError> {
+    pub(crate) async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, SourceError> {
         if self.is_in_doubt || !self.open.connection.is_ready() {
             self.open = self.source.one(self.broker).await?;
         }
         self.is_in_doubt = true;
-        let answer = self.open.connection.ask(request, version, self.open.silence).await;
+        let answer = self.open.connection.call(request, version, self.open.silence).await;
         self.is_in_doubt = answer.is_err();
         answer.map_err(|error| self.open.peer.failed(Step::Request, &error))
     }
@@ -396,5 +396,5 @@ fn described_mirrors(answer: &[u8]) -> Result<Vec<api::Mirror>, String> {
     if json.len() > MIRRORS_BYTES_MAX || json.split(|byte| *byte == b'{').count() > MIRRORS_OBJECTS_MAX {
         return Err("returned a description of its mirrors that is too large".to_owned());
     }
-    serde_json::from_slice::<api::Answer>(json).map(|answer| answer.mirrors).map_err(|_| unreadable())
+    serde_json::from_slice::<api::Response>(json).map(|answer| answer.mirrors).map_err(|_| unreadable())
 }

@@ -25,14 +25,14 @@ pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, fo
     let (growing, own, stopped) = (of(&[Step::Grow]), of(&[Step::Join]), of(&[Step::Rejoin]));
 
     for (name, _) in of(&[Step::ReportLatePartitions]) {
-        found.trouble(
+        found.error(
             Some(name),
             "the source added partitions after the cutover to this cluster; their records are not copied",
         );
     }
     let has_topics = image.mirrors.topics_of(&link.name).next().is_some();
     if steps.is_empty() && !has_topics && !mirror.rules.is_empty() {
-        found.trouble(
+        found.error(
             None,
             "no topic of the source matches the patterns of the mirror; the source lists only the topics that the \
              mirror's user is authorized to describe",
@@ -49,7 +49,7 @@ pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, fo
         }
     } else {
         for (name, _) in &new {
-            found.trouble(Some(*name), "the topic is not created until the ACLs of the source can be copied");
+            found.error(Some(*name), "the topic is not created until the ACLs of the source can be copied");
         }
     }
 
@@ -76,11 +76,11 @@ pub(super) async fn fail_diverged(link: &Link, names: &[String]) -> Result<(), S
     let (own, stopped) = (having(&steps, &[Step::Join]), having(&steps, &[Step::Rejoin]));
     let mut diverged = Box::pin(way_back::offered(link, &image, &own, &stopped, &mut found)).await;
     diverged.retain(has_diverged);
-    found.troubles.retain(|trouble| diverged.iter().all(|topic| trouble.topic.as_deref() != Some(&topic.name)));
+    found.errors.retain(|error| diverged.iter().all(|topic| error.topic.as_deref() != Some(&topic.name)));
 
     Box::pin(acls::adopt(link, &mut diverged)).await?;
     follow(link, diverged, &mut found).await?;
-    found.troubles.pop_first().map_or(Ok(()), |it| Err(format!("{}: {}", it.topic.unwrap_or_default(), it.message)))
+    found.errors.pop_first().map_or(Ok(()), |it| Err(format!("{}: {}", it.topic.unwrap_or_default(), it.message)))
 }
 
 fn has_diverged(topic: &SourceTopic) -> bool {
@@ -137,7 +137,7 @@ async fn follow(link: &Link, mut topics: Vec<SourceTopic>, found: &mut Found) ->
             if reason == NEXT_BATCH {
                 later.insert(name);
             } else {
-                found.trouble(Some(name.as_str()), reason);
+                found.error(Some(name.as_str()), reason);
             }
         }
         topics.retain(|topic| later.contains(&*topic.name));

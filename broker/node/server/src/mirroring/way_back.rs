@@ -50,7 +50,7 @@ pub(super) async fn offered(
         let Some(id) = image.topics.by_name(name).map(|topic| topic.id) else { continue };
         match copies.get(name).copied() {
             Some(copy) if is_stopped_copy(copy, id) => offers.push(Offer { name, listed, id, copy }),
-            _ if index < own.len() => found.trouble(Some(name), reason.as_str()),
+            _ if index < own.len() => found.error(Some(name), reason.as_str()),
             _ => {}
         }
     }
@@ -61,10 +61,10 @@ pub(super) async fn offered(
         let count = image.topics.by_id(id).map_or(0, |topic| topic.partition_count());
         let ours: Vec<_> =
             (0..count).map(|index| (ends.get(&(id, index)).copied(), image.mirrors.partition(id, index))).collect();
-        let Ok(way) = compare(copy, &ours).map_err(|reason| found.trouble(Some(name), reason)) else { continue };
+        let Ok(way) = compare(copy, &ours).map_err(|reason| found.error(Some(name), reason)) else { continue };
         let Way { shared_ends: offsets, divergence, stopped_at_ms } = way;
         if let Some((reason, own_from)) = divergence.clone() {
-            found.trouble(Some(name), format!("{reason}; --recover quarantines the logs and copies the topic again"));
+            found.error(Some(name), format!("{reason}; --recover quarantines the logs and copies the topic again"));
             found.diverged.push(Diverged { topic: name.to_owned(), reason, own_from });
         }
         let crcs = copy.partitions.iter().map(|partition| partition.parting?.last_crc).chain(std::iter::repeat(None));

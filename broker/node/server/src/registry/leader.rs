@@ -16,7 +16,7 @@ use milena_protocol::{Chunk, errors};
 use milena_replica::env::spawn_blocking;
 use milena_replica::fetch::read::checked;
 use milena_replica::replica::partition::{
-    AppendFailure, FetchSpec, Found, Isolation, Partition, PartitionError, Refusal,
+    AccessError, AppendFailure, FetchSpec, Found, Isolation, Partition, PartitionError,
 };
 use milena_storage::AppendError;
 use tokio::time::timeout;
@@ -62,7 +62,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
     }
     if let Some(wait) = partition.until_visible() {
         let waited = timeout(VISIBLE_TIMEOUT, wait.done()).await;
-        let visible = waited.map_err(|_| failed(node, &Refusal::OffsetNotAvailable))?;
+        let visible = waited.map_err(|_| failed(node, &AccessError::OffsetNotAvailable))?;
         visible.map_err(|error| failed(node, &error))?;
     }
 
@@ -78,7 +78,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
         now: node.now(),
     };
     let fetched = match partition.fetch(spec).await {
-        Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) if from.is_some() => {
+        Err(PartitionError::Refused(AccessError::OffsetOutOfRange)) if from.is_some() => {
             return Ok((Answer::Diverged, Bytes::new()));
         }
         fetched => fetched.map_err(|error| failed(node, &error))?,
@@ -108,7 +108,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
 
 async fn append(node: &Node, at: Position, broker: i32, patience: Duration, batch: &[u8]) -> Result<Answer, Failure> {
     let partition = hosted(node, at.topic_id)?;
-    let has_turn = node.registry_turns.lock().ask(broker, node.clock.monotonic(), patience);
+    let has_turn = node.registry_turns.lock().request_turn(broker, node.clock.monotonic(), patience);
     if !has_turn {
         return Ok(Answer::Conflict);
     }
@@ -139,7 +139,7 @@ async fn members(node: &Node, group: &str) -> Result<Answer, Failure> {
     // Version 0 describes an unknown group without an error.
     let client = Client { id: Arc::from(""), host: Arc::from(""), version: 0, requester: None };
     let request = GroupRequest::DescribeGroup { client, group: Arc::from(group) };
-    match node.coordinators.groups.ask(group, request).await.settled().await {
+    match node.coordinators.groups.call(group, request).await.settled().await {
         Ok(GroupReply::DescribeGroup(described)) => Ok(Answer::Members(described.members.len())),
         Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
         Err(error) => Err(failed(node, &errors::name(error.code()))),

@@ -17,7 +17,7 @@ pub(crate) struct Turns(VecDeque<(i32, Duration)>);
 
 impl Turns {
     /// Gives a broker a place, or renews its place for `patience`. Returns whether it is the first.
-    pub(crate) fn ask(&mut self, broker: i32, now: Duration, patience: Duration) -> bool {
+    pub(crate) fn request_turn(&mut self, broker: i32, now: Duration, patience: Duration) -> bool {
         self.0.retain(|(id, until)| *id == broker || now < *until);
         let place = (broker, now + patience.min(PATIENCE_MAX));
         match self.0.iter().position(|(id, _)| *id == broker) {
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     fn ask(turns: &mut Turns, broker: i32, now_ms: u64) -> bool {
-        turns.ask(broker, Duration::from_millis(now_ms), Duration::from_millis(100))
+        turns.request_turn(broker, Duration::from_millis(now_ms), Duration::from_millis(100))
     }
 
     #[test]
@@ -59,7 +59,7 @@ mod tests {
         assert_eq!([149, 150].map(|now_ms| ask(&mut turns, 2, now_ms)), [false, true]);
 
         turns.end(2);
-        assert!(turns.ask(1, Duration::ZERO, Duration::MAX));
-        assert!(turns.ask(2, PATIENCE_MAX, Duration::ZERO));
+        assert!(turns.request_turn(1, Duration::ZERO, Duration::MAX));
+        assert!(turns.request_turn(2, PATIENCE_MAX, Duration::ZERO));
     }
 }

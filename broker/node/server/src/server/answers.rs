@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use futures_util::future::poll_immediate;
 use kafka_protocol::messages::ApiKey;
-use milena_net::memory::Answering;
-use milena_net::{Seat, Sender};
+use milena_net::memory::ResponseReservation;
+use milena_net::{MemoryAccount, Sender};
 use milena_protocol::file_range::Chunk;
 
 use super::connection::End;
@@ -30,10 +30,10 @@ pub(super) enum Waiting {
 }
 
 impl Waiting {
-    pub(super) fn new(seat: &Arc<Seat>, request: Received, reply: Reply) -> Self {
+    pub(super) fn new(account: &Arc<MemoryAccount>, request: Received, reply: Reply) -> Self {
         match reply {
             Reply::Later(later) => Self::Later(request, later),
-            now => Self::Ready(Ready::new(seat, request, now)),
+            now => Self::Ready(Ready::new(account, request, now)),
         }
     }
 }
@@ -43,17 +43,17 @@ pub(super) struct Ready {
     request: Received,
     reply: Reply,
     bytes: usize,
-    counted: Option<Answering>,
+    counted: Option<ResponseReservation>,
 }
 
 impl Ready {
-    fn new(seat: &Arc<Seat>, request: Received, reply: Reply) -> Self {
+    fn new(account: &Arc<MemoryAccount>, request: Received, reply: Reply) -> Self {
         let bytes = match &reply {
-            Reply::Answer(bytes, _) => bytes.len(),
+            Reply::Response(bytes, _) => bytes.len(),
             Reply::Chunks(chunks, _) => chunks.iter().map(in_memory).sum(),
             Reply::Later(_) | Reply::Nothing | Reply::Close(_) => 0,
         };
-        Self { request, reply, bytes, counted: seat.answering(bytes) }
+        Self { request, reply, bytes, counted: account.reserve_response(bytes) }
     }
 }
 
@@ -69,7 +69,7 @@ fn in_memory(chunk: &Chunk) -> usize {
 pub(super) struct Answers {
     pub(super) sender: Sender,
     pub(super) counting: Counting,
-    pub(super) seat: Arc<Seat>,
+    pub(super) account: Arc<MemoryAccount>,
     waiting: VecDeque<Waiting>,
     /// Of those that wait, the bytes of those that are ready.
     ready_bytes: usize,
@@ -78,8 +78,8 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    pub(super) fn new(sender: Sender, counting: Counting, seat: Arc<Seat>, unlocks_buffer: bool) -> Self {
-        Self { sender, counting, seat, waiting: VecDeque::new(), ready_bytes: 0, unlocks_buffer }
+    pub(super) fn new(sender: Sender, counting: Counting, account: Arc<MemoryAccount>, unlocks_buffer: bool) -> Self {
+        Self { sender, counting, account, waiting: VecDeque::new(), ready_bytes: 0, unlocks_buffer }
     }
 
     /// Whether the next frame may be read.
@@ -110,7 +110,7 @@ impl Answers {
                 self.ready_bytes -= ready.bytes;
                 ready
             }
-            (_, Some((request, reply))) => Ready::new(&self.seat, request, reply),
+            (_, Some((request, reply))) => Ready::new(&self.account, request, reply),
             _ => unreachable!("the response queue is not empty"),
         }
     }
@@ -142,7 +142,7 @@ impl Answers {
         while let Some(Ready { request, reply, counted, .. }) = next {
             let before = chunks.len();
             let outcome = match reply {
-                Reply::Answer(bytes, outcome) => {
+                Reply::Response(bytes, outcome) => {
                     chunks.push(Chunk::Bytes(bytes));
                     outcome
                 }
@@ -215,7 +215,7 @@ mod tests {
 
     use bytes::Bytes;
     use milena_net::listener::{Listener, SocketOptions};
-    use milena_net::{Accepted, Memory, Room};
+    use milena_net::{Accepted, Memory, MemoryLimits};
     use tokio::sync::Mutex;
 
     use super::*;
@@ -231,9 +231,10 @@ mod tests {
         let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 50 };
         let listener = Listener::bind(&["127.0.0.1"], 0, options).unwrap().remove(0);
         let mut peer = std::net::TcpStream::connect(listener.address()).unwrap();
-        let Accepted { sender, seat, .. } = listener.accept().await.unwrap().open(&Memory::new(Room::UNLIMITED));
+        let Accepted { sender, account, .. } =
+            listener.accept().await.unwrap().open(&Memory::new(MemoryLimits::UNLIMITED));
 
-        let large = Reply::Answer(Bytes::from(vec![0; LARGE_ANSWER_BYTES]), Outcome::default());
+        let large = Reply::Response(Bytes::from(vec![0; LARGE_ANSWER_BYTES]), Outcome::default());
         let counting =
             Counting { counters: Counters::new(&milena_replica::env::system().clock), connected: Arc::default() };
         let waiting: VecDeque<Waiting> =
@@ -242,7 +243,7 @@ mod tests {
         let held = Arc::clone(&append_lock).lock_owned().await;
         let dispatched = Arc::clone(&append_lock);
         let connection = tokio::spawn(async move {
-            let mut answers = Answers { waiting, ..Answers::new(sender, counting, seat, false) };
+            let mut answers = Answers { waiting, ..Answers::new(sender, counting, account, false) };
             let dispatched = pin!(async { drop(dispatched.lock().await) });
             answers.write_while(dispatched).await.is_ok()
         });

@@ -111,7 +111,7 @@ impl Authentication<'_> {
     }
 
     async fn api_versions(&mut self, frame: Frame) -> Result<(), End> {
-        let Reply::Answer(answer, _) = handlers::dispatch(self.node, self.info, frame.bytes).await else {
+        let Reply::Response(answer, _) = handlers::dispatch(self.node, self.info, frame.bytes).await else {
             return Err(End::Unauthenticated("the ApiVersions request is malformed".to_owned()));
         };
         self.write(answer).await

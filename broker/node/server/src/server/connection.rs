@@ -43,7 +43,7 @@ pub(super) enum End {
 pub(super) async fn run(
     node: Arc<Node>,
     info: ConnectionInfo,
-    Accepted { frames, sender, activity, seat, ended, .. }: Accepted,
+    Accepted { frames, sender, activity, account, ended, .. }: Accepted,
     stop: watch::Receiver<bool>,
 ) {
     // As in Kafka a request that waits longer than this goes with its connection: its client may be long gone.
@@ -58,7 +58,7 @@ pub(super) async fn run(
     let counting = Counting { counters: Arc::clone(&counters), connected: Arc::clone(&info.state.connected) };
     let mut connection = Connection {
         max_frame: node.config.settings.socket_request_max_bytes,
-        answers: Answers::new(sender, counting, seat, node.config.settings.is_send_buffer_unset),
+        answers: Answers::new(sender, counting, account, node.config.settings.is_send_buffer_unset),
         node,
         info,
         lease: None,
@@ -196,7 +196,7 @@ impl Connection {
     /// request stands in its logs, whoever reads its answer.
     async fn dispatch(&mut self, Frame { bytes, held }: Frame) -> Result<Waiting, End> {
         let (node, info, stop) = (&self.node, &self.info, &mut self.stop);
-        let (seat, request) = (Arc::clone(&self.answers.seat), self.answers.counting.received(&bytes));
+        let (account, request) = (Arc::clone(&self.answers.account), self.answers.counting.received(&bytes));
         let gone = ends_with_peer(&bytes).then(|| Box::pin(gone(&mut self.frames, self.max_frame, &mut self.ahead)));
         let dispatched = pin!(async {
             let answered = async {
@@ -204,14 +204,14 @@ impl Connection {
                     // It is slow only if the disk is, which is not the client's doing.
                     Weight::Append => held.iter().for_each(Held::at_work),
                     Weight::Light => {}
-                    Weight::Answer => seat.room_for_an_answer().await,
+                    Weight::Answer => account.wait_for_response_memory().await,
                 }
                 handlers::dispatch(node, info, bytes).await
             };
             let reply = tokio::select! {
                 biased;
                 // Counted from now on: an answer before it may wait for a peer that does not read.
-                reply = answered => Ok(Waiting::new(&seat, request, reply)),
+                reply = answered => Ok(Waiting::new(&account, request, reply)),
                 () = overdue(stop) => Err(End::Quiet),
                 Some(()) = OptionFuture::from(gone) => Err(End::Quiet),
             };

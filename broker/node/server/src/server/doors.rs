@@ -107,7 +107,7 @@ impl Doors {
             self.quotas.lock().excess(|id| open.get(&id).map_or(0, Activity::quiet_checks))
         };
         for id in excess {
-            self.memory.end(id, Ended::MadeRoom);
+            self.memory.end(id, Ended::Evicted);
         }
     }
 
@@ -141,7 +141,7 @@ impl Doors {
 
     /// The slot of a connection, unless its address has too many.
     fn admit(self: &Arc<Self>, accepted: &Accepted, listener: &Arc<str>, address: IpAddr) -> Result<Slot, AddressFull> {
-        let id = accepted.seat.id();
+        let id = accepted.account.id();
         self.quotas.lock().admit(id, listener, address)?;
         self.open.lock().insert(id, accepted.activity.clone());
         self.close_excess();
@@ -223,7 +223,7 @@ impl Doors {
                     self.slot(listener).await;
                     let peer = incoming.peer;
                     let accepted = incoming.open(&self.memory);
-                    let (listener, seat) = (Arc::clone(listener), Some(Arc::clone(&accepted.seat)));
+                    let (listener, account) = (Arc::clone(listener), Some(Arc::clone(&accepted.account)));
                     let state = ConnectionState::new(Connected::new(&listener, peer, self.node.now()));
                     let endpoint_type = entrance.endpoint_type();
                     let (local, principal) = (accepted.local, Principal::anonymous());
@@ -235,7 +235,7 @@ impl Doors {
                         principal,
                         by_token: false,
                         state,
-                        seat,
+                        account,
                     };
                     return (accepted, info);
                 }

@@ -67,7 +67,7 @@ pub(super) fn closed(node: &Node, info: &ConnectionInfo, end: &End) {
         End::Told(Ended::Stalled) => {
             (RefusalKind::Limit, "the connection stalled while holding memory that other connections needed".to_owned())
         }
-        End::Told(Ended::MadeRoom) => (RefusalKind::Limit, "max.connections is exceeded".to_owned()),
+        End::Told(Ended::Evicted) => (RefusalKind::Limit, "max.connections is exceeded".to_owned()),
     };
     node.counters.clients.refuse(node.now(), &info.state.connected, kind, &reason, None);
     write_line(info.peer, end);
@@ -102,7 +102,7 @@ fn write_line(peer: SocketAddr, end: &End) {
                 "Closing connection from {peer}: it stalled while holding memory that other connections needed{note}"
             );
         }),
-        End::Told(Ended::MadeRoom) => TOLD.line(|note| {
+        End::Told(Ended::Evicted) => TOLD.line(|note| {
             tracing::info!(
                 target: "kafka.network.Processor",
                 "Closing connection from {peer}, the least recently used one: max.connections is exceeded{note}"

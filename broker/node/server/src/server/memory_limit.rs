@@ -3,7 +3,7 @@
 //! `docs/decisions/0008-memory-of-requests.md` tells why `queued.max.request.bytes` is on where Kafka leaves it off.
 
 use milena_config::ServerConfig;
-use milena_net::Room;
+use milena_net::MemoryLimits;
 use milena_system::memory_of_this_process;
 
 const QUEUED_MAX: &str = "queued.max.request.bytes";
@@ -11,12 +11,12 @@ const QUEUED_MAX: &str = "queued.max.request.bytes";
 const PART: u64 = 4;
 
 /// The room that a configuration gives, on this machine.
-pub(super) fn room(config: &ServerConfig) -> Room {
+pub(super) fn room(config: &ServerConfig) -> MemoryLimits {
     let request_max = config.settings.socket_request_max_bytes.max(1) as usize;
     if config.static_config.contains_key(QUEUED_MAX) {
         return match usize::try_from(config.settings.queued_max_request_bytes) {
-            Ok(0) | Err(_) => Room::UNLIMITED,
-            Ok(queued_max) => Room::of(queued_max, request_max),
+            Ok(0) | Err(_) => MemoryLimits::UNLIMITED,
+            Ok(queued_max) => MemoryLimits::of(queued_max, request_max),
         };
     }
     let memory = memory_of_this_process();
@@ -27,7 +27,7 @@ pub(super) fn room(config: &ServerConfig) -> Room {
          from the {memory} bytes that this process may use"
     );
     warn_of_large_requests(config);
-    Room::of(queued_max, request_max)
+    MemoryLimits::of(queued_max, request_max)
 }
 
 /// Warns if a single request may exceed the derived limit. A limit that was set is never that low.
@@ -52,10 +52,10 @@ mod tests {
         let room_of = |values: &[(&str, &str)]| {
             room(&ServerConfig::from_properties(values.iter().copied().chain([("log.dirs", "x")])).unwrap())
         };
-        assert_eq!(room_of(&[(QUEUED_MAX, "-1")]), Room::UNLIMITED);
-        assert_eq!(room_of(&[(QUEUED_MAX, "400000000")]), Room::of(400_000_000, 104_857_600));
+        assert_eq!(room_of(&[(QUEUED_MAX, "-1")]), MemoryLimits::UNLIMITED);
+        assert_eq!(room_of(&[(QUEUED_MAX, "400000000")]), MemoryLimits::of(400_000_000, 104_857_600));
         let quarter = (memory_of_this_process() / PART) as usize;
-        assert_eq!(room_of(&[("socket.request.max.bytes", "2147483647")]), Room::of(quarter, 2_147_483_647));
-        assert!(room_of(&[]) != Room::UNLIMITED);
+        assert_eq!(room_of(&[("socket.request.max.bytes", "2147483647")]), MemoryLimits::of(quarter, 2_147_483_647));
+        assert!(room_of(&[]) != MemoryLimits::UNLIMITED);
     }
 }

@@ -121,7 +121,7 @@ pub fn serve(
 
 async fn accept_all(
     node: Arc<Node>,
-    room: milena_net::Room,
+    room: milena_net::MemoryLimits,
     listeners: Vec<BoundListener>,
     connections_max: usize,
     stop: watch::Receiver<bool>,

@@ -22,7 +22,7 @@ use milena_replica::brokers::Brokers;
 use milena_replica::env::spawn_blocking;
 use milena_replica::fetch::read::checked;
 use milena_replica::node::ReplicaNode;
-use milena_replica::replica::partition::{FetchSpec, Found, Isolation, Partition, PartitionError, Refusal};
+use milena_replica::replica::partition::{AccessError, FetchSpec, Found, Isolation, Partition, PartitionError};
 use milena_replica::replica::waiters::FetchWaiter;
 use milena_share::{Cause, Composed, DeadLetterConfig, DeadRecord, Letters, ShareSettings};
 use milena_storage::AppendOrigin;
@@ -171,7 +171,7 @@ impl DeadLetterTopics {
                 now: self.node.now(),
             };
             let mut fetched = match partition.fetch(spec).await {
-                Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => {
+                Err(PartitionError::Refused(AccessError::OffsetOutOfRange)) => {
                     return Ok(Source::NothingBelow(partition.log_start_offset().max(first + 1)));
                 }
                 fetched => fetched?,
@@ -207,7 +207,7 @@ impl DeadLetterTopics {
             .with_configs(configs.into_iter().map(config).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
         let response: CreateTopicsResponse = if self.has_authorizer {
-            self.ask(self.node.id, CREATE_TOPICS_VERSION, &request).await?
+            self.call(self.node.id, CREATE_TOPICS_VERSION, &request).await?
         } else {
             let call = Call::from((CREATE_TOPICS_VERSION, request)).sent_by(Sender::Broker);
             let submitted = self.node.submit(call, TIMEOUT).await;
@@ -239,7 +239,7 @@ impl DeadLetterTopics {
         let row = PartitionProduceData::default().with_index(index).with_records(Some(records.freeze()));
         let topic = TopicProduceData::default().with_topic_id(topic_id).with_partition_data(vec![row]);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![topic]);
-        let response = self.ask(leader, PRODUCE_VERSION, &request).await?;
+        let response = self.call(leader, PRODUCE_VERSION, &request).await?;
         let row = response.responses.first().and_then(|topic| topic.partition_responses.first());
         match row.map_or(Some(ResponseError::UnknownServerError), |row| ResponseError::try_from_code(row.error_code)) {
             None => Ok(()),
@@ -261,10 +261,10 @@ impl DeadLetterTopics {
         timeout(TIMEOUT, wait.done()).await?.map_err(io::Error::other)
     }
 
-    async fn ask<R: Request + Sync>(&self, broker: i32, version: i16, request: &R) -> Result<R::Response, Failure> {
+    async fn call<R: Request + Sync>(&self, broker: i32, version: i16, request: &R) -> Result<R::Response, Failure> {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).map_err(|error| failed(error.to_string()))?;
-        let answer = self.brokers.ask(broker, R::KEY, version, &body).await;
+        let answer = self.brokers.call(broker, R::KEY, version, &body).await;
         let mut answer = answer.map_err(|error| failed(format!("broker {broker} did not respond: {error}")))?;
         R::Response::decode(&mut answer, version).map_err(|error| failed(error.to_string()))
     }

@@ -13,9 +13,9 @@ use milena_protocol::{Chunk, FileRange, Offset};
 use milena_replica::fetch::read::{Read, Source, Wait, checked};
 use milena_replica::fetch::slots::{Position, TopicKey, Wanted};
 use milena_replica::metrics::traffic::Counted;
-use milena_replica::replica::partition::{FetchSpec, Isolation, Partition, PartitionError, Refusal};
+use milena_replica::replica::partition::{AccessError, FetchSpec, Isolation, Partition, PartitionError};
 use milena_replica::replica::waiters::FetchWaiter;
-use milena_share::{Ask, PartitionId, ShareConfig};
+use milena_share::{AcquireRequest, PartitionId, ShareConfig};
 use milena_storage::ReadError;
 use milena_storage::error::CorruptFile;
 use tokio::time::{Instant, timeout_at};
@@ -38,7 +38,7 @@ pub struct Fetch<'a> {
     /// What holds for the group.
     pub config: &'a ShareConfig,
     /// The member, and its limits of records.
-    pub ask: Ask,
+    pub request: AcquireRequest,
     /// The fetch waits for this many bytes.
     pub min_bytes: i32,
     /// The limit of all partitions together. The first batch may exceed it.
@@ -137,7 +137,7 @@ impl Fetch<'_> {
     }
 
     fn take_back_from(&self, window: &SharePartition, delivered: &Delivered) {
-        window.with_window(|window| window.take_back(&self.ask.member, &delivered.acquired));
+        window.with_window(|window| window.take_back(&self.request.member, &delivered.acquired));
         window.waiters.wake_all();
     }
 
@@ -185,22 +185,22 @@ impl Fetch<'_> {
             return Some(missing_bytes);
         }
 
-        let (mut ask, mut has_moved) = (self.ask.clone(), false);
+        let (mut request, mut has_moved) = (self.request.clone(), false);
         let (mut bytes_left, each_bytes) = (self.max_bytes, self.max_bytes / open.len() as i32);
         for Open { row, partition, window, from } in open {
             let spec = self.spec(each_bytes.min(bytes_left), bytes_left == self.max_bytes);
-            let outcome = self.deliver(&partition, &window, &ask, spec).await.map_err(Failure::Partition);
+            let outcome = self.deliver(&partition, &window, &request, spec).await.map_err(Failure::Partition);
             match &outcome {
                 Ok((Delivered { records: Some(records), acquired }, _)) => {
-                    ask.max_records -=
+                    request.max_records -=
                         acquired.iter().map(|range| range.last_offset - range.first_offset + 1).sum::<i64>();
                     bytes_left = bytes_left.saturating_sub(records.len() as i32).max(0);
                     if acquired.iter().any(|range| range.delivery_count > self.config.halved_from()) {
-                        ask.max_records = 0;
+                        request.max_records = 0;
                     }
-                    (has_news, ask.is_first) = (true, false);
+                    (has_news, request.is_first) = (true, false);
                 }
-                Ok(_) => has_moved |= window.wanted(&ask, self.config).is_some_and(|wanted| wanted.start != from),
+                Ok(_) => has_moved |= window.wanted(&request, self.config).is_some_and(|wanted| wanted.start != from),
                 Err(failure) => has_news |= !failure.lasts(),
             }
             row.outcome = Some(outcome.map(|(delivered, stored)| {
@@ -226,8 +226,10 @@ impl Fetch<'_> {
         partition.fetch_waiters.add(waiter);
         // Checked again: a change from here on wakes the waiter.
         let leader_epoch = partition.check_leader(-1).map_err(Failure::Partition)?;
-        let window =
-            self.shares.open(&row.key, leader_epoch, waiter).ok_or(Failure::Partition(Refusal::NotLeader.into()))?;
+        let window = self
+            .shares
+            .open(&row.key, leader_epoch, waiter)
+            .ok_or(Failure::Partition(AccessError::NotLeader.into()))?;
         let was_unused = window.touch(self.shares.now());
         if row.window.replace(Arc::clone(&window)).is_none() {
             partition.on_reader_waits(self.wait.max_ms);
@@ -239,7 +241,7 @@ impl Fetch<'_> {
         row.is_checked &= window.is_doubted();
 
         window.on_log_start(self.shares, partition.log_start_offset(), self.config);
-        Ok(window.wanted(&self.ask, self.config).map(|wanted| (partition, window, wanted.start)))
+        Ok(window.wanted(&self.request, self.config).map(|wanted| (partition, window, wanted.start)))
     }
 
     async fn missing_bytes(&self, open: &[Open<'_>]) -> i64 {
@@ -272,12 +274,12 @@ impl Fetch<'_> {
         &self,
         partition: &Partition,
         window: &SharePartition,
-        ask: &Ask,
+        request: &AcquireRequest,
         spec: FetchSpec,
     ) -> Result<(Delivered, Stored), PartitionError> {
-        let Some(wanted) = window.wanted(ask, self.config) else { return Ok(Default::default()) };
+        let Some(wanted) = window.wanted(request, self.config) else { return Ok(Default::default()) };
         let mut fetched = match partition.fetch(FetchSpec { fetch_offset: wanted.start, ..spec }).await {
-            Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => {
+            Err(PartitionError::Refused(AccessError::OffsetOutOfRange)) => {
                 // A lower offset means that the log start offset has just moved, which wakes the fetch.
                 if wanted.start >= partition.log_start_offset() {
                     let remedy = "Stop the group's consumers and run milena share-groups --reset-offsets";
@@ -305,7 +307,7 @@ impl Fetch<'_> {
         local.range.len = found.bytes();
         let chunk = checked(partition, local).await?;
 
-        let (acquired, stored) = window.acquire(ask, wanted.start, &found.batches, self.shares.now(), self.config);
+        let (acquired, stored) = window.acquire(request, wanted.start, &found.batches, self.shares.now(), self.config);
         let bytes = acquired
             .first()
             .zip(acquired.last())

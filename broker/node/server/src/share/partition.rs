@@ -20,7 +20,7 @@ use milena_protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecor
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_replica::replica::partition::PartitionError;
 use milena_replica::replica::waiters::FetchWaiters;
-use milena_share::{Ask, Batch, Change, Counted, Millis, Origin, Refusal, ShareConfig, Window};
+use milena_share::{AcknowledgeError, AcquireRequest, Batch, Change, Counted, Millis, Origin, ShareConfig, Window};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -163,9 +163,9 @@ impl SharePartition {
     }
 
     /// As [`Window::wanted`].
-    pub(super) fn wanted(&self, ask: &Ask, config: &ShareConfig) -> Option<Range<Offset>> {
+    pub(super) fn wanted(&self, request: &AcquireRequest, config: &ShareConfig) -> Option<Range<Offset>> {
         let mut state = self.state.lock();
-        if state.is_doubted { None } else { state.usable()?.wanted(ask.max_records, config) }
+        if state.is_doubted { None } else { state.usable()?.wanted(request.max_records, config) }
     }
 
     /// Makes the task compare a loaded window with the stored state.
@@ -220,14 +220,15 @@ impl SharePartition {
     /// As [`Window::acquire`]. The records must not be sent before the wait has ended.
     pub(super) fn acquire(
         &self,
-        ask: &Ask,
+        request: &AcquireRequest,
         from: Offset,
         batches: &[Batch],
         now: Millis,
         config: &ShareConfig,
     ) -> (Vec<AcquiredRecords>, Stored) {
         let mut state = self.state.lock();
-        let ranges = state.usable().map(|window| window.acquire(ask, from, batches, now, config)).unwrap_or_default();
+        let ranges =
+            state.usable().map(|window| window.acquire(request, from, batches, now, config)).unwrap_or_default();
         self.note_lock(&mut state, now, config);
         // Kafka stores nothing yet. After a failover it begins at the end again, and these records are lost.
         let must_store = state.unstored_choice.is_some() && !ranges.is_empty();
@@ -244,7 +245,7 @@ impl SharePartition {
         member: &str,
         batches: &[AcknowledgementBatch],
         config: &ShareConfig,
-    ) -> Result<Stored, Refusal> {
+    ) -> Result<Stored, AcknowledgeError> {
         let (mut state, now) = (self.state.lock(), shares.now());
         // Nobody holds a record of a window that is still loading.
         let mut empty = Window::new(Offset::MIN, &[]);
@@ -416,7 +417,7 @@ impl SharePartition {
         let reset = (stored.start_offset < 0).then(|| shares.config(&self.key.group).auto_offset_reset);
         if let Some(reset) = reset {
             stored.start_offset = self.first_offset(shares, reset).await.map_err(|error| match error {
-                PartitionError::Refused(milena_replica::replica::partition::Refusal::OffsetNotAvailable) => {
+                PartitionError::Refused(milena_replica::replica::partition::AccessError::OffsetNotAvailable) => {
                     StateError { error: ResponseError::OffsetNotAvailable, message: None }
                 }
                 _ => GONE,

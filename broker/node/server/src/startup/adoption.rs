@@ -26,10 +26,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use milena_adoption::{Findings, Refusal, kraft};
+use milena_adoption::{Blocker, Findings, kraft};
 use milena_config::ServerConfig;
 use milena_controller::adoption::{Choice, Error};
-use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
+use milena_controller::{METADATA_DIRECTORY, QUARANTINE_DIRECTORY};
 use milena_metadata::MetadataImage;
 use milena_storage::disk::Disk;
 use milena_storage::error::DiskError;
@@ -67,7 +67,7 @@ fn source(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Option<Source>> 
     let has = |name: &str| disk.exists(&config.metadata_log_dir.join(name));
     // Another log dir that cannot be read goes offline at a start, and stops a move.
     let is_elsewhere = config.log_dirs.iter().any(|dir| disk.metadata(&dir.join(METADATA_DIRECTORY)).is_ok());
-    if has(METADATA_DIRECTORY)? || has(SET_ASIDE_DIRECTORY)? || is_elsewhere {
+    if has(METADATA_DIRECTORY)? || has(QUARANTINE_DIRECTORY)? || is_elsewhere {
         return Ok(None);
     }
     let is_of_zookeeper = |dir: &Path| dirs::read_meta(disk, dir).is_some_and(|meta| meta.version == 0);
@@ -99,7 +99,7 @@ pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), 
         );
         let remedy =
             "Run \"milena storage release\" on all nodes until it completes. Then you can start Kafka or Milena";
-        return Err(Refusal::new(reason, remedy).into());
+        return Err(Blocker::new(reason, remedy).into());
     }
 
     let has_waited = |dir: &&PathBuf| disk.metadata(&dir.join(LOST)).is_ok();
@@ -110,7 +110,7 @@ pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), 
             "An earlier startup did not find the metadata of Apache Kafka, and left files in {}",
             dir.display()
         );
-        return Err(Refusal::new(reason, format!("Remove {METADATA_DIRECTORY} and {LOST} from that directory")).into());
+        return Err(Blocker::new(reason, format!("Remove {METADATA_DIRECTORY} and {LOST} from that directory")).into());
     }
     Ok(())
 }
@@ -144,6 +144,6 @@ fn accept(findings: Findings) -> Result<Vec<String>, Error> {
     if findings.refusals.is_empty() { Ok(findings.warnings) } else { Err(refuse(findings.refusals)) }
 }
 
-fn refuse(refusals: Vec<Refusal>) -> Error {
-    refusals.iter().map(Refusal::to_string).collect::<Vec<_>>().join(". ").into()
+fn refuse(refusals: Vec<Blocker>) -> Error {
+    refusals.iter().map(Blocker::to_string).collect::<Vec<_>>().join(". ").into()
 }

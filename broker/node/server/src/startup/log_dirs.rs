@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
-use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
+use milena_controller::{METADATA_DIRECTORY, QUARANTINE_DIRECTORY};
 use milena_protocol::{TopicPartition, kafka_uuid};
 use milena_replica::replica::directories::FoundDir;
 use milena_storage::disk::Disk;
@@ -118,7 +118,7 @@ pub(super) async fn open(
             Err(error) => return Err(error.into()),
         }
     }
-    for damage in found.iter().filter_map(|found| found.dir.as_ref()).flat_map(|(dir, _)| dir.damaged_checkpoints()) {
+    for damage in found.iter().filter_map(|found| found.dir.as_ref()).flat_map(|(dir, _)| dir.corrupt_checkpoints()) {
         tracing::warn!(
             target: "kafka.log.LogManager",
             "{damage}; the file's contents are rebuilt from the logs. Check the disk"
@@ -284,7 +284,7 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
             if meta.version == 0 {
                 return Err(StartError::OfZooKeeper(dir));
             }
-            if config.is_one_of_several() || disk.exists(&config.metadata_log_dir.join(SET_ASIDE_DIRECTORY))? {
+            if config.is_one_of_several() || disk.exists(&config.metadata_log_dir.join(QUARANTINE_DIRECTORY))? {
                 has_lost_metadata = true;
                 continue;
             }

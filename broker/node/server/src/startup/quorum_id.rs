@@ -6,7 +6,7 @@
 use std::io;
 
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
-use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
+use milena_controller::{METADATA_DIRECTORY, QUARANTINE_DIRECTORY};
 use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
 
@@ -24,7 +24,7 @@ pub(super) fn is_of_first_log_dir(
         || meta.is_some_and(|meta| {
             meta.other.get(KEY).is_some_and(|it| it == "true") || meta.other.contains_key(INITIAL_CONTROLLERS)
         });
-    Ok(!has_own && (has(METADATA_DIRECTORY)? || has(SET_ASIDE_DIRECTORY)?))
+    Ok(!has_own && (has(METADATA_DIRECTORY)? || has(QUARANTINE_DIRECTORY)?))
 }
 
 /// Adds [`KEY`]. It must be durable before the directory has a metadata log.

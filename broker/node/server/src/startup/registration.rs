@@ -8,7 +8,7 @@ use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest};
 use kafka_protocol::protocol::StrBytes;
 use milena_config::{Advertised, ServerConfig};
-use milena_controller::{Controller, SubmitError, set_metadata_aside};
+use milena_controller::{Controller, SubmitError, quarantine_metadata};
 use milena_replica::maintenance::reports;
 use milena_replica::node::ReplicaNode;
 use milena_replica::replica::unreported::Scope;
@@ -55,7 +55,7 @@ pub(super) async fn give_up_metadata(controller: &Controller, disk: &dyn Disk, d
     controller.shutdown().await;
     let image = controller.image();
     replaced_metadata::note(disk, dir, &image)?;
-    let place = set_metadata_aside(disk, dir).map_err(std::io::Error::other)?;
+    let place = quarantine_metadata(disk, dir).map_err(std::io::Error::other)?;
     tracing::warn!(
         target: "kafka.server.BrokerLifecycleManager",
         "This broker's metadata, up to offset {}, conflicts with the metadata of the active controller, which was \

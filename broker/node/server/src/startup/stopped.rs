@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_config::ServerConfig;
-use milena_controller::{ControllerConfig, Recovery, set_metadata_aside};
+use milena_controller::{ControllerConfig, Recovery, quarantine_metadata};
 use milena_metadata::MetadataImage;
 use milena_replica::replica::directories::Directories;
 use milena_storage::disk::Disk;
@@ -46,7 +46,7 @@ impl StoppedNode {
     pub fn join(&self) -> Result<PathBuf, Box<dyn Error>> {
         // A damaged log is a reason to join, too.
         self.note_replacement(&self.metadata_log().map_or_else(|_| MetadataImage::empty(), |log| log.image().clone()))?;
-        Ok(set_metadata_aside(&*self.disk, &self.controller.dir)?)
+        Ok(quarantine_metadata(&*self.disk, &self.controller.dir)?)
     }
 
     /// Makes this node the only voter of a quorum that begins with `image`.

@@ -86,7 +86,7 @@ fn a_lock_is_held_once_and_released_by_drop_or_crash() {
 #[test]
 fn a_disk_with_little_room_takes_what_fits_and_what_a_removal_frees() {
     let disk = disk_with("/old", b"12345", b"");
-    disk.leave_room(Some(3));
+    disk.limit_free_space(Some(3));
     let file = disk.open(Path::new("/new"), Open::Create).unwrap();
     assert_eq!(file.write_all_at(b"abcdefgh", 0).unwrap_err().kind(), io::ErrorKind::StorageFull);
     assert_eq!(disk.read(Path::new("/new")).unwrap(), b"abc");
@@ -94,6 +94,6 @@ fn a_disk_with_little_room_takes_what_fits_and_what_a_removal_frees() {
     disk.remove_file(Path::new("/old")).unwrap();
     file.write_all_at(b"abcdefgh", 0).unwrap();
     assert!(file.write_all_at(b"i", 8).is_err());
-    disk.leave_room(None);
+    disk.limit_free_space(None);
     file.write_all_at(b"i", 8).unwrap();
 }

@@ -107,7 +107,7 @@ impl Tap {
             self.is_waiting = false;
             match &mut self.protocol {
                 Protocol::Controller(peer) => peer.on_read(&frame),
-                Protocol::Broker(follower) => follower.on_answer(&frame),
+                Protocol::Broker(follower) => follower.on_response(&frame),
             }
         }
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::record_batch::{BatchHeader, BatchView, batches};
-use milena_storage::aside;
 use milena_storage::disk::{Disk, SimDisk};
+use milena_storage::quarantine;
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
@@ -140,7 +140,7 @@ pub(crate) fn rightly_lies_aside(cluster: &Cluster, wanted: &Batch) -> bool {
 pub(crate) fn lies_aside(cluster: &Cluster, wanted: &Batch) -> bool {
     cluster.machines.iter().any(|machine| {
         let disk = machine.disk();
-        let lists = log_dirs(&cluster.world).iter().flat_map(|dir| aside::list(&disk, Path::new(dir)));
+        let lists = log_dirs(&cluster.world).iter().flat_map(|dir| quarantine::list(&disk, Path::new(dir)));
         let files = lists.flatten().flat_map(|aside| aside.segments);
         files.flat_map(|file| intact(&disk, &file)).any(|header| batch(wanted.partition, &header) == *wanted)
     })

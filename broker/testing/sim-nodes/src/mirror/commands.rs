@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_mirror::api::{Answer, Change, Diverged, KEY, Progress, Request, Topic};
+use milena_mirror::api::{Change, Diverged, KEY, Progress, Request, Response, Topic};
 use milena_mirror::cutover::{CutOver, Step};
 use tokio::time::sleep;
 
@@ -143,11 +143,11 @@ impl Commands {
         self.diverged.clear();
         for broker in self.brokers() {
             let asked_at = process::now();
-            let Some(mirror) = self.ask(broker, &request).await.ok().and_then(|mut it| it.mirrors.pop()) else {
+            let Some(mirror) = self.call(broker, &request).await.ok().and_then(|mut it| it.mirrors.pop()) else {
                 continue;
             };
             let silence = asked_at.saturating_sub(*self.pair.linked_at.lock());
-            troubles.extend(mirror.troubles);
+            troubles.extend(mirror.errors);
             self.diverged.extend(mirror.diverged);
 
             for topic in mirror.topics {
@@ -167,13 +167,13 @@ impl Commands {
     }
 
     async fn tell(&mut self, broker: i32, request: &Request) -> bool {
-        let answer = self.ask(broker, request).await.map(|answer| answer.topics);
+        let answer = self.call(broker, request).await.map(|answer| answer.topics);
         let text = serde_json::to_string(request).expect("a request can be written");
         tracing::info!("OPERATOR sends {text} to broker {broker}: {answer:?}");
         answer.is_ok()
     }
 
-    async fn ask(&mut self, broker: i32, request: &Request) -> Result<Answer, String> {
+    async fn call(&mut self, broker: i32, request: &Request) -> Result<Response, String> {
         let body = serde_json::to_vec(request).expect("a request can be written");
         let answer = at(self.site, self.client.ask_own(broker, KEY, &body)).await.map_err(|error| error.to_string())?;
         let (code, rest) = answer.split_first_chunk().expect("an answer has an error code");

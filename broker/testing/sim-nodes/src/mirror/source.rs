@@ -80,7 +80,7 @@ pub(super) async fn delete_below(client: &mut Client, offset: i64) {
     let row = DeleteRecordsPartition::default().with_offset(offset);
     let topic = DeleteRecordsTopic::default().with_name(client.topic_name()).with_partitions(vec![row]);
     let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
-    let answer: Option<DeleteRecordsResponse> = client.ask_leader(0, ApiKey::DeleteRecords, 2, &request).await;
+    let answer: Option<DeleteRecordsResponse> = client.call_leader(0, ApiKey::DeleteRecords, 2, &request).await;
     tracing::info!("records are deleted: {:?}", answer.map(|it| it.topics));
 }
 

@@ -68,7 +68,7 @@ impl Operator {
         let end = process::now() + up_to(FULL_MAX).min(self.cluster.trouble_left());
         let fill_again = Duration::from_millis(*FILL_AGAIN_MS.choose(&mut rand::rng()).expect("there are two"));
         while process::now() < end {
-            disk.leave_room(Some(0));
+            disk.limit_free_space(Some(0));
             sleep(fill_again).await;
             let is_calm = self.all().into_iter().flat_map(trouble::of).eq([Trouble::Accident(host::of(id))]);
             for index in 0..PARTITIONS {
@@ -84,7 +84,7 @@ impl Operator {
                 assert!(!is_late, "the full disk of broker {id} keeps tiered records of {TOPIC}-{index}");
             }
         }
-        disk.leave_room(None);
+        disk.limit_free_space(None);
         // The metadata log's reserve may be used up.
         if let Some((complaint, _down)) = self.cluster.machine(id).take_complaint() {
             assert!(complaint.contains("no storage space"), "node {id} ends on a full disk: {complaint}");

@@ -40,7 +40,7 @@ pub(super) async fn write(client: &mut Client, broker: i32, cases: &[Case], batc
         request.topic_data.push(TopicProduceData::default().with_name(name).with_partition_data(rows));
     }
 
-    let response: ProduceResponse = client.ask(broker, ApiKey::Produce, 9, &request).await.unwrap_or_default();
+    let response: ProduceResponse = client.call(broker, ApiKey::Produce, 9, &request).await.unwrap_or_default();
     let offset = |case: &Case| {
         let topic = response.responses.iter().find(|topic| topic.name.as_str() == case.topic.name)?;
         let row = topic.partition_responses.iter().find(|row| row.index == case.index)?;
@@ -61,7 +61,7 @@ pub(super) async fn read(client: &mut Client, broker: i32, mut readings: Vec<(Ca
         request.topics.push(FetchTopic::default().with_topic(TopicName(topic.name.into())).with_partitions(rows));
     }
 
-    let response: FetchResponse = client.ask(broker, ApiKey::Fetch, 11, &request).await.unwrap_or_default();
+    let response: FetchResponse = client.call(broker, ApiKey::Fetch, 11, &request).await.unwrap_or_default();
     for (case, reading) in &mut readings {
         reading.is_at_end = false;
         let topics = response.responses.iter().filter(|topic| topic.topic.as_str() == case.topic.name);

@@ -10,7 +10,7 @@ use milena_integrity::recovery::{Plan, Way};
 use milena_metrics::verification::{self, Verdict, Verification};
 use milena_protocol::TopicPartition;
 use milena_storage::log_dir::OffsetCheckpoint;
-use milena_storage::repair::DamagedLog;
+use milena_storage::repair::CorruptLog;
 use milena_storage::{Descriptors, LogDir};
 use tokio::time::sleep;
 
@@ -22,7 +22,7 @@ use crate::process;
 impl Sweep {
     /// Plans for each partition that the product lists as waiting, and takes one step for it.
     pub(super) async fn follow_advice(&mut self, phase: Phase) {
-        let Some(Response::Waiting(topics)) = self.ask(&Request::List).await else { return };
+        let Some(Response::Waiting(topics)) = self.call(&Request::List).await else { return };
         let mut waiting = self.unjudged();
         waiting.retain(|at| {
             let Case { topic, index, .. } = &self.cases[*at];
@@ -33,7 +33,7 @@ impl Sweep {
         for at in waiting {
             let Some(plan) = self.plan(at).await else { continue };
             match plan.way {
-                Way::Wait | Way::AskAgain(_) | Way::StartBrokers => {}
+                Way::Wait | Way::RequestAgain(_) | Way::StartBrokers => {}
                 Way::Elect(_) | Way::DeclareLost(_) => self.execute(at, plan, phase).await,
                 Way::RepairOffline(id) | Way::StopLeader { leader: id, .. } => stops.push((id, at, plan)),
                 Way::Compare | Way::RaiseVersion => self.report_waiting(&[at], "the advice does not fit"),
@@ -105,14 +105,14 @@ impl Sweep {
     }
 
     async fn plan(&mut self, at: usize) -> Option<Plan> {
-        let Response::Planned(state, plan) = self.ask(&request(&self.cases[at], None)).await? else { return None };
+        let Response::Planned(state, plan) = self.call(&request(&self.cases[at], None)).await? else { return None };
         tracing::info!("OPERATOR plans for {}: {plan:?} in {state:?}", self.cases[at]);
         self.stories[at].last_way = Some(plan.way);
         Some(plan)
     }
 
     async fn execute(&mut self, at: usize, plan: Plan, phase: Phase) {
-        let response = self.ask(&request(&self.cases[at], Some(plan.clone()))).await;
+        let response = self.call(&request(&self.cases[at], Some(plan.clone()))).await;
         tracing::info!("OPERATOR runs the plan for {}: {response:?}", self.cases[at]);
         if !matches!(response, Some(Response::Changed(..))) {
             self.note_consent(at, &plan, phase);
@@ -137,7 +137,7 @@ impl Sweep {
         let checkpointed = |checkpoint| log_dir.checkpointed(checkpoint, &partition);
         let known_end =
             checkpointed(OffsetCheckpoint::RecoveryPoint).max(checkpointed(OffsetCheckpoint::HighWatermark));
-        let log = DamagedLog {
+        let log = CorruptLog {
             disk: Arc::clone(log_dir.disk()),
             dir: Path::new(LOG_DIR).join(case.name()),
             known_end_offset: known_end.unwrap_or(0),
@@ -147,7 +147,7 @@ impl Sweep {
     }
 
     /// Asks any broker that serves, until the work has ended. Returns `None` without a response.
-    async fn ask(&mut self, request: &Request) -> Option<Response> {
+    async fn call(&mut self, request: &Request) -> Option<Response> {
         let broker = BROKERS.into_iter().find(|id| self.cluster.machine(*id).node().is_some())?;
         let body = serde_json::to_vec(request).expect("a request can be written");
         loop {

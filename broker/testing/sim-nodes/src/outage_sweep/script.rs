@@ -11,8 +11,8 @@ use std::path::Path;
 use bytes::Bytes;
 use milena_protocol::record_batch::{BatchView, batches, set_base_offset, set_leader_epoch};
 use milena_protocol::records::{BatchBuilder, records};
-use milena_storage::aside;
 use milena_storage::disk::{Disk, SimDisk};
+use milena_storage::quarantine;
 
 use super::cases::{Case, State};
 use crate::{files, process, volume};
@@ -124,7 +124,7 @@ pub(super) fn damage(disk: &SimDisk, case: &Case, broker: i32, state: State) {
 
 /// The records of a partition that a broker has quarantined.
 pub(super) fn quarantined(disk: &SimDisk, case: &Case) -> Vec<(i64, Record)> {
-    let mut found = aside::list(disk, Path::new(LOG_DIR)).expect("the disk works");
+    let mut found = quarantine::list(disk, Path::new(LOG_DIR)).expect("the disk works");
     found.retain(|aside| aside.partition.as_ref().is_some_and(|partition| partition.to_string() == case.name()));
     let files = found.into_iter().flat_map(|aside| aside.segments);
     files.flat_map(|file| parse(&disk.read(&file).unwrap_or_default())).collect()

@@ -107,22 +107,22 @@ impl Member<'_> {
                 continue;
             };
 
-            self.ask(broker, Step::Fetch).await;
+            self.call(broker, Step::Fetch).await;
             if self.is_calm() {
-                self.ask(broker, Step::Acknowledge).await;
+                self.call(broker, Step::Acknowledge).await;
                 continue;
             }
             sleep(world.client_pause(PAUSE_MS_MAX)).await;
             let holds_records = self.sessions.get(&broker).is_some_and(|session| session.held.len() > 2);
             if holds_records && rand::random_ratio(1, 10) && faults::isolate_once(&self.group.cluster, broker) {
-                self.ask(broker, Step::Acknowledge).await;
+                self.call(broker, Step::Acknowledge).await;
             }
             match rand::random_range(0..100) {
                 0 => return tracing::info!("{} dies", self.id),
                 1 => return self.leave().await,
                 2 => sleep(up_to(lock_duration(world) * 3)).await,
-                3..15 => self.ask(broker, Step::Close).await,
-                15..70 => self.ask(broker, Step::Acknowledge).await,
+                3..15 => self.call(broker, Step::Close).await,
+                15..70 => self.call(broker, Step::Acknowledge).await,
                 // The next fetch from this broker has the acknowledgements.
                 _ => {}
             }
@@ -131,7 +131,7 @@ impl Member<'_> {
 
     async fn leave(mut self) {
         for broker in self.sessions.keys().copied().collect::<Vec<_>>() {
-            self.ask(broker, Step::Close).await;
+            self.call(broker, Step::Close).await;
         }
         self.epoch = FINAL_EPOCH;
         self.heartbeat().await;
@@ -174,7 +174,7 @@ impl Member<'_> {
     }
 
     /// Sends one request of a session, and tells the ledger what came of it.
-    async fn ask(&mut self, broker: i32, step: Step) {
+    async fn call(&mut self, broker: i32, step: Step) {
         let is_led = |partition: &i32| self.fetches.leader(*partition) == Some(broker);
         let wanted: BTreeSet<i32> = self.partitions.iter().copied().filter(is_led).collect();
         let mut session = match self.sessions.remove(&broker) {
@@ -302,12 +302,12 @@ impl Member<'_> {
                 }],
                 ..ShareFetchRequest::default()
             };
-            return self.fetches.ask(broker, ApiKey::ShareFetch, VERSION, &request).await;
+            return self.fetches.call(broker, ApiKey::ShareFetch, VERSION, &request).await;
         }
 
         let request = ShareAcknowledgeRequest { group_id, member_id, share_session_epoch, is_renew_ack: false, topics };
         let answer: ShareAcknowledgeResponse =
-            self.fetches.ask(broker, ApiKey::ShareAcknowledge, VERSION, &request).await?;
+            self.fetches.call(broker, ApiKey::ShareAcknowledge, VERSION, &request).await?;
         let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions).map(|row| FetchedPartition {
             partition_index: row.partition_index,
             acknowledge_error_code: row.error_code,

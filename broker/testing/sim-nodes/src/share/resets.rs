@@ -75,14 +75,14 @@ impl Group {
         let partition = AlterShareGroupOffsetsRequestPartition::default().with_start_offset(offset);
         let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(self.client.topic_name());
         let request = AlterShareGroupOffsetsRequest::default().with_group_id(self.id());
-        let response = self.ask(&request.with_topics(vec![topic.with_partitions(vec![partition])])).await?;
+        let response = self.call(&request.with_topics(vec![topic.with_partitions(vec![partition])])).await?;
         let code = response.responses.first()?.partitions.first()?.error_code;
         assert!(code != ResponseError::FencedStateEpoch.code(), "the share group {} has a deleted state", self.name);
         (response.error_code == 0 && code == 0).then_some(())
     }
 
     async fn delete(&mut self) -> Option<()> {
-        let response = self.ask(&DeleteGroupsRequest::default().with_groups_names(vec![self.id()])).await?;
+        let response = self.call(&DeleteGroupsRequest::default().with_groups_names(vec![self.id()])).await?;
         (response.results.first()?.error_code == 0).then_some(())
     }
 
@@ -90,12 +90,12 @@ impl Group {
         let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(self.client.topic_name());
         let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(self.id());
         let groups = vec![group.with_topics(Some(vec![topic.with_partitions(vec![0])]))];
-        let response = self.ask(&DescribeShareGroupOffsetsRequest::default().with_groups(groups)).await?;
+        let response = self.call(&DescribeShareGroupOffsetsRequest::default().with_groups(groups)).await?;
         let partition = response.groups.first()?.topics.first()?.partitions.first()?;
         (partition.error_code == 0).then_some(partition.start_offset)
     }
 
-    async fn ask<R: Request>(&mut self, request: &R) -> Option<R::Response> {
+    async fn call<R: Request>(&mut self, request: &R) -> Option<R::Response> {
         self.client.ask_coordinator(Coordinator::Group, self.name, R::KEY.try_into().ok()?, 0, request).await
     }
 

@@ -1,6 +1,6 @@
 //! A broker as a follower: one fetch after the other.
 
-use milena_partition_core::{FetchAnswer, FetchRow, FetchedBatches, FollowerAction, FollowerFetch};
+use milena_partition_core::{FetchOutcome, FetchedBatches, FetchedPartition, FollowerAction, FollowerFetch};
 use milena_storage::Replicated;
 
 use super::Process;
@@ -37,10 +37,10 @@ impl Process {
         self.fetch.take_if(|(sent, _)| connection == self.fetch_connection && sent == fetch).is_some()
     }
 
-    pub(super) fn on_fetch_answer(
+    pub(super) fn on_fetch_response(
         &mut self,
         fetch: &FollowerFetch,
-        mut answer: FetchAnswer,
+        mut answer: FetchOutcome,
         records: Payload,
         contents: &mut Contents,
         world: &mut World,
@@ -48,14 +48,14 @@ impl Process {
         // Bytes that are no batches were overtaken by a truncation while the leader sent them.
         let Some(bytes) = records.arrive() else { return };
         let Ok(replicated) = Replicated::new(&bytes) else { return };
-        if let FetchAnswer::Records { batches, .. } = &mut answer {
+        if let FetchOutcome::Records { batches, .. } = &mut answer {
             *batches = FetchedBatches::of(&replicated);
             self.forgets_epoch = batches.is_none() && world.has(Planted::ForgetLastFetchedEpoch);
         }
         let opened = self.run(world, |core, log, context| {
             let reader = log.reader();
-            let row = FetchRow::new(fetch.position(), answer, &bytes);
-            core.on_fetch_answer(row, false, |epoch| reader.end_offset_for_epoch(epoch), context)
+            let row = FetchedPartition::new(fetch.position(), answer, &bytes);
+            core.on_fetch_response(row, false, |epoch| reader.end_offset_for_epoch(epoch), context)
         });
         let Some((action, bytes)) = opened else { return };
         if world.profile.is_tiered && self.restarts_from_tier(action, contents, world) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_protocol::record_batch::{BATCH_HEADER_BYTES, batches};
 use milena_protocol::{Offset, Timestamp};
-use milena_storage::scrub::{Aim, Mending, Method, Question};
+use milena_storage::scrub::{Aim, Method, Question, SegmentRepair};
 use milena_storage::{LogConfig, LogReader, Replacement};
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -44,21 +44,21 @@ impl Broker {
         self.disk.set_bytes(&path, &damaged);
 
         let question = Question { offsets: base_offset..end, method: Method::Batches, secret: [1, 2] };
-        let found = reader.digest(&question, 0, &mut |_| true).map_err(|error| error.to_string())?.damage;
+        let found = reader.digest(&question, 0, &mut |_| true).map_err(|error| error.to_string())?.corruptions;
         if !found.iter().map(|damage| damage.base_offset).eq([base_offset]) {
             return Err(format!("broker {} has damage in {}, and finds {found:?}", self.id, path.display()));
         }
-        let mut aim = Some(Aim::Damage(base_offset));
+        let mut aim = Some(Aim::Corruption(base_offset));
         while let Some(next) = aim {
-            let Some(mut mending) = build(&reader, next, sources, log_config(world), world.now) else {
+            let Some(mut repair) = build(&reader, next, sources, log_config(world), world.now) else {
                 self.disk.set_bytes(&path, &sound);
                 return Ok(());
             };
-            match process.log.mend(&mut mending).expect("the disk is sound") {
+            match process.log.repair(&mut repair).expect("the disk is sound") {
                 Replacement::Done(deletion) => deletion.execute(&self.disk).expect("the disk is sound"),
                 Replacement::Outdated => unreachable!("nothing happens during a mending"),
             }
-            world.note(format_args!("broker {} has healed {:?}", self.id, mending.mended()));
+            world.note(format_args!("broker {} has healed {:?}", self.id, repair.summary()));
             let gaps = reader.digest(&question, 0, &mut |_| true).map_err(|error| error.to_string())?.gaps;
             aim = gaps.first().map(|offset| Aim::Gaps(*offset));
         }
@@ -88,22 +88,28 @@ fn damage(sound: &[u8], may_leave_hole: bool, world: &mut World) -> Option<Vec<u
     Some(bytes)
 }
 
-fn build(reader: &LogReader, aim: Aim, sources: &[Source], config: Arc<LogConfig>, now: Timestamp) -> Option<Mending> {
+fn build(
+    reader: &LogReader,
+    aim: Aim,
+    sources: &[Source],
+    config: Arc<LogConfig>,
+    now: Timestamp,
+) -> Option<SegmentRepair> {
     let mut pace = |_| true;
-    let mut mending = Mending::plan(reader, aim, config, now, &mut pace).expect("it is closed");
-    while let Some(wanted) = mending.advance(&mut pace).expect("the disk is sound") {
+    let mut repair = SegmentRepair::plan(reader, aim, config, now, &mut pace).expect("it is closed");
+    while let Some(wanted) = repair.advance(&mut pace).expect("the disk is sound") {
         let mut pieces = sources.iter().map(|(source, high_watermark)| {
             source.piece(&wanted, *high_watermark, PIECE_BYTES, &mut pace).expect("the source is sound")
         });
         match pieces.find(|piece| piece.end_offset > wanted.offsets.start) {
-            Some(piece) => mending.fill(&piece).expect("the piece fits"),
-            None if mending.pass_over() => {}
+            Some(piece) => repair.fill(&piece).expect("the piece fits"),
+            None if repair.pass_over() => {}
             None => {
-                mending.abandon();
+                repair.abandon();
                 return None;
             }
         }
     }
-    mending.finish(reader, &topic_partition()).expect("the disk is sound");
-    Some(mending)
+    repair.finish(reader, &topic_partition()).expect("the disk is sound");
+    Some(repair)
 }

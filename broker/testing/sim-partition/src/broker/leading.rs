@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::BytesMut;
-use milena_partition_core::{AckWait, FetchAnswer, FollowerFetch, Published, ReadPosition, Refusal, read_position};
+use milena_partition_core::{
+    AccessError, AckWait, FetchOutcome, FollowerFetch, Published, ReadPosition, read_position,
+};
 use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::error::ProducerStateError;
@@ -231,16 +233,16 @@ impl Process {
             }
             Ok(ReadPosition::Diverges(end)) => {
                 world.history.note_divergence(fetch.fetch_offset, log_start_offset);
-                (Ok(FetchAnswer::Diverging(end)), Payload::Nothing)
+                (Ok(FetchOutcome::Diverging(end)), Payload::Nothing)
             }
-            Err(Refusal::OffsetOutOfRange) => {
+            Err(AccessError::OffsetOutOfRange) => {
                 let log_end_offset = self.log.log_end_offset();
-                (Ok(FetchAnswer::OutOfRange { log_start_offset, log_end_offset }), Payload::Nothing)
+                (Ok(FetchOutcome::OutOfRange { log_start_offset, log_end_offset }), Payload::Nothing)
             }
             Err(refusal) => (Err(refusal), Payload::Nothing),
         };
         let mut last = records.last_batch();
-        let answer = Message::FetchAnswer { fetch: *fetch, answer, records };
+        let answer = Message::FetchOutcome { fetch: *fetch, answer, records };
         world.send(Address::Broker(self.id), from, connection, answer);
 
         while let Some(header) = last.filter(|_| world.random.random_bool(SEND_AHEAD)) {
@@ -252,11 +254,14 @@ impl Process {
     }
 
     /// What a follower gets whose log agrees with this one up to `offset`.
-    fn row_at(&self, offset: Offset, world: &mut World) -> (FetchAnswer, Payload) {
+    fn row_at(&self, offset: Offset, world: &mut World) -> (FetchOutcome, Payload) {
         let Published { high_watermark, cleaned_everywhere, .. } = self.core.published();
         let (records, gap_end) = self.read(offset, self.log.log_end_offset(), world);
         let log_start_offset = self.log.log_start_offset();
-        (FetchAnswer::Records { batches: None, high_watermark, log_start_offset, gap_end, cleaned_everywhere }, records)
+        (
+            FetchOutcome::Records { batches: None, high_watermark, log_start_offset, gap_end, cleaned_everywhere },
+            records,
+        )
     }
 
     /// The batches from `offset` on, and the offset of the first one.
@@ -290,7 +295,7 @@ impl Process {
         offset: Offset,
         last_fetched_epoch: LeaderEpoch,
         world: &mut World,
-    ) -> Result<ReadAnswer, Refusal> {
+    ) -> Result<ReadAnswer, AccessError> {
         let published = self.core.published();
         published.check_leader(leader_epoch)?;
         let reader = self.log.reader();
@@ -301,7 +306,7 @@ impl Process {
         let epoch_end = reader.end_offset_for_epoch(last_fetched_epoch);
         let position = read_position(offset, last_fetched_epoch, reader.log_start_offset(), epoch_end)?;
         if last_fetched_epoch == NO_LEADER_EPOCH && offset > reader.log_end_offset() {
-            return Err(Refusal::OffsetOutOfRange);
+            return Err(AccessError::OffsetOutOfRange);
         }
         let mut answer =
             ReadAnswer { latest_offset: published.latest_offset().ok(), diverges_at: None, records: Bytes::default() };

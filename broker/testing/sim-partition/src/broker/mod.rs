@@ -250,13 +250,13 @@ impl Broker {
             Message::Fetch { fetch, high_watermark } => {
                 process.on_fetch(from, connection, &fetch, high_watermark, world);
             }
-            Message::FetchAnswer { fetch, answer, records } if process.takes_answer(connection, &fetch) => {
+            Message::FetchOutcome { fetch, answer, records } if process.takes_answer(connection, &fetch) => {
                 // A refusal ends when newer metadata arrives here or there.
                 let Ok(answer) = answer else { return };
-                process.on_fetch_answer(&fetch, answer, records, contents, world);
+                process.on_fetch_response(&fetch, answer, records, contents, world);
             }
             Message::RowAhead { fetch, answer, records } if connection == process.fetch_connection => {
-                process.on_fetch_answer(&fetch, answer, records, contents, world);
+                process.on_fetch_response(&fetch, answer, records, contents, world);
             }
             Message::Produce { batch, acks, records } => {
                 process.on_produce(from, connection, batch, acks, &records.0, contents, world);
@@ -270,7 +270,7 @@ impl Broker {
             | Message::AlterPartition { .. }
             | Message::ReportLog { .. }
             | Message::ChangeTier(_)
-            | Message::FetchAnswer { .. }
+            | Message::FetchOutcome { .. }
             | Message::RowAhead { .. }
             | Message::ProduceAnswer { .. }
             | Message::ReadAnswer { .. } => {}

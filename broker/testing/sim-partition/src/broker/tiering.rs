@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use milena_metadata::decide::{ChangeTier, TierChange};
 use milena_metadata::record::{Tier, TierRecord};
-use milena_partition_core::{FollowerAction, Refusal};
+use milena_partition_core::{AccessError, FollowerAction};
 use milena_protocol::Offset;
 use milena_storage::Reason;
 use milena_storage::batch_headers;
@@ -113,15 +113,15 @@ impl Process {
     }
 
     /// The batches of a chunk from an offset below the local start on.
-    pub(super) fn read_tier(&self, offset: Offset, world: &mut World) -> Result<Bytes, Refusal> {
+    pub(super) fn read_tier(&self, offset: Offset, world: &mut World) -> Result<Bytes, AccessError> {
         let tier = tier(&self.image);
         if offset < tier.start {
-            return Err(Refusal::OffsetOutOfRange);
+            return Err(AccessError::OffsetOutOfRange);
         }
         let failure = if world.has(Planted::SkipUnreadableTier) {
-            Refusal::OffsetOutOfRange
+            AccessError::OffsetOutOfRange
         } else {
-            Refusal::OffsetNotAvailable
+            AccessError::OffsetNotAvailable
         };
         let (segment, index) = segment_of(&tier, offset, world).ok_or(failure)?;
         let chunk = world.store.objects.get(&segment.id.object(Kind::Chunk(index.chunk_of(offset)))).ok_or(failure)?;

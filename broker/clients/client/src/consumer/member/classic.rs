@@ -45,7 +45,7 @@ impl Member {
                 .with_generation_id(self.epoch)
                 .with_member_id(self.id.clone())
                 .with_group_instance_id(self.instance_id());
-            match self.ask(client, Duration::ZERO, |_| request).await?.error_code {
+            match self.call(client, Duration::ZERO, |_| request).await?.error_code {
                 REBALANCE_IN_PROGRESS => self.must_join = true,
                 code => check(code, None)?,
             }
@@ -67,7 +67,7 @@ impl Member {
             ..3 => request.with_member_id(id),
             _ => request.with_members(vec![MemberIdentity::default().with_member_id(id)]),
         };
-        check(self.ask(client, Duration::ZERO, request).await?.error_code, None)
+        check(self.call(client, Duration::ZERO, request).await?.error_code, None)
     }
 
     async fn join(&mut self, client: &mut Client) -> Result<Assignment, Error> {
@@ -85,7 +85,7 @@ impl Member {
             .with_group_instance_id(self.instance_id())
             .with_protocol_type(text(PROTOCOL_TYPE))
             .with_protocols(protocols.collect());
-        let mut joined = self.ask(client, wait, |_| request).await?;
+        let mut joined = self.call(client, wait, |_| request).await?;
         if !joined.member_id.is_empty() {
             self.id = joined.member_id.clone();
         }
@@ -99,7 +99,7 @@ impl Member {
             .with_protocol_type(Some(text(PROTOCOL_TYPE)))
             .with_protocol_name(joined.protocol_name)
             .with_assignments(if joined.skip_assignment { Vec::new() } else { assignments });
-        let synced = self.ask(client, wait, |_| request).await?;
+        let synced = self.call(client, wait, |_| request).await?;
         check(synced.error_code, None)?;
         (self.epoch, self.must_join) = (joined.generation_id, false);
         Ok(assigned(synced.assignment).into_iter().flatten().collect())

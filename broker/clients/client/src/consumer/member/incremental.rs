@@ -39,7 +39,7 @@ impl Member {
             .with_subscribed_topic_names(Some(self.topics.iter().map(|topic| topic_name(topic)).collect()))
             .with_server_assignor(self.config.remote_assignor.as_deref().map(text))
             .with_topic_partitions(Some(owned.collect()));
-        let answer = self.ask(client, Duration::ZERO, |_| request).await?;
+        let answer = self.call(client, Duration::ZERO, |_| request).await?;
         check(answer.error_code, answer.error_message.as_ref())?;
         self.epoch = answer.member_epoch;
         self.next_heartbeat = Instant::now() + Duration::from_millis(answer.heartbeat_interval_ms.max(0) as u64);
@@ -52,7 +52,7 @@ impl Member {
 
     pub(super) async fn leave_incremental(&mut self, client: &mut Client) -> Result<(), Error> {
         let request = self.heartbeat(if self.config.instance_id.is_some() { LEAVES_FOR_A_WHILE } else { LEAVES });
-        check(self.ask(client, Duration::ZERO, |_| request).await?.error_code, None)
+        check(self.call(client, Duration::ZERO, |_| request).await?.error_code, None)
     }
 
     /// Takes the target's partitions as far as the names of their topics are known. The next heartbeat confirms it.

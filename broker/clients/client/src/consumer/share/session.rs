@@ -94,7 +94,7 @@ impl Session {
             topics,
             ..ShareFetchRequest::default()
         };
-        let answer = self.link.ask(i16::MAX, config.fetch_wait, |_| request).await?;
+        let answer = self.link.call(i16::MAX, config.fetch_wait, |_| request).await?;
         check_text(answer.error_code, answer.error_message.as_deref())?;
 
         self.epoch = epoch.checked_add(1).unwrap_or(1);
@@ -119,7 +119,7 @@ impl Session {
             is_renew_ack: false,
             topics,
         };
-        let answer = self.link.ask(i16::MAX, Duration::ZERO, |_| request).await?;
+        let answer = self.link.call(i16::MAX, Duration::ZERO, |_| request).await?;
         check_text(answer.error_code, answer.error_message.as_deref())?;
 
         // The records of a refused acknowledgement come again, so the consumer can go on.

@@ -84,7 +84,7 @@ async fn ask<R: Request + Clone>(
 ) -> Result<R::Response, Error> {
     let to = if client.servers() == Servers::Controllers { To::Controller } else { To::Any };
     let attempt = async |client: &mut Client| {
-        let answer = client.ask(to, |_| request.clone()).await?;
+        let answer = client.call(to, |_| request.clone()).await?;
         verdict(&answer).map(|()| answer)
     };
     client.operation(name, attempt).await

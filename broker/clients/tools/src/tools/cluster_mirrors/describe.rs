@@ -170,26 +170,26 @@ pub(super) fn problems(mirror: &Mirror) -> Vec<String> {
     let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed);
     let failed = failed.map(|topic| format!("{}: {}", topic.name, topic.reason.as_deref().unwrap_or(UNKNOWN)));
 
-    let of_mirror = mirror.troubles.iter().map(|trouble| {
-        let group = trouble.group.as_ref().map(|group| format!("group {group}"));
-        (trouble.topic.clone().or(group), &*trouble.message)
+    let of_mirror = mirror.errors.iter().map(|error| {
+        let group = error.group.as_ref().map(|group| format!("group {group}"));
+        (error.topic.clone().or(group), &*error.message)
     });
     let of_partitions = rows(&mirror.topics).filter_map(|(topic, partition)| {
-        let message = partition.progress.as_ref()?.trouble.as_deref()?;
+        let message = partition.progress.as_ref()?.error.as_deref()?;
         Some((Some(format!("{}-{}", topic.name, partition.index)), message))
     });
     let mut subjects: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (subject, message) in of_mirror.chain(of_partitions) {
         subjects.entry(message).or_default().extend(subject);
     }
-    let mut troubles: Vec<(&str, Vec<String>)> = subjects.into_iter().collect();
-    troubles.sort_by_key(|(_, subjects)| !subjects.is_empty());
-    let troubles = troubles.into_iter().map(|(message, subjects)| match &subjects[..] {
+    let mut errors: Vec<(&str, Vec<String>)> = subjects.into_iter().collect();
+    errors.sort_by_key(|(_, subjects)| !subjects.is_empty());
+    let errors = errors.into_iter().map(|(message, subjects)| match &subjects[..] {
         [] => message.to_owned(),
         [subject] => format!("{subject}: {message}"),
         [subject, others @ ..] => format!("{subject} and {} more: {message}", others.len()),
     });
-    [section("Failed topics:", failed), section("Errors:", troubles)].concat()
+    [section("Failed topics:", failed), section("Errors:", errors)].concat()
 }
 
 /// What the mirror has not seen. A reason appears once for each subject, with the first thing that it concerns.
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn many_partitions_fit_on_a_few_screens() {
-        let progress = (0..10_000).map(|lag| Some(Progress { trouble: Some("No route.".to_owned()), ..behind(lag) }));
+        let progress = (0..10_000).map(|lag| Some(Progress { error: Some("No route.".to_owned()), ..behind(lag) }));
         let lines = lines(&mirror(progress.collect()));
         assert!(lines.len() < 120 && lines[5].starts_with("t     9999 "), "{lines:#?}");
         assert!(lines.iter().any(|line| line == "  t-0 and 9999 more: No route."), "{lines:#?}");

@@ -63,7 +63,7 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
 
     let logs = read_logs(&mut session.client, &topics).await;
     let offsets = Box::pin(offsets_of_groups(&mut session.client, &topics)).await;
-    session.say(plan(&topics, &logs, mirror.sets_aside));
+    session.say(plan(&topics, &logs, mirror.quarantines));
     session.say(offsets.unwrap_or_else(|error| vec![format!("The group offsets cannot be listed: {error}")]));
     let tiered = only_tiered(&logs);
     let is_tiered = |topic: &&Doomed| topic.was_own && tiered.iter().any(|(it, _)| it.topic == topic.name);
@@ -94,10 +94,10 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     for some in topics.chunks(TOPICS_PER_REQUEST) {
         let names: Vec<String> = some.iter().map(|topic| regex::escape(&topic.name)).collect();
         let (mirror, topics) = (session.name().to_owned(), vec![names.join("|")]);
-        session.ask(&Request::ChangeMirrorTopics { mirror, topics, change: Change::Recover }).await?;
+        session.call(&Request::ChangeMirrorTopics { mirror, topics, change: Change::Recover }).await?;
     }
     session.say([format!("Deleted the copy of {}.", counted(topics.len(), "topic"))]);
-    if mirror.sets_aside && logs.values().any(|log| log.local_start < log.offsets.end) {
+    if mirror.quarantines && logs.values().any(|log| log.local_start < log.offsets.end) {
         session.say([
             "The logs are quarantined, not erased. On the brokers listed above, \"milena storage aside\" lists and \
              exports them."
@@ -156,7 +156,7 @@ fn only_tiered(logs: &Logs) -> BTreeSet<(&TopicPartition, i64)> {
 }
 
 /// What becomes of each partition. No line is left out.
-fn plan(topics: &[Doomed], logs: &Logs, sets_aside: bool) -> Vec<String> {
+fn plan(topics: &[Doomed], logs: &Logs, quarantines: bool) -> Vec<String> {
     let mut lines =
         vec!["This deletes the following topics on this cluster, with their configs and group offsets:".to_owned()];
     for topic in topics {
@@ -182,7 +182,7 @@ fn plan(topics: &[Doomed], logs: &Logs, sets_aside: bool) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if !sets_aside {
+    if !quarantines {
         lines.push(
             "A broker in this cluster runs an earlier release. It DELETES its logs of these topics instead of \
              quarantining them. Upgrade that broker first."
@@ -242,7 +242,7 @@ async fn offsets_of_groups(client: &mut Client, topics: &[Doomed]) -> Result<Vec
 async fn close_diverged(session: &mut Session<'_>, topics: &[Doomed]) -> Result<(), Error> {
     let diverged: Vec<String> = topics.iter().filter(|it| it.has_diverged).map(|topic| topic.name.clone()).collect();
     for some in diverged.chunks(TOPICS_PER_REQUEST) {
-        session.ask(&Request::FailDivergedTopics { mirror: session.name().to_owned(), topics: some.to_vec() }).await?;
+        session.call(&Request::FailDivergedTopics { mirror: session.name().to_owned(), topics: some.to_vec() }).await?;
     }
 
     let give_up = Instant::now() + PATIENCE;
@@ -269,9 +269,9 @@ async fn check_result(session: &mut Session<'_>, topics: &[Doomed]) -> Result<()
     let missing: BTreeSet<&str> =
         topics.iter().map(|topic| &*topic.name).filter(|name| !mirrored.contains(name)).collect();
     let refused: BTreeSet<&str> = mirror
-        .troubles
+        .errors
         .iter()
-        .filter_map(|trouble| trouble.topic.as_deref())
+        .filter_map(|error| error.topic.as_deref())
         .filter(|name| !mirrored.contains(name))
         .collect();
     if !refused.is_empty() {

@@ -2,7 +2,7 @@
 
 use milena_client::{
     Client, Error,
-    mirrors::{Answer, Change, Mirror, Request},
+    mirrors::{Change, Mirror, Request, Response},
     pattern::Pattern,
 };
 
@@ -52,14 +52,14 @@ impl Session<'_> {
         self.shell.flush();
     }
 
-    pub(super) async fn ask(&mut self, request: &Request) -> Result<Answer, Error> {
-        Box::pin(self.client.operation("clusterMirrors", async |client| client.ask_about_mirrors(request).await)).await
+    pub(super) async fn call(&mut self, request: &Request) -> Result<Response, Error> {
+        Box::pin(self.client.operation("clusterMirrors", async |client| client.call_mirror_api(request).await)).await
     }
 
     /// Changes the selected topics, and returns their names.
     pub(super) async fn change(&mut self, change: Change) -> Result<Vec<String>, Error> {
         let (mirror, topics) = (self.name().to_owned(), self.topics.texts.clone());
-        Ok(self.ask(&Request::ChangeMirrorTopics { mirror, topics, change }).await?.topics)
+        Ok(self.call(&Request::ChangeMirrorTopics { mirror, topics, change }).await?.topics)
     }
 
     /// The named mirror, or all.
@@ -70,7 +70,7 @@ impl Session<'_> {
         let mirrors = Box::pin(described).await?;
         if mirrors.is_empty() {
             // This fails if the broker cannot have any.
-            self.ask(&Request::DescribeClusterMirrors { mirror: name.clone() }).await?;
+            self.call(&Request::DescribeClusterMirrors { mirror: name.clone() }).await?;
             if let Some(name) = name {
                 return Err(refusal(format!("The mirror {name} does not exist.")));
             }
@@ -84,7 +84,7 @@ impl Session<'_> {
         for mirror in &mut mirrors {
             mirror.topics.retain(|topic| self.topics.matches(&topic.name));
             mirror.diverged.retain(|diverged| self.topics.matches(&diverged.topic));
-            mirror.troubles.retain(|trouble| trouble.topic.as_deref().is_none_or(|topic| self.topics.matches(topic)));
+            mirror.errors.retain(|error| error.topic.as_deref().is_none_or(|topic| self.topics.matches(topic)));
         }
         Ok(mirrors)
     }

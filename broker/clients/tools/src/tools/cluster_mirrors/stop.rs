@@ -185,7 +185,7 @@ fn stopped(how: &str, topics: &[Topic]) -> Vec<String> {
 /// Adds a line if a partition gets no answer of the source. A new partition has not asked yet.
 fn with_way_out(mut lines: Vec<String>, topics: &[Topic]) -> Vec<String> {
     let mut reported = rows(topics).filter(is_copied).filter_map(|(_, partition)| partition.progress.as_ref());
-    if reported.any(|it| it.lag_records.is_none() && (it.source_end.is_some() || it.trouble.is_some())) {
+    if reported.any(|it| it.lag_records.is_none() && (it.source_end.is_some() || it.error.is_some())) {
         lines.push(
             "If the source is permanently lost, run --stop --force. Records that are not yet copied are then lost."
                 .to_owned(),

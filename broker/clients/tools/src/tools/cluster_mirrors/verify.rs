@@ -118,7 +118,7 @@ fn select<'a>(
     findings: &mut Findings,
 ) -> Result<Vec<&'a Topic>, Error> {
     let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
-    for trouble in &mirror.troubles {
+    for trouble in &mirror.errors {
         if let Some(name) =
             trouble.topic.as_deref().filter(|name| session.topics.matches(name) && !mirrored.contains(name))
         {

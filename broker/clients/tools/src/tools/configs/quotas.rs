@@ -80,7 +80,7 @@ pub(super) async fn alter(client: &mut Client, entities: &[Entity], changes: &Ch
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
     client
         .operation("alterClientQuotas", async |client| {
-            let answer = client.ask(To::Controller, |_| request.clone()).await?;
+            let answer = client.call(To::Controller, |_| request.clone()).await?;
             answer
                 .entries
                 .iter()
@@ -107,7 +107,7 @@ pub(super) async fn of(client: &mut Client, entities: &[Entity]) -> Result<Vec<Q
         .with_components(entities.iter().map(component).collect())
         .with_strict(true);
     let answer = client.operation("describeClientQuotas", async |client| {
-        let answer = client.ask(To::Any, |_| request.clone()).await?;
+        let answer = client.call(To::Any, |_| request.clone()).await?;
         check(answer.error_code, answer.error_message.as_ref())?;
         Ok(answer.entries.unwrap_or_default())
     });

@@ -38,7 +38,7 @@ pub(super) async fn add(client: &mut Client, options: &Options, shell: &mut Shel
                 .with_voter_id(id)
                 .with_voter_directory_id(directory_id)
                 .with_listeners(listeners.clone());
-            let answer = client.ask(To::Controller, |_| request).await?;
+            let answer = client.call(To::Controller, |_| request).await?;
             check(answer.error_code, answer.error_message.as_ref())
         });
         done.await.map_err(End::of_class)?;

@@ -110,7 +110,7 @@ async fn start_move(client: &mut Client, replica: &Replica, dir: &str) -> Result
     let dir = AlterReplicaLogDir::default().with_path(text(dir)).with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
     let answer = client.operation("alterReplicaLogDirs", async |client| {
-        client.ask(To::Node(replica.broker), |_| request.clone()).await
+        client.call(To::Node(replica.broker), |_| request.clone()).await
     });
     let started = answer.await.and_then(|answer| {
         answer.results.iter().flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))

@@ -26,7 +26,7 @@ pub(super) fn details(Waiting { name, state, plan }: &Waiting) -> String {
     }
     match plan.way {
         // An election is no way out for a partition that has a leader.
-        Way::AskAgain(_) if state.leader.is_some() => {}
+        Way::RequestAgain(_) if state.leader.is_some() => {}
         Way::DeclareLost(id) if state.leader == Some(id) && !plan.start_first.is_empty() => {
             lines.push("The partition may lose its leader meanwhile, and then needs another plan.".to_owned());
         }
@@ -84,13 +84,13 @@ pub(super) fn outcome(name: &TopicPartition, response: &Response) -> String {
 
 /// Whether the plan's loss says anything about this way.
 fn has_loss(way: Way) -> bool {
-    !matches!(way, Way::Wait | Way::AskAgain(_) | Way::StartBrokers | Way::Compare)
+    !matches!(way, Way::Wait | Way::RequestAgain(_) | Way::StartBrokers | Way::Compare)
 }
 
 fn steps(TopicPartition { topic, partition }: &TopicPartition, way: Way) -> Option<String> {
     let step = match way {
         Way::Wait | Way::Elect(_) | Way::DeclareLost(_) | Way::StartBrokers => return None,
-        Way::AskAgain(id) => format!(
+        Way::RequestAgain(id) => format!(
             "If broker {id} runs an older release, upgrade it, or accept an unknown loss with: milena leader-election \
              --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {partition}"
         ),

@@ -122,7 +122,7 @@ async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Ve
             .with_topics(left)
             .with_response_partition_limit(limit)
             .with_cursor(place);
-        let answer = match client.ask(To::Any, |_| request).await {
+        let answer = match client.call(To::Any, |_| request).await {
             Err(error) if error.class.ends_with("UnsupportedVersionException") => {
                 return by_metadata(client, names).await;
             }
@@ -198,7 +198,7 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
     let requests: Vec<_> = requests.map(|some| DescribeConfigsRequest::default().with_resources(some)).collect();
     let mut rows = Vec::new();
     for request in requests {
-        rows.extend(client.ask(To::Any, |_| request).await?.results);
+        rows.extend(client.call(To::Any, |_| request).await?.results);
     }
     for row in rows {
         check(row.error_code, row.error_message.as_ref()).map_err(Error::at_once)?;
@@ -224,7 +224,7 @@ async fn add_changes(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
     let request = ListPartitionReassignmentsRequest::default()
         .with_timeout_ms(30_000)
         .with_topics(Some(topics.iter().map(all).collect()));
-    let answer = match client.ask(To::Controller, |_| request).await {
+    let answer = match client.call(To::Controller, |_| request).await {
         // Who may not see them still sees the topics.
         Err(error) if !error.is_retriable => return Ok(()),
         answer => answer?,

@@ -113,7 +113,7 @@ impl World {
         let Client { member, phase, .. } = &mut self.clients[index];
         let error_code = match *phase {
             Phase::Out => {
-                *phase = Phase::Joins(self.groups.ask(member.join()));
+                *phase = Phase::Joins(self.groups.submit(member.join()));
                 0
             }
             Phase::Joins(ticket) => match self.groups.take_join(ticket) {
@@ -123,7 +123,7 @@ impl World {
                     let parts = round_robin(&members);
                     let parts: Vec<_> = parts.iter().map(|(id, part)| (id.as_str(), &part[..])).collect();
                     let assignment = if response.skip_assignment { &[] } else { &parts[..] };
-                    self.clients[index].phase = Phase::Syncs(self.groups.ask(member.sync(assignment)));
+                    self.clients[index].phase = Phase::Syncs(self.groups.submit(member.sync(assignment)));
                     return;
                 }
                 Some(response) => {
@@ -164,8 +164,8 @@ impl World {
     fn repeat(&mut self, index: usize) {
         let Client { member, phase, .. } = &mut self.clients[index];
         match phase {
-            Phase::Joins(ticket) if !member.id.is_empty() => *ticket = self.groups.ask(member.join()),
-            Phase::Syncs(ticket) if !member.leads => *ticket = self.groups.ask(member.sync(&[])),
+            Phase::Joins(ticket) if !member.id.is_empty() => *ticket = self.groups.submit(member.join()),
+            Phase::Syncs(ticket) if !member.leads => *ticket = self.groups.submit(member.sync(&[])),
             _ => {}
         }
     }

@@ -44,12 +44,12 @@ fn stable(groups: &mut Groups, count: usize) -> Vec<Member> {
 fn a_new_member_is_told_its_id_first_and_joins_with_it() {
     let mut groups = groups();
     let mut member = Member::new("group", &["topic"]);
-    let ticket = groups.ask(member.join());
+    let ticket = groups.submit(member.join());
     let response = groups.take_join(ticket).unwrap();
     assert_eq!(response.error_code, MEMBER_ID_REQUIRED);
     assert!(response.member_id.starts_with("client-"), "{}", response.member_id.as_str());
     member.id = response.member_id.to_string();
-    let ticket = groups.ask(member.join());
+    let ticket = groups.submit(member.join());
     assert!(groups.take_join(ticket).is_none(), "the first rebalance waits for others");
     groups.advance(3_000);
     let response = groups.take_join(ticket).unwrap();
@@ -61,7 +61,7 @@ fn a_new_member_is_told_its_id_first_and_joins_with_it() {
 #[test]
 fn clients_before_version_4_join_without_the_detour() {
     let mut groups = groups();
-    let ticket = groups.ask(Member::new("group", &["topic"]).with_version(3).join());
+    let ticket = groups.submit(Member::new("group", &["topic"]).with_version(3).join());
     groups.advance(3_000);
     assert_eq!(groups.take_join(ticket).unwrap().error_code, 0);
 }
@@ -70,10 +70,10 @@ fn clients_before_version_4_join_without_the_detour() {
 fn an_id_that_is_not_used_in_time_is_worthless() {
     let mut groups = groups();
     let mut member = Member::new("group", &["topic"]);
-    let ticket = groups.ask(member.join());
+    let ticket = groups.submit(member.join());
     member.id = groups.take_join(ticket).unwrap().member_id.to_string();
     groups.advance(10_000);
-    let ticket = groups.ask(member.join());
+    let ticket = groups.submit(member.join());
     assert_eq!(groups.take_join(ticket).unwrap().error_code, UNKNOWN_MEMBER_ID);
 }
 
@@ -82,7 +82,7 @@ fn ids_that_nobody_uses_end_together() {
     let mut groups = groups();
     for _ in 0..10 {
         groups.advance(100);
-        groups.ask(Member::new("group", &["topic"]).join());
+        groups.submit(Member::new("group", &["topic"]).join());
     }
     assert_eq!(groups.shard.deadline(), Some(11_000));
     groups.advance(10_000);
@@ -130,14 +130,14 @@ fn a_follower_waits_for_the_leaders_assignment() {
         member.joined(&groups.take_join(ticket).unwrap());
     }
     members.sort_by_key(|member| !member.leads);
-    let follower = groups.ask(members[1].sync(&[]));
+    let follower = groups.submit(members[1].sync(&[]));
     assert!(groups.take_sync(follower).is_none());
     assert_eq!(groups.heartbeat(&members[1]).error_code, 0, "waiting is no rebalance");
-    let leader = groups.ask(members[0].sync(&[(&members[1].id, b"work")]));
+    let leader = groups.submit(members[0].sync(&[(&members[1].id, b"work")]));
     assert_eq!(groups.take_sync(leader).unwrap().assignment, "", "the leader forgot itself");
     let response = groups.take_sync(follower).unwrap();
     assert_eq!((response.assignment, response.protocol_type.as_deref()), ("work".into(), Some("consumer")));
-    let again = groups.ask(members[1].sync(&[]));
+    let again = groups.submit(members[1].sync(&[]));
     assert_eq!(groups.take_sync(again).unwrap().assignment, "work");
 }
 
@@ -149,10 +149,10 @@ fn a_newcomer_makes_all_join_again() {
     let newcomer_joins = groups.begin_join(&mut newcomer);
     for member in &members {
         assert_eq!(groups.heartbeat(member).error_code, REBALANCE_IN_PROGRESS);
-        let sync = groups.ask(member.sync(&[]));
+        let sync = groups.submit(member.sync(&[]));
         assert_eq!(groups.take_sync(sync).unwrap().error_code, REBALANCE_IN_PROGRESS);
     }
-    let tickets: Vec<_> = members.iter_mut().map(|member| groups.ask(member.join())).collect();
+    let tickets: Vec<_> = members.iter_mut().map(|member| groups.submit(member.join())).collect();
     for ticket in tickets.into_iter().chain([newcomer_joins]) {
         assert_eq!(groups.take_join(ticket).unwrap().generation_id, 2, "no delay: all have joined");
     }
@@ -164,7 +164,7 @@ fn who_does_not_join_again_in_time_is_dropped() {
     let members = stable(&mut groups, 2);
     let mut newcomer = Member::new("group", &["topic"]);
     let newcomer_joins = groups.begin_join(&mut newcomer);
-    let rejoins = groups.ask(members[0].join());
+    let rejoins = groups.submit(members[0].join());
     for _ in 0..59 {
         groups.advance(1_000);
         assert_eq!(groups.heartbeat(&members[1]).error_code, REBALANCE_IN_PROGRESS);
@@ -184,13 +184,13 @@ fn everybody_hears_that_an_assignment_is_too_large_and_the_group_begins_anew() {
     if members[1].leads {
         members.swap(0, 1);
     }
-    let tickets = [0, 1].map(|index: usize| groups.ask(members[index].join()));
+    let tickets = [0, 1].map(|index: usize| groups.submit(members[index].join()));
     for (member, ticket) in members.iter_mut().zip(tickets) {
         member.joined(&groups.take_join(ticket).unwrap());
     }
-    let follower = groups.ask(members[1].sync(&[]));
+    let follower = groups.submit(members[1].sync(&[]));
     groups.batch_bytes_max = 10_000;
-    let leader = groups.ask(members[0].sync(&[(&members[0].id, &[7; 10_000])]));
+    let leader = groups.submit(members[0].sync(&[(&members[0].id, &[7; 10_000])]));
     for ticket in [leader, follower] {
         assert_eq!(groups.take_sync(ticket).map(|response| response.error_code), Some(UNKNOWN_SERVER_ERROR));
     }
@@ -220,7 +220,7 @@ fn who_joins_but_never_syncs_is_dropped_after_the_rebalance_timeout() {
     for (member, ticket) in members.iter_mut().zip(tickets) {
         member.joined(&groups.take_join(ticket).unwrap());
     }
-    let waits = groups.ask(members[1].sync(&[]));
+    let waits = groups.submit(members[1].sync(&[]));
     for _ in 0..60 {
         assert_eq!(groups.heartbeat(&members[0]).error_code, 0);
         groups.advance(1_000);
@@ -235,11 +235,11 @@ fn a_follower_that_joins_again_unchanged_disturbs_nobody_but_a_leader_does() {
     let mut groups = groups();
     let mut members = stable(&mut groups, 2);
     members.sort_by_key(|member| member.leads);
-    let ticket = groups.ask(members[0].join());
+    let ticket = groups.submit(members[0].join());
     let response = groups.take_join(ticket).unwrap();
     assert_eq!((response.error_code, response.generation_id, response.members.len()), (0, 1, 0));
     assert_eq!(state(&mut groups, "group"), "Stable");
-    let ticket = groups.ask(members[1].join());
+    let ticket = groups.submit(members[1].join());
     assert!(groups.take_join(ticket).is_none());
     assert_eq!(state(&mut groups, "group"), "PreparingRebalance");
 }
@@ -262,7 +262,7 @@ fn requests_of_another_generation_are_refused() {
     let mut member = stable(&mut groups, 1).remove(0);
     member.generation = 7;
     assert_eq!(groups.heartbeat(&member).error_code, ILLEGAL_GENERATION);
-    let ticket = groups.ask(member.sync(&[]));
+    let ticket = groups.submit(member.sync(&[]));
     assert_eq!(groups.take_sync(ticket).unwrap().error_code, ILLEGAL_GENERATION);
 }
 
@@ -273,7 +273,7 @@ fn joins_that_cannot_be_are_refused_with_kafkas_codes() {
     let mut check = |change: fn(&mut Member), expected: i16| {
         let mut member = Member::new("group", &["topic"]);
         change(&mut member);
-        let ticket = groups.ask(member.join());
+        let ticket = groups.submit(member.join());
         let response = groups.take_join(ticket).unwrap();
         assert_eq!(response.error_code, expected, "{member:?}");
         assert_eq!(response.generation_id, -1);
@@ -309,7 +309,7 @@ fn the_protocol_that_most_members_prefer_is_chosen_among_those_that_all_support(
 fn a_full_group_turns_newcomers_away() {
     let mut groups = Groups::new(GroupSettings { group_max_size: 2, ..GroupSettings::default() });
     stable(&mut groups, 2);
-    let ticket = groups.ask(Member::new("group", &["topic"]).join());
+    let ticket = groups.submit(Member::new("group", &["topic"]).join());
     assert_eq!(groups.take_join(ticket).unwrap().error_code, GROUP_MAX_SIZE_REACHED);
     assert_eq!(state(&mut groups, "group"), "Stable");
 }
@@ -325,7 +325,7 @@ fn a_static_member_that_restarts_goes_on_where_it_was() {
     for (index, member) in members.clone().iter().enumerate() {
         let mut restarted = member.clone();
         restarted.id = String::new();
-        let ticket = groups.ask(restarted.join());
+        let ticket = groups.submit(restarted.join());
         let response = groups.take_join(ticket).unwrap();
         let is_leader = response.leader == response.member_id;
         assert_eq!(response.skip_assignment, is_leader);
@@ -333,12 +333,12 @@ fn a_static_member_that_restarts_goes_on_where_it_was() {
         restarted.joined(&response);
         assert_eq!(restarted.generation, member.generation);
         assert!(restarted.id.starts_with(["one-", "two-"][index]) && restarted.id != member.id);
-        let ticket = groups.ask(restarted.sync(&[]));
+        let ticket = groups.submit(restarted.sync(&[]));
         assert_eq!(groups.take_sync(ticket).unwrap().assignment, member.id, "the assignment stays");
 
         assert_eq!(groups.heartbeat(member).error_code, FENCED_INSTANCE_ID);
         assert_eq!(groups.leave(member).members[0].error_code, FENCED_INSTANCE_ID);
-        let ticket = groups.ask(member.join());
+        let ticket = groups.submit(member.join());
         assert_eq!(groups.take_join(ticket).unwrap().error_code, FENCED_INSTANCE_ID);
         let nameless = Member { instance_id: None, ..member.clone() };
         assert_eq!(groups.heartbeat(&nameless).error_code, UNKNOWN_MEMBER_ID);
@@ -353,7 +353,7 @@ fn a_static_leader_of_an_old_client_does_not_believe_that_it_leads() {
     let mut members = vec![Member::new("group", &["topic"]).with_instance_id("one").with_version(8)];
     groups.settle(&mut members);
     let restarted = Member { id: String::new(), ..members[0].clone() };
-    let ticket = groups.ask(restarted.join());
+    let ticket = groups.submit(restarted.join());
     let response = groups.take_join(ticket).unwrap();
     assert_eq!((response.leader.as_str(), response.members.len()), (members[0].id.as_str(), 0));
     assert!(!response.skip_assignment);
@@ -380,7 +380,7 @@ fn a_coordinator_that_moves_keeps_stable_groups() {
     groups.advance(9_999);
     for member in &members {
         assert_eq!(groups.heartbeat(member).error_code, 0, "sessions begin anew");
-        let ticket = groups.ask(member.sync(&[]));
+        let ticket = groups.submit(member.sync(&[]));
         assert_eq!(groups.take_sync(ticket).unwrap().assignment, member.id);
     }
 }
@@ -390,7 +390,7 @@ fn a_join_that_is_repeated_answers_both_requests() {
     let mut groups = groups();
     let mut member = Member::new("group", &["topic"]);
     let first = groups.begin_join(&mut member);
-    let second = groups.ask(member.join());
+    let second = groups.submit(member.join());
     assert_eq!(groups.take_join(first).unwrap().error_code, REBALANCE_IN_PROGRESS);
     groups.advance(3_000);
     assert_eq!(groups.take_join(second).unwrap().error_code, 0);
@@ -408,15 +408,15 @@ fn every_answer_can_be_written_in_the_version_that_asked() {
                 assert_eq!(response.protocol_name.is_none(), version >= 7 && response.error_code != 0);
             }
         };
-        let first = groups.ask(member.join());
+        let first = groups.submit(member.join());
         let response = groups.take_join(first);
         member.id = response.as_ref().map(|response| response.member_id.to_string()).unwrap_or_default();
         check(response);
-        let joins = groups.ask(member.join());
+        let joins = groups.submit(member.join());
         groups.advance(6_000);
         check(groups.take_join(first));
         check(groups.take_join(joins));
-        let refused = groups.ask(Member { group: String::new(), ..member.clone() }.join());
+        let refused = groups.submit(Member { group: String::new(), ..member.clone() }.join());
         check(groups.take_join(refused));
 
         let leaves = |version| {
@@ -438,7 +438,7 @@ fn a_sync_that_names_no_protocol_or_another_one_is_refused() {
     let mut check = |version, protocol: Option<&str>, expected: i16| {
         let GroupRequest::SyncGroup { request, .. } = member.sync(&[]) else { panic!() };
         let request = request.with_protocol_type(Some(wire("consumer"))).with_protocol_name(protocol.map(wire));
-        let ticket = groups.ask(GroupRequest::SyncGroup { client: client("client", version), request });
+        let ticket = groups.submit(GroupRequest::SyncGroup { client: client("client", version), request });
         assert_eq!(groups.take_sync(ticket).unwrap().error_code, expected, "{version} {protocol:?}");
     };
     check(4, None, 0);
@@ -450,7 +450,7 @@ fn a_sync_that_names_no_protocol_or_another_one_is_refused() {
 #[test]
 fn a_newcomer_that_never_hears_its_id_is_forgotten() {
     let mut groups = groups();
-    let lost = groups.ask(Member::new("group", &["topic"]).with_version(3).join());
+    let lost = groups.submit(Member::new("group", &["topic"]).with_version(3).join());
     let mut slow = Member::new("group", &["topic"]);
     slow.rebalance_timeout_ms = 1_000_000;
     let slow_joins = groups.begin_join(&mut slow);
@@ -471,7 +471,7 @@ fn a_group_that_is_too_large_after_a_restart_shrinks() {
     let members = stable(&mut groups, 3);
     groups.settings.group_max_size = 2;
     groups.reload();
-    let tickets: Vec<_> = members.iter().map(|member| groups.ask(member.join())).collect();
+    let tickets: Vec<_> = members.iter().map(|member| groups.submit(member.join())).collect();
     let answers: Vec<_> =
         tickets.into_iter().map(|ticket| groups.take_join(ticket).map(|reply| reply.error_code)).collect();
     assert_eq!(answers, [None, None, Some(GROUP_MAX_SIZE_REACHED)]);
@@ -486,7 +486,7 @@ fn five_hundred_members_join_rebalance_and_leave_in_the_delays_of_the_protocol()
 
     let mut newcomer = Member::new("group", &["topic"]);
     let newcomer_joins = groups.begin_join(&mut newcomer);
-    let tickets: Vec<_> = members.iter().map(|member| groups.ask(member.join())).collect();
+    let tickets: Vec<_> = members.iter().map(|member| groups.submit(member.join())).collect();
     for ticket in tickets.into_iter().chain([newcomer_joins]) {
         let response = groups.take_join(ticket).unwrap();
         assert_eq!((response.error_code, response.generation_id), (0, 2));

@@ -77,7 +77,7 @@ pub(in crate::group) fn commit(
                 .with_partitions(rows),
         );
     }
-    if !shard.offsets.has_room_for(&offsets.records, at.room) {
+    if !shard.offsets.has_room_for(&offsets.records, at.memory_available) {
         return refused(request, NO_ROOM);
     }
     let group = shard.groups.get(request.group_id.as_str());
@@ -137,7 +137,7 @@ pub(in crate::group) fn commit_in_transaction(
             }
         }
     }
-    if !shard.offsets.has_room_for(&offsets.records, at.room) {
+    if !shard.offsets.has_room_for(&offsets.records, at.memory_available) {
         return refuse(NO_ROOM);
     }
     let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };

@@ -60,7 +60,7 @@ pub(in crate::group) fn copy(
         records.push(GroupRecord::OffsetCommit { group, topic, partition: wanted.partition, value: Some(value) });
     }
 
-    if !records.is_empty() && !offsets.has_room_for(&records, at.room) {
+    if !records.is_empty() && !offsets.has_room_for(&records, at.memory_available) {
         return reply(Err(NO_ROOM));
     }
     Outcome { records, is_divisible: true, ..reply(Ok(Copied { has_members, offsets: after })) }

@@ -235,7 +235,7 @@ impl Offsets {
     }
 
     /// Whether there is memory for these records. An offset that takes the place of another one takes nothing.
-    fn has_room_for(&self, records: &[GroupRecord], room: usize) -> bool {
+    fn has_room_for(&self, records: &[GroupRecord], memory_available: usize) -> bool {
         let weight = |record: &GroupRecord| match record {
             GroupRecord::OffsetCommit { group, topic, value: Some(value), .. } => {
                 value.weight() + names::weight(group) + names::weight(topic)
@@ -250,8 +250,8 @@ impl Offsets {
             _ => false,
         };
         // Mostly there is plenty, and nobody has to look.
-        fits(0, records.iter().map(weight).sum(), room)
-            || fits(0, records.iter().filter(is_new).map(weight).sum(), room)
+        fits(0, records.iter().map(weight).sum(), memory_available)
+            || fits(0, records.iter().filter(is_new).map(weight).sum(), memory_available)
     }
 
     fn find(&self, group: &str, topic: &str, partition: i32) -> Option<Key> {

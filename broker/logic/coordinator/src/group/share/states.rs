@@ -148,7 +148,8 @@ pub(in crate::group) fn decide(
                     raise_epoch(&mut draft, metadata_hash);
                 }
                 let step = ShareStateStep::Initialize(begin_initialization(&mut draft, start_offsets));
-                let has_room = fits(shard.groups.weight_of(name), name.len() + draft.group.weight(), at.room);
+                let has_room =
+                    fits(shard.groups.weight_of(name), name.len() + draft.group.weight(), at.memory_available);
                 if has_room { Ok(draft.finish(Some(reply(step)))) } else { Err(GroupError::NoRoom) }
             })
         }

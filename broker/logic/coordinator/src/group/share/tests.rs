@@ -223,7 +223,7 @@ fn only_the_newest_initialization_counts_and_it_gets_twice_the_time() {
 fn heartbeats_are_refused_in_kafkas_words() {
     let (mut groups, consumer) = reading();
     groups.settings.group_share_max_size = 1;
-    groups.ask(Member { group: "classic".into(), ..Member::new("", &[]).with_version(3) }.join());
+    groups.submit(Member { group: "classic".into(), ..Member::new("", &[]).with_version(3) }.join());
     let (known, joining) = (consumer.request(), Consumer::new("2", &["a"]).request());
     let named = |request: &ShareGroupHeartbeatRequest, name| request.clone().with_group_id(GroupId(wire(name)));
     for (request, code, message) in [
@@ -267,7 +267,7 @@ fn a_silent_member_is_fenced_and_the_group_never_expires() {
 
     groups.advance(30 * 86_400_000);
     assert_eq!(groups.shard.summaries()[0].share_partitions.len(), 2);
-    let ticket = groups.ask(Member::new("group", &["a"]).join());
+    let ticket = groups.submit(Member::new("group", &["a"]).join());
     assert_eq!(groups.take_join(ticket).unwrap().error_code, ResponseError::InconsistentGroupProtocol.code());
 }
 

@@ -65,7 +65,7 @@ fn end_delay(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Outcome<Group
         let mut assigned = Draft::new(name, &draft.group, at);
         update_target_assignment(&mut assigned, configured);
         // Without room, the next heartbeat tries again and gets the error.
-        if fits(group.weight(), assigned.group.weight(), at.room) {
+        if fits(group.weight(), assigned.group.weight(), at.memory_available) {
             return Outcome { is_divisible: is_large(configured), ..assigned.finish(None) };
         }
     }

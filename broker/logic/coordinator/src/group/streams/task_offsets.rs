@@ -44,7 +44,7 @@ pub(super) fn update(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatReque
         end_offsets: end_offsets.unwrap_or(known.end_offsets),
     };
     let weight_after = draft.name.len() + draft.group.weight() + id.len() + reported.weight();
-    if fits(weight_before, weight_after, draft.at.room) {
+    if fits(weight_before, weight_after, draft.at.memory_available) {
         draft.soft().task_offsets.insert(Arc::clone(id), reported);
     }
     Ok(())

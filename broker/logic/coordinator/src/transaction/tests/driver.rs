@@ -32,7 +32,7 @@ pub(super) struct Driver {
     pub(super) wall_start: i64,
     pub(super) next_producer_id: ProducerId,
     /// Memory that is left.
-    pub(super) room: usize,
+    pub(super) memory_available: usize,
     coordinator_epoch: i32,
     image: MetadataImage,
 }
@@ -50,7 +50,7 @@ impl Driver {
             now: 0,
             wall_start: WALL,
             next_producer_id: 1000,
-            room: usize::MAX,
+            memory_available: usize::MAX,
             coordinator_epoch: 0,
             image,
         };
@@ -77,8 +77,13 @@ impl Driver {
         &mut self,
         decide: impl FnOnce(&TransactionShard, Moment<'_, TransactionSettings>) -> Outcome<TransactionShard>,
     ) -> Option<TransactionReply> {
-        let at =
-            Moment { now: self.now, wall: self.wall(), image: &self.image, settings: &self.settings, room: self.room };
+        let at = Moment {
+            now: self.now,
+            wall: self.wall(),
+            image: &self.image,
+            settings: &self.settings,
+            memory_available: self.memory_available,
+        };
         let outcome = decide(&self.shard, at);
         self.shard.check(&outcome).unwrap();
         for record in outcome.records {
@@ -96,7 +101,7 @@ impl Driver {
     }
 
     /// Asks, and once more with a producer id if one is needed.
-    pub(super) fn ask(&mut self, request: TransactionRequest) -> TransactionReply {
+    pub(super) fn submit(&mut self, request: TransactionRequest) -> TransactionReply {
         let ticket = Ticket { id: 0, seed: 0 };
         let reply = self.decide(|shard, at| shard.decide(at, ticket, request.clone())).expect("nothing is parked");
         if reply != TransactionReply::NeedsProducerId {
@@ -114,7 +119,7 @@ impl Driver {
             expected,
             new_producer_id: None,
         };
-        producer_of(self.ask(request))
+        producer_of(self.submit(request))
     }
 
     /// `version` is the client's `transaction.version`.
@@ -130,7 +135,7 @@ impl Driver {
             partitions: topic(partitions),
             client_transaction_version: version,
         };
-        match self.ask(request) {
+        match self.submit(request) {
             TransactionReply::Done => Ok(()),
             TransactionReply::Error(error) => Err(error),
             reply => panic!("{reply:?}"),
@@ -150,7 +155,7 @@ impl Driver {
             client_transaction_version: version,
             new_producer_id: None,
         };
-        producer_of(self.ask(request))
+        producer_of(self.submit(request))
     }
 
     /// Lets time pass, and the shard do what is due.
@@ -173,7 +178,7 @@ impl Driver {
                     TransactionRequest::AbortTimedOut { transactional_id, producer, new_producer_id: None }
                 }
             };
-            assert_eq!(self.ask(request), TransactionReply::Done);
+            assert_eq!(self.submit(request), TransactionReply::Done);
             done.push(effect);
         }
         done

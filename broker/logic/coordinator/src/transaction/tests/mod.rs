@@ -45,7 +45,7 @@ fn init_refuses_an_empty_id_and_a_timeout_out_of_range() {
             expected: None,
             new_producer_id: None,
         };
-        assert_eq!(driver.ask(request), TransactionReply::Error(error));
+        assert_eq!(driver.submit(request), TransactionReply::Error(error));
     }
     assert_eq!(driver.log, []);
 }
@@ -149,7 +149,7 @@ fn verification_tells_of_each_partition_whether_it_is_in_the_transaction() {
     let verify = |driver: &mut Driver, producer| {
         let transactional_id = ID.into();
         let partitions = topic(&[0, 1]);
-        match driver.ask(TransactionRequest::VerifyPartitions { transactional_id, producer, partitions }) {
+        match driver.submit(TransactionRequest::VerifyPartitions { transactional_id, producer, partitions }) {
             TransactionReply::Verified(errors) => {
                 errors.into_iter().map(|((_, partition), error)| (partition, error)).collect::<Vec<_>>()
             }
@@ -276,14 +276,14 @@ fn a_transaction_is_complete_when_its_last_partition_has_a_marker() {
         coordinator_epoch,
         partitions: topic(partitions),
     };
-    driver.ask(written(1, &[2, 0]));
+    driver.submit(written(1, &[2, 0]));
     assert_eq!((driver.state(), driver.value().transaction_partitions.clone()), ("PrepareCommit", Some(topic(&[1]))));
-    driver.ask(written(0, &[0, 1, 2]));
+    driver.submit(written(0, &[0, 1, 2]));
     assert_eq!(driver.state(), "PrepareCommit");
-    driver.ask(written(1, &[1]));
+    driver.submit(written(1, &[1]));
     assert_eq!(driver.state(), "CompleteCommit");
     let written_records = driver.log.len();
-    driver.ask(written(1, &[1]));
+    driver.submit(written(1, &[1]));
     assert_eq!(driver.log.len(), written_records);
 }
 
@@ -338,13 +338,13 @@ fn transactions_that_are_all_late_are_aborted_some_at_a_time() {
     let mut driver = Driver::new(2);
     for id in 0..2500 {
         let transactional_id: Arc<str> = format!("id-{id}").into();
-        driver.ask(TransactionRequest::InitProducerId {
+        driver.submit(TransactionRequest::InitProducerId {
             transactional_id: Arc::clone(&transactional_id),
             transaction_timeout_ms: 60_000,
             expected: None,
             new_producer_id: None,
         });
-        let added = driver.ask(TransactionRequest::AddPartitions {
+        let added = driver.submit(TransactionRequest::AddPartitions {
             transactional_id,
             producer: producer(1000 + id, 0),
             partitions: topic(&[0]),
@@ -394,9 +394,9 @@ fn ids_that_nobody_uses_are_forgotten_but_never_with_an_open_transaction() {
             expected: None,
             new_producer_id: None,
         };
-        driver.ask(request);
+        driver.submit(request);
     }
-    driver.ask(TransactionRequest::AddPartitions {
+    driver.submit(TransactionRequest::AddPartitions {
         transactional_id: "id-7".into(),
         producer: producer(1007, 0),
         partitions: topic(&[0]),
@@ -415,11 +415,11 @@ fn ids_that_nobody_uses_are_forgotten_but_never_with_an_open_transaction() {
 fn describes_what_is_under_way() {
     let mut driver = Driver::new(2);
     let describe = |id: &str| TransactionRequest::Describe { transactional_id: id.into() };
-    assert_eq!(driver.ask(describe("")), TransactionReply::Error(Error::InvalidRequest));
-    assert_eq!(driver.ask(describe(ID)), TransactionReply::Error(Error::TransactionalIdNotFound));
+    assert_eq!(driver.submit(describe("")), TransactionReply::Error(Error::InvalidRequest));
+    assert_eq!(driver.submit(describe(ID)), TransactionReply::Error(Error::TransactionalIdNotFound));
     let first = driver.init(None).unwrap();
     driver.add(first, &[3], 0).unwrap();
-    let TransactionReply::Described(described) = driver.ask(describe(ID)) else { panic!() };
+    let TransactionReply::Described(described) = driver.submit(describe(ID)) else { panic!() };
     assert_eq!((&*described.transaction_state, described.transaction_timeout_ms), ("Ongoing", 60_000));
     assert_eq!((&**described.topics[0].topic, &described.topics[0].partitions[..]), ("first", &[3][..]));
 }
@@ -434,7 +434,7 @@ fn lists_by_state_producer_duration_and_pattern() {
         let (filter, _) =
             TransactionFilter::new(states.iter().copied(), producer_ids.iter().copied(), duration_ms, pattern).unwrap();
         let filter = Arc::new(filter);
-        let TransactionReply::Listed(listed) = driver.ask(TransactionRequest::List(Arc::clone(&filter))) else {
+        let TransactionReply::Listed(listed) = driver.submit(TransactionRequest::List(Arc::clone(&filter))) else {
             panic!()
         };
         let listed: Vec<_> = listed.iter().filter(|listed| filter.matches(&listed.transactional_id)).collect();
@@ -471,19 +471,19 @@ fn a_pattern_for_ids_has_the_syntax_of_re2_and_knows_all_characters() {
 fn ids_that_clients_make_up_take_no_more_than_the_memory_that_is_left_and_others_go_on() {
     let mut driver = Driver::new(2);
     let producer = driver.init(None).unwrap();
-    driver.room = 1_000;
+    driver.memory_available = 1_000;
     let made_up = TransactionRequest::InitProducerId {
         transactional_id: "made up".into(),
         transaction_timeout_ms: 60_000,
         expected: None,
         new_producer_id: None,
     };
-    assert_eq!(driver.ask(made_up.clone()), TransactionReply::Error(Error::CoordinatorNotAvailable));
+    assert_eq!(driver.submit(made_up.clone()), TransactionReply::Error(Error::CoordinatorNotAvailable));
     assert_eq!(driver.add(producer, &[0], 2), Err(Error::CoordinatorNotAvailable));
     let producer = driver.init(None).unwrap();
-    driver.room = 100_000;
+    driver.memory_available = 100_000;
     driver.add(producer, &[0], 2).unwrap();
-    assert!(matches!(driver.ask(made_up), TransactionReply::Producer(_)));
+    assert!(matches!(driver.submit(made_up), TransactionReply::Producer(_)));
 }
 
 #[test]
@@ -498,7 +498,7 @@ fn a_transaction_without_partitions_ends() {
     let mut driver = Driver::new(0);
     let producer = driver.init(None).unwrap();
     let (transactional_id, partitions) = (ID.into(), Default::default());
-    driver.ask(TransactionRequest::AddPartitions {
+    driver.submit(TransactionRequest::AddPartitions {
         transactional_id,
         producer,
         partitions,

@@ -219,7 +219,7 @@ impl World {
                 TransactionRequest::MarkersWritten { transactional_id, producer, coordinator_epoch, partitions }
             }
         };
-        assert_eq!(self.driver.ask(request), TransactionReply::Done);
+        assert_eq!(self.driver.submit(request), TransactionReply::Done);
     }
 
     /// Writes a marker; false if it is refused, which nobody tries again.

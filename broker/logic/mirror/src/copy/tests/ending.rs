@@ -38,7 +38,7 @@ fn the_end_waits_for_records_that_the_source_has_not_committed() {
     world.log_end = Some(30);
     world.set(MirrorState::Ending);
     assert_eq!(stop_offset(&mut world), None);
-    assert!(world.progress().trouble.unwrap().contains("has not committed the offsets 20 to 29"));
+    assert!(world.progress().error.unwrap().contains("has not committed the offsets 20 to 29"));
 
     world.source.push(batch(20, 30, 3));
     assert_eq!(stop_offset(&mut world), Some(30));
@@ -86,7 +86,7 @@ fn the_stop_offset_is_the_sources_end_after_a_gap_and_in_an_empty_log() {
 #[test]
 fn force_needs_no_source_and_reports_a_committed_end() {
     let mut world = World::caught_up();
-    world.answer = Some(Answer::Broken("no connection".to_owned()));
+    world.answer = Some(SourceResponse::Broken("no connection".to_owned()));
     world.committed_max = 10;
     world.set(MirrorState::Failed);
     world.set(MirrorState::Forced);
@@ -109,7 +109,7 @@ fn records_after_the_stop_are_late_unless_the_source_mirrors_them() {
         world.source.push(batch(20, 30, 3));
         world.source.delete_up_to(25);
         world.run(5_000);
-        assert!(world.copy.asks_who_wrote(world.now()));
+        assert!(world.copy.needs_writer_check(world.now()));
         world.copy.on_copy_at_source(is_followed_back.then(crate::api::Topic::default).as_ref(), 0, world.now());
         world.run(10_000);
         assert_eq!((world.progress().late_records, world.ours.start, world.ours.end), (Some(late_records), 0, 20));
@@ -122,7 +122,7 @@ fn a_stopped_topic_does_not_fail_when_the_source_deletes_it() {
     let mut world = World::caught_up();
     world.set(MirrorState::Ending);
     world.run(5_000);
-    world.answer = Some(Answer::Refused(ResponseError::UnknownTopicOrPartition.code()));
+    world.answer = Some(SourceResponse::Refused(ResponseError::UnknownTopicOrPartition.code()));
     world.listings = Some(vec![Listing::Missing; 3]);
     world.check_waits("deleted the topic");
     assert_eq!(world.progress().late_records, None);

@@ -83,10 +83,10 @@ fn an_empty_log_is_never_late() {
 #[test]
 fn half_of_the_time_gives_one_warning() {
     let world = paused_for(RETENTION_MS * 4 / 10);
-    assert!(world.notices.is_empty() && world.progress().trouble.is_none());
+    assert!(world.notices.is_empty() && world.progress().error.is_none());
     let world = paused_for(RETENTION_MS * 6 / 10);
     assert_eq!(world.notices, [Notice::FallsBehind]);
-    assert!(world.progress().trouble.unwrap().contains("delete.retention.ms"));
+    assert!(world.progress().error.unwrap().contains("delete.retention.ms"));
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn empty_answers_of_a_tier_or_a_full_answer_are_no_gap() {
     for (retention_ms, is_idle) in [(None, true), (Some(RETENTION_MS), false)] {
         let mut world = World::caught_up();
         world.compact(retention_ms);
-        world.answer = Some(Answer::Records { records: Bytes::new(), start: 0, end: 30, lost: 0..0, is_idle });
+        world.answer = Some(SourceResponse::Records { records: Bytes::new(), start: 0, end: 30, lost: 0..0, is_idle });
         world.run(30_000);
         assert_eq!(world.progress().lag_records, Some(10));
     }
@@ -140,7 +140,7 @@ fn a_raised_value_or_another_policy_counts_only_after_the_copy_has_caught_up() {
 fn a_compaction_that_only_the_source_knows_fails_a_late_copy() {
     for is_compacted in [true, false] {
         let mut world = World::caught_up();
-        (world.answer, world.cleanup) = (Some(Answer::Broken("no connection".to_owned())), None);
+        (world.answer, world.cleanup) = (Some(SourceResponse::Broken("no connection".to_owned())), None);
         world.run(RETENTION_MS);
         (world.answer, world.cleanup) = (None, Some(Cleanup { is_compacted, delete_retention_ms: RETENTION_MS }));
         with_gap(world, vec![batch(25, 30, 3)]).check_fails("offsets 20 to 24");

@@ -89,7 +89,7 @@ fn a_new_leader_here_learns_the_sources_epoch_from_the_comparison() {
     let mut world = World::caught_up();
     world.elect_here();
     world.run(STEP_MS);
-    let fetch = world.copy.ask(world.local(), world.now()).unwrap().fetch.unwrap();
+    let fetch = world.copy.next_request(world.local(), world.now()).unwrap().fetch.unwrap();
     assert_eq!((fetch.offset, fetch.last_fetched_epoch, fetch.compares), (20, 3, false));
 }
 
@@ -151,7 +151,7 @@ fn a_topic_is_lost_only_if_all_brokers_say_so() {
 fn a_missing_acl_is_named_and_fails_nothing() {
     let mut world = World::caught_up();
     let code = ResponseError::TopicAuthorizationFailed.code();
-    (world.answer, world.listings) = (Some(Answer::Refused(code)), Some(vec![Listing::Refused(code); 3]));
+    (world.answer, world.listings) = (Some(SourceResponse::Refused(code)), Some(vec![Listing::Refused(code); 3]));
     world.check_waits("needs Read and Describe");
     (world.answer, world.listings) = (None, None);
     world.check_copies_up_to(20);

@@ -63,9 +63,9 @@ fn without_a_quarantine_lost_records_stay_until_the_source_deletes_newer_ones() 
     lose_below(&mut world, 10);
     world.run(2_000);
     assert_eq!(world.ours.start, 0);
-    assert!(world.progress().trouble.unwrap().contains("has lost the offsets 0 to 9"));
+    assert!(world.progress().error.unwrap().contains("has lost the offsets 0 to 9"));
 
     world.source.delete_up_to(11);
     world.run(2_000);
-    assert_eq!((world.ours.start, world.progress().trouble), (11, None));
+    assert_eq!((world.ours.start, world.progress().error), (11, None));
 }

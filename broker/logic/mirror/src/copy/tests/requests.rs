@@ -14,8 +14,8 @@ const LIMITS: Limits = Limits { version: 17, wait_ms: 500, bytes: 16 << 20 };
 fn wanted(index: i32, offset: Offset) -> Wanted {
     let route = Route { topic_id: SOURCE_ID, leader: 1, leader_epoch: 3 };
     let fetch = Fetch { offset, last_fetched_epoch: 2, compares: false, is_behind: true, is_probe: false };
-    let ask = Ask { route, fetch: Some(fetch), step: 0, at: Now { steady_ms: 0, wall_ms: 0 } };
-    Wanted { name: TopicPartition::new("t", index), ask }
+    let request = SourceRequest { route, fetch: Some(fetch), step: 0, at: Now { steady_ms: 0, wall_ms: 0 } };
+    Wanted { name: TopicPartition::new("t", index), request }
 }
 
 /// An answer whose partitions end at 9.
@@ -49,7 +49,7 @@ fn an_idle_partition_is_in_no_request_and_keeps_its_answer() {
     let (mut session, both) = open();
     let (request, _) = session.request(&both, LIMITS);
     assert_eq!((request.session_id, request.session_epoch, named(&request)), (5, 1, vec![]));
-    let unchanged = Answer::Records { records: Bytes::new(), start: 0, end: 9, lost: 0..0, is_idle: true };
+    let unchanged = SourceResponse::Records { records: Bytes::new(), start: 0, end: 9, lost: 0..0, is_idle: true };
     assert_eq!(session.answers(2, response(5, &[])), vec![Some(unchanged); 2]);
 
     let (request, _) = session.request(&[wanted(1, 12)], LIMITS);
@@ -87,7 +87,7 @@ fn without_a_session_the_partitions_take_turns() {
 #[test]
 fn requests_fit_every_version_and_name_topics_without_an_id() {
     let mut without_id = wanted(0, 9);
-    without_id.ask.route.topic_id = Uuid::nil();
+    without_id.request.route.topic_id = Uuid::nil();
     for version in 7..=18 {
         for (wanted, expected) in [(wanted(0, 9), version), (without_id.clone(), version.min(12))] {
             let (request, used) = Session::default().request(&[wanted], Limits { version, ..LIMITS });
@@ -116,7 +116,7 @@ fn metadata_tells_a_missing_topic_from_a_refused_one() {
     let answer = MetadataResponse::default().with_topics(topics);
     let listings = Listings::new(&answer);
 
-    assert_eq!(listings.of("t", 0), Listing::Found(wanted(0, 0).ask.route));
+    assert_eq!(listings.of("t", 0), Listing::Found(wanted(0, 0).request.route));
     assert_eq!([listings.of("t", 1), listings.of("gone", 0)], [Listing::Missing; 2]);
     assert_eq!([listings.of("denied", 0), listings.of("left out", 0)], [Listing::Refused(29), Listing::Refused(-1)]);
 }

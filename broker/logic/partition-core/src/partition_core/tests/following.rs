@@ -91,7 +91,7 @@ fn a_partition_without_metadata_has_no_leader_and_takes_the_first_epochs() {
     _ = test.metadata(&registration(2, 0, 0, &[2]));
     assert_eq!(test.core.published().check_replica(0), Ok(()));
     _ = test.metadata(&registration(2, 1, 1, &[2]));
-    assert_eq!(test.core.published().check_replica(0), Err(Refusal::FencedLeaderEpoch));
+    assert_eq!(test.core.published().check_replica(0), Err(AccessError::FencedLeaderEpoch));
 }
 
 #[test]

@@ -102,7 +102,7 @@ fn only_a_follower_that_is_out_of_sync_is_sent_back_to_the_log_start() {
 fn the_bounds_of_a_followers_log_are_known_even_if_its_fetch_is_refused() {
     let mut test = Test::leading(&[1, 2]);
     let refused = test.run(|core, context| core.on_follower_fetch(&fetch_of(3, 4, 11), None, context));
-    assert_eq!(refused, Err(Refusal::OffsetOutOfRange));
+    assert_eq!(refused, Err(AccessError::OffsetOutOfRange));
     let [silent, beyond] = test.core.follower_logs().try_into().unwrap();
     assert_eq!(silent, FollowerLog { id: 2, is_in_sync: true, offsets: None });
     assert_eq!(beyond, FollowerLog { id: 3, is_in_sync: false, offsets: Some(4..11) });
@@ -138,7 +138,7 @@ fn min_insync_replicas_may_be_the_number_of_replicas() {
     let mut test = Test::leading(&[1, 2]);
     let settings = Settings { min_in_sync_replicas: 3, flush_messages: i64::MAX, replica_lag_time_max_ms: LAG_MS };
     _ = test.run(|core, context| core.on_settings(settings, context));
-    assert_eq!(test.core.check_append(None, -1), Err(Refusal::NotEnoughReplicas));
+    assert_eq!(test.core.check_append(None, -1), Err(AccessError::NotEnoughReplicas));
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn a_leader_that_has_resigned_acknowledges_nothing() {
     test.core.set_resigned(true);
     assert_eq!(test.core.published().standing, Standing::Followed { leader: -1 });
     let wait = test.core.acknowledgement(1, 10).expect("it must not leave");
-    assert_eq!(wait.outcome(&test.core.published()), Some(Err(Refusal::NotLeader)));
+    assert_eq!(wait.outcome(&test.core.published()), Some(Err(AccessError::NotLeader)));
 }
 
 #[test]

@@ -93,11 +93,16 @@ impl Model {
     fn fetch(&mut self, member: &'static str) {
         self.bench.window.on_log_start(self.log_start, &self.bench.config);
         let (max_records, batch_size) = (self.random.random_range(1..30), self.random.random_range(1..20));
-        let ask =
-            Ask { member: member.into(), max_records, batch_size, is_exact: self.random.random(), is_first: true };
-        let delivered = self.bench.fetch(&ask);
+        let request = AcquireRequest {
+            member: member.into(),
+            max_records,
+            batch_size,
+            is_exact: self.random.random(),
+            is_first: true,
+        };
+        let delivered = self.bench.fetch(&request);
         let count: i64 = delivered.iter().map(|(first, last, _)| last - first + 1).sum();
-        assert!(!ask.is_exact || count <= max_records);
+        assert!(!request.is_exact || count <= max_records);
         assert!(delivered.is_sorted_by(|before, after| before.1 < after.0));
 
         let limit = self.bench.config.delivery_count_limit;

@@ -5,39 +5,39 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use milena_metadata::MetadataImage;
-use milena_metrics::verification::Trouble;
+use milena_metrics::verification::LogProblem;
 use milena_protocol::{Offset, TopicPartition};
 use milena_storage::error::DiskError;
 use milena_storage::log_dir::PartitionDir;
-use milena_storage::{LogDir, StorageError, aside};
+use milena_storage::{LogDir, StorageError, quarantine};
 use uuid::Uuid;
 
 use super::{Directories, Directory};
 
 impl Directory {
     /// The number and the bytes of the directories and files that lie aside, as last counted.
-    pub fn aside(&self) -> (usize, u64) {
+    pub fn quarantined(&self) -> (usize, u64) {
         *self.aside.lock()
     }
 
     /// The logs that a reassignment or a rebuild has quarantined, as last counted.
-    pub(crate) fn kept(&self) -> Vec<Trouble> {
+    pub(crate) fn kept(&self) -> Vec<LogProblem> {
         self.kept.lock().clone()
     }
 
     /// Whether something may have been set aside since the last count.
-    pub fn has_new_aside(&self) -> bool {
-        self.has_new_aside.load(Ordering::Relaxed)
+    pub fn has_new_quarantined(&self) -> bool {
+        self.has_new_quarantined.load(Ordering::Relaxed)
     }
 
     pub(crate) fn note_aside(&self) {
-        self.has_new_aside.store(true, Ordering::Release);
+        self.has_new_quarantined.store(true, Ordering::Release);
     }
 }
 
 impl Directories {
     /// Renames the log of a partition that the metadata does not give this broker to `-stray`, and notes `own_from` there.
-    pub fn set_aside(&self, log_dir: usize, partition: &TopicPartition, own_from: Option<Offset>) {
+    pub fn quarantine(&self, log_dir: usize, partition: &TopicPartition, own_from: Option<Offset>) {
         let Some(path) = self.with(log_dir, |dir| dir.partition_path(partition)) else { return };
         let Some(path) = self.rename_to_stray(log_dir, &path, partition) else { return };
         tracing::warn!(
@@ -46,7 +46,7 @@ impl Directories {
              directory was renamed to {}",
             path.display()
         );
-        let note = |offset| self.with(log_dir, |dir| aside::note_own_from(&**dir.disk(), &path, offset));
+        let note = |offset| self.with(log_dir, |dir| quarantine::note_own_from(&**dir.disk(), &path, offset));
         if let Some(Err(error)) = own_from.and_then(note) {
             tracing::warn!(
                 target: "kafka.log.LogManager",
@@ -73,14 +73,15 @@ impl Directories {
             return Err(StorageError::DirectoryInUse(owner.name.to_string()));
         }
 
-        let aside = dir.set_aside(partition, Uuid::from_u128(rand::random()))?;
+        let aside = dir.quarantine(partition, Uuid::from_u128(rand::random()))?;
         self.all[log_dir].note_aside();
         Ok(aside)
     }
 
     /// Renames a directory of a partition to `-stray`, and returns its new path.
     pub fn rename_to_stray(&self, log_dir: usize, path: &Path, partition: &TopicPartition) -> Option<PathBuf> {
-        let renamed = self.with(log_dir, |dir| dir.set_aside_from(path, partition, Uuid::from_u128(rand::random())))?;
+        let renamed =
+            self.with(log_dir, |dir| dir.quarantine_from(path, partition, Uuid::from_u128(rand::random())))?;
         self.all[log_dir].note_aside();
         let log = |error: &DiskError| {
             tracing::error!(
@@ -93,7 +94,7 @@ impl Directories {
 
     /// Whether a `-stray` directory was quarantined after a rebuild or a reassignment.
     pub(in crate::replica) fn was_replaced(&self, log_dir: usize, stray: &PartitionDir) -> bool {
-        self.with(log_dir, |dir| aside::has_reason(&**dir.disk(), &stray.path)) == Some(true)
+        self.with(log_dir, |dir| quarantine::has_reason(&**dir.disk(), &stray.path)) == Some(true)
     }
 
     /// Renames a log that a reassignment must not delete to `-stray`, and notes the reason there.
@@ -106,7 +107,7 @@ impl Directories {
         is_alarm: bool,
     ) {
         // Without room for the note, the reason is only in the log of the broker.
-        _ = self.with(log_dir, |dir| aside::note_reason(&**dir.disk(), path, reason));
+        _ = self.with(log_dir, |dir| quarantine::note_reason(&**dir.disk(), path, reason));
         if let Some(path) = self.rename_to_stray(log_dir, path, partition) {
             let path = path.display();
             if is_alarm {
@@ -125,16 +126,20 @@ impl Directories {
         }
     }
 
-    /// Counts what lies aside in a log dir, for [`Directory::aside`]. Blocks for the disk.
-    pub fn count_aside(&self, log_dir: usize) {
+    /// Counts what lies aside in a log dir, for [`Directory::quarantined`]. Blocks for the disk.
+    pub fn count_quarantined(&self, log_dir: usize) {
         let directory = &self.all[log_dir];
         // Orders the listing after each rename whose note is cleared here.
-        directory.has_new_aside.swap(false, Ordering::Acquire);
-        if let Some(Ok(found)) = self.with(log_dir, |dir| aside::list(&**dir.disk(), dir.path())) {
+        directory.has_new_quarantined.swap(false, Ordering::Acquire);
+        if let Some(Ok(found)) = self.with(log_dir, |dir| quarantine::list(&**dir.disk(), dir.path())) {
             *directory.aside.lock() = (found.len(), found.iter().map(|it| it.bytes).sum());
             let kept = found.into_iter().filter_map(|it| {
                 let (TopicPartition { topic, partition }, path) = (it.partition?, it.path.display());
-                Some(Trouble { topic: topic.to_string(), partition, reason: format!("{path}: {}", it.kept_because?) })
+                Some(LogProblem {
+                    topic: topic.to_string(),
+                    partition,
+                    reason: format!("{path}: {}", it.kept_because?),
+                })
             });
             *directory.kept.lock() = kept.collect();
         }

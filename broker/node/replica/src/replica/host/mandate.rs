@@ -104,7 +104,7 @@ impl Mandate {
 impl Replicas {
     /// The controller has answered a heartbeat; `fenced_at` is the offset of its metadata if it says that this broker is fenced.
     /// Partitions with older metadata stop leading at once.
-    pub fn on_heartbeat_answer(&self, fenced_at: Option<i64>) {
+    pub fn on_heartbeat_response(&self, fenced_at: Option<i64>) {
         let known = &self.host.mandate.fenced_at;
         let before = known.load(Ordering::SeqCst);
         let newest = before.max(fenced_at.unwrap_or(NOT_FENCED));

@@ -8,7 +8,7 @@ use milena_storage::{
 };
 use tokio::sync::MutexGuard;
 
-use super::{AppendFailure, Appended, Partition, Refusal};
+use super::{AccessError, AppendFailure, Appended, Partition};
 use crate::metrics::traffic::Counted;
 
 impl Partition {
@@ -78,7 +78,7 @@ impl Partition {
         let prepared =
             self.validate(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
         let mut locked = self.lock_to_append(term, acks).await;
-        if matches!(locked, Err(Refusal::NotLeader)) || self.host.mandate.has_lapsed() {
+        if matches!(locked, Err(AccessError::NotLeader)) || self.host.mandate.has_lapsed() {
             drop(locked);
             Box::pin(self.host.mandate.renewed()).await;
             Box::pin(self.host.handovers.finished()).await;
@@ -114,10 +114,10 @@ impl Partition {
         &self,
         term: Option<LeaderEpoch>,
         acks: i16,
-    ) -> Result<(MutexGuard<'_, Log>, LeaderEpoch), Refusal> {
+    ) -> Result<(MutexGuard<'_, Log>, LeaderEpoch), AccessError> {
         let log = self.lock_while_leading().await?;
         if self.is_offline() {
-            return Err(Refusal::Offline);
+            return Err(AccessError::Offline);
         }
         let leader_epoch = self.core.lock().check_append(term, acks)?;
         Ok((log, leader_epoch))

@@ -8,7 +8,7 @@ use milena_protocol::BrokenInvariant;
 use milena_storage::Log;
 use milena_storage::error::CorruptFile;
 
-use super::{Partition, PartitionError, Refusal};
+use super::{AccessError, Partition, PartitionError};
 
 impl Partition {
     /// Takes the partition offline, and answers the requests that wait for it. Returns false if it had failed already.
@@ -36,14 +36,14 @@ impl Partition {
     /// The log holds other bytes than were written. It is neither read nor written until it is healed.
     pub fn on_damage(&self, damage: &CorruptFile) -> PartitionError {
         self.host.on_corrupt_read(self.place(), damage, self.fail_alone(damage));
-        Refusal::Offline.into()
+        AccessError::Offline.into()
     }
 
     /// A bug has shown in the log, its replication, its tier or its coordinator. No record is added or removed any more.
     pub fn on_broken_invariant(&self, broken: &BrokenInvariant) -> PartitionError {
         self.host.change_findings(self.place(), |findings| findings.is_offline = false);
         self.fail_alone(broken);
-        Refusal::Offline.into()
+        AccessError::Offline.into()
     }
 
     /// Lets a replica follow again whose damage is healed. Returns false while the controller does not know of its failure: it

@@ -4,16 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_integrity::Integrity;
-use milena_partition_core::{FetchAnswer, FetchPosition, FetchRow, FetchedBatches, FollowerAction, FollowerFetch};
+use milena_partition_core::{
+    FetchOutcome, FetchPosition, FetchedBatches, FetchedPartition, FollowerAction, FollowerFetch,
+};
 use milena_protocol::{Offset, Timestamp};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{AppendError, Log, Replicated, StorageError};
 
-use super::{AppendFailure, Partition, PartitionError, Refusal};
+use super::{AccessError, AppendFailure, Partition, PartitionError};
 
 /// What a leader answered for one partition.
 #[derive(Debug, Clone, Copy)]
-pub enum LeadersAnswer<'a> {
+pub enum LeaderResponse<'a> {
     /// Batches from the end of this log on, perhaps none.
     Records {
         /// As the leader has them; the last one may be cut off.
@@ -28,7 +30,7 @@ pub enum LeadersAnswer<'a> {
         cleaned_everywhere: Offset,
     },
     /// The logs differ, or the leader has nothing here.
-    Other(FetchAnswer),
+    Other(FetchOutcome),
 }
 
 /// While this exists, checkpoints list the recovery point that the partition will have after a truncation. So the first truncation
@@ -69,7 +71,7 @@ impl Partition {
 
     /// Lets a follower tell its leader how far it has compacted.
     pub fn tell_of_cleaning(&self) {
-        self.host.following.ask(self);
+        self.host.following.mark_due(self);
     }
 
     /// Whether an append of these batches would wait for a sync. Returns `None` if the append lock is busy.
@@ -97,18 +99,18 @@ impl Partition {
     ///
     /// # Errors
     /// Nothing was appended: the records are damaged, the disk refuses them, or the partition must wait (`OffsetNotAvailable`).
-    pub async fn on_fetch_answer(
+    pub async fn on_fetch_response(
         &self,
         read_for: FetchPosition,
-        answer: LeadersAnswer<'_>,
+        answer: LeaderResponse<'_>,
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<bool, AppendFailure> {
         let mut holds_start = false;
         // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
         let (answer, batches) = match answer {
-            LeadersAnswer::Other(answer) => (answer, None),
-            LeadersAnswer::Records {
+            LeaderResponse::Other(answer) => (answer, None),
+            LeaderResponse::Records {
                 records,
                 high_watermark,
                 log_start_offset: leaders_start,
@@ -120,22 +122,22 @@ impl Partition {
                 let replicated = self.validate(|| Replicated::new(records)).map_err(AppendError::from)?;
                 let batches = FetchedBatches::of(&replicated);
                 let answer =
-                    FetchAnswer::Records { batches, high_watermark, log_start_offset, gap_end, cleaned_everywhere };
+                    FetchOutcome::Records { batches, high_watermark, log_start_offset, gap_end, cleaned_everywhere };
                 (answer, Some(replicated))
             }
         };
-        let has_only_offsets = matches!(answer, FetchAnswer::Records { batches: None, .. });
-        let row = FetchRow::new(read_for, answer, batches);
+        let has_only_offsets = matches!(answer, FetchOutcome::Records { batches: None, .. });
+        let row = FetchedPartition::new(read_for, answer, batches);
 
         let mut log = self.lock().await;
         if self.is_offline() {
-            return Err(Refusal::Offline.into());
+            return Err(AccessError::Offline.into());
         }
         let (mut opened, is_stale) = (None, self.host.integrity.of(self.place(), |it| it.stale.is_some()));
         self.decide(&mut log, |core, context| {
             let epoch_end = |epoch| self.reader.end_offset_for_epoch(epoch);
             let effects;
-            (opened, effects) = core.on_fetch_answer(row, is_stale, epoch_end, context);
+            (opened, effects) = core.on_fetch_response(row, is_stale, epoch_end, context);
             effects
         });
         let Some((action, batches)) = opened else { return Ok(true) };
@@ -152,7 +154,7 @@ impl Partition {
 
         let changed = match action {
             // The leader answers at once until this log starts where its own does.
-            FollowerAction::None if holds_start => return Err(Refusal::OffsetNotAvailable.into()),
+            FollowerAction::None if holds_start => return Err(AccessError::OffsetNotAvailable.into()),
             FollowerAction::None => return Ok(has_only_offsets),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
             FollowerAction::TruncateTo(offset) if self.diverges_at(&log, offset, answer) => {

@@ -7,7 +7,7 @@ use milena_metadata::record::Tier;
 use milena_partition_core::{FollowerFetch, FollowerLog};
 use milena_protocol::{LeaderEpoch, Offset};
 
-use super::{Partition, PartitionError, Refusal};
+use super::{AccessError, Partition, PartitionError};
 
 impl Partition {
     /// Whether a follower has a gap that this leader can fill, and no election counts on its log.
@@ -60,7 +60,7 @@ impl Partition {
     ) -> Result<Offset, PartitionError> {
         let end = self.tier().map(|tier| tier.end().max(self.reader.log_start_offset()));
         match end.filter(|end| *end < leaders_start) {
-            Some(_) if leaders_start >= fetch_offset => Err(Refusal::OffsetNotAvailable.into()),
+            Some(_) if leaders_start >= fetch_offset => Err(AccessError::OffsetNotAvailable.into()),
             end => Ok(end.unwrap_or(leaders_start)),
         }
     }

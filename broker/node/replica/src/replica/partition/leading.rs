@@ -13,7 +13,7 @@ use tokio::sync::MutexGuard;
 use tokio::task::JoinSet;
 
 use super::reading::Fetched;
-use super::{Partition, PartitionError, Refusal};
+use super::{AccessError, Partition, PartitionError};
 
 /// How long a look at the followers waits for the log: the other partitions have their turn, too.
 const LOG_PATIENCE: Duration = Duration::from_millis(100);
@@ -38,11 +38,11 @@ impl Partition {
     }
 
     /// The append lock. The wait for it ends with the leadership, or when the log dir counts as hanging. Cancel-safe.
-    pub(in crate::replica) async fn lock_for_follower(&self) -> Result<MutexGuard<'_, Log>, Refusal> {
+    pub(in crate::replica) async fn lock_for_follower(&self) -> Result<MutexGuard<'_, Log>, AccessError> {
         tokio::select! {
             biased;
             log = self.lock_while_leading() => log,
-            () = self.progress().hanging() => Err(Refusal::Offline),
+            () = self.progress().hanging() => Err(AccessError::Offline),
         }
     }
 
@@ -53,11 +53,11 @@ impl Partition {
         high_watermark: Offset,
     ) -> Result<ReadPosition, PartitionError> {
         if self.is_offline() {
-            return Err(Refusal::Offline.into());
+            return Err(AccessError::Offline.into());
         }
 
         if self.must_stay_out(fetch) || self.must_wait_for_head(fetch) {
-            return Err(Refusal::OffsetNotAvailable.into());
+            return Err(AccessError::OffsetNotAvailable.into());
         }
         if self.must_copy_again(fetch)
             && let Some(position) = self.host.with_context(|context| self.core.lock().send_back(fetch, context))
@@ -71,7 +71,7 @@ impl Partition {
         let (committed, epoch_start) = (high_watermark.max(fetch.cleaned), self.published.borrow().epoch_start_offset);
         let epoch_end =
             self.seek(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;
-        let mut position = Err(Refusal::NotLeader);
+        let mut position = Err(AccessError::NotLeader);
         self.decide(log, |core, context| match core.on_follower_fetch(fetch, epoch_end, context) {
             Ok((found, effects)) => {
                 position = Ok(found);

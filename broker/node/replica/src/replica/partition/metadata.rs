@@ -159,7 +159,7 @@ impl Partition {
             self.host.following.set_leader(self, leader);
         } else {
             // The leader may wait for a fetch before it counts this replica again. One that is in sync again is throttled no more.
-            self.host.following.ask(self);
+            self.host.following.mark_due(self);
         }
         begun
     }

@@ -19,7 +19,7 @@ use milena_storage::{
 };
 use uuid::Uuid;
 
-use super::{AppendFailure, Partition, PartitionError, Refusal};
+use super::{AccessError, AppendFailure, Partition, PartitionError};
 use crate::metrics::traffic::Counted;
 
 /// The states in which a leader copies.
@@ -101,7 +101,7 @@ impl Partition {
     pub async fn end_mirror(&self, leader_epoch: LeaderEpoch) -> Result<Option<Offset>, PartitionError> {
         let (log, _) = self.lock_to_append(Some(leader_epoch), 1).await?;
         if !matches!(self.mirror_state(), Some(MirrorState::Ending | MirrorState::Forced)) {
-            return Err(Refusal::NotCopying.into());
+            return Err(AccessError::NotCopying.into());
         }
         if !log.open_transactions().is_empty() {
             return Ok(None);
@@ -135,16 +135,16 @@ impl Partition {
     ///
     /// # Errors
     /// `Mirrored`, or `MirrorStopping` during the cut-over.
-    pub fn check_writable(&self) -> Result<(), Refusal> {
+    pub fn check_writable(&self) -> Result<(), AccessError> {
         if self.config.load().mirror == MirrorPhase::Copying { Err(self.refusal_of_clients()) } else { Ok(()) }
     }
 
-    fn refusal_of_clients(&self) -> Refusal {
+    fn refusal_of_clients(&self) -> AccessError {
         match self.mirror_state() {
-            Some(MirrorState::Mirroring | MirrorState::Paused | MirrorState::Failed) => Refusal::Mirrored,
+            Some(MirrorState::Mirroring | MirrorState::Paused | MirrorState::Failed) => AccessError::Mirrored,
             // Without a state, the log is about to hear of its stop offset.
             Some(MirrorState::Stopping | MirrorState::Ending | MirrorState::Forced | MirrorState::Stopped) | None => {
-                Refusal::MirrorStopping
+                AccessError::MirrorStopping
             }
         }
     }
@@ -155,18 +155,18 @@ impl Partition {
         log: &Log,
         writer: impl FnOnce() -> Option<TransactionalWriter>,
         now: Timestamp,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), AccessError> {
         match log.config().mirror {
             MirrorPhase::None => Ok(()),
             MirrorPhase::Copying => {
                 let refusal = self.refusal_of_clients();
-                if let Some(writer) = writer().filter(|_| refusal == Refusal::MirrorStopping) {
+                if let Some(writer) = writer().filter(|_| refusal == AccessError::MirrorStopping) {
                     self.mirrored.lock().refused.add(writer, now);
                 }
                 Err(refusal)
             }
             MirrorPhase::Stopped(_) => match writer().filter(|writer| !log.knows_producer(writer.producer_id)) {
-                Some(writer) if self.mirrored.lock().refused.overtakes(writer, now) => Err(Refusal::MirrorStopping),
+                Some(writer) if self.mirrored.lock().refused.overtakes(writer, now) => Err(AccessError::MirrorStopping),
                 _ => Ok(()),
             },
         }
@@ -178,10 +178,10 @@ impl Partition {
         state.filter(|_| self.config.load().mirror == MirrorPhase::Copying)
     }
 
-    fn check_mirror(&self, leader_epoch: LeaderEpoch, states: &[MirrorState]) -> Result<(), Refusal> {
+    fn check_mirror(&self, leader_epoch: LeaderEpoch, states: &[MirrorState]) -> Result<(), AccessError> {
         let has_ended = self.mirrored.lock().ended_in == Some(leader_epoch);
         let is_allowed = !has_ended && self.mirror_state().is_some_and(|state| states.contains(&state));
-        if is_allowed { Ok(()) } else { Err(Refusal::NotCopying) }
+        if is_allowed { Ok(()) } else { Err(AccessError::NotCopying) }
     }
 
     fn on_mirrored(&self, log: &mut Log, result: Result<AppendInfo, AppendError>) -> Result<Offset, AppendError> {
@@ -192,20 +192,20 @@ impl Partition {
     }
 
     /// Whether this broker leads in this epoch, and its topic is in a state in which leaders copy.
-    pub(crate) fn check_copying(&self, leader_epoch: LeaderEpoch) -> Result<(), Refusal> {
+    pub(crate) fn check_copying(&self, leader_epoch: LeaderEpoch) -> Result<(), AccessError> {
         if self.published().check_leader(-1)? != leader_epoch {
-            return Err(Refusal::NotLeader);
+            return Err(AccessError::NotLeader);
         }
-        self.mirror_state().filter(|state| COPYING.contains(state)).map(drop).ok_or(Refusal::NotCopying)
+        self.mirror_state().filter(|state| COPYING.contains(state)).map(drop).ok_or(AccessError::NotCopying)
     }
 
     /// Whether the copy may begin anew: neither the disk nor the tier has a record.
-    pub(crate) fn check_mirror_is_empty(&self, leader_epoch: LeaderEpoch) -> Result<(), Refusal> {
+    pub(crate) fn check_mirror_is_empty(&self, leader_epoch: LeaderEpoch) -> Result<(), AccessError> {
         self.check_copying(leader_epoch)?;
         self.check_mirror(leader_epoch, &COPYING)?;
         let is_empty = self.reader.log_start_offset() == self.reader.log_end_offset()
             && self.tier().is_none_or(|tier| tier.start == tier.end());
-        if is_empty { Ok(()) } else { Err(Refusal::OffsetOutOfRange) }
+        if is_empty { Ok(()) } else { Err(AccessError::OffsetOutOfRange) }
     }
 
     /// Lets a log without records start and end at `offset`.

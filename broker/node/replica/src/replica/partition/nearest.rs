@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use milena_partition_core::{ClientMetadata, Standing};
 
 use super::reading::{FetchSpec, Fetched, Found};
-use super::{Partition, PartitionError, Refusal};
+use super::{AccessError, Partition, PartitionError};
 
 /// A consumer that got its records has asked again before this time is over, or has gone.
 const READERS_RETURN_MS: i64 = 10_000;
@@ -35,7 +35,7 @@ impl Partition {
                 return Ok(Fetched { log_start_offset, found, ..self.nothing_fetched(&published) });
             }
         } else if spec.fetch_offset > self.reader.log_end_offset() {
-            return Err(Refusal::OffsetNotAvailable.into());
+            return Err(AccessError::OffsetNotAvailable.into());
         }
         self.read_for_consumer(&published, spec).await
     }
@@ -48,7 +48,7 @@ impl Partition {
         let now = self.host.with_context(|context| context.now);
         let until = now + i64::from(max_wait_ms) + READERS_RETURN_MS;
         if self.has_readers_until_ms.fetch_max(until, Ordering::Relaxed) <= now {
-            self.host.following.ask(self);
+            self.host.following.mark_due(self);
         }
     }
 

@@ -1,6 +1,6 @@
 //! What a partition answers: its errors, the result of an append, and the wait for an acknowledgement.
 
-use milena_partition_core::{Published, Refusal};
+use milena_partition_core::{AccessError, Published};
 use milena_storage::{AppendError, AppendInfo, StorageError};
 use tokio::sync::watch;
 
@@ -12,7 +12,7 @@ use crate::store_access::TierError;
 pub enum PartitionError {
     /// The partition's present state does not allow the request.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] AccessError),
     /// The log refused.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -32,8 +32,8 @@ pub enum AppendFailure {
     Log(#[from] AppendError),
 }
 
-impl From<Refusal> for AppendFailure {
-    fn from(refusal: Refusal) -> Self {
+impl From<AccessError> for AppendFailure {
+    fn from(refusal: AccessError) -> Self {
         Self::Partition(refusal.into())
     }
 }
@@ -65,8 +65,8 @@ impl AckWait {
         };
         // Without its partition nobody leads it here.
         _ = self.published.wait_for(is_over).await;
-        let outcome = outcome.unwrap_or(Err(Refusal::NotLeader));
-        if outcome == Err(Refusal::NotLeader) {
+        let outcome = outcome.unwrap_or(Err(AccessError::NotLeader));
+        if outcome == Err(AccessError::NotLeader) {
             Box::pin(self.handovers.finished()).await;
         }
         Ok(outcome?)

@@ -11,7 +11,7 @@ use milena_storage::error::{DiskError, segment_of};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
 
-use super::{Partition, PartitionError, Published, Refusal};
+use super::{AccessError, Partition, PartitionError, Published};
 use crate::env;
 use crate::readers::Unresponsive;
 use crate::store_access::CachedChunk;
@@ -112,7 +112,7 @@ impl Check {
 
 impl From<Unresponsive> for PartitionError {
     fn from(_: Unresponsive) -> Self {
-        Refusal::Offline.into()
+        AccessError::Offline.into()
     }
 }
 
@@ -204,7 +204,7 @@ impl Partition {
         let bounds = self.reader.bounds(published.high_watermark, epoch);
         // Out of range, a consumer would skip records that may come back.
         if (bounds.deleted_end..bounds.log_start_offset).contains(&start) {
-            return Err(Refusal::OffsetNotAvailable.into());
+            return Err(AccessError::OffsetNotAvailable.into());
         }
         let mut fetched = Fetched::nothing(published, &bounds);
         if let ReadPosition::Diverges(end) = read_position(start, epoch, bounds.log_start_offset, bounds.epoch_end)? {
@@ -302,8 +302,8 @@ impl Partition {
     /// A read that was planned at `cuts` has failed. If a truncation took its bytes, the reader is sent to look for the leader.
     pub fn on_read_error(&self, error: ReadError, cuts: Cuts) -> PartitionError {
         match error {
-            ReadError::OffsetOutOfRange(_) => Refusal::OffsetOutOfRange.into(),
-            _ if self.reader.was_cut_since(cuts) => Refusal::NotLeader.into(),
+            ReadError::OffsetOutOfRange(_) => AccessError::OffsetOutOfRange.into(),
+            _ if self.reader.was_cut_since(cuts) => AccessError::NotLeader.into(),
             _ if error.would_block() => Unresponsive.into(),
             ReadError::Disk(error) => self.on_read_failure(error),
             ReadError::Corrupt(error) => self.on_damage(&error),
@@ -317,7 +317,7 @@ impl Partition {
         let is_gone = error.source.kind() == std::io::ErrorKind::NotFound;
         if !self.is_retired() && !is_gone && !error.is_full() && !self.failed_where_it_was(&error) {
             self.fail_log_dir(&error);
-            return Refusal::Offline.into();
+            return AccessError::Offline.into();
         }
         if is_gone && !self.is_retired() {
             // The usual cause is retention, so the segment is only suspected.

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 
 use milena_integrity::{Difference, Integrity, Judgement, LocalLog, Stale};
 use milena_metadata::{LOST_DIRECTORY, PartitionRegistration};
-use milena_partition_core::FetchAnswer;
+use milena_partition_core::FetchOutcome;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{Log, Reason, Rebuild, StorageError};
 
-use super::{Partition, PartitionError, Refusal};
+use super::{AccessError, Partition, PartitionError};
 
 /// The partition does not fetch until this is dropped.
 pub(crate) struct Paused<'a>(&'a Partition);
@@ -17,7 +17,7 @@ pub(crate) struct Paused<'a>(&'a Partition);
 impl Drop for Paused<'_> {
     fn drop(&mut self) {
         self.0.repair_state.is_paused.store(false, Ordering::SeqCst);
-        self.0.host.following.ask(self.0);
+        self.0.host.following.mark_due(self.0);
     }
 }
 
@@ -37,17 +37,17 @@ impl Partition {
             Judgement::Diverged => self.diverge(),
             Judgement::Undecided if !self.may_replicate() => {
                 self.host.change_findings(self.place(), |it| it.integrity.difference = None);
-                self.host.following.ask(self);
+                self.host.following.mark_due(self);
             }
             Judgement::Undecided | Judgement::Unchanged => {}
         }
     }
 
     /// Whether the leader's response, which demands a truncation to `offset`, shows that the log has diverged.
-    pub(super) fn diverges_at(&self, log: &Log, mut offset: Offset, response: FetchAnswer) -> bool {
+    pub(super) fn diverges_at(&self, log: &Log, mut offset: Offset, response: FetchOutcome) -> bool {
         // A Kafka or an earlier release may lack a compacted epoch without any loss.
         let image = self.host.newest_image();
-        if let FetchAnswer::Diverging(epoch) = response
+        if let FetchOutcome::Diverging(epoch) = response
             && !image.features.keeps_compacted_epochs()
         {
             offset = offset.max(epoch.end_offset);
@@ -66,7 +66,7 @@ impl Partition {
     ///
     /// # Errors
     /// `OffsetNotAvailable` until the controller knows that it must not elect this replica.
-    pub(super) fn must_copy_whole_log(&self, offset: Offset) -> Result<bool, Refusal> {
+    pub(super) fn must_copy_whole_log(&self, offset: Offset) -> Result<bool, AccessError> {
         // A replica that the controller counts on keeps the records that it has in common with the leader, as Kafka's does.
         let registration = self.registration().filter(|it| !it.counts_on(self.host.id));
         let Some(registration) = registration.filter(|_| self.reader.keys_end() > offset) else { return Ok(false) };
@@ -75,7 +75,7 @@ impl Partition {
         if registration.directory(self.host.id) == Some(LOST_DIRECTORY) {
             Ok(true)
         } else {
-            Err(Refusal::OffsetNotAvailable)
+            Err(AccessError::OffsetNotAvailable)
         }
     }
 
@@ -149,7 +149,7 @@ impl Partition {
                 || self.is_retired()
                 || copy.dir().parent() != log.dir().parent()
             {
-                return Err(Refusal::NotLeader.into());
+                return Err(AccessError::NotLeader.into());
             }
 
             // A log with another history may have committed other records at these offsets.

@@ -19,7 +19,7 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{Log, LogReader, MirrorPhase, Reason, StorageError, TimestampOffset};
 
 use super::reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
-use super::{Partition, PartitionError, Published, Refusal};
+use super::{AccessError, Partition, PartitionError, Published};
 use crate::store_access::{Place, Remote, TierError, Wake};
 
 impl Partition {
@@ -63,7 +63,7 @@ impl Partition {
         Box::new(move || {
             if let Some(this) = this.upgrade() {
                 this.fetch_waiters.wake_all();
-                this.host.following.ask(&this);
+                this.host.following.mark_due(&this);
             }
         })
     }
@@ -78,13 +78,13 @@ impl Partition {
         let (offset, local_start) = (spec.fetch_offset, self.reader.log_start_offset());
         let Some(tier) = self.tier() else { return local };
         match local {
-            _ if offset < tier.start => return Err(Refusal::OffsetOutOfRange.into()),
-            Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) if offset < local_start => {}
+            _ if offset < tier.start => return Err(AccessError::OffsetOutOfRange.into()),
+            Err(PartitionError::Refused(AccessError::OffsetOutOfRange)) if offset < local_start => {}
             local => return local.map(|fetched| Fetched { log_start_offset: tier.start, ..fetched }),
         }
         if offset >= tier.end() {
             // This broker's metadata is behind that of its leader, or behind the store.
-            return Err(Refusal::OffsetNotAvailable.into());
+            return Err(AccessError::OffsetNotAvailable.into());
         }
 
         let aborted = (spec.isolation == Isolation::ReadCommitted).then(Vec::new);
@@ -128,7 +128,7 @@ impl Partition {
         // An earlier record with this time may be among the lost ones.
         let may_be_lost = self.reader.lost_from().is_some() && found.is_some_and(|it| it.offset <= local_start);
         if may_be_lost || (self.reader.log_start_offset() > local_start && self.tier().is_some()) {
-            return Err(Refusal::OffsetNotAvailable.into());
+            return Err(AccessError::OffsetNotAvailable.into());
         }
         Ok(found)
     }
@@ -157,7 +157,7 @@ impl Partition {
         local_start: Offset,
     ) -> Result<Option<TimestampOffset>, PartitionError> {
         match self.tier() {
-            Some(tier) if tier.end() < local_start => Err(Refusal::OffsetNotAvailable.into()),
+            Some(tier) if tier.end() < local_start => Err(AccessError::OffsetNotAvailable.into()),
             Some(tier) => Ok(Box::pin(self.remote()?.search((self.place(), &tier, local_start), timestamp)).await?),
             None => Ok(None),
         }
@@ -226,13 +226,13 @@ impl Partition {
             Some(tier) if offset <= tier.end() => tier,
             None if offset == 0 || !self.config.load().remote_storage_enable => return Ok(None),
             // This broker's metadata is behind that of its leader.
-            _ => return Err(Refusal::OffsetNotAvailable.into()),
+            _ => return Err(AccessError::OffsetNotAvailable.into()),
         };
 
         let (remote, is_empty) = (self.remote()?, self.reader.log_start_offset() == self.reader.log_end_offset());
         let offset = if is_empty && remote.begins_at_the_end() { tier.end() } else { offset };
         match remote.cached_producers(self.place(), &tier, offset, || self.wake()) {
-            Err(TierError::NotYet) => Err(Refusal::OffsetNotAvailable.into()),
+            Err(TierError::NotYet) => Err(AccessError::OffsetNotAvailable.into()),
             outcome => Ok(Some(outcome?)),
         }
     }
@@ -289,7 +289,7 @@ impl Partition {
             let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
             let registration =
                 registration.filter(|it| it.leader == self.host.id && is_current && self.tier_state.awaits_tier());
-            let registration = registration.ok_or(Refusal::NotLeader)?;
+            let registration = registration.ok_or(AccessError::NotLeader)?;
             if self.conflicts_with(&tier)? {
                 match producers {
                     Some(producers) => self.restart(log, (tier.end(), producers), now, write_checkpoints)?,

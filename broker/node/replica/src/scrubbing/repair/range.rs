@@ -8,7 +8,7 @@ use milena_metadata::decide::is_internal;
 use milena_protocol::Offset;
 use milena_storage::Replacement;
 use milena_storage::compaction::Pace;
-use milena_storage::scrub::{Aim, Damage, Mended, Mending, Piece, Wanted};
+use milena_storage::scrub::{Aim, Corruption, Piece, RepairSummary, SegmentRepair, Wanted};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -21,7 +21,7 @@ use crate::scrubbing::compare::Party;
 use crate::scrubbing::scrubber::Scrubber;
 
 /// The threads of the steps take it in turns.
-type Shared = Arc<Mutex<Mending>>;
+type Shared = Arc<Mutex<SegmentRepair>>;
 
 impl Scrubber {
     /// Mends the corrupt segments, and copies the lost oldest ones from `head_from` on. If one cannot be mended, the others still are.
@@ -37,11 +37,12 @@ impl Scrubber {
             return self.mend_refused(target, sources).await;
         }
 
-        let corrupt = integrity.corrupt.iter().map(|(base_offset, reason)| (Aim::Damage(*base_offset), reason.clone()));
+        let corrupt =
+            integrity.corrupt.iter().map(|(base_offset, reason)| (Aim::Corruption(*base_offset), reason.clone()));
         let head = head_from.map(|from| (Aim::Head(from), "its oldest segments were missing".to_owned()));
         let (mut repairs, mut failure) = (Vec::new(), None);
         for (aim, reason) in corrupt.chain(head) {
-            match self.mend(target, aim, reason, sources).await {
+            match self.repair_segment(target, aim, reason, sources).await {
                 Ok(repair) => repairs.extend(repair),
                 Err(error) => _ = failure.get_or_insert(error),
             }
@@ -89,7 +90,7 @@ impl Scrubber {
     ) -> Result<Vec<String>, Failure> {
         let (_copying, mut repairs) = (self.announce(target, sources).await?, Vec::new());
         for aim in aims {
-            repairs.extend(self.mend(target, aim, reason.to_owned(), sources).await?);
+            repairs.extend(self.repair_segment(target, aim, reason.to_owned(), sources).await?);
         }
 
         // A coordinator has loaded the log without these records. The next leader loads it again.
@@ -109,12 +110,13 @@ impl Scrubber {
 
         // Recovery blames a hole on the segment after it.
         let found = self.check_segments(&target.reader, suspect - 1, suspect).await.map_err(Failure::costly)?;
-        let Some(Damage { base_offset, reason }) = found.into_iter().find(|it| it.base_offset < recovery_point) else {
+        let Some(Corruption { base_offset, reason }) = found.into_iter().find(|it| it.base_offset < recovery_point)
+        else {
             return Err(Failure::costly(
                 "a check of its segments found no corruption that another replica could repair",
             ));
         };
-        let repair = self.mend(target, Aim::Refused(base_offset, recovery_point), reason, sources).await?;
+        let repair = self.repair_segment(target, Aim::Refused(base_offset, recovery_point), reason, sources).await?;
         self.reopen(target);
         Ok(repair.into_iter().collect())
     }
@@ -148,7 +150,7 @@ impl Scrubber {
     }
 
     /// Returns a sentence about the repair. `None` if no source has anything for a gap, or if there is no source and one is needed.
-    pub(super) async fn mend(
+    pub(super) async fn repair_segment(
         self: &Arc<Self>,
         target: &Target,
         aim: Aim,
@@ -159,7 +161,7 @@ impl Scrubber {
         let now = self.node.now();
         if let Some(partition) = &target.partition {
             self.check_directory(target).await?;
-            partition.with_log(|log| log.close_for_mending(&aim.offsets(), now)).await.map_err(Failure::costly)?;
+            partition.with_log(|log| log.close_for_repair(&aim.offsets(), now)).await.map_err(Failure::costly)?;
             partition.request_commit(Need::Sync);
         }
         if !sources.is_empty() {
@@ -167,14 +169,14 @@ impl Scrubber {
         }
 
         let (planned, reader, config) = (aim.clone(), Arc::clone(&target.reader), Arc::clone(&target.config));
-        let mending = self.step(move |pace| Mending::plan(&reader, planned, config, now, pace)).await;
-        let mending = match mending {
-            Ok(mending) if sources.is_empty() && mending.needs_source() => return Ok(None),
-            mending => Arc::new(Mutex::new(mending?)),
+        let repair = self.step(move |pace| SegmentRepair::plan(&reader, planned, config, now, pace)).await;
+        let repair = match repair {
+            Ok(repair) if sources.is_empty() && repair.needs_source() => return Ok(None),
+            repair => Arc::new(Mutex::new(repair?)),
         };
-        let finished = self.build(target, &mending, &aim, sources).await;
+        let finished = self.build(target, &repair, &aim, sources).await;
         if !matches!(finished, Ok(true)) {
-            crate::env::blocking(|| mending.lock().abandon());
+            crate::env::blocking(|| repair.lock().abandon());
         }
         match finished {
             Ok(true) => {}
@@ -183,12 +185,14 @@ impl Scrubber {
             finished => return finished.map(|_| None),
         }
 
-        let Mended { offsets, copied_bytes, aside_bytes } = mending.lock().mended().clone();
+        let RepairSummary { offsets, copied_bytes, quarantined_bytes } = repair.lock().summary().clone();
         self.host().change_findings(target.place, |it| it.integrity.corrupt.retain(|base, _| !offsets.contains(base)));
-        let replaced = match aside_bytes {
+        let replaced = match quarantined_bytes {
             0 => String::new(),
             _ => {
-                format!(" The {aside_bytes} replaced bytes are quarantined: run \"milena storage aside\" to list them.")
+                format!(
+                    " The {quarantined_bytes} replaced bytes are quarantined: run \"milena storage aside\" to list them."
+                )
             }
         };
         let sentence = format!(
@@ -198,7 +202,7 @@ impl Scrubber {
             offsets.end - 1,
             target.name
         );
-        let blames_disk = matches!(aim, Aim::Damage(_) | Aim::Refused(..) | Aim::Head(_));
+        let blames_disk = matches!(aim, Aim::Corruption(_) | Aim::Refused(..) | Aim::Head(_));
         events::emit(Event::RangeRepaired(target.name.clone()));
         Ok(Some(self.report(target, offsets, &sentence, &reason, blames_disk)))
     }
@@ -229,32 +233,32 @@ impl Scrubber {
     }
 
     /// Builds the new segments, and swaps them in. Returns false if no source has anything for a gap.
-    async fn build(&self, target: &Target, mending: &Shared, aim: &Aim, sources: &[i32]) -> Result<bool, Failure> {
+    async fn build(&self, target: &Target, repair: &Shared, aim: &Aim, sources: &[i32]) -> Result<bool, Failure> {
         self.check_space(target, target.reader.bytes_of_segments(&aim.offsets())).await?;
         let mut piece: Option<Piece> = None;
         loop {
-            let (shared, last) = (Arc::clone(mending), piece.take());
+            let (shared, last) = (Arc::clone(repair), piece.take());
             let advance = move |pace: &mut Pace<'_>| {
-                let mut mending = shared.lock();
-                last.map_or(Ok(()), |piece| mending.fill(&piece))?;
-                mending.advance(pace)
+                let mut repair = shared.lock();
+                last.map_or(Ok(()), |piece| repair.fill(&piece))?;
+                repair.advance(pace)
             };
             let Some(wanted) = self.step(advance).await? else { break };
             piece = self.fetch(target, &wanted, sources).await?;
-            if piece.is_none() && !mending.lock().pass_over() {
+            if piece.is_none() && !repair.lock().pass_over() {
                 return Err(Failure::costly(format!(
                     "no other replica has a valid copy of offset {}",
                     wanted.offsets.start
                 )));
             }
         }
-        if matches!(aim, Aim::Gaps(_)) && mending.lock().mended().copied_bytes == 0 {
+        if matches!(aim, Aim::Gaps(_)) && repair.lock().summary().copied_bytes == 0 {
             return Ok(false);
         }
 
-        let (shared, reader, name) = (Arc::clone(mending), Arc::clone(&target.reader), target.name.clone());
+        let (shared, reader, name) = (Arc::clone(repair), Arc::clone(&target.reader), target.name.clone());
         self.step(move |_| shared.lock().finish(&reader, &name)).await?;
-        self.swap_in(target, mending).await.map(|()| true)
+        self.swap_in(target, repair).await.map(|()| true)
     }
 
     /// Returns the first piece with some of the wanted offsets. `None` means that every source has answered, and none has any.
@@ -276,11 +280,11 @@ impl Scrubber {
         failure.map_or(Ok(None), Err)
     }
 
-    async fn swap_in(&self, target: &Target, mending: &Shared) -> Result<(), Failure> {
+    async fn swap_in(&self, target: &Target, repair: &Shared) -> Result<(), Failure> {
         let Some(partition) = &target.partition else {
-            return crate::env::blocking(|| mending.lock().leave_for_start()).map_err(Failure::costly);
+            return crate::env::blocking(|| repair.lock().leave_for_start()).map_err(Failure::costly);
         };
-        let replacement = partition.with_log(|log| log.mend(&mut mending.lock())).await;
+        let replacement = partition.with_log(|log| log.repair(&mut repair.lock())).await;
         partition.request_commit(Need::Sync);
         match replacement.map_err(Failure::costly)? {
             Replacement::Done(deletion) => self.node.replicas.schedule_deletion(partition.log_dir(), deletion),

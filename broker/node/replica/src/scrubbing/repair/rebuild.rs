@@ -135,7 +135,7 @@ impl Copying<'_> {
     /// Returns the path of the old log, and how the source stood in the end.
     async fn run(&mut self, note: &str) -> Result<(PathBuf, Status), Failure> {
         let (scrubber, target, first) = (self.scrubber, self.target, self.status().await?);
-        let Answer::Start(start, producers) = self.ask(Ask::Start(self.hold)).await? else {
+        let Answer::Start(start, producers) = self.call(Ask::Start(self.hold)).await? else {
             return Err(Failure::cheap(format!("broker {} did not return its log start offset", self.source)));
         };
         let (open, unique) = scrubber.to_rebuild(target)?;
@@ -174,7 +174,7 @@ impl Copying<'_> {
         let status = self.status().await?;
         let bytes = self.copy_up_to(status.log_end_offset, false).await?;
         // Without a piece, nothing has shown yet that the status is that of the same log.
-        self.ask(Ask::Renew(self.hold)).await?;
+        self.call(Ask::Renew(self.hold)).await?;
         let (keys_end, now) = (self.keys_end, self.scrubber.node.now());
         self.change(move |copy| copy.sync(status.log_start_offset, keys_end, now).map_err(unfit)).await?;
         Ok((status, bytes))
@@ -184,7 +184,7 @@ impl Copying<'_> {
         let (scrubber, mut copied) = (self.scrubber, 0);
         while self.next_offset < end {
             let wanted = if is_throttled { scrubber.piece_bytes() } else { PIECE_BYTES };
-            let piece = match self.ask(Ask::Copy(self.hold, self.next_offset..end, wanted)).await? {
+            let piece = match self.call(Ask::Copy(self.hold, self.next_offset..end, wanted)).await? {
                 Answer::Piece(piece) if piece.end_offset > self.next_offset => piece,
                 _ => return Err(Failure::costly(format!("broker {} returned no batches", self.source))),
             };
@@ -234,8 +234,8 @@ impl Copying<'_> {
         }
     }
 
-    async fn ask(&self, ask: Ask) -> Result<Answer, Failure> {
-        self.scrubber.ask(self.source, self.target.place, ask).await.map_err(Failure::costly)
+    async fn call(&self, ask: Ask) -> Result<Answer, Failure> {
+        self.scrubber.call(self.source, self.target.place, ask).await.map_err(Failure::costly)
     }
 }
 

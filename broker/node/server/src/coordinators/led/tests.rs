@@ -88,14 +88,14 @@ async fn a_caller_that_goes_away_while_the_log_is_busy_leaves_no_trace() {
     stalled.await.unwrap();
     tokio::select! {
         biased;
-        _ = led.ask(join(), AppendOrigin::Coordinator) => panic!("the log is busy"),
+        _ = led.call(join(), AppendOrigin::Coordinator) => panic!("the log is busy"),
         () = std::future::ready(()) => {}
     }
     goes_on.send(()).unwrap();
     disk.await.unwrap();
     assert_eq!(parked(&led).await, 0);
 
-    let answer = led.ask(join(), AppendOrigin::Coordinator).await;
+    let answer = led.call(join(), AppendOrigin::Coordinator).await;
     assert!(matches!(answer, Answer::Later(_)));
     assert_eq!(parked(&led).await, 1, "who waits for others does");
     led.end();

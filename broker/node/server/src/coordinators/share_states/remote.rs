@@ -127,7 +127,8 @@ impl StateSender {
         macro_rules! exchange {
             ($request:expr, $reply:expr) => {
                 let request = $request;
-                let response = if request.topics.is_empty() { None } else { self.ask(broker, request, deadline).await };
+                let response =
+                    if request.topics.is_empty() { None } else { self.call(broker, request, deadline).await };
                 for topic in response.into_iter().flat_map(|response| response.results) {
                     for row in &topic.partitions {
                         note(topic.topic_id, row.partition, row.error_code, row.error_message.as_deref(), $reply(row));
@@ -150,7 +151,7 @@ impl StateSender {
         answers
     }
 
-    async fn ask<R: Request + Send + Sync>(&self, broker: i32, request: R, deadline: Instant) -> Option<R::Response> {
+    async fn call<R: Request + Send + Sync>(&self, broker: i32, request: R, deadline: Instant) -> Option<R::Response> {
         let asked = async {
             // Every release with share groups serves these versions.
             let counts_records =
@@ -158,7 +159,7 @@ impl StateSender {
             let key = kafka_protocol::messages::ApiKey::try_from(R::KEY).map_err(|()| io::ErrorKind::Unsupported)?;
             let (version, mut body) = (self.0.version(broker, key, counts_records.into()).await?, BytesMut::new());
             request.encode(&mut body, version).map_err(io::Error::other)?;
-            let mut answer = self.0.ask_before(Some(deadline), broker, R::KEY, version, &body).await?;
+            let mut answer = self.0.call_before(Some(deadline), broker, R::KEY, version, &body).await?;
             R::Response::decode(&mut answer, version).map_err(io::Error::other)
         };
         let note = |error: &io::Error| {

@@ -7,7 +7,7 @@ use milena_protocol::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionResponse, TopicResponse,
 };
 use milena_protocol::file_range::Chunk;
-use milena_replica::fetch::read::{Failure, Row};
+use milena_replica::fetch::read::{Failure, PartitionRead};
 use milena_replica::fetch::session::Kind;
 use milena_replica::fetch::slots::{Offsets, Slots, TopicKey, Wanted};
 use milena_replica::metrics::traffic::Counted;
@@ -28,7 +28,7 @@ struct Answer<'a> {
     topics: Vec<TopicResponse>,
     last_topic: Option<TopicKey>,
     /// The rows of partitions that the consumer cannot see in the metadata.
-    unknown: Vec<Row>,
+    unknown: Vec<PartitionRead>,
     /// The leaders that rows name.
     leaders: Vec<i32>,
 }
@@ -39,7 +39,7 @@ pub(super) fn make(
     kind: Kind,
     isolation: Isolation,
     slots: &mut Slots,
-    mut rows: Vec<Row>,
+    mut rows: Vec<PartitionRead>,
 ) -> FetchResponse {
     let mut answer = Answer { context, topics: Vec::new(), last_topic: None, unknown: Vec::new(), leaders: Vec::new() };
     rows.retain(|row| slots.send(row.slot, row.sent()));
@@ -73,11 +73,11 @@ pub(super) fn add_losses(context: &Context<'_>, response: &mut FetchResponse) {
 
 impl Answer<'_> {
     /// Adds a row. If it begins a topic, that gets `room` for so many rows.
-    fn add(&mut self, row: Row, room: usize) {
+    fn add(&mut self, row: PartitionRead, room: usize) {
         if !row.is_known() {
             return self.unknown.push(row);
         }
-        let Row { wanted, partition, outcome, records, .. } = row;
+        let PartitionRead { wanted, partition, outcome, records, .. } = row;
         if let Some(partition) = partition {
             let has_failed =
                 matches!(outcome, Err(Failure::Partition(PartitionError::Storage(_) | PartitionError::Tier(_))));
@@ -129,7 +129,7 @@ impl Answer<'_> {
         // Kafka answers the partitions that it has read first, then unknown topic ids, then the other refused partitions.
         let mut unknown = std::mem::take(&mut self.unknown);
         unknown.sort_by_key(|row| !matches!(row.outcome, Err(Failure::UnknownTopicId)));
-        for Row { wanted, outcome, .. } in unknown {
+        for PartitionRead { wanted, outcome, .. } in unknown {
             if let Err(failure) = outcome {
                 let response = self.refused(&wanted, &failure, false);
                 self.push(&wanted.topic, response, 1);

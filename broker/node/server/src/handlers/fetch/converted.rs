@@ -2,7 +2,7 @@
 //!
 //! They read up to the high watermark and are sent neither headers nor control batches. v0-2 limit each partition only;
 //! the limit is kept to, except that one message comes in any case. (Kafka 3.9 sends nothing then, and such a consumer
-//! waits for ever.) An answer holds [`ANSWER_BYTES_MAX`]: partitions beyond that limit come back empty and are fetched next
+//! waits for ever.) An answer holds [`RESPONSE_BYTES_MAX`]: partitions beyond that limit come back empty and are fetched next
 //! time. v3's clients move the partitions that were served to the end; older clients do not, so with them each request
 //! begins with another partition. zstd is answered with UNSUPPORTED_COMPRESSION_TYPE (KIP-110).
 
@@ -12,8 +12,8 @@ use milena_metadata::image::MetadataImage;
 use milena_protocol::file_range::Chunk;
 use milena_protocol::legacy::message_set::Magic;
 use milena_protocol::legacy::message_set_down::DownConvertError;
-use milena_replica::fetch::convert::{ANSWER_BYTES_MAX, ConvertError, first_messages};
-use milena_replica::fetch::read::{Failure, Read, Row};
+use milena_replica::fetch::convert::{ConvertError, RESPONSE_BYTES_MAX, first_messages};
+use milena_replica::fetch::read::{Failure, PartitionRead, Read};
 use milena_replica::fetch::slots::{Slots, Wanted};
 use milena_replica::replica::partition::{LocalRange, Partition};
 use milena_storage::CompressionType;
@@ -41,12 +41,12 @@ pub(super) async fn read<'a>(
     slots: &mut Slots,
     max_bytes: i32,
     magic: Magic,
-) -> (Vec<Row>, Option<SemaphorePermit<'a>>) {
+) -> (Vec<PartitionRead>, Option<SemaphorePermit<'a>>) {
     loop {
         let mut rows = read.planned(slots).await;
         let found_bytes = rows.iter().any(|row| row.planned_bytes() > 0);
-        let seat = context.connection.seat.as_deref();
-        let permit = if found_bytes { context.node.fetch_conversions.answer(seat).await.ok() } else { None };
+        let account = context.connection.account.as_deref();
+        let permit = if found_bytes { context.node.fetch_conversions.answer(account).await.ok() } else { None };
         convert(context, read, max_bytes, magic, &mut rows).await;
         let is_over = read.wait.deadline.is_none_or(|deadline| Instant::now() >= deadline);
         if !found_bytes || is_over || rows.iter().any(|row| row.records.is_some() || row.has_news()) {
@@ -59,10 +59,10 @@ pub(super) async fn read<'a>(
     }
 }
 
-async fn convert(context: &Context<'_>, read: &Read<'_>, max_bytes: i32, magic: Magic, rows: &mut [Row]) {
+async fn convert(context: &Context<'_>, read: &Read<'_>, max_bytes: i32, magic: Magic, rows: &mut [PartitionRead]) {
     let first = if context.version < MAX_BYTES { context.correlation_id.unsigned_abs() as usize } else { 0 };
     let (image, count) = (context.node.image(), rows.len());
-    let mut left = ANSWER_BYTES_MAX.min(max_bytes.max(0) as usize);
+    let mut left = RESPONSE_BYTES_MAX.min(max_bytes.max(0) as usize);
     let mut nothing_yet = true;
     for place in (0..count).map(|place| (first + place) % count) {
         let row = &mut rows[place];

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use milena_metadata::image::FETCH_PROOF;
-use milena_partition_core::{FollowerFetch, ReadPosition, Refusal};
+use milena_partition_core::{AccessError, FollowerFetch, ReadPosition};
 use milena_protocol::Offset;
 use milena_protocol::fetch_request::{FetchPartition, FetchRequest, Replica, Stream};
 use milena_protocol::fetch_response::{
-    EpochEndOffset, FetchResponse, LeaderIdAndEpoch, NextRow, PartitionResponse, TopicResponse,
+    Continuation, EpochEndOffset, FetchResponse, LeaderIdAndEpoch, PartitionResponse, TopicResponse,
 };
 use milena_replica::fetch::read::{checked, checked_whole};
 use milena_replica::fetch::session::INITIAL_EPOCH;
@@ -108,7 +108,7 @@ impl Row {
 
     fn refused(partition: &Partition, fetch: &FollowerFetch, error: &PartitionError) -> Self {
         let row = |code| Self::new(partition.topic_id, partition.topic_partition.partition, fetch, code);
-        if !matches!(error, PartitionError::Refused(Refusal::OffsetOutOfRange)) {
+        if !matches!(error, PartitionError::Refused(AccessError::OffsetOutOfRange)) {
             return row(code_of(error).code());
         }
         let (start, end) = (partition.reader().log_start_offset(), partition.reader().log_end_offset());
@@ -169,7 +169,7 @@ pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Repl
         }
         if let Some(mut positions) = session.positions.as_ref().map(|positions| positions.lock()) {
             for row in &rows {
-                positions.on_row(row.key(), row.response.high_watermark);
+                positions.on_partition_response(row.key(), row.response.high_watermark);
             }
         }
 
@@ -289,8 +289,8 @@ async fn gather(
     for (index, stream, sent) in streams {
         let Row { response, next, .. } = &mut rows[index];
         let goes_on = session.send_ahead(sent, *next, response.high_watermark);
-        response.next_row =
-            next.filter(|_| goes_on).map(|FollowerFetch { fetch_offset, last_fetched_epoch, .. }| NextRow {
+        response.continuation =
+            next.filter(|_| goes_on).map(|FollowerFetch { fetch_offset, last_fetched_epoch, .. }| Continuation {
                 stream,
                 last_fetched_epoch,
                 fetch_offset,
@@ -312,7 +312,7 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
     let mut fetched = match partition.read_for_follower(fetch, max_bytes, min_one_batch, node.now()) {
         // A row without records has no check of the range. Kafka stops fetching at a log start beyond its own log's end.
         Ok(fetched) if fetch.fetch_offset < fetched.log_start_offset && node.image().is_joined() => {
-            return Row::refused(partition, fetch, &Refusal::OffsetOutOfRange.into());
+            return Row::refused(partition, fetch, &AccessError::OffsetOutOfRange.into());
         }
         Ok(fetched) => fetched,
         Err(error) => return Row::refused(partition, fetch, &error),

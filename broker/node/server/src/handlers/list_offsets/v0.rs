@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataImage;
-use milena_protocol::legacy::list_offsets::{self, AnsweredPartition, AnsweredTopic, AskedPartition};
+use milena_protocol::legacy::list_offsets::{self, RequestPartition, ResponsePartition, ResponseTopic};
 use milena_replica::replica::partition::{Partition, PartitionError};
 
 use super::{
@@ -47,13 +47,13 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
             };
             left = left.saturating_sub(found.as_ref().map_or(0, Vec::len));
             let error_code = found.as_ref().err().map_or(0, ResponseError::code);
-            partitions.push(AnsweredPartition {
+            partitions.push(ResponsePartition {
                 index: asked.index,
                 error_code,
                 old_style_offsets: found.unwrap_or_default(),
             });
         }
-        topics.push(AnsweredTopic { name: topic.name.clone(), partitions });
+        topics.push(ResponseTopic { name: topic.name.clone(), partitions });
     }
     let outcome = topics.iter().flat_map(|topic| &topic.partitions).map(|row| row.error_code).collect();
     encode_with(context.head(), 64, outcome, |frame| {
@@ -66,7 +66,7 @@ async fn find(
     context: &Context<'_>,
     image: &MetadataImage,
     topic: &str,
-    asked: AskedPartition,
+    asked: RequestPartition,
     replica_id: i32,
     doubtful: &Doubtful,
 ) -> Result<Vec<i64>, ResponseError> {

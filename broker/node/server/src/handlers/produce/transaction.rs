@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::super::context::Context;
 use super::super::support::partitions::hosted;
-use super::{Refusal, refusal_of};
+use super::{ProduceError, refusal_of};
 use crate::coordinators::TransactionSupport;
 
 /// First version that knows TRANSACTION_ABORTABLE.
@@ -31,7 +31,7 @@ const ADDS_PARTITION: i16 = 12;
 const FIRST_BACKOFF: Duration = Duration::from_millis(1);
 
 /// How each transactional batch of a request may be appended.
-pub(super) type Admissions = BTreeMap<(Uuid, i32), Result<AppendOrigin, Refusal>>;
+pub(super) type Admissions = BTreeMap<(Uuid, i32), Result<AppendOrigin, ProduceError>>;
 
 /// A transactional batch and where it goes.
 pub(super) struct Batch<'a> {
@@ -48,7 +48,7 @@ pub(super) async fn admit(
     context: &Context<'_>,
     transactional_id: &str,
     batches: &[Batch<'_>],
-) -> Result<Admissions, Refusal> {
+) -> Result<Admissions, ProduceError> {
     let support = match context.version {
         ADDS_PARTITION.. => TransactionSupport::AddPartition,
         ABORTABLE => TransactionSupport::VerifyAbortable,
@@ -58,7 +58,7 @@ pub(super) async fn admit(
     let Some((producer_id, producer_epoch)) = batches.first().map(producer_of) else { return Ok(Admissions::new()) };
     if batches.iter().any(|batch| producer_of(batch) != (producer_id, producer_epoch)) {
         let message = Some("Transactional records contained more than one producer ID".to_owned());
-        return Err(Refusal { message, ..ResponseError::InvalidProducerIdMapping.into() });
+        return Err(ProduceError { message, ..ResponseError::InvalidProducerIdMapping.into() });
     }
     let (backoff, backoff_max) = {
         let settings = context.node.settings();
@@ -120,11 +120,11 @@ async fn admit_once(
 }
 
 /// What a producer hears for an error of its coordinator: old ones do not try again for all that pass.
-fn refusal(error: ResponseError, support: TransactionSupport) -> Refusal {
+fn refusal(error: ResponseError, support: TransactionSupport) -> ProduceError {
     let underlying = match error {
         ResponseError::InvalidTxnState => {
             let message = Some("Partition was not added to the transaction".to_owned());
-            return Refusal { message, ..error.into() };
+            return ProduceError { message, ..error.into() };
         }
         ResponseError::CoordinatorLoadInProgress => "COORDINATOR_LOAD_IN_PROGRESS",
         ResponseError::CoordinatorNotAvailable => "COORDINATOR_NOT_AVAILABLE",
@@ -136,7 +136,7 @@ fn refusal(error: ResponseError, support: TransactionSupport) -> Refusal {
     };
     let message =
         format!("Unable to verify the partition has been added to the transaction. Underlying error: {underlying}");
-    Refusal { message: Some(message), ..ResponseError::NotEnoughReplicas.into() }
+    ProduceError { message: Some(message), ..ResponseError::NotEnoughReplicas.into() }
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub(crate) async fn ask_group<T: Send + 'static>(
     answer: fn(GroupReply) -> Option<T>,
     refused: impl FnOnce(ResponseError) -> T + Send + 'static,
 ) -> Answer<T> {
-    let reply = context.node.coordinators.groups.ask(group, request).await;
+    let reply = context.node.coordinators.groups.call(group, request).await;
     reply.map(move |reply| match reply {
         Ok(reply) => answer(reply).expect("a coordinator answers what it was asked"),
         Err(error) => refused(error),
@@ -45,7 +45,7 @@ pub(crate) async fn ask_for_producer(
     transactional_id: &str,
     request: TransactionRequest,
 ) -> Answer<Result<ProducerIdAndEpoch, ResponseError>> {
-    let answer = match context.node.coordinators.transactions.ask(transactional_id, request.clone()).await {
+    let answer = match context.node.coordinators.transactions.call(transactional_id, request.clone()).await {
         Answer::Now(Ok(TransactionReply::NeedsProducerId)) => {
             ask_with_new_id(&context.node.coordinators, transactional_id, request).await
         }
@@ -76,7 +76,7 @@ async fn ask_with_new_id(
 ) -> Answer<Result<TransactionReply, ResponseError>> {
     match coordinators.producer_ids.next().await {
         Ok(producer_id) => {
-            coordinators.transactions.ask(transactional_id, request.with_new_producer_id(producer_id)).await
+            coordinators.transactions.call(transactional_id, request.with_new_producer_id(producer_id)).await
         }
         Err(error) => Answer::Now(Err(error)),
     }

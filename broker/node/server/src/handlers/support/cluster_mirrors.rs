@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use milena_metadata::acl::AclOperation::{Alter, Describe};
-use milena_mirror::api::{Answer, Mirror, Request, Trouble};
+use milena_mirror::api::{Mirror, MirrorError, Request, Response};
 
 use super::permission::{OnCluster, OnGroup, OnTopic};
 use crate::handlers::context::Context;
-use crate::mirroring::operations::{self, Refusal};
+use crate::mirroring::operations::{self, OperationError};
 use crate::mirroring::{self, LOGGER};
 
 /// Maximum size of a body. It may contain a keystore and a truststore.
@@ -23,20 +23,23 @@ const DESCRIBE_BYTES_MAX: usize = 1024;
 pub(super) async fn handle(context: &Context<'_>, body: &[u8]) -> (i16, Vec<u8>) {
     match answer(context, body).await {
         Ok(json) => (0, json),
-        Err(Refusal { code, message }) => (code, message.into_bytes()),
+        Err(OperationError { code, message }) => (code, message.into_bytes()),
     }
 }
 
-async fn answer(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, Refusal> {
+async fn answer(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, OperationError> {
     let answer = match admit(context, body)? {
-        Request::DescribeClusterMirrors { mirror } => Answer { topics: Vec::new(), mirrors: describe(context, mirror) },
-        request => Answer { topics: Box::pin(perform(context, request)).await?, mirrors: Vec::new() },
+        Request::DescribeClusterMirrors { mirror } => {
+            Response { topics: Vec::new(), mirrors: describe(context, mirror) }
+        }
+        request => Response { topics: Box::pin(perform(context, request)).await?, mirrors: Vec::new() },
     };
-    serde_json::to_vec(&answer).map_err(|error| Refusal::new(ResponseError::UnknownServerError, error.to_string()))
+    serde_json::to_vec(&answer)
+        .map_err(|error| OperationError::new(ResponseError::UnknownServerError, error.to_string()))
 }
 
 /// The request, if the client may make it.
-fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, Refusal> {
+fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, OperationError> {
     let alter = OnCluster::listed(Alter);
     let bytes_max = if alter.allows(context) { BODY_BYTES_MAX } else { DESCRIBE_BYTES_MAX };
     let request = if body.len() > bytes_max {
@@ -51,12 +54,12 @@ fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, Refusal> {
     let needed = if is_description { OnCluster::listed(Describe) } else { alter };
     needed
         .require(context)
-        .map_err(|(code, message)| Refusal { code, message: message.unwrap_or_default().to_string() })?;
-    request.map_err(Refusal::invalid)
+        .map_err(|(code, message)| OperationError { code, message: message.unwrap_or_default().to_string() })?;
+    request.map_err(OperationError::invalid)
 }
 
 /// Returns the topics of the answer.
-async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>, Refusal> {
+async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>, OperationError> {
     let (node, mut topics) = (context.node, Vec::new());
     operations::check_version(node).await?;
     let (mirror, what) = match request {
@@ -85,7 +88,7 @@ async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>,
         }
         Request::FailDivergedTopics { mirror, topics: names } => {
             if !names.iter().all(|topic| OnTopic::listed(Describe).allows(context, topic.as_str())) {
-                return Err(Refusal::new(
+                return Err(OperationError::new(
                     ResponseError::TopicAuthorizationFailed,
                     "you need the Describe permission on each of the topics",
                 ));
@@ -94,7 +97,7 @@ async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>,
             (mirror, format!("marked the diverged topics {names:?} as failed so that they can be recovered"))
         }
         Request::RefreshClusterMirror { mirror } => {
-            let may_see = |trouble: &Trouble| shows_trouble(context, trouble);
+            let may_see = |error: &MirrorError| shows_trouble(context, error);
             operations::refresh(node, checked(&mirror)?, may_see).await?;
             return Ok(topics);
         }
@@ -107,7 +110,7 @@ async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>,
     Ok(topics)
 }
 
-fn checked(name: &str) -> Result<&str, Refusal> {
+fn checked(name: &str) -> Result<&str, OperationError> {
     operations::check_name(name).map(|()| name)
 }
 
@@ -126,12 +129,12 @@ fn describe(context: &Context<'_>, name: Option<String>) -> Vec<Mirror> {
         for group in &mut mirror.groups {
             group.topics_not_copied.retain(|topic| OnTopic::listed(Describe).allows(context, topic.as_str()));
         }
-        mirror.troubles.retain(|trouble| shows_trouble(context, trouble));
+        mirror.errors.retain(|error| shows_trouble(context, error));
     }
     mirrors
 }
 
-fn shows_trouble(context: &Context<'_>, trouble: &Trouble) -> bool {
-    trouble.topic.as_deref().is_none_or(|topic| OnTopic::listed(Describe).allows(context, topic))
-        && trouble.group.as_deref().is_none_or(|group| OnGroup::listed(Describe).allows(context, group))
+fn shows_trouble(context: &Context<'_>, error: &MirrorError) -> bool {
+    error.topic.as_deref().is_none_or(|topic| OnTopic::listed(Describe).allows(context, topic))
+        && error.group.as_deref().is_none_or(|group| OnGroup::listed(Describe).allows(context, group))
 }

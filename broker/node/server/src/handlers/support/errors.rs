@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
-use milena_replica::replica::partition::{PartitionError, Refusal};
+use milena_replica::replica::partition::{AccessError, PartitionError};
 use milena_storage::error::StorageError;
 
 use super::wire::text;
@@ -79,21 +79,21 @@ pub(crate) fn code_of(error: &PartitionError) -> ResponseError {
     }
 }
 
-pub(crate) fn code_of_refusal(refusal: Refusal) -> ResponseError {
+pub(crate) fn code_of_refusal(refusal: AccessError) -> ResponseError {
     match refusal {
-        Refusal::NotLeader => ResponseError::NotLeaderOrFollower,
-        Refusal::Deleted => ResponseError::UnknownTopicOrPartition,
-        Refusal::Offline => ResponseError::KafkaStorageError,
-        Refusal::FencedLeaderEpoch => ResponseError::FencedLeaderEpoch,
-        Refusal::UnknownLeaderEpoch => ResponseError::UnknownLeaderEpoch,
-        Refusal::NotEnoughReplicas | Refusal::EarlierBatchExpected | Refusal::MirrorStopping => {
+        AccessError::NotLeader => ResponseError::NotLeaderOrFollower,
+        AccessError::Deleted => ResponseError::UnknownTopicOrPartition,
+        AccessError::Offline => ResponseError::KafkaStorageError,
+        AccessError::FencedLeaderEpoch => ResponseError::FencedLeaderEpoch,
+        AccessError::UnknownLeaderEpoch => ResponseError::UnknownLeaderEpoch,
+        AccessError::NotEnoughReplicas | AccessError::EarlierBatchExpected | AccessError::MirrorStopping => {
             ResponseError::NotEnoughReplicas
         }
-        Refusal::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,
-        Refusal::OffsetOutOfRange => ResponseError::OffsetOutOfRange,
-        Refusal::OffsetNotAvailable => ResponseError::OffsetNotAvailable,
-        Refusal::RecordTooLarge => ResponseError::InvalidRecord,
-        Refusal::Mirrored | Refusal::NotCopying => ResponseError::PolicyViolation,
+        AccessError::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,
+        AccessError::OffsetOutOfRange => ResponseError::OffsetOutOfRange,
+        AccessError::OffsetNotAvailable => ResponseError::OffsetNotAvailable,
+        AccessError::RecordTooLarge => ResponseError::InvalidRecord,
+        AccessError::Mirrored | AccessError::NotCopying => ResponseError::PolicyViolation,
     }
 }
 

@@ -18,7 +18,9 @@ use std::convert::Infallible;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
 use milena_metadata::acl::AclOperation::{Alter, ClusterAction, Describe};
-use milena_metrics::activity::{self, Activity, Aside, BlockedLetters, Connection, Subject, Tiering, TopicRates};
+use milena_metrics::activity::{
+    self, Activity, BlockedLetters, Connection, QuarantineUsage, Subject, Tiering, TopicRates,
+};
 use milena_metrics::verification::{self, Scrubbing};
 use milena_replica::brokers::{HIGH_WATERMARKS, REPLICA_CHECK, SCHEMA_LOG};
 use milena_replica::metrics::traffic::Counted;
@@ -140,7 +142,7 @@ fn scrubbing(context: &Context<'_>) -> Scrubbing {
     let (mut scrubbing, is_visible) =
         (context.node.scrubber.describe(), |topic: &str| OnTopic::listed(Describe).allows(context, topic));
     scrubbing.partitions.retain(|it| is_visible(&it.topic));
-    scrubbing.damaged.retain(|it| is_visible(&it.topic));
+    scrubbing.corrupt.retain(|it| is_visible(&it.topic));
     scrubbing.kept.retain(|it| is_visible(&it.topic));
     scrubbing.repairs.retain(|it| is_visible(&it.topic));
     scrubbing
@@ -192,7 +194,7 @@ async fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         groups,
         certificates,
         tiering: tiering(context),
-        aside: aside(context),
+        quarantined: quarantined(context),
         hanging: hanging.map(|directory| directory.path.display().to_string()).collect(),
         without_log_dir: without_log_dir(context),
         unopened: unopened(context),
@@ -250,10 +252,10 @@ fn blocked_letters(context: &Context<'_>) -> Vec<BlockedLetters> {
     context.node.shares.blocked_letters().into_iter().filter(is_visible).take(BLOCKED_LETTERS_MAX).collect()
 }
 
-fn aside(context: &Context<'_>) -> Vec<Aside> {
+fn quarantined(context: &Context<'_>) -> Vec<QuarantineUsage> {
     let all = context.node.replicas.directories().iter().map(|directory| {
-        let (count, bytes) = directory.aside();
-        Aside { log_dir: directory.path.display().to_string(), count, bytes }
+        let (count, bytes) = directory.quarantined();
+        QuarantineUsage { log_dir: directory.path.display().to_string(), count, bytes }
     });
     all.filter(|aside| aside.count > 0).collect()
 }

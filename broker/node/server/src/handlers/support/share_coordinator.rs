@@ -85,7 +85,7 @@ async fn ask(context: &Context<'_>, key: SharePartitionKey, request: StateReques
     };
     let (topic_id, partition, name) = (key.topic_id, key.partition, key.to_string());
     let sent_after = context.connection.state.peer_answered_at.lock().map(|time| time.as_millis() as Millis);
-    let answer = context.node.coordinators.share_coordinator.ask(&name, (key, request, sent_after)).await;
+    let answer = context.node.coordinators.share_coordinator.call(&name, (key, request, sent_after)).await;
     drop(name);
 
     let answer = answer.settled().await.unwrap_or_else(|error| {

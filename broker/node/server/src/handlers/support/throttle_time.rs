@@ -14,12 +14,12 @@ const HEADER_BYTES: usize = 8;
 /// The same reply with this throttle time, if its version has the field.
 pub(crate) fn with_throttle_time(reply: Reply, head: Head, time_ms: i32) -> Reply {
     match reply {
-        Reply::Answer(frame, outcome) => {
+        Reply::Response(frame, outcome) => {
             let mut frame = BytesMut::from(frame);
             if let Some(field) = position(head, &frame).and_then(|at| frame[at..].first_chunk_mut()) {
                 *field = time_ms.to_be_bytes();
             }
-            Reply::Answer(frame.freeze(), outcome)
+            Reply::Response(frame.freeze(), outcome)
         }
         Reply::Later(later) => Reply::Later(Box::pin(async move { with_throttle_time(later.await, head, time_ms) })),
         other => other,
@@ -75,7 +75,7 @@ mod tests {
         for version in 0..=T::VERSIONS.max {
             let head = Head { key: key as i16, version, correlation_id: 7 };
             match (with_throttle_time(encode(head, &answer(0)), head, 1234), encode(head, &answer(1234))) {
-                (Reply::Answer(written, _), Reply::Answer(encoded, _)) => {
+                (Reply::Response(written, _), Reply::Answer(encoded, _)) => {
                     assert_eq!(written, encoded, "{key:?} v{version}");
                 }
                 _ => panic!("{key:?} v{version} cannot be encoded"),

@@ -26,7 +26,7 @@ pub(crate) async fn change(
     let refusal = match context.node.controller.change_voter(request, context.sender(), Instant::now() + timeout).await
     {
         Ok(()) => return (0, None),
-        Err(ChangeVoterError::NoAnswer(error)) => return (code_of(&error).code(), None),
+        Err(ChangeVoterError::NoResponse(error)) => return (code_of(&error).code(), None),
         Err(ChangeVoterError::Refused(refusal)) => refusal,
     };
     let error = match refusal.kind {

@@ -30,7 +30,7 @@ pub(super) fn start(link: &Arc<Link>, all: &[&Arc<Led>], task: &mut JoinSet<()>,
 async fn read(link: Arc<Link>, topics: Vec<(Arc<str>, Vec<Arc<Led>>)>) {
     for some in topics.chunks(BATCH) {
         let request = description_of(some.iter().map(|(name, _)| &**name), Some(&[POLICY, RETENTION]));
-        let answer = link.source.ask(None, move |_| request).await.map_err(|error| error.to_string());
+        let answer = link.source.call(None, move |_| request).await.map_err(|error| error.to_string());
         let mut rows = BTreeMap::new();
         rows.extend(answer.iter().flat_map(|it| &it.results).map(|row| (row.resource_name.as_str(), row)));
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ListOffsetsResponse};
-use milena_mirror::copy::{Answer, Limits, Session, Wanted};
+use milena_mirror::copy::{Limits, Session, SourceResponse, Wanted};
 use milena_system::memory_of_this_process;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -20,7 +20,7 @@ use crate::mirroring::source::{SourceConnection, SourceError};
 use crate::mirroring::{LOGGER, Link};
 
 /// The sizes of an answer. The largest carries 100 MB/s over a round trip of 50 ms, with time left for the append.
-const ANSWER_BYTES_MAX: u64 = 16 << 20;
+const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 const ANSWER_BYTES_MIN: u64 = 16 << 10;
 /// One round of answers of all fetchers takes at most this part of the process's memory. The appends copy it once.
 const MEMORY_PART: u64 = 32;
@@ -125,7 +125,7 @@ impl Shared {
     /// The size limit of one answer. With a throttle, all fetchers together get at most one second's worth of bytes.
     fn answer_bytes(&self) -> usize {
         let all = self.link.settings.throttled_rate.unwrap_or(u64::MAX).min(self.memory_bytes);
-        (all / self.count.load(Ordering::Relaxed).max(1) as u64).clamp(ANSWER_BYTES_MIN, ANSWER_BYTES_MAX) as usize
+        (all / self.count.load(Ordering::Relaxed).max(1) as u64).clamp(ANSWER_BYTES_MIN, RESPONSE_BYTES_MAX) as usize
     }
 
     /// When the throttle allows the next Fetch, after one that began at `began` and brought `bytes`.
@@ -161,14 +161,17 @@ impl Fetcher {
             if copy.is_ending() {
                 wait_ms = SHORT_WAIT_MS;
             }
-            let Some(ask) = copy.ask(local, at).filter(|ask| ask.route.leader == self.broker) else { continue };
-            let questions = match ask.fetch {
+            let Some(request) = copy.next_request(local, at).filter(|request| request.route.leader == self.broker)
+            else {
+                continue;
+            };
+            let questions = match request.fetch {
                 None => &mut bounds,
                 Some(fetch) if fetch.is_probe => &mut probes,
                 Some(_) => &mut fetches,
             };
             questions.partitions.push(led);
-            questions.wanted.push(Wanted { name: led.partition.topic_partition.clone(), ask });
+            questions.wanted.push(Wanted { name: led.partition.topic_partition.clone(), request });
         }
 
         let mut next = began + ROUND_PER_PARTITION * partitions.len() as u32;
@@ -183,7 +186,7 @@ impl Fetcher {
         }
         let slow = self.tasks.len();
 
-        match self.ask(&bounds, &probes, &fetches, wait_ms).await {
+        match self.call(&bounds, &probes, &fetches, wait_ms).await {
             Ok(bytes) => {
                 if bytes >= self.shared.answer_bytes() / 16 {
                     next = began;
@@ -201,7 +204,7 @@ impl Fetcher {
     }
 
     /// Returns the size of the records.
-    async fn ask(
+    async fn call(
         &mut self,
         bounds: &Questions<'_>,
         probes: &Questions<'_>,
@@ -227,13 +230,13 @@ impl Fetcher {
         let is_ending = questions.partitions.iter().any(|led| led.copy.lock().is_ending());
         let log_ends = if is_ending {
             let request = Wanted::log_ends_request(&questions.wanted, version);
-            Box::pin(connection.ask(&request, version)).await?
+            Box::pin(connection.call(&request, version)).await?
         } else {
             ListOffsetsResponse::default()
         };
         let [starts, ends] = Wanted::bounds_requests(&questions.wanted, version);
-        let starts = Box::pin(connection.ask(&starts, version)).await?;
-        let ends = Box::pin(connection.ask(&ends, version)).await?;
+        let starts = Box::pin(connection.call(&starts, version)).await?;
+        let ends = Box::pin(connection.call(&ends, version)).await?;
         (self.connection, self.has_warned) = (Some(connection), false);
 
         let answers = Wanted::bounds(&questions.wanted, &starts, &ends, &log_ends);
@@ -254,7 +257,7 @@ impl Fetcher {
         let limits = Limits { version: connection.version::<FetchRequest>()?, wait_ms, bytes };
         let session = other.as_mut().unwrap_or(&mut self.session);
         let (request, version) = session.request(&questions.wanted, limits);
-        let response = Box::pin(connection.ask(&request, version)).await?;
+        let response = Box::pin(connection.call(&request, version)).await?;
         let throttle_time_ms = response.throttle_time_ms;
         let answers = session.answers(questions.wanted.len(), response);
         (self.connection, self.has_warned) = (Some(connection), false);
@@ -272,20 +275,21 @@ impl Fetcher {
     }
 
     /// Gives each partition its answer, and starts the work on its log. Returns the size of the records.
-    fn hand_over(&mut self, questions: &Questions<'_>, answers: Vec<Option<Answer>>) -> usize {
+    fn hand_over(&mut self, questions: &Questions<'_>, answers: Vec<Option<SourceResponse>>) -> usize {
         let link = &self.shared.link;
         let (at, mut all_bytes, mut has_news) = (now(&link.node), 0, false);
-        for ((led, Wanted { ask, .. }), answer) in questions.partitions.iter().zip(&questions.wanted).zip(answers) {
+        for ((led, Wanted { request, .. }), answer) in questions.partitions.iter().zip(&questions.wanted).zip(answers) {
             let Some(answer) = answer else { continue };
-            let bytes = if let Answer::Records { records, .. } = &answer { records.len() } else { 0 };
-            has_news |= matches!(answer, Answer::Refused(_) | Answer::Diverging(_) | Answer::Broken(_));
+            let bytes = if let SourceResponse::Records { records, .. } = &answer { records.len() } else { 0 };
+            has_news |=
+                matches!(answer, SourceResponse::Refused(_) | SourceResponse::Diverging(_) | SourceResponse::Broken(_));
             all_bytes += bytes;
             let Some(taking) = led.begin_taking() else { continue };
 
-            if bytes > 0 && ask.fetch.is_some_and(|fetch| fetch.compares) {
-                self.tasks.spawn(Box::pin(taking.compare(Arc::clone(link), *ask, answer).map(move |()| bytes)));
+            if bytes > 0 && request.fetch.is_some_and(|fetch| fetch.compares) {
+                self.tasks.spawn(Box::pin(taking.compare(Arc::clone(link), *request, answer).map(move |()| bytes)));
                 self.waiting_bytes += bytes;
-            } else if let Some((append, leader_epoch)) = led.decide(ask, answer, None, at) {
+            } else if let Some((append, leader_epoch)) = led.decide(request, answer, None, at) {
                 self.tasks.spawn(Box::pin(taking.append(Arc::clone(link), append, leader_epoch).map(move |()| bytes)));
                 self.waiting_bytes += bytes;
             }
@@ -306,7 +310,7 @@ impl Fetcher {
         }
         self.session.reset();
         for questions in all {
-            self.hand_over(questions, vec![Some(Answer::Broken(error.to_string())); questions.wanted.len()]);
+            self.hand_over(questions, vec![Some(SourceResponse::Broken(error.to_string())); questions.wanted.len()]);
         }
     }
 

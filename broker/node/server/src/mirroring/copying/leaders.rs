@@ -28,7 +28,7 @@ pub(super) async fn ask_any(link: Arc<Link>, partitions: Vec<Arc<Led>>) {
 }
 
 /// Asks every broker.
-pub(super) async fn ask_all(link: Arc<Link>, partitions: Vec<Arc<Led>>) {
+pub(super) async fn call_all(link: Arc<Link>, partitions: Vec<Arc<Led>>) {
     let topics = topics(&partitions);
     let Some(first) = first_answer(&link, &partitions, &topics).await else { return };
     let brokers: Vec<i32> = first.brokers.iter().map(|broker| broker.node_id.0).collect();
@@ -51,7 +51,7 @@ pub(super) async fn ask_all(link: Arc<Link>, partitions: Vec<Arc<Led>>) {
 /// Finds out whether the source's records after the stop offsets are a copy of ours. Without an answer, they count as its own.
 pub(super) async fn ask_who_wrote(link: Arc<Link>) {
     let (all, at) = (link.copying.all(), now(&link.node));
-    let asking: Vec<_> = all.values().filter(|led| led.copy.lock().asks_who_wrote(at)).collect();
+    let asking: Vec<_> = all.values().filter(|led| led.copy.lock().needs_writer_check(at)).collect();
     let mirrors = Box::pin(link.source.mirrors()).await.unwrap_or_default();
     let copies: BTreeMap<_, _> = copies(&mirrors).collect();
     for led in asking {
@@ -78,7 +78,7 @@ async fn first_answer(link: &Link, partitions: &[Arc<Led>], topics: &[&str]) -> 
 }
 
 async fn ask_one(link: &Link, broker: i32, request: &MetadataRequest) -> Option<MetadataResponse> {
-    let asking = Box::pin(link.source.ask::<MetadataRequest>(Some(broker), |_| request.clone()));
+    let asking = Box::pin(link.source.call::<MetadataRequest>(Some(broker), |_| request.clone()));
     timeout(BROKER_TIMEOUT, asking).await.ok()?.ok()
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use milena_mirror::api::Transaction;
-use milena_mirror::copy::{Answer, Append, Ask, Chore, Local, Now, PartitionCopy, Terms};
+use milena_mirror::copy::{Append, Chore, Local, Now, PartitionCopy, SourceRequest, SourceResponse, Terms};
 use milena_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use milena_replica::mirroring::{follow_source_start, record_source_loss, start_mirror_at};
 use milena_replica::replica::partition::Partition;
@@ -134,28 +134,30 @@ impl Led {
     /// Takes an answer. Returns what must be appended, and in which leader epoch.
     pub(super) fn decide(
         &self,
-        ask: &Ask,
-        answer: Answer,
+        request: &SourceRequest,
+        answer: SourceResponse,
         last_batch: Option<&[u8]>,
         at: Now,
     ) -> Option<(Append, LeaderEpoch)> {
         let local = self.local();
         let mut copy = self.copy.lock();
-        copy.on_answer(ask, answer, last_batch, local, at).map(|append| (append, copy.leader_epoch()))
+        copy.on_response(request, answer, last_batch, local, at).map(|append| (append, copy.leader_epoch()))
     }
 }
 
 impl Taking {
     /// Compares the answer with our last batch.
-    pub(super) async fn compare(self, link: Arc<Link>, ask: Ask, answer: Answer) {
+    pub(super) async fn compare(self, link: Arc<Link>, request: SourceRequest, answer: SourceResponse) {
         let (answer, last_batch) = match self.0.partition.last_batch().await {
             Ok(last_batch) => (answer, last_batch),
             Err(error) => (
-                Answer::Broken(format!("this broker cannot read its last batch of the mirrored partition: {error}")),
+                SourceResponse::Broken(format!(
+                    "this broker cannot read its last batch of the mirrored partition: {error}"
+                )),
                 None,
             ),
         };
-        self.0.decide(&ask, answer, last_batch.as_deref(), now(&link.node));
+        self.0.decide(&request, answer, last_batch.as_deref(), now(&link.node));
     }
 
     /// Appends, and waits until the previous append is committed. So the copy goes no faster than its followers.

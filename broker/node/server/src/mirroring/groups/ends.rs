@@ -27,14 +27,14 @@ pub(super) type FollowedBack = BTreeSet<(Partition, Option<i32>)>;
 pub(super) async fn find(
     link: &Link,
     mut partitions: BTreeSet<Partition>,
-    troubles: &Troubles,
+    errors: &Troubles,
 ) -> BTreeMap<Partition, End> {
     let image = link.node.image();
-    skip_followed_back(link, &image, &mut partitions, troubles).await;
+    skip_followed_back(link, &image, &mut partitions, errors).await;
     if partitions.is_empty() {
         return BTreeMap::new();
     }
-    let source_ids = source_ids(link, &image, &partitions, troubles).await;
+    let source_ids = source_ids(link, &image, &partitions, errors).await;
     let high_watermarks = high_watermarks(&link.node, &image, &partitions).await;
 
     // A partition that has stopped meanwhile may have a high watermark above the source's records.
@@ -43,7 +43,7 @@ pub(super) async fn find(
         let (Some(topic), Some(mirrored)) = (image.topics.by_id(id), image.mirrors.topic(id)) else { continue };
         let (partition, high_watermark) = (image.mirrors.partition(id, index), high_watermarks.get(&(id, index)));
         if high_watermark.is_none() && partition.stop_offset.is_none() && mirrored.state != MirrorState::Failed {
-            troubles.of_topic(&topic.name, "a partition of this topic has no responding leader in this cluster");
+            errors.of_topic(&topic.name, "a partition of this topic has no responding leader in this cluster");
         }
         ends.insert((id, index), End::new(mirrored, partition, source_ids.get(&id).copied(), high_watermark.copied()));
     }
@@ -55,7 +55,7 @@ async fn skip_followed_back(
     link: &Link,
     image: &MetadataImage,
     partitions: &mut BTreeSet<Partition>,
-    troubles: &Troubles,
+    errors: &Troubles,
 ) {
     let stored = |&(id, index): &Partition| image.mirrors.partition(id, index);
     let key = |partition: &Partition| (*partition, stored(partition).stop_epoch);
@@ -78,7 +78,7 @@ async fn skip_followed_back(
             // A mirror needs no right to see the source's mirrors.
             Err(error) if error.is_refusal() => {}
             Err(error) => {
-                troubles.of_all(error);
+                errors.of_all(error);
                 partitions.clear();
             }
         }
@@ -92,7 +92,7 @@ async fn source_ids(
     link: &Link,
     image: &MetadataImage,
     partitions: &BTreeSet<Partition>,
-    troubles: &Troubles,
+    errors: &Troubles,
 ) -> BTreeMap<Uuid, Uuid> {
     let mut topics: BTreeMap<&str, Uuid> = BTreeMap::new();
     for (id, _) in partitions {
@@ -103,7 +103,7 @@ async fn source_ids(
     }
     let (names, mut ids) = (topics.keys().copied().collect::<Vec<_>>(), BTreeMap::new());
     let answer = link.source.metadata(Some(names.as_slice())).await;
-    let Ok(answer) = answer.inspect_err(|error| troubles.of_all(error)) else { return ids };
+    let Ok(answer) = answer.inspect_err(|error| errors.of_all(error)) else { return ids };
 
     for topic in answer.topics.iter().filter(|topic| topic.error_code == 0) {
         if let Some(id) = topic.name.as_ref().and_then(|name| topics.remove(name.as_str())) {
@@ -111,7 +111,7 @@ async fn source_ids(
         }
     }
     for name in topics.keys() {
-        troubles.of_topic(name, "the source returned no metadata for the topic");
+        errors.of_topic(name, "the source returned no metadata for the topic");
     }
     ids
 }
@@ -133,12 +133,12 @@ async fn high_watermarks(
 
     let mut asked = Vec::with_capacity(by_leader.len());
     for (leader, partitions) in by_leader {
-        asked.push(ask_leader(node, leader, partitions));
+        asked.push(call_leader(node, leader, partitions));
     }
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-async fn ask_leader(node: &Node, leader: i32, partitions: Vec<Partition>) -> Vec<(Partition, Offset)> {
+async fn call_leader(node: &Node, leader: i32, partitions: Vec<Partition>) -> Vec<(Partition, Offset)> {
     let offsets: Vec<Option<Offset>> = if leader == node.id {
         partitions.iter().map(|(id, index)| node.led_high_watermark(*id, *index)).collect()
     } else {

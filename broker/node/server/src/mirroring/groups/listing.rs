@@ -33,11 +33,11 @@ pub(super) struct Listed {
 }
 
 /// The groups that the mirror copies, and whether these are all. Without a trouble, none of the `known` groups is missing.
-pub(super) async fn list(link: &Link, known: &[Arc<str>], troubles: &Troubles) -> (Vec<Listed>, Comparison) {
+pub(super) async fn list(link: &Link, known: &[Arc<str>], errors: &Troubles) -> (Vec<Listed>, Comparison) {
     let mut listed = Vec::new();
-    let outcome = list_into(&mut listed, link, known, troubles).await;
-    let is_hidden = outcome.inspect_err(|reason| troubles.of_all(reason)).unwrap_or(true);
-    let doubt = troubles.first().or_else(|| is_hidden.then(|| Coordinators::HIDDEN.to_owned()));
+    let outcome = list_into(&mut listed, link, known, errors).await;
+    let is_hidden = outcome.inspect_err(|reason| errors.of_all(reason)).unwrap_or(true);
+    let doubt = errors.first().or_else(|| is_hidden.then(|| Coordinators::HIDDEN.to_owned()));
     (listed, doubt.map_or(Comparison::Equal, Comparison::NotSeen))
 }
 
@@ -46,7 +46,7 @@ async fn list_into(
     listed: &mut Vec<Listed>,
     link: &Link,
     known: &[Arc<str>],
-    troubles: &Troubles,
+    errors: &Troubles,
 ) -> Result<bool, String> {
     let describe = async || link.source.metadata(Some(&[OFFSETS_TOPIC])).await.map_err(|error| error.to_string());
     let before = describe().await?;
@@ -57,7 +57,7 @@ async fn list_into(
             asked.push(list_at(link, broker.node_id.0));
         }
         for answer in join_all(asked).await {
-            let (groups, is_writing) = answer.inspect_err(|reason| troubles.of_all(reason)).unwrap_or_default();
+            let (groups, is_writing) = answer.inspect_err(|reason| errors.of_all(reason)).unwrap_or_default();
             has_registry |= is_writing;
             for group in groups {
                 bytes += group.name.len();
@@ -91,7 +91,7 @@ async fn list_into(
 
 /// The groups of one broker, and whether a registry in one of them writes to a mirrored topic.
 async fn list_at(link: &Link, coordinator: i32) -> Result<(Vec<Listed>, bool), String> {
-    let answer = link.source.ask(Some(coordinator), |_| ListGroupsRequest::default()).await;
+    let answer = link.source.call(Some(coordinator), |_| ListGroupsRequest::default()).await;
     let answer = answer.map_err(|error| error.to_string())?;
     if let Some(error) = ResponseError::try_from_code(answer.error_code) {
         return Err(format!("broker {coordinator} of the source failed to list its groups: {error}"));
@@ -118,14 +118,14 @@ async fn has_members(link: &Link, coordinator: i32, group: &ListedGroup) -> Resu
         return Ok(!["Empty", "Dead"].contains(&group.group_state.as_str()));
     }
     let request = DescribeGroupsRequest::default().with_groups(vec![group.group_id.clone()]);
-    let answer = link.source.ask(Some(coordinator), move |_| request).await.map_err(|error| error.to_string())?;
+    let answer = link.source.call(Some(coordinator), move |_| request).await.map_err(|error| error.to_string())?;
     Ok(answer.groups.first().is_none_or(|it| it.error_code != 0 || !it.members.is_empty()))
 }
 
 /// Fails if a group that no broker lists has no coordinator. Otherwise it is deleted, or hidden from the mirror's user.
 async fn check_coordinator(link: &Link, group: &str) -> Result<(), String> {
     let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_owned()));
-    let answer = link.source.ask_up_to(None, SINGLE_KEY, move |_| request).await.map_err(|error| error.to_string())?;
+    let answer = link.source.call_up_to(None, SINGLE_KEY, move |_| request).await.map_err(|error| error.to_string())?;
     match ResponseError::try_from_code(answer.error_code) {
         None | Some(ResponseError::GroupAuthorizationFailed) => Ok(()),
         Some(error) => Err(format!("a group has no coordinator at the source: {error}")),

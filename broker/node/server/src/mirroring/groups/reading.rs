@@ -8,7 +8,7 @@ use futures_util::future::{join_all, try_join_all};
 use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataImage;
 use milena_mirror::offsets::Offsets;
-use milena_mirror::offsets::requests::{self, Answer, Committed, MANY_GROUPS, TOPIC_NAMES};
+use milena_mirror::offsets::requests::{self, Committed, GroupResult, MANY_GROUPS, TOPIC_NAMES};
 use uuid::Uuid;
 
 use super::Troubles;
@@ -30,13 +30,13 @@ pub(super) struct Read {
 }
 
 /// The groups whose offsets the source has named. Share groups come last, because they are slower to write.
-pub(super) async fn read(link: &Link, image: &MetadataImage, listed: Vec<Listed>, troubles: &Troubles) -> Vec<Read> {
+pub(super) async fn read(link: &Link, image: &MetadataImage, listed: Vec<Listed>, errors: &Troubles) -> Vec<Read> {
     let mut lists: BTreeMap<(bool, i32), Vec<Arc<str>>> = BTreeMap::new();
     for Listed { name, is_share_group, coordinator } in listed {
         lists.entry((is_share_group, coordinator)).or_default().push(name);
     }
 
-    let reader = Reader { link, image, troubles, bytes: AtomicUsize::new(0) };
+    let reader = Reader { link, image, errors, bytes: AtomicUsize::new(0) };
     let (lists, mut read) = (lists.into_iter().collect::<Vec<_>>(), Vec::new());
     for some in lists.chunks(BROKERS_AT_ONCE) {
         let mut asked = Vec::with_capacity(some.len());
@@ -52,7 +52,7 @@ pub(super) async fn read(link: &Link, image: &MetadataImage, listed: Vec<Listed>
 struct Reader<'a> {
     link: &'a Link,
     image: &'a MetadataImage,
-    troubles: &'a Troubles,
+    errors: &'a Troubles,
     /// The memory of the offsets that have been read.
     bytes: AtomicUsize,
 }
@@ -67,7 +67,7 @@ impl Reader<'_> {
             } else {
                 self.committed(broker, some, &mut version).await
             };
-            let Ok(answers) = answers.inspect_err(|error| self.troubles.of_all(error)) else { break };
+            let Ok(answers) = answers.inspect_err(|error| self.errors.of_all(error)) else { break };
 
             let (answered, rest) = groups.split_at(answers.len());
             groups = rest;
@@ -77,15 +77,15 @@ impl Reader<'_> {
                         read.push(Read { name: Arc::clone(name), is_share_group, committed });
                     }
                     Ok(_) => {
-                        self.troubles.of_all(TOO_MANY);
+                        self.errors.of_all(TOO_MANY);
                         return read;
                     }
-                    Err(ResponseError::GroupAuthorizationFailed) => self.troubles.of_group(
+                    Err(ResponseError::GroupAuthorizationFailed) => self.errors.of_group(
                         name,
                         "the mirror's user needs the Describe permission on the group at the source. Grant it, or add \
                          the group to mirror.groups.exclude",
                     ),
-                    Err(error) => self.troubles.of_group(name, format_args!("the source returned {error}")),
+                    Err(error) => self.errors.of_group(name, format_args!("the source returned {error}")),
                 }
             }
         }
@@ -93,7 +93,12 @@ impl Reader<'_> {
     }
 
     /// The answers for the first groups, at least for one. `version` is that of the last request to this broker.
-    async fn committed(&self, broker: i32, groups: &[Arc<str>], version: &mut i16) -> Result<Vec<Answer>, SourceError> {
+    async fn committed(
+        &self,
+        broker: i32,
+        groups: &[Arc<str>],
+        version: &mut i16,
+    ) -> Result<Vec<GroupResult>, SourceError> {
         let mut asked = Vec::new();
         if *version < MANY_GROUPS {
             for one in groups.chunks(1).take(SINGLE_REQUESTS) {
@@ -112,19 +117,20 @@ impl Reader<'_> {
     }
 
     /// Returns the version of the request, and the answers.
-    async fn offset_fetch(&self, broker: i32, groups: &[Arc<str>]) -> Result<(i16, Vec<Answer>), SourceError> {
+    async fn offset_fetch(&self, broker: i32, groups: &[Arc<str>]) -> Result<(i16, Vec<GroupResult>), SourceError> {
         let mut used = 0;
         let make = |version: i16| {
             used = version;
             requests::committed_request(groups, version)
         };
-        let response = self.link.source.ask_up_to(Some(broker), TOPIC_NAMES, make).await?;
+        let response = self.link.source.call_up_to(Some(broker), TOPIC_NAMES, make).await?;
         Ok((used, requests::committed(groups, used, &response, &|topic, index| self.find(topic, index))))
     }
 
-    async fn start_offsets(&self, broker: i32, groups: &[Arc<str>]) -> Result<Vec<Answer>, SourceError> {
+    async fn start_offsets(&self, broker: i32, groups: &[Arc<str>]) -> Result<Vec<GroupResult>, SourceError> {
         // For version 1 the source also asks every partition's leader, to compute the lag.
-        let response = self.link.source.ask_up_to(Some(broker), 0, |_| requests::start_offsets_request(groups)).await?;
+        let response =
+            self.link.source.call_up_to(Some(broker), 0, |_| requests::start_offsets_request(groups)).await?;
         Ok(requests::start_offsets(groups, &response, &|topic, index| self.find(topic, index)))
     }
 

@@ -59,7 +59,7 @@ async fn commit(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, 
         overrides: step.overrides,
     };
     let request = GroupRequest::CopyOffsets { group: Arc::clone(name), offsets: steps.iter().map(copied).collect() };
-    match node.coordinators.groups.ask(name, request).await.settled().await? {
+    match node.coordinators.groups.call(name, request).await.settled().await? {
         GroupReply::CopyOffsets(copied) => copied,
         reply => unreachable!("unexpected reply: {reply:?}"),
     }
@@ -68,7 +68,7 @@ async fn commit(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, 
 /// Other brokers keep the start offsets. The group's epoch shows that they have not changed between the reading and the write.
 async fn set_start_offsets(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, StateError> {
     let request = GroupRequest::DescribeShareGroup { group: Arc::clone(name) };
-    let (epoch, has_members) = match node.coordinators.groups.ask(name, request).await.settled().await? {
+    let (epoch, has_members) = match node.coordinators.groups.call(name, request).await.settled().await? {
         GroupReply::DescribeShareGroup(it) => ((it.error_code == 0).then_some(it.group_epoch), !it.members.is_empty()),
         reply => unreachable!("unexpected reply: {reply:?}"),
     };
@@ -78,7 +78,7 @@ async fn set_start_offsets(node: &Node, name: &Arc<str>, steps: &[Step]) -> Resu
     let start_offsets: BTreeMap<Partition, Offset> = steps.iter().filter_map(raised).collect();
     if !has_members && !start_offsets.is_empty() {
         let groups = &node.coordinators.share_groups;
-        let begun = groups.ask(name, ShareStateRequest::Copy { epoch, start_offsets }).await?;
+        let begun = groups.call(name, ShareStateRequest::Copy { epoch, start_offsets }).await?;
         if let ShareStateStep::Initialize(step) = begun {
             let failures = groups.alter(&step).await?;
             if let Some(failure) = failures.into_values().next() {
@@ -97,7 +97,7 @@ async fn start_offsets(
     steps: &[Step],
 ) -> Result<BTreeMap<Partition, Offset>, StateError> {
     let mut present = BTreeMap::new();
-    let listed = node.coordinators.share_groups.ask(name, ShareStateRequest::List).await?;
+    let listed = node.coordinators.share_groups.call(name, ShareStateRequest::List).await?;
     let ShareStateStep::Partitions(initialized) = listed else { return Ok(present) };
     let initialized: BTreeSet<Partition> = initialized.into_iter().collect();
     let key = |&(topic_id, partition): &Partition| SharePartitionKey { group: Arc::clone(name), topic_id, partition };

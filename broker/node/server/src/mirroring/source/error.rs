@@ -23,9 +23,9 @@ enum Kind {
     /// The keys cannot be used, or one side does not accept the other.
     Refused,
     /// An address of `bootstrap.servers` gives no answer.
-    NoAnswer,
+    NoResponse,
     /// An address that the source has named gives no answer.
-    NoAnswerOfBroker,
+    NoResponseFromBroker,
     Unsupported,
 }
 
@@ -54,7 +54,7 @@ impl SourceError {
     }
 
     pub(super) fn absent(broker: i32) -> Self {
-        Self { kind: Kind::NoAnswerOfBroker, message: format!("broker {broker} of the source is not running") }
+        Self { kind: Kind::NoResponseFromBroker, message: format!("broker {broker} of the source is not running") }
     }
 
     /// Whether the source lacks the request.
@@ -95,11 +95,11 @@ impl Peer {
             RequestError::Unsupported(reason) => {
                 return self.error(Kind::Unsupported, &format!("does not support a required request: {reason}"));
             }
-            RequestError::OtherAnswer | RequestError::Unreadable(_) => {
+            RequestError::UnexpectedResponse | RequestError::Unreadable(_) => {
                 format!("sent an invalid Kafka response ({}): check {}", line(&error.to_string()), self.key())
             }
         };
-        self.error(if self.broker.is_some() { Kind::NoAnswerOfBroker } else { Kind::NoAnswer }, &what)
+        self.error(if self.broker.is_some() { Kind::NoResponseFromBroker } else { Kind::NoResponse }, &what)
     }
 
     fn breakage(&self, step: Step, cause: &io::Error) -> String {

@@ -231,8 +231,8 @@ async fn a_connection_serves_many_requests_and_outlasts_one_that_the_source_lack
     let (servers, connections) = Server::default().start();
     let source = source(&servers);
     for _ in 0..3 {
-        source.ask(Some(1), |_| metadata_request(None)).await.unwrap();
-        assert!(source.ask(Some(1), |_| ListGroupsRequest::default()).await.unwrap_err().is_unsupported());
+        source.call(Some(1), |_| metadata_request(None)).await.unwrap();
+        assert!(source.call(Some(1), |_| ListGroupsRequest::default()).await.unwrap_err().is_unsupported());
     }
     assert_eq!(connections.load(Ordering::SeqCst), 2, "one finds the brokers");
     assert!(source.mirrors().await.unwrap().is_empty());
@@ -246,7 +246,7 @@ async fn a_connection_is_replaced_when_its_session_ends() {
         tokio::task::yield_now().await;
     }
     let before = connections.load(Ordering::SeqCst);
-    own.ask(&metadata_request(None), 12).await.unwrap();
+    own.call(&metadata_request(None), 12).await.unwrap();
     assert_eq!(connections.load(Ordering::SeqCst), before + 1);
 }
 

@@ -78,7 +78,7 @@ async fn describe(
         .with_resource_name(StrBytes::from_string(broker.id.to_string()))
         .with_configuration_keys(None);
     let mut response =
-        connection.ask(&DescribeConfigsRequest::default().with_resources(vec![resource]), 4, TIMEOUT).await?;
+        connection.call(&DescribeConfigsRequest::default().with_resources(vec![resource]), 4, TIMEOUT).await?;
     let result = response.results.pop().ok_or("its response is empty")?;
     if result.error_code == 0 { Ok(result.configs) } else { Err(errors::name(result.error_code).into()) }
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_adoption::Refusal;
+use milena_adoption::Blocker;
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::ControllerConfig;
 use milena_controller::adoption::Error;
@@ -63,7 +63,7 @@ impl Dirs {
             if !is_missing(&path.join("meta.properties")) || may_be_unformatted {
                 all.push(LogDir::open(Arc::clone(disk), Descriptors::new(1, 0), path).map_err(
                     |error| match error {
-                        LogDirError::Locked(_) => Error::from(Refusal::new(
+                        LogDirError::Locked(_) => Error::from(Blocker::new(
                             format!("Failed to acquire lock on file .lock in {}", path.display()),
                             "Stop the Milena or Kafka process that uses this directory",
                         )),
@@ -74,7 +74,7 @@ impl Dirs {
                 let reason = format!("{} has no meta.properties", path.display());
                 let remedy =
                     "Mount its disk. If the directory is new or lost, remove it from log.dirs for the migration";
-                return Err(Refusal::new(reason, remedy).into());
+                return Err(Blocker::new(reason, remedy).into());
             }
         }
 
@@ -122,7 +122,7 @@ impl Dirs {
                     && error != rustix::io::Errno::NOENT
                 {
                     let reason = format!("This user cannot write to {}: {error}", path.display());
-                    return Err(Refusal::new(reason, "Run Milena as the user that ran Kafka").into());
+                    return Err(Blocker::new(reason, "Run Milena as the user that ran Kafka").into());
                 }
             }
         }

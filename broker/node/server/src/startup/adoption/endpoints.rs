@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use milena_adoption::{Findings, Refusal};
+use milena_adoption::{Blocker, Findings};
 use milena_config::{Advertised, Endpoint, ServerConfig};
 use milena_metadata::MetadataImage;
 use milena_system::host_names::name_of;
@@ -50,7 +50,7 @@ pub(super) fn compare(config: &ServerConfig, image: &MetadataImage, is_kafka_run
             continue;
         }
 
-        let difference = Refusal::new(
+        let difference = Blocker::new(
             format!(
                 "Kafka has registered the listener {} at {}:{}, but Milena would register {}:{}",
                 listener.name, theirs.host, theirs.port, ours.host, ours.port

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use milena_adoption::{Findings, Refusal, adopt, join, kraft};
+use milena_adoption::{Blocker, Findings, adopt, join, kraft};
 use milena_config::ServerConfig;
 use milena_controller::adoption::Error;
 use milena_controller::{Controller, METADATA_DIRECTORY};
@@ -52,12 +52,12 @@ pub(in crate::startup) fn prepare(config: &mut ServerConfig, disk: &dyn Disk) ->
     // The file may name a truststore that a dynamic config has replaced.
     let log = kraft::read(disk, &config.metadata_log_dir).map_err(|error| {
         let remedy = "It may hold dynamic configs for TLS. Start Kafka on this node once, and shut it down cleanly";
-        Refusal::new(format!("This node's copy of Kafka's metadata log cannot be read: {error}"), remedy)
+        Blocker::new(format!("This node's copy of Kafka's metadata log cannot be read: {error}"), remedy)
     })?;
     Ok(kept_security::begin_with(config, &log.image)?)
 }
 
-fn check_config(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Vec<Refusal>> {
+fn check_config(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Vec<Blocker>> {
     let home = &config.metadata_log_dir;
     let has_own_metadata =
         config.log_dirs.iter().chain([home]).any(|dir| disk.metadata(&dir.join(METADATA_DIRECTORY)).is_ok());
@@ -91,7 +91,7 @@ fn check_config(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Vec<Refusa
         ),
     ];
     let found = problems.into_iter().filter(|(is_found, ..)| *is_found);
-    Ok(found.map(|(_, reason, remedy)| Refusal::new(reason, remedy)).collect())
+    Ok(found.map(|(_, reason, remedy)| Blocker::new(reason, remedy)).collect())
 }
 
 /// Fetches the current metadata, and gives `config` the cluster's id.
@@ -240,7 +240,7 @@ pub(super) async fn rehearse(mut config: ServerConfig, now: i64) -> Result<Rehea
     if image.brokers.get(id).is_some_and(|broker| !broker.log_dirs.iter().any(is_here)) {
         let reason =
             format!("Broker {id} is registered with other log dirs. Milena would take its place without its records");
-        let problem = Refusal::new(reason, "Give a new broker a new node.id");
+        let problem = Blocker::new(reason, "Give a new broker a new node.id");
         // A stopped broker gets only a warning, because the operator may have replaced its disk.
         if image.brokers.is_active(id) {
             findings.refusals.push(problem);

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use milena_adoption::release::check_groups;
-use milena_adoption::{Findings, Refusal, join};
+use milena_adoption::{Blocker, Findings, join};
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::adoption::Error;
 use milena_metadata::kraft::Purpose;
@@ -36,7 +36,7 @@ async fn check(config: &mut ServerConfig, dirs: &Dirs, checks: Checks) -> Result
 
 async fn check_with_metadata(config: &mut ServerConfig, dirs: &Dirs) -> Result<Findings, Error> {
     let image = current_image(config, &*dirs.disk, Purpose::Release).await.map_err(|error| {
-        Refusal::new(error.to_string(), "To skip the checks that need the metadata, add --without-metadata")
+        Blocker::new(error.to_string(), "To skip the checks that need the metadata, add --without-metadata")
     })?;
     let mut findings = join::check_release(&image, config.node_id, dirs.log_dirs());
     if kept_security::is_used(config, &image) {
@@ -59,7 +59,7 @@ fn check_locally(dirs: &Dirs) -> Result<Findings, Error> {
         };
         doubted.extend(listed_replicas(&String::from_utf8_lossy(&bytes)).ok_or_else(|| {
             let reason = format!("{} is corrupt, so it is unknown which logs lack records", path.display());
-            Refusal::new(reason, "To give the logs to Kafka as they are, remove that file")
+            Blocker::new(reason, "To give the logs to Kafka as they are, remove that file")
         })?);
     }
     Ok(join::check_release_locally(dirs.log_dirs(), &doubted, INTEGRITY))

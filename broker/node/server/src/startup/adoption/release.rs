@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use milena_adoption::{Findings, Refusal, join, kraft, leave_out, release};
+use milena_adoption::{Blocker, Findings, join, kraft, leave_out, release};
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::adoption::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party};
-use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, Recovery, SET_ASIDE_DIRECTORY};
+use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, QUARANTINE_DIRECTORY, Recovery};
 use milena_metadata::MetadataImage;
 use milena_metadata::recovery::EPOCH_LEAP;
 use milena_protocol::kafka_uuid;
@@ -142,10 +142,10 @@ fn is_joined(config: &ServerConfig, dirs: &Dirs) -> Result<bool, Error> {
         && !dirs.has(RELEASING)?)
 }
 
-fn require_all(checks: Checks) -> Result<(), Refusal> {
+fn require_all(checks: Checks) -> Result<(), Blocker> {
     match checks {
         Checks::All => Ok(()),
-        Checks::Local => Err(Refusal::new(
+        Checks::Local => Err(Blocker::new(
             "This node is not a joined broker, so its release must give Milena's metadata to Kafka",
             "Remove --without-metadata",
         )),
@@ -198,7 +198,7 @@ fn facts(config: &ServerConfig, controller: &ControllerConfig, dirs: &Dirs) -> R
 fn check_image(copy: &MetadataCopy, image: &MetadataImage) -> Findings {
     let mut findings = release::check(image);
     if copy.is_dynamic && image.features.metadata_version() < DYNAMIC_VOTERS {
-        findings.refusals.push(Refusal::new(
+        findings.refusals.push(Blocker::new(
             format!("Kafka needs metadata.version {DYNAMIC_VOTERS} for a quorum without controller.quorum.voters"),
             "Start Milena, and raise metadata.version with kafka-features.sh",
         ));
@@ -216,7 +216,7 @@ fn check_dirs(config: &ServerConfig, dirs: &Dirs, image: &MetadataImage) -> Find
         findings.warnings.push(warning.to_owned());
     }
     if image.is_retention_paused() || replaced_metadata::protects_records(&*dirs.disk, &config.metadata_log_dir) {
-        findings.refusals.push(Refusal::new(
+        findings.refusals.push(Blocker::new(
             "This node's metadata was replaced by a recovery or a restore, and the retention settings in the new \
              metadata may remove records that you need",
             "Start Milena, and follow the instructions in its log warnings about paused retention",
@@ -297,7 +297,7 @@ fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
     // Kafka ends at a directory that is no partition, and at the bootstrap records of a later release.
     dirs.remove(&[
         METADATA_DIRECTORY,
-        SET_ASIDE_DIRECTORY,
+        QUARANTINE_DIRECTORY,
         FOUNDING,
         kraft::DIRECTORY,
         kraft::BOOTSTRAP,

@@ -1,14 +1,14 @@
 //! Refuses a move if Kafka and Milena would apply the dynamic configs for listeners or TLS differently.
 
-use milena_adoption::Refusal;
+use milena_adoption::Blocker;
 use milena_config::{ServerConfig, is_about_tls, of_listener, stored_listeners};
 use milena_metadata::MetadataImage;
 use milena_metadata::kraft::TLS_KEYS_THAT_KAFKA_IGNORES;
 
 /// What forbids an adoption.
-pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<Refusal> {
+pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<Blocker> {
     let listeners = stored_listeners::opened(config, image).or_else(|| stored_listeners::closed(config, image));
-    let mut refusals = Vec::from_iter(listeners.map(|reason| Refusal::new(reason, stored_listeners::REMEDY)));
+    let mut refusals = Vec::from_iter(listeners.map(|reason| Blocker::new(reason, stored_listeners::REMEDY)));
 
     // A start would fall back to the truststore in `server.properties`, which may still trust a removed certificate authority.
     let own = image.configs.broker(config.node_id);
@@ -16,14 +16,14 @@ pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<R
         && let Err(error) = config.check_dynamic_tls(own)
     {
         let remedy = "Set the keys in the configuration file, and delete the dynamic configs with kafka-configs.sh";
-        refusals.push(Refusal::new(format!("Milena cannot use the dynamic configs for TLS. {error}"), remedy));
+        refusals.push(Blocker::new(format!("Milena cannot use the dynamic configs for TLS. {error}"), remedy));
     }
     refusals.extend(of_both_moves(config, image));
     refusals
 }
 
 /// What forbids a move in either direction.
-pub(super) fn of_both_moves(config: &ServerConfig, image: &MetadataImage) -> Vec<Refusal> {
+pub(super) fn of_both_moves(config: &ServerConfig, image: &MetadataImage) -> Vec<Blocker> {
     let own = image.configs.broker(config.node_id);
     let mut refusals = Vec::new();
     for listener in config.listeners.iter().chain(&config.controller_listeners).filter(|it| it.protocol.uses_tls()) {
@@ -38,7 +38,7 @@ pub(super) fn of_both_moves(config: &ServerConfig, image: &MetadataImage) -> Vec
                     "Milena applies the dynamic config {key}={value}, but Kafka uses the value in the configuration \
                      file"
                 );
-                refusals.push(Refusal::new(
+                refusals.push(Blocker::new(
                     reason,
                     "Delete the dynamic config with kafka-configs.sh, or set the same value in the configuration file",
                 ));
@@ -71,7 +71,7 @@ mod tests {
             value: Some(value.into()),
         };
         let image = MetadataImage::from_records(&[Record::Config(record)], 1, 1);
-        of_adoption(&config, &image).iter().map(Refusal::to_string).collect()
+        of_adoption(&config, &image).iter().map(Blocker::to_string).collect()
     }
 
     /// After the adoption, a client without a certificate read records.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_adoption::kraft::{self, ReadError};
-use milena_adoption::{Findings, Refusal, adopt, zookeeper};
+use milena_adoption::{Blocker, Findings, adopt, zookeeper};
 use milena_config::ServerConfig;
 use milena_controller::adoption::{Error, Facts, MetadataCopy};
 use milena_controller::{Endpoint, Endpoints, METADATA_DIRECTORY, NodeId};
@@ -34,7 +34,7 @@ pub(super) fn kraft(
     let log = match kraft::read(&*dirs.disk, &config.metadata_log_dir) {
         Ok(log) if log.end_offset == 0 && log.image.records().is_empty() => return Ok(Err("it is empty".to_owned())),
         Ok(log) => log,
-        Err(ReadError::Damaged(reason)) => return Ok(Err(reason)),
+        Err(ReadError::Corrupt(reason)) => return Ok(Err(reason)),
         Err(ReadError::Refused(refusal)) => return Err(refusal.into()),
     };
     let mut image = adopt::image(&log).map_err(refuse)?;
@@ -66,7 +66,7 @@ pub(super) fn kraft(
     if config.process_roles.controller {
         if copy.voters.is_empty() && copy.end > 0 {
             let reason = "Kafka's quorum is static, and this file does not name its voters";
-            return Err(Refusal::new(reason, "Set controller.quorum.voters as it was for Kafka").into());
+            return Err(Blocker::new(reason, "Set controller.quorum.voters as it was for Kafka").into());
         }
         let directory_id = dirs.metas[0].directory_id.unwrap_or_default();
         copy.votes = copy.has_voter(NodeId { id: config.node_id, directory_id });
@@ -84,14 +84,14 @@ pub(super) async fn znodes(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCl
         milena_zookeeper::read_kafka(&ensemble.connect, ensemble.connection_timeout).await.map_err(|error| {
             let remedy = "ZooKeeper must be running, and its znodes must be readable without authentication \
                 (zookeeper-security-migration.sh --zookeeper.acl=unsecure)";
-            Refusal::new(error.to_string(), remedy)
+            Blocker::new(error.to_string(), remedy)
         })?;
 
     if let Some(ours) = dirs.cluster_id().filter(|ours| cluster.cluster_id().as_ref() != Some(ours)) {
         let theirs = cluster.cluster_id().map_or_else(|| "no cluster".to_owned(), |id| format!("the cluster {id}"));
         let reason =
             format!("The log dirs belong to the cluster {ours}, but ZooKeeper at {} has {theirs}", ensemble.connect);
-        return Err(Refusal::new(reason, "Restore ZooKeeper's data, and check the chroot in zookeeper.connect").into());
+        return Err(Blocker::new(reason, "Restore ZooKeeper's data, and check the chroot in zookeeper.connect").into());
     }
     Ok(cluster)
 }
@@ -108,7 +108,7 @@ pub(super) async fn znodes_of_stopped(config: &ServerConfig, dirs: &Dirs) -> Res
         let ids = Vec::from_iter(cluster.living_brokers).join(", ");
         if Instant::now() >= deadline {
             return Err(
-                Refusal::new(format!("These Apache Kafka brokers are still running: {ids}"), "Stop them all").into()
+                Blocker::new(format!("These Apache Kafka brokers are still running: {ids}"), "Stop them all").into()
             );
         }
         if !std::mem::replace(&mut has_said, true) {
@@ -184,7 +184,7 @@ pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Resu
         let (copy, image) = kraft(&config, &dirs)?.map_err(|reason| {
             let remedy =
                 "The node can migrate only if a majority of the voters has an intact copy of Kafka's metadata log";
-            Refusal::new(format!("This node's copy of Kafka's metadata log cannot be used: {reason}"), remedy)
+            Blocker::new(format!("This node's copy of Kafka's metadata log cannot be used: {reason}"), remedy)
         })?;
         (image, copy.voters.keys().map(|voter| voter.id).chain(copy.brokers).collect())
     } else {
@@ -220,5 +220,5 @@ fn nothing_to_adopt(config: &ServerConfig, disk: &dyn Disk) -> Error {
     }
     let reason = format!("{} contains no Apache Kafka metadata", home.display());
     let remedy = "Check log.dirs, metadata.log.dir and zookeeper.connect. To add a broker to a running Kafka, set adoption.join=true";
-    Refusal::new(reason, remedy).into()
+    Blocker::new(reason, remedy).into()
 }

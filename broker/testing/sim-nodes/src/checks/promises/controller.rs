@@ -53,7 +53,7 @@ impl Peer {
     /// Returns how long a trap delays the frame.
     pub(super) fn on_written(&mut self, frame: &Bytes) -> Duration {
         if let Some(change) = self.unanswered.take() {
-            change.on_answer(frame.starts_with(&DECIDED));
+            change.on_response(frame.starts_with(&DECIDED));
         } else if let Some(heartbeat) = operation::<BrokerHeartbeatRequest>(frame) {
             let (offset, epoch, broker) = (heartbeat.current_metadata_offset, heartbeat.broker_epoch, host::current());
             assert!(
@@ -68,7 +68,7 @@ impl Peer {
 }
 
 impl Change {
-    fn on_answer(self, is_decided: bool) {
+    fn on_response(self, is_decided: bool) {
         let (broker, number) = (self.sender.0, self.number);
         if self.is_overtaken {
             assert!(!is_decided, "the controller decides AlterPartition {number} of broker {broker} after a newer one");

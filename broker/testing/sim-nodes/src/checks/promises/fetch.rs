@@ -61,7 +61,7 @@ impl Follower {
         self.awaits_other = true;
     }
 
-    pub(super) fn on_answer(&mut self, frame: &Bytes) {
+    pub(super) fn on_response(&mut self, frame: &Bytes) {
         if !std::mem::take(&mut self.awaits_other) && !self.asked.is_empty() {
             self.read_rows(&mut Reader::new(frame, Encoding::Flexible)).expect("a node has encoded it");
         }

@@ -9,8 +9,8 @@ use milena_mirror::way_back::may_recover;
 use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::record_batch::{BatchView, batches};
 use milena_protocol::records::records;
-use milena_storage::aside::{self, Aside, Fate, Sieve};
 use milena_storage::disk::{Disk, SimDisk};
+use milena_storage::quarantine::{self, Fate, Quarantined, Sieve};
 use tokio::time::sleep;
 
 use super::application::TOPICS;
@@ -113,7 +113,7 @@ impl Operator {
         let mut keys = BTreeSet::new();
         for (site, cluster) in self.pair.sites() {
             for disk in cluster.machines.iter().map(|machine| machine.disk()) {
-                let lists = log_dirs(&cluster.world).iter().flat_map(|dir| aside::list(&disk, Path::new(dir)));
+                let lists = log_dirs(&cluster.world).iter().flat_map(|dir| quarantine::list(&disk, Path::new(dir)));
                 for entry in lists.flatten() {
                     let name = entry.partition.as_ref().map(|it| (site, it.topic.to_string(), it.partition));
                     if let Some(first) = name.and_then(|name| self.named.get(&name)) {
@@ -132,7 +132,7 @@ fn first_named(reason: &str, index: i32) -> Option<i64> {
     Some(before.rsplit(' ').nth(2).and_then(|first| first.parse().ok()).unwrap_or(0))
 }
 
-fn export(disk: &SimDisk, entry: &Aside, first: i64, keys: &mut BTreeSet<String>) {
+fn export(disk: &SimDisk, entry: &Quarantined, first: i64, keys: &mut BTreeSet<String>) {
     let files: Vec<_> = entry.segments.iter().map(|file| disk.read(file).unwrap_or_default()).collect();
     let all: Vec<BatchView<'_>> = files.iter().flat_map(|bytes| batches(bytes).map_while(Result::ok)).collect();
     let mut sieve = Sieve::new(entry.own_from.unwrap_or(0));

@@ -186,7 +186,7 @@ impl<'a> Comparison<'a> {
     async fn check_coordinators(&mut self) -> Option<Finding> {
         let named = MetadataRequestTopic::default().with_name(Some(topic_name(OFFSETS_TOPIC)));
         let request = MetadataRequest::default().with_topics(Some(vec![named])).with_allow_auto_topic_creation(false);
-        let answer = self.source.operation("metadata", async |client| client.ask(To::Any, |_| request.clone()).await);
+        let answer = self.source.operation("metadata", async |client| client.call(To::Any, |_| request.clone()).await);
         match Box::pin(answer).await.as_ref().map(Coordinators::of) {
             Ok(Coordinators::All(_)) => None,
             Ok(Coordinators::Hidden) => Some(Finding::Hidden(Coordinators::HIDDEN.to_owned())),
@@ -284,7 +284,7 @@ async fn describe_configs(client: &mut Client, topics: &[&Topic]) -> Result<Desc
             .with_configuration_keys(None)
     };
     let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
-    let answer = client.operation("describeConfigs", async |client| client.ask(To::Any, |_| request.clone()).await);
+    let answer = client.operation("describeConfigs", async |client| client.call(To::Any, |_| request.clone()).await);
     let rows = Box::pin(answer).await?.results.into_iter();
     Ok(rows.map(|row| (row.resource_name.to_string(), check(row.error_code, None).map(|()| row.configs))).collect())
 }
@@ -293,7 +293,7 @@ async fn describe_configs(client: &mut Client, topics: &[&Topic]) -> Result<Desc
 async fn describe_acls(client: &mut Client) -> Result<Vec<Acl>, Error> {
     let request = acl::request_for_all();
     let answer = client.operation("describeAcls", async |client| {
-        let answer = client.ask(To::Any, |_| request.clone()).await?;
+        let answer = client.call(To::Any, |_| request.clone()).await?;
         check(answer.error_code, None).map(|()| answer)
     });
     match Box::pin(answer).await {

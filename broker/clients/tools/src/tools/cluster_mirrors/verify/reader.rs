@@ -19,7 +19,7 @@ use milena_client::{
     records::{Batch, corrupt},
     topic_name,
 };
-use milena_mirror::verify::{EmptyAnswers, Record};
+use milena_mirror::verify::{EmptyResponses, Record};
 use milena_protocol::{BatchHeader, control_record::ControlRecordType};
 use tokio::time::{Instant, sleep};
 
@@ -78,7 +78,7 @@ impl Side {
                 .with_partitions(vec![row]);
             let request = FetchRequest::default().with_isolation_level(isolation as i8).with_topics(vec![wanted]);
 
-            let answer = client.ask(To::Node(leader.node), |_| request).await?;
+            let answer = client.call(To::Node(leader.node), |_| request).await?;
             check(answer.error_code, None)?;
             *known = Some((partition.topic.clone(), topic));
             // A broker that throttles leaves out the partition.
@@ -224,7 +224,7 @@ impl<'a> Reader<'a> {
     /// The next batch; `None` at the end.
     pub(super) async fn batch(&mut self) -> Result<Option<RawBatch>, Error> {
         let (give_up, mut has_fetched) = (Instant::now() + EMPTY_TIMEOUT, false);
-        let mut empty_answers = EmptyAnswers::default();
+        let mut empty_answers = EmptyResponses::default();
         while !self.offsets.is_empty() {
             let Some(header) = Batch::parse(&self.bytes)?.map(|batch| batch.header()) else {
                 if has_fetched {

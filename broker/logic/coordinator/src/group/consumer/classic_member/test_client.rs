@@ -99,7 +99,7 @@ impl Classic {
         } else {
             self.owned.clear();
         }
-        self.phase = Phase::Joins(groups.ask(self.member.join()));
+        self.phase = Phase::Joins(groups.submit(self.member.join()));
     }
 
     fn end_join(&mut self, groups: &mut Groups, response: &JoinGroupResponse) {
@@ -108,11 +108,11 @@ impl Classic {
                 self.member.joined(response);
                 let parts = if self.member.leads { self.assign(groups, response) } else { Vec::new() };
                 let parts: Vec<_> = parts.iter().map(|(member_id, part)| (member_id.as_str(), &part[..])).collect();
-                self.phase = Phase::Syncs(groups.ask(self.member.sync(&parts)));
+                self.phase = Phase::Syncs(groups.submit(self.member.sync(&parts)));
             }
             MEMBER_ID_REQUIRED => {
                 self.member.id = response.member_id.to_string();
-                self.phase = Phase::Joins(groups.ask(self.member.join()));
+                self.phase = Phase::Joins(groups.submit(self.member.join()));
             }
             error => self.give_up(error),
         }

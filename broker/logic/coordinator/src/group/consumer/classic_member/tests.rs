@@ -97,7 +97,7 @@ fn a_group_whose_assignments_overlap_stays_classic() {
     }
     let part = to_consumer_protocol([(topic_id("a"), 0)].into_iter(), &Bytes::new(), &groups.image);
     let parts: Vec<_> = members.iter().map(|member| (member.id.as_str(), &part[..])).collect();
-    groups.ask(members.iter().find(|member| member.leads).unwrap().sync(&parts));
+    groups.submit(members.iter().find(|member| member.leads).unwrap().sync(&parts));
 
     let records = groups.records();
     assert_eq!(groups.beat(Consumer::new("new", &["a"]).full_request()).error_code, -1);
@@ -116,7 +116,7 @@ fn the_group_is_classic_again_when_the_last_consumer_of_the_new_protocol_leaves(
     assert_eq!(consumer.leave(&mut groups).error_code, 0);
     assert_eq!(listed(&mut groups), ("classic".into(), "PreparingRebalance".into()));
     assert_eq!(groups.heartbeat(&classic[0].member).error_code, REBALANCE_IN_PROGRESS);
-    let tickets = [0, 1].map(|index: usize| groups.ask(classic[index].member.join()));
+    let tickets = [0, 1].map(|index: usize| groups.submit(classic[index].member.join()));
     for (member, ticket) in classic.iter_mut().zip(tickets) {
         member.member.joined(&groups.take_join(ticket).unwrap());
     }
@@ -189,7 +189,7 @@ fn the_policy_says_which_way_a_group_may_go() {
         let mut consumer = Consumer::new("new", &["a"]);
         consumer.join(&mut groups);
         let mut member = Member::new("group", &["a"]);
-        let ticket = groups.ask(member.join());
+        let ticket = groups.submit(member.join());
         let response = groups.take_join(ticket).unwrap();
         assert_eq!(response.error_code, if may_join { MEMBER_ID_REQUIRED } else { INCONSISTENT_GROUP_PROTOCOL });
         if may_join {
@@ -240,11 +240,11 @@ fn a_classic_member_that_joins_gets_an_id_and_then_its_share_without_a_leader() 
     let mut consumer = Consumer::new("new", &["a"]);
     consumer.join(&mut groups);
     let mut classic = Classic::new(&["a"]);
-    let ticket = groups.ask(classic.member.join());
+    let ticket = groups.submit(classic.member.join());
     let response = groups.take_join(ticket).unwrap();
     assert_eq!((response.error_code, response.member_id.len()), (MEMBER_ID_REQUIRED, 22));
     classic.member.id = response.member_id.to_string();
-    let ticket = groups.ask(classic.member.join());
+    let ticket = groups.submit(classic.member.join());
     let response = groups.take_join(ticket).unwrap();
     assert_eq!((response.error_code, response.generation_id, response.leader.as_str()), (0, 3, ""));
     assert_eq!(response.protocol_name.as_deref(), Some("range"));
@@ -283,7 +283,7 @@ fn members_are_checked_before_they_are_served() {
         let mut member = classic.member.clone();
         change(&mut member);
         assert_eq!(groups.heartbeat(&member).error_code, expected);
-        let ticket = groups.ask(member.sync(&[]));
+        let ticket = groups.submit(member.sync(&[]));
         assert_eq!(groups.take_sync(ticket).unwrap().error_code, expected);
     };
     check(&mut groups, ILLEGAL_GENERATION, &|member| member.generation += 1);
@@ -314,7 +314,7 @@ fn a_classic_member_that_does_not_join_or_sync_in_time_is_fenced() {
     let mut classic = Classic::new(&["a"]);
     classic.member.rebalance_timeout_ms = 8_000;
     for _ in 0..2 {
-        let ticket = groups.ask(classic.member.join());
+        let ticket = groups.submit(classic.member.join());
         let response = groups.take_join(ticket).unwrap();
         classic.member.id = response.member_id.to_string();
         classic.member.generation = response.generation_id;

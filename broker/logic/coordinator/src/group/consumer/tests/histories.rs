@@ -89,7 +89,7 @@ fn join(groups: &mut Groups, id: &str, names: &str, owned: &str) -> String {
     let mut metadata = BytesMut::from(&[0, 1][..]);
     subscription.encode(&mut metadata, 1).expect("version 1 has these fields");
     let member = Member { protocols: vec![("range".into(), metadata.freeze())], ..classic(id, "-1") };
-    let ticket = groups.ask(member.join());
+    let ticket = groups.submit(member.join());
     let response = groups.take_join(ticket).expect("nobody waits in a consumer group");
     match response.error_code {
         0 => format!("0 {}", response.generation_id),
@@ -98,7 +98,7 @@ fn join(groups: &mut Groups, id: &str, names: &str, owned: &str) -> String {
 }
 
 fn sync(groups: &mut Groups, id: &str, generation: &str) -> String {
-    let ticket = groups.ask(classic(id, generation).sync(&[]));
+    let ticket = groups.submit(classic(id, generation).sync(&[]));
     let response = groups.take_sync(ticket).expect("nobody waits in a consumer group");
     if response.error_code != 0 {
         return response.error_code.to_string();

@@ -287,7 +287,7 @@ fn offsets_survive_the_way_from_a_classic_group_and_back() {
     assert_eq!(thread.beat(&mut groups).error_message.as_deref(), Some("Group group is not a streams group."));
     groups.leave(&classic[0]);
     assert_eq!(thread.beat(&mut groups).member_epoch, 2);
-    let ticket = groups.ask(Member::new("group", &["in"]).join());
+    let ticket = groups.submit(Member::new("group", &["in"]).join());
     assert_eq!(groups.take_join(ticket).unwrap().error_code, 23);
 
     thread.leave(&mut groups);

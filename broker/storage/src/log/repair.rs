@@ -9,7 +9,7 @@ use super::{Log, Replacement};
 use crate::disk::Open;
 use crate::error::{DiskError, StorageError};
 use crate::removal::Reason;
-use crate::scrub::Mending;
+use crate::scrub::SegmentRepair;
 use crate::segment::LOG;
 
 impl Log {
@@ -17,7 +17,7 @@ impl Log {
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn close_for_mending(&mut self, offsets: &Range<Offset>, now: Timestamp) -> Result<(), StorageError> {
+    pub fn close_for_repair(&mut self, offsets: &Range<Offset>, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
         if offsets.end <= self.active().base_offset() {
             return Ok(());
@@ -35,28 +35,28 @@ impl Log {
     ///
     /// # Errors
     /// Those of the disk. On a full one the segments stay as they were.
-    pub fn mend(&mut self, mending: &mut Mending) -> Result<Replacement, StorageError> {
-        let is_current = !self.is_offline && !self.reader.was_cut_since(mending.cuts);
-        let (offsets, is_head) = (mending.mended().offsets.clone(), mending.old().is_empty());
+    pub fn repair(&mut self, repair: &mut SegmentRepair) -> Result<Replacement, StorageError> {
+        let is_current = !self.is_offline && !self.reader.was_cut_since(repair.cuts);
+        let (offsets, is_head) = (repair.summary().offsets.clone(), repair.old().is_empty());
         let is_lost = self.lost_from.is_some_and(|from| from <= offsets.start) && self.log_start_offset == offsets.end;
-        let first = if is_head { is_lost.then_some(0) } else { self.position_of(mending.old()) };
+        let first = if is_head { is_lost.then_some(0) } else { self.position_of(repair.old()) };
         let Some(first) = first.filter(|_| is_current) else {
-            mending.abandon();
+            repair.abandon();
             return Ok(Replacement::Outdated);
         };
-        let outdated = mending.aborts.outdated.clone();
+        let outdated = repair.aborts.outdated.clone();
         let snapshots: Vec<Offset> =
             self.snapshots.iter().copied().filter(|offset| outdated.contains(offset)).collect();
-        let noted = mending.aborts.note_later(&self.segments);
+        let noted = repair.aborts.note_later(&self.segments);
         let prepared = noted.and_then(|()| snapshots.into_iter().try_for_each(|offset| self.remove_snapshot(offset)));
-        prepared.inspect_err(|_| mending.abandon())?;
+        prepared.inspect_err(|_| repair.abandon())?;
 
         // As after a truncation, a move copies the files again, and a read that fails in the old segments proves nothing.
         self.truncations += 1;
         self.reader.note_cut();
         // After a failure these may be the only files of their records, so the mending must not be able to abandon them.
-        let new = std::mem::take(&mut mending.new);
-        let replacement = self.swap_in(&new, first, mending.old(), Reason::Healed);
+        let new = std::mem::take(&mut repair.new);
+        let replacement = self.swap_in(&new, first, repair.old(), Reason::Healed);
         self.reader.note_cut();
         if replacement.is_ok() && is_head {
             self.log_start_offset = offsets.start;

@@ -7,7 +7,7 @@
 //! finish    makes .txnindex, syncs, and copies the bad bytes aside
 //! ```
 //!
-//! The log does not change before [`Log::mend`](crate::Log::mend). No sound batch is dropped, unless the operator has chosen
+//! The log does not change before [`Log::repair`](crate::Log::mend). No sound batch is dropped, unless the operator has chosen
 //! another replica. A compacted log takes no batches of others, so only its indexes can be mended. The caller keeps the cleaner away, which uses the same names.
 
 mod aborts;
@@ -22,11 +22,11 @@ use milena_protocol::types::{NO_LEADER_EPOCH, Offset, Timestamp, TopicPartition}
 use super::error::ScrubError;
 use super::source::{Piece, Wanted};
 use super::survey::{Run, Survey};
-use crate::aside::{Content, Shelf};
 use crate::compaction::Pace;
 use crate::disk::{DiskFile as _, PIECE_BYTES};
 use crate::error::DiskError;
 use crate::log_config::LogConfig;
+use crate::quarantine::{Content, Shelf};
 use crate::repair::empty_batch;
 use crate::scan::headers;
 use crate::segment::{Segment, SegmentFiles, WIDE_GAP};
@@ -41,8 +41,8 @@ const WRITE_BYTES: usize = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Aim {
     /// The bad bytes, the missing end and the indexes of the segment that holds this offset.
-    Damage(Offset),
-    /// Like `Damage`, for a log that a start has refused. Its recovery point is the second offset; damage after that is a
+    Corruption(Offset),
+    /// Like `Corruption`, for a log that a start has refused. Its recovery point is the second offset; damage after that is a
     /// torn tail.
     Refused(Offset, Offset),
     /// Also the gaps in the segment that holds this offset, as far as another replica has batches there.
@@ -64,18 +64,18 @@ enum Step {
 
 /// What a mending has done.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Mended {
+pub struct RepairSummary {
     /// The offsets of the replaced segments.
     pub offsets: Range<Offset>,
     /// The bytes that came from other replicas.
     pub copied_bytes: u64,
     /// The bytes that lie aside.
-    pub aside_bytes: u64,
+    pub quarantined_bytes: u64,
 }
 
-/// A mending under way. Call [`Mending::abandon`] unless it is given to a log.
+/// A mending under way. Call [`SegmentRepair::abandon`] unless it is given to a log.
 #[derive(Debug)]
-pub struct Mending {
+pub struct SegmentRepair {
     aim: Aim,
     view: View,
     config: Arc<LogConfig>,
@@ -89,7 +89,7 @@ pub struct Mending {
     unwritten: Vec<u8>,
     /// The end of the batches so far.
     next_offset: Offset,
-    mended: Mended,
+    mended: RepairSummary,
     /// Below this offset the new segments may lack batches, because their records are deleted.
     deleted_end: Offset,
     pub(crate) cuts: Cuts,
@@ -97,7 +97,7 @@ pub struct Mending {
     pub(crate) aborts: Aborts,
 }
 
-impl Mending {
+impl SegmentRepair {
     /// Reads the damaged segment. It must be closed, unless the log is not open.
     ///
     /// # Errors
@@ -131,9 +131,9 @@ impl Mending {
         let (steps, bad_bytes) = match aim {
             Aim::Replace(_) | Aim::Head(_) => (VecDeque::from([Step::Lost(offsets.clone())]), Vec::new()),
             Aim::Refused(_, recovery_point) => steps(&survey, survey.runs(0..survey.size, pace)?, recovery_point),
-            Aim::Damage(_) | Aim::Gaps(_) => steps(&survey, survey.runs(0..survey.size, pace)?, Offset::MAX),
+            Aim::Corruption(_) | Aim::Gaps(_) => steps(&survey, survey.runs(0..survey.size, pace)?, Offset::MAX),
         };
-        Ok(Mending {
+        Ok(SegmentRepair {
             aim,
             deleted_end: view.log_start_offset,
             view,
@@ -145,7 +145,7 @@ impl Mending {
             steps,
             unwritten: Vec::new(),
             next_offset: offsets.start,
-            mended: Mended { offsets, ..Mended::default() },
+            mended: RepairSummary { offsets, ..RepairSummary::default() },
             cuts,
             new: Vec::new(),
             aborts: Aborts::default(),
@@ -153,7 +153,7 @@ impl Mending {
     }
 
     /// What it has done so far.
-    pub fn mended(&self) -> &Mended {
+    pub fn summary(&self) -> &RepairSummary {
         &self.mended
     }
 
@@ -210,7 +210,7 @@ impl Mending {
         Wanted { witnesses: witnesses.map(epoch_at).collect(), offsets, is_forced: matches!(self.aim, Aim::Replace(_)) }
     }
 
-    /// Adds the answer to what [`Mending::advance`] has returned.
+    /// Adds the answer to what [`SegmentRepair::advance`] has returned.
     ///
     /// # Errors
     /// `Unfit` if the piece has other batches than were wanted; those of the disk.
@@ -248,7 +248,7 @@ impl Mending {
         self.add(&piece.batches)
     }
 
-    /// Skips the offsets that [`Mending::advance`] has asked for, since no replica has them. Returns false if they are required.
+    /// Skips the offsets that [`SegmentRepair::advance`] has asked for, since no replica has them. Returns false if they are required.
     pub fn pass_over(&mut self) -> bool {
         self.steps.pop_front_if(|step| matches!(step, Step::Gap(_))).is_some()
     }
@@ -334,7 +334,7 @@ impl Mending {
             let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
             if bytes > 0 {
                 shelf.copy_from(&old.segment, &old.file, &ranges, content)?;
-                self.mended.aside_bytes += bytes;
+                self.mended.quarantined_bytes += bytes;
             }
         }
         Ok(())
@@ -365,7 +365,7 @@ impl Aim {
     /// Offsets in the segments that it replaces.
     pub fn offsets(&self) -> Range<Offset> {
         match self {
-            Aim::Damage(offset) | Aim::Refused(offset, _) | Aim::Gaps(offset) | Aim::Head(offset) => {
+            Aim::Corruption(offset) | Aim::Refused(offset, _) | Aim::Gaps(offset) | Aim::Head(offset) => {
                 *offset..offset.saturating_add(1)
             }
             Aim::Replace(offsets) => offsets.start..offsets.end.max(offsets.start.saturating_add(1)),

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_protocol::types::Timestamp;
-use milena_storage::aside::list;
 use milena_storage::disk::{Crash, Fault};
+use milena_storage::quarantine::list;
 use milena_storage::{Disk, Log, LogConfig, Reason, SimDisk};
 
 use crate::support::{NOW, Opener, append, append_batch, idempotent, read_bytes, values, values_in};
@@ -59,7 +59,7 @@ fn a_full_disk_keeps_whole_segments_and_opens_the_log() {
     change(&disk, 2, |bytes| bytes[65] ^= 1);
     disk.fail_after(0, Fault::FullOfData);
     let (log, report) = opener.try_open().unwrap();
-    assert_eq!((log.log_end_offset(), report.bytes_without_room), (2, 69));
+    assert_eq!((log.log_end_offset(), report.discarded_bytes), (2, 69));
     assert_eq!(offsets_aside(&disk), [4, 5]);
 }
 
@@ -134,11 +134,11 @@ fn a_raised_start_keeps_the_whole_batch_in_which_it_lies_and_waits_for_room() {
     let disk = SimDisk::new(1);
     let mut log = Opener::sim(&disk).open();
     (0..3).for_each(|_| _ = append(&mut log, &["a", "b"]));
-    disk.leave_room(Some(60));
+    disk.limit_free_space(Some(60));
     log.start_keeping(3, NOW, Reason::Replication).unwrap_err();
     assert_eq!((offsets(&log).len(), offsets_aside(&disk), log.is_offline()), (6, vec![], false));
 
-    disk.leave_room(None);
+    disk.limit_free_space(None);
     log.start_keeping(3, NOW, Reason::Replication).unwrap();
     assert_eq!((offsets(&log), offsets_aside(&disk)), (vec![3, 4, 5], vec![0, 1, 2, 3]));
 }
@@ -159,10 +159,10 @@ fn a_start_that_is_raised_in_steps_copies_each_batch_once() {
 fn a_truncation_that_keeps_waits_for_room() {
     let disk = SimDisk::new(1);
     let mut log = killed(&disk).open();
-    disk.leave_room(Some(60));
+    disk.limit_free_space(Some(60));
     log.truncate_keeping(1, NOW, Reason::Replication).unwrap_err();
     assert_eq!((values(&log).len(), offsets_aside(&disk)), (6, vec![]));
-    disk.leave_room(None);
+    disk.limit_free_space(None);
     log.truncate_keeping(1, NOW, Reason::Replication).unwrap();
     assert_eq!((values(&log).len(), offsets_aside(&disk)), (1, vec![1, 2, 3, 4, 5]));
 }
@@ -211,7 +211,7 @@ fn without_room_for_the_tail_the_whole_segment_is_renamed() {
     for offset in [0, 2, 10, 12, 22] {
         let disk = SimDisk::new(1);
         let (opener, mut log) = long_segments(&disk);
-        disk.leave_room(Some(ROOM));
+        disk.limit_free_space(Some(ROOM));
         log.truncate_keeping(offset, NOW, Reason::Replication).unwrap();
         let aside = (offset / 10 * 10..30).collect::<Vec<_>>();
         assert_eq!((offsets(&log), offsets_aside(&disk)), ((0..offset).collect::<Vec<_>>(), aside.clone()));
@@ -219,7 +219,7 @@ fn without_room_for_the_tail_the_whole_segment_is_renamed() {
         // The next batch goes to the log, not to the renamed file.
         let appended = append_batch(&mut log, idempotent(9, 0, offset as i32, &["new"])).unwrap();
         assert_eq!((appended.first_offset, appended.duplicate, offsets_aside(&disk)), (offset, false, aside));
-        disk.leave_room(None);
+        disk.limit_free_space(None);
         log.close(NOW).unwrap();
         let log = Opener { clean_shutdown: true, ..opener }.open();
         assert_eq!(offsets(&log), (0..=offset).collect::<Vec<_>>());
@@ -233,7 +233,7 @@ fn without_room_for_either_part_the_log_stays_whole() {
     for (offset, room) in [(15, ROOM), (12, 2 * 69)] {
         let disk = SimDisk::new(1);
         let (_, mut log) = long_segments(&disk);
-        disk.leave_room(Some(room));
+        disk.limit_free_space(Some(room));
         log.truncate_keeping(offset, NOW, Reason::Replication).unwrap_err();
         assert_eq!((offsets(&log), offsets_aside(&disk)), ((0..30).collect::<Vec<_>>(), vec![]));
         assert!(!log.is_offline() && !has_temporary_file(&disk));
@@ -250,7 +250,7 @@ fn no_fault_while_a_segment_is_renamed_takes_a_record() {
             let (opener, mut log) = long_segments(&disk);
             let opener = Opener { recovery_point: offset, ..opener };
             log.prepare_truncation(offset).unwrap();
-            disk.leave_room(Some(ROOM));
+            disk.limit_free_space(Some(ROOM));
             let fault_at = disk.operations() + after;
             disk.fail_after(after, fault);
             let is_cut = log.truncate_keeping(offset, NOW, Reason::Replication).is_ok();
@@ -269,7 +269,7 @@ fn no_fault_while_a_segment_is_renamed_takes_a_record() {
                 assert!(if is_cut { end == offset } else { end >= offset }, "{case}: it ends at {end}");
                 assert!(!has_temporary_file(&disk), "{case}");
 
-                disk.leave_room(None);
+                disk.limit_free_space(None);
                 log.truncate_keeping(offset, NOW, Reason::Replication).unwrap();
                 assert_eq!(offsets(&log), (0..offset).collect::<Vec<_>>(), "{case}");
                 // The simulated disk can keep half of an unsynced rename between two directories. A journal cannot.

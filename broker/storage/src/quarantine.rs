@@ -40,7 +40,7 @@ const MISSING: &str = "missing.tmp";
 
 /// A directory or a file that lies aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Aside {
+pub struct Quarantined {
     pub path: PathBuf,
     /// The files that hold its batches, the oldest first. Bad bytes have none.
     pub segments: Vec<PathBuf>,
@@ -58,7 +58,7 @@ pub struct Aside {
 ///
 /// # Errors
 /// Those of the disk.
-pub fn list(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Aside>, DiskError> {
+pub fn list(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Quarantined>, DiskError> {
     let mut found = Vec::new();
     for entry in disk.read_dir(log_dir).map_err(DiskError::new("list", log_dir))? {
         let path = log_dir.join(&entry.name);
@@ -67,14 +67,14 @@ pub fn list(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Aside>, DiskError> {
             let between = name.split_once('.').and_then(|(_, rest)| rest.rsplit_once('.'));
             let partition = between.and_then(|(name, _)| parse_dir_name(name)).map(|(partition, _)| partition);
             let segments = of_batches.map(|_| path.clone()).into_iter().collect();
-            found.push(Aside { segments, path, bytes: entry.len, partition, own_from: None, kept_because: None });
+            found.push(Quarantined { segments, path, bytes: entry.len, partition, own_from: None, kept_because: None });
         } else if let Some((partition, PartitionDirKind::Stray)) = parse_dir_name(&entry.name).filter(|_| entry.is_dir)
         {
             let files = disk.read_dir(&path).map_err(DiskError::new("list", &path))?;
             let segments = files.iter().filter(|file| file.name.ends_with(LOG)).map(|file| path.join(&file.name));
             let reason = files.iter().find(|file| file.name == KEPT_BECAUSE && file.len <= REASON_BYTES_MAX);
             let reason = reason.and_then(|file| disk.read(&path.join(&file.name)).ok());
-            found.push(Aside {
+            found.push(Quarantined {
                 kept_because: reason.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
                 segments: segments.collect(),
                 bytes: files.iter().map(|file| file.len).sum(),
@@ -87,7 +87,7 @@ pub fn list(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Aside>, DiskError> {
     Ok(found)
 }
 
-/// Notes [`Aside::own_from`] in a directory that lies aside.
+/// Notes [`Quarantined::own_from`] in a directory that lies aside.
 ///
 /// # Errors
 /// Those of the disk.
@@ -96,7 +96,7 @@ pub fn note_own_from(disk: &dyn Disk, dir: &Path, offset: Offset) -> Result<(), 
     disk.open(&path, Open::Create).and_then(|_| disk.sync_dir(dir)).map_err(DiskError::new("create", &path))
 }
 
-/// Notes [`Aside::kept_because`] in a directory that lies aside.
+/// Notes [`Quarantined::kept_because`] in a directory that lies aside.
 ///
 /// # Errors
 /// Those of the disk.
@@ -105,7 +105,7 @@ pub fn note_reason(disk: &dyn Disk, dir: &Path, reason: &str) -> Result<(), Disk
     disk.replace(&path, &reason.as_bytes()[..len]).map_err(DiskError::new("write", &path))
 }
 
-/// Whether a directory has an [`Aside::kept_because`]. Such a log was replaced on purpose.
+/// Whether a directory has an [`Quarantined::kept_because`]. Such a log was replaced on purpose.
 pub fn has_reason(disk: &dyn Disk, dir: &Path) -> bool {
     disk.exists(&dir.join(KEPT_BECAUSE)).unwrap_or(false)
 }

@@ -1,4 +1,4 @@
-//! A truncation that keeps what it cuts: the records are [set aside](crate::aside).
+//! A truncation that keeps what it cuts: the records are [set aside](crate::quarantine).
 //!
 //! Segments after the cut are renamed. The segment that holds the cut must become two files, so one part of it is copied:
 //!
@@ -14,8 +14,8 @@ use std::sync::Arc;
 use milena_protocol::types::{Offset, Timestamp};
 
 use super::Log;
-use crate::aside::{self, Shelf};
 use crate::error::{DiskError, StorageError};
+use crate::quarantine::{self, Shelf};
 use crate::removal::Reason;
 use crate::segment::{LOG, PREFIX, SNAPSHOT, Segment};
 
@@ -27,7 +27,7 @@ enum Copied {
 }
 
 impl Log {
-    /// As [`Log::truncate_to`], for records that no other replica may have: they are [set aside](crate::aside).
+    /// As [`Log::truncate_to`], for records that no other replica may have: they are [set aside](crate::quarantine).
     ///
     /// # Errors
     /// Those of the disk. If it has room for neither part of the segment that holds `offset`, the log stays as it is.
@@ -115,10 +115,10 @@ impl Log {
         }
 
         // The rename frees nothing, so the truncation needs its room beside the copy.
-        let copied = aside::copy_prefix(segment, position).and_then(|()| self.check_room_for_cut());
+        let copied = quarantine::copy_prefix(segment, position).and_then(|()| self.check_room_for_cut());
         if let Err(error) = copied {
             // A start would put a forgotten copy in the place of a segment that retention has removed.
-            aside::remove_prefix(segment).and_then(|()| self.sync_dir()).map_err(|error| self.broken(error))?;
+            quarantine::remove_prefix(segment).and_then(|()| self.sync_dir()).map_err(|error| self.broken(error))?;
             return Err(self.broken_unless_full(error));
         }
         self.sync_dir().map_err(|error| self.broken(error))?;
