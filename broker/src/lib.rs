@@ -9,7 +9,7 @@ mod port_keys;
 mod registry;
 
 pub use milena_config as config;
-pub use milena_replica::{brokers, env, fetch, replica, store_access};
+pub use milena_replica::{brokers, env, fetch, replica, replication, store_access};
 pub use milena_server::{
     Broker, Checks, StartError, StoppedNode, coordinators, handlers, logging, mirroring, node, release, sasl, server,
     share,

@@ -31,9 +31,9 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
     (
         "SpareCopy",
         &[
-            "node/replica/src/replica/copies.rs",
-            "node/replica/src/replica/finding.rs",
-            "node/replica/src/replica/moves.rs",
+            "node/replica/src/replica/loading/duplicates.rs",
+            "node/replica/src/replica/loading/discovery.rs",
+            "node/replica/src/replica/log_dirs/moves.rs",
             "storage/src/quarantine.rs",
             "storage/src/log/future_log.rs",
             "storage/src/log/rebuild.rs",
@@ -43,7 +43,7 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
     (
         "Decided",
         &[
-            "node/replica/src/replica/finding.rs",
+            "node/replica/src/replica/loading/discovery.rs",
             "node/replica/src/tiering/garbage.rs",
             "storage/src/log/expiry.rs",
             "storage/src/recovery/leftovers.rs",
@@ -69,7 +69,7 @@ const BARE_CALLS: [&str; 9] = [
 const WITHOUT_REASON: [(&str, usize, &str); 22] = [
     ("node/replica/src/store_access.rs", 1, "objects; it takes a reason"),
     ("node/replica/src/store_access/chunk.rs", 1, "the cache"),
-    ("node/replica/src/replica/directories.rs", 1, "a note"),
+    ("node/replica/src/replica/log_dirs.rs", 1, "a note"),
     ("node/server/src/bootstrap_records.rs", 1, "the empty directory of a snapshot that it has moved"),
     ("node/server/src/kafka_guard.rs", 1, "notes of an adoption or a release"),
     ("node/server/src/replaced_metadata.rs", 1, "a note"),

@@ -7,15 +7,15 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Instant;
 
 use bytes::BytesMut;
-use milena::fetch::follower_sessions::FollowerSessions;
 use milena::fetch::read::checked;
-use milena::replica::committer::{Commit as _, Need};
-use milena::replica::directories::{Directories, FoundDir};
 use milena::replica::host::Host;
+use milena::replica::leader::waiting_followers::Waiting;
+use milena::replica::log_dirs::committer::{Commit as _, Need};
+use milena::replica::log_dirs::{Directories, FoundDir};
 use milena::replica::partition::{
     AccessError, AckWait, Appended, FetchSpec, Fetched, Found, Isolation, LeaderResponse, Partition, PartitionError,
 };
-use milena::replica::waiting_followers::Waiting;
+use milena::replication::leader::sessions::FollowerSessions;
 use milena_metadata::record::LEADER_RECOVERED;
 use milena_metadata::{MetadataImage, PartitionRegistration};
 use milena_partition_core::{FollowerFetch, Settings};

@@ -28,16 +28,16 @@ use milena_object_store::Store;
 use milena_replica::brokers::Brokers;
 use milena_replica::departed::Departed;
 use milena_replica::fetch::convert::Conversions;
-use milena_replica::fetch::follower_sessions::FollowerSessions;
 use milena_replica::fetch::replication_quota::ReplicationQuotas;
 use milena_replica::fetch::session::{FetchSessions, HiddenSessionMemory};
 use milena_replica::maintenance::reports;
 use milena_replica::metrics::LogCleanerMetrics;
 use milena_replica::node::ReplicaNode;
 use milena_replica::replica::Replicas;
-use milena_replica::replica::directories::Directories;
-use milena_replica::replica::hanging;
 use milena_replica::replica::host::Host;
+use milena_replica::replica::log_dirs::Directories;
+use milena_replica::replica::log_dirs::hang_detection;
+use milena_replica::replication::leader::sessions::FollowerSessions;
 use milena_replica::scrubbing::{self, Scrubber};
 use milena_replica::store_access::Remote;
 use milena_replica::{replication, tiering};
@@ -380,7 +380,11 @@ async fn begin_duties(
         duties.spawn(Arc::clone(&node.shares).run(stopped.clone()));
         duties.spawn(replication::run(Arc::clone(&node.base), Arc::clone(&node.brokers), stopped.clone()));
         unfence(node).await?;
-        duties.spawn(hanging::watch(Arc::clone(&node.replicas), node.config.quorum.session_timeout, stopped.clone()));
+        duties.spawn(hang_detection::watch(
+            Arc::clone(&node.replicas),
+            node.config.quorum.session_timeout,
+            stopped.clone(),
+        ));
         duties.spawn(keep_alive(Arc::clone(&node.base), stopped.clone()));
         // A sync that takes longer than this must not keep the other partitions from their clients.
         let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;

@@ -3,7 +3,6 @@
 //! A follower's request waits in the server's `handlers/fetch/follower`.
 
 pub mod convert;
-pub mod follower_sessions;
 pub mod read;
 pub mod replication_quota;
 pub mod session;

@@ -28,7 +28,7 @@ use super::retain;
 use crate::env;
 use crate::node::ReplicaNode;
 use crate::replica::partition::Partition;
-use crate::replica::rewriting::Turn;
+use crate::replica::repair::rewrite_locks::Turn;
 use throttle::Throttle;
 
 const TARGET: &str = "kafka.log.LogCleaner";

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::env;
 use crate::node::ReplicaNode;
-use crate::replica::moves::Move;
+use crate::replica::log_dirs::moves::Move;
 
 const TARGET: &str = "kafka.server.ReplicaAlterLogDirsManager";
 /// The dynamic broker config that limits all moves together; no limit if it is not set.

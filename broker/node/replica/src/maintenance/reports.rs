@@ -26,8 +26,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::node::ReplicaNode;
+use crate::replica::pending_reports::Scope;
 use crate::replica::placement::NewLeader;
-use crate::replica::unreported::Scope;
 use logs::LogReporter;
 use withheld::WithheldWarnings;
 

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::catching_up::join_unless_stuck;
-use super::finding::Key;
+use super::loading::discovery::Key;
 use super::partition::Partition;
 use super::{Opening, Replicas, THREADS_MAX, folded};
 use crate::env::spawn_blocking;

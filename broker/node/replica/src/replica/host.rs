@@ -13,13 +13,13 @@ use milena_protocol::Timestamp;
 use milena_storage::env::Clock;
 use tokio::sync::{Notify, watch};
 
-use super::directories::Directory;
 use super::followed::Following;
-use super::handover::Handovers;
-use super::in_sync_changes::InSyncChanges;
-use super::integrity::IntegrityTable;
-use super::rewriting::{Holds, Rewriting};
-use super::unreported::Unreported;
+use super::leader::handover::Handovers;
+use super::leader::in_sync_changes::InSyncChanges;
+use super::log_dirs::Directory;
+use super::pending_reports::Unreported;
+use super::repair::integrity::IntegrityTable;
+use super::repair::rewrite_locks::{Holds, Rewriting};
 use crate::metrics::traffic::Traffic;
 use crate::store_access::Remote;
 

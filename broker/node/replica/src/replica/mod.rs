@@ -5,40 +5,21 @@
 //! act on, never a newer one. Only a partition whose disk is stuck falls behind (`catching_up`, `creation`).
 
 mod catching_up;
-pub mod committer;
-mod copies;
 mod creation;
-pub mod deferred_fetches;
-mod deletions;
-pub mod directories;
-mod finding;
 pub mod followed;
-pub mod handover;
-pub mod hanging;
-pub mod health;
 pub mod host;
-pub mod in_sync_changes;
-pub(crate) mod integrity;
-mod losses;
-mod missing;
-pub mod moves;
-pub mod named_positions;
-mod opening;
+pub mod leader;
+mod loading;
+pub mod log_dirs;
 mod parallel;
 pub mod partition;
+pub mod pending_reports;
 pub(crate) mod placement;
 mod removal;
-mod removed_names;
-mod repaired;
-pub(crate) mod rewriting;
-mod strays;
-pub(crate) mod unproven;
-pub mod unreported;
+pub(crate) mod repair;
 pub mod waiters;
-pub mod waiting_followers;
-pub(crate) mod withheld;
 
-pub use integrity::stored::{INTEGRITY, NOTES, listed_replicas};
+pub use repair::integrity::stored::{INTEGRITY, NOTES, listed_replicas};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -56,14 +37,14 @@ use tokio::sync::{Notify, Semaphore, watch};
 use uuid::Uuid;
 
 use creation::{Creations, Wanted};
-use deletions::Deletions;
-use directories::Directories;
 use host::Host;
-use moves::Moves;
+use log_dirs::Directories;
+use log_dirs::deletions::Deletions;
+use log_dirs::moves::Moves;
+use log_dirs::removed_names::RemovedNames;
 use parallel::{in_parallel, side_by_side};
 use partition::{AccessError, Partition, mirror_phase};
-use removed_names::RemovedNames;
-use unproven::UnprovenLogs;
+use repair::reassigned_logs::UnprovenLogs;
 
 /// Maximum threads that create logs in one log dir. As many others apply metadata changes to its existing logs.
 const THREADS_MAX: usize = 16;

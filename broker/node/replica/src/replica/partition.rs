@@ -35,11 +35,11 @@ use parking_lot::Mutex;
 use tokio::sync::{MutexGuard, Notify, watch};
 use uuid::Uuid;
 
-use super::committer::Need;
-use super::directories::OpenedLog;
 use super::host::Host;
+use super::leader::waiting_followers::WaitingFollowers;
+use super::log_dirs::OpenedLog;
+use super::log_dirs::committer::Need;
 use super::waiters::FetchWaiters;
-use super::waiting_followers::WaitingFollowers;
 use crate::metrics::traffic::{Counted, Meters};
 use crate::wake_chain;
 

@@ -11,7 +11,7 @@ use milena_protocol::LeaderEpoch;
 use uuid::Uuid;
 
 use super::Replicas;
-use super::unreported::Scope;
+use super::pending_reports::Scope;
 
 /// A partition that this broker is to lead, and of which the controller has to hear first.
 #[derive(Debug)]

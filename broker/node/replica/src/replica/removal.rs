@@ -10,8 +10,10 @@ use milena_protocol::{Offset, Timestamp, TopicPartition};
 use milena_storage::{Log, Reason};
 use uuid::Uuid;
 
+use super::Replicas;
+use super::loading::strays;
 use super::partition::Partition;
-use super::{Replicas, strays, unproven};
+use super::repair::reassigned_logs;
 
 impl Replicas {
     /// Gives up the partitions of deleted topics and renames their directories, many at once.
@@ -80,7 +82,7 @@ impl Replicas {
             let has_records = image.features.checks_replicas() && partition.reader().log_start_offset() < committed_end;
             let successor = known
                 .filter(|after| has_records && milena_integrity::needs_check(added_in, after))
-                .map(|after| former.map_or(-1, |former| unproven::successor(former, after, self.host.id)));
+                .map(|after| former.map_or(-1, |former| reassigned_logs::successor(former, after, self.host.id)));
             async move {
                 let remove_log = |log: &mut Log| {
                     if is_kept || (is_recovered && log.log_start_offset() < log.log_end_offset()) {

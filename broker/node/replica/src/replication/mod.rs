@@ -8,16 +8,8 @@
 //! What is asked for and what an answer means is decided by the partition's core (`broker/logic/partition-core`); here is what waits
 //! for the network, and `messages` has its bytes.
 
-mod applying;
-mod connection;
-mod fetcher;
-mod in_sync;
-mod lanes;
-mod messages;
-mod questions;
-mod slow_rows;
-mod throttled;
-mod window;
+mod follower;
+pub mod leader;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,8 +20,9 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::brokers::Brokers;
 use crate::node::ReplicaNode;
-use fetcher::Fetcher;
-use lanes::Machine;
+use follower::fetcher::Fetcher;
+use follower::lanes::{self, Machine};
+use leader::in_sync;
 
 /// Runs until `stop` turns true. Owned by `Broker`.
 pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch::Receiver<bool>) {

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::api::{Answer, Ask, Job, Status, Urgency};
 use super::scrubber::Scrubber;
-use crate::replica::rewriting::HOLD_TIME;
+use crate::replica::repair::rewrite_locks::HOLD_TIME;
 use crate::store_access::Place;
 
 /// How many rounds may narrow a difference down. Each makes a single range 256 times smaller.

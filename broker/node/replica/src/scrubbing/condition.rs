@@ -10,7 +10,7 @@ use milena_storage::LogReader;
 
 use super::api::Urgency;
 use super::scrubber::Scrubber;
-use crate::replica::integrity::Findings;
+use crate::replica::repair::integrity::Findings;
 use crate::store_access::Place;
 
 /// Maximum leader epochs in a response.

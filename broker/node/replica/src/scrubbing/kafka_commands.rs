@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use milena_metadata::{MetadataImage, PartitionRegistration};
 
-use crate::replica::withheld::consent_command;
+use crate::replica::repair::election_guard::consent_command;
 
 /// Maximum partitions whose commands are printed.
 const SHOWN_MAX: usize = 20;

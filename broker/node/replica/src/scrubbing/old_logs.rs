@@ -20,7 +20,7 @@ use super::compare::{Comparison, Difference, Outcome, Party, describe};
 use super::objects::LocalCopy;
 use super::scrubber::{Scrubber, TARGET};
 use crate::events::{self, Event};
-use crate::replica::unproven::Unproven;
+use crate::replica::repair::reassigned_logs::Unproven;
 
 /// The pause after a failed attempt doubles up to `PAUSE_MAX`. A change of the partition ends it.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -34,7 +34,7 @@ use super::reading::Rate;
 use super::scrubber::{Scrubber, TARGET};
 use super::serve::PIECE_BYTES;
 use crate::replica::partition::Partition;
-use crate::replica::rewriting::{Rewriting, Turn};
+use crate::replica::repair::rewrite_locks::{Rewriting, Turn};
 use crate::store_access::Place;
 
 /// The pause between two attempts. It doubles up to `CHEAP_PAUSE_MAX`, or up to `PAUSE_MAX` if the attempts read segments.

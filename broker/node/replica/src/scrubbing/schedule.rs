@@ -15,8 +15,8 @@ use uuid::Uuid;
 
 use super::api::{Record, Urgency};
 use super::scrubber::Scrubber;
-use crate::replica::integrity::stored::SCRUB_NOTE;
 use crate::replica::partition::Partition;
+use crate::replica::repair::integrity::stored::SCRUB_NOTE;
 use crate::store_access::Place;
 
 /// The bounds of the interval at which a broker checks the schedule. It saves its progress every `LOOK_MAX`.

@@ -149,13 +149,7 @@ impl Scrubber {
         Scrubbing {
             partitions,
             corrupt: damaged.collect(),
-            kept: self
-                .node
-                .replicas
-                .directories()
-                .iter()
-                .flat_map(crate::replica::directories::Directory::kept)
-                .collect(),
+            kept: self.node.replicas.directories().iter().flat_map(crate::replica::log_dirs::Directory::kept).collect(),
             unverified: self.unverified.lock().values().cloned().collect(),
             repairs: self.host().integrity.repairs.lock().iter().cloned().collect(),
         }

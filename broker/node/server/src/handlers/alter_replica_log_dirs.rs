@@ -11,7 +11,7 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 };
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use milena_protocol::TopicPartition;
-use milena_replica::replica::moves::AlterLogDirError;
+use milena_replica::replica::log_dirs::moves::AlterLogDirError;
 use milena_replica::replica::partition::AccessError;
 
 use super::context::Context;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::{METADATA_DIRECTORY, QUARANTINE_DIRECTORY};
 use milena_protocol::{TopicPartition, kafka_uuid};
-use milena_replica::replica::directories::FoundDir;
+use milena_replica::replica::log_dirs::FoundDir;
 use milena_storage::disk::Disk;
 use milena_storage::error::DiskError;
 use milena_storage::log_dir::{MetaProperties, PartitionDirKind, finish_moves};

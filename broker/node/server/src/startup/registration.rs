@@ -11,7 +11,7 @@ use milena_config::{Advertised, ServerConfig};
 use milena_controller::{Controller, SubmitError, quarantine_metadata};
 use milena_replica::maintenance::reports;
 use milena_replica::node::ReplicaNode;
-use milena_replica::replica::unreported::Scope;
+use milena_replica::replica::pending_reports::Scope;
 use milena_storage::disk::Disk;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use milena_config::ServerConfig;
 use milena_controller::{ControllerConfig, Recovery, quarantine_metadata};
 use milena_metadata::MetadataImage;
-use milena_replica::replica::directories::Directories;
+use milena_replica::replica::log_dirs::Directories;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::{Descriptors, LogDir};

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{PARTITIONS_MAX, TIMEOUT};
 use crate::node::ReplicaNode;
-use crate::replica::unreported::Scope;
+use crate::replica::pending_reports::Scope;
 
 /// Time between repetitions, for each request that they need.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::logs::{WARN_EVERY, WARN_OF_LOG_DIR_AFTER};
 use crate::node::ReplicaNode;
-use crate::replica::withheld::{Withheld, consent_command};
+use crate::replica::repair::election_guard::{Withheld, consent_command};
 
 const TARGET: &str = "state.change.logger";
 

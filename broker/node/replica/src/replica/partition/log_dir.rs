@@ -6,8 +6,8 @@ use milena_partition_core::Standing;
 use milena_storage::error::DiskError;
 
 use super::Partition;
-use crate::replica::directories::Directory;
-use crate::replica::hanging::Progress;
+use crate::replica::log_dirs::Directory;
+use crate::replica::log_dirs::hang_detection::Progress;
 
 impl Partition {
     /// Which of `log.dirs` holds it.

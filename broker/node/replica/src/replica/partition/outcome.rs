@@ -4,7 +4,7 @@ use milena_partition_core::{AccessError, Published};
 use milena_storage::{AppendError, AppendInfo, StorageError};
 use tokio::sync::watch;
 
-use crate::replica::handover::Handovers;
+use crate::replica::leader::handover::Handovers;
 use crate::store_access::TierError;
 
 /// Why a partition does not do what was asked.

@@ -15,8 +15,8 @@ use milena_protocol::{Offset, Timestamp};
 use milena_storage::{Expiry, ExpiryStep, Log, LogConfig, MirrorPhase, Reason, ScheduledDeletion, StorageError};
 
 use super::Partition;
-use crate::replica::committer::{Commit, Need};
 use crate::replica::host::Host;
+use crate::replica::log_dirs::committer::{Commit, Need};
 
 /// How long a sync waits for a descriptor before it asks again.
 const DESCRIPTOR_WAIT: Duration = Duration::from_millis(100);

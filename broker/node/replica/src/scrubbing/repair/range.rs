@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{Failure, PAUSE, Target, WAIT_MAX};
 use crate::events::{self, Event};
-use crate::replica::committer::Need;
-use crate::replica::rewriting::Turn;
+use crate::replica::log_dirs::committer::Need;
+use crate::replica::repair::rewrite_locks::Turn;
 use crate::scrubbing::api::{Answer, Ask};
 use crate::scrubbing::compare::Party;
 use crate::scrubbing::scrubber::Scrubber;

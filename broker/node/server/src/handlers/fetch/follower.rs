@@ -2,7 +2,7 @@
 //!
 //! A request says how far the follower's logs reach, which may move high watermarks and bring it into sync. The answer waits
 //! until one of the follower's partitions has something for it, the deadline has come, or the follower has sent its next
-//! request. What the two say to each other beyond Kafka's Fetch stands in `replication/messages.rs`.
+//! request. What the two say to each other beyond Kafka's Fetch stands in `replication/follower/messages.rs`.
 //!
 //! A Kafka takes every row for the answer to its newest fetch, and appends across gaps. An outdated row would leave a hole in its
 //! log, so each of its fetches ends the earlier wait first.
@@ -23,11 +23,11 @@ use milena_protocol::fetch_response::{
 use milena_replica::fetch::read::{checked, checked_whole};
 use milena_replica::fetch::session::INITIAL_EPOCH;
 use milena_replica::metrics::traffic::Counted;
-use milena_replica::replica::deferred_fetches::{Position, Rejected, Rejection};
 use milena_replica::replica::followed::Key;
-use milena_replica::replica::named_positions::{Named, forgotten};
+use milena_replica::replica::leader::deferred_fetches::{Position, Rejected, Rejection};
+use milena_replica::replica::leader::named_positions::{Named, forgotten};
+use milena_replica::replica::leader::waiting_followers::{FollowerSession, Waiting};
 use milena_replica::replica::partition::{Partition, PartitionError};
-use milena_replica::replica::waiting_followers::{FollowerSession, Waiting};
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;

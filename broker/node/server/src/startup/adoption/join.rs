@@ -13,7 +13,7 @@ use milena_controller::adoption::Error;
 use milena_controller::{Controller, METADATA_DIRECTORY};
 use milena_metadata::MetadataImage;
 use milena_metadata::kraft::{Purpose, TLS_KEYS_THAT_KAFKA_IGNORES};
-use milena_replica::replica::directories::Directories;
+use milena_replica::replica::log_dirs::Directories;
 use milena_sasl::Opening;
 use milena_storage::disk::Disk;
 use milena_storage::log_dir::PartitionDirKind;

@@ -1,0 +1,127 @@
+//! A follower's fetches of partitions whose append lock is busy.
+//!
+//! The leader needs that lock to accept a follower's position. If the request waited for it, one slow write would delay all
+//! partitions of the session. So a task waits instead, and applies the newest fetch of its partition.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+use milena_partition_core::{FollowerFetch, ReadPosition};
+use milena_protocol::Offset;
+use milena_protocol::fetch_request::Stream;
+use milena_storage::leader_epochs::EpochEndOffset;
+
+use super::waiting_followers::{FollowerSession, Waiting};
+use crate::replica::followed::{Key, key_of};
+use crate::replica::partition::{Partition, PartitionError};
+
+/// One partition of a follower's request.
+#[derive(Debug)]
+pub struct Position {
+    /// What the follower waits for if its log agrees with the leader's.
+    pub waiting: Waiting,
+    /// The high watermark that the follower knows.
+    pub high_watermark: Offset,
+    /// Whether the fetch opens a stream, or only reports its progress in one.
+    pub stream: Stream,
+}
+
+/// Why a follower gets a row instead of waiting for records.
+#[derive(Debug)]
+pub enum Rejection {
+    /// Its log has records after the end of this epoch that the leader's has not.
+    Diverges(EpochEndOffset),
+    /// The leader does not accept the fetch.
+    Refused(PartitionError),
+}
+
+/// A fetch that the next response must reject.
+#[derive(Debug)]
+pub struct Rejected {
+    /// The partition that was fetched.
+    pub partition: Arc<Partition>,
+    /// The fetch that the row must name.
+    pub fetch: FollowerFetch,
+    /// What the row says.
+    pub rejection: Rejection,
+}
+
+/// The deferred fetches of one session.
+#[derive(Debug, Default)]
+pub(super) struct DeferredFetches {
+    /// Each entry has a task. It is `None` while that task applies the fetch, unless a newer one has come.
+    open: BTreeMap<Key, Option<Position>>,
+    rejected: BTreeMap<Key, Rejected>,
+}
+
+impl FollowerSession {
+    /// Accepts a follower's position, now or when the append lock is free. [`FollowerSession::take_rejected`] has the failures.
+    pub fn on_position(self: &Arc<Self>, position: Position) {
+        let partition = Arc::clone(&position.waiting.partition);
+        let key = key_of(&partition);
+        if !self.deferred.lock().open.contains_key(&key)
+            && let Some(result) = partition.try_follower_fetch(&position.waiting.fetch, position.high_watermark)
+        {
+            return self.settle(&mut self.deferred.lock(), position, result);
+        }
+
+        if !matches!(position.stream, Stream::Reports(_)) {
+            // The follower no longer wants a row for its earlier position.
+            self.forget(&key);
+        }
+        let mut deferred = self.deferred.lock();
+        deferred.rejected.remove(&key);
+        if deferred.open.insert(key, Some(position)).is_none() {
+            tokio::spawn(Arc::clone(self).apply_deferred(partition));
+        }
+    }
+
+    /// The fetches that need a row because the leader has not accepted them.
+    pub fn take_rejected(&self) -> impl Iterator<Item = Rejected> + use<> {
+        std::mem::take(&mut self.deferred.lock().rejected).into_values()
+    }
+
+    async fn apply_deferred(self: Arc<Self>, partition: Arc<Partition>) {
+        let key = key_of(&partition);
+        let mut locked = partition.lock_for_follower().await;
+
+        // The follower may have a newer session, whose positions must not be replaced by older ones.
+        while !self.has_ended() {
+            let Some(position) = self.deferred.lock().open.get_mut(&key).and_then(Option::take) else { return };
+            let result = match &mut locked {
+                Ok(log) => partition.accept_fetch(log, &position.waiting.fetch, position.high_watermark),
+                Err(refusal) => Err((*refusal).into()),
+            };
+
+            let mut deferred = self.deferred.lock();
+            if let Entry::Occupied(entry) = deferred.open.entry(key)
+                && entry.get().is_none()
+            {
+                entry.remove();
+                return self.settle(&mut deferred, position, result);
+            }
+        }
+    }
+
+    fn settle(
+        self: &Arc<Self>,
+        deferred: &mut DeferredFetches,
+        Position { waiting, high_watermark, stream }: Position,
+        result: Result<ReadPosition, PartitionError>,
+    ) {
+        let key = key_of(&waiting.partition);
+        deferred.rejected.remove(&key);
+        if let Stream::Reports(id) = stream {
+            return self.on_report(key, id, matches!(result, Ok(ReadPosition::Agrees)));
+        }
+
+        let rejection = match result {
+            Ok(ReadPosition::Agrees) => return self.wait(waiting, high_watermark),
+            Ok(ReadPosition::Diverges(end)) => Rejection::Diverges(end),
+            Err(error) => Rejection::Refused(error),
+        };
+        deferred.rejected.insert(key, Rejected { partition: waiting.partition, fetch: waiting.fetch, rejection });
+        self.wake();
+    }
+}

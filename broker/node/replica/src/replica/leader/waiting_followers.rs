@@ -1,0 +1,361 @@
+//! Followers that wait for records of partitions which this broker leads.
+//!
+//! Each fetcher of a follower has one session. It names a partition to say how far its log reaches, and then waits for it until an answer
+//! has a row for it; after that it names the partition again. A row with only a new high watermark does not end the wait. An append makes a partition ready for those who wait, so a
+//! fetch looks at nothing but what has news, however many partitions there are.
+//!
+//! In a stream, the leader itself renews the wait after each row, at the end of that row. The follower only reports its progress.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use milena_partition_core::FollowerFetch;
+use milena_protocol::Offset;
+use milena_protocol::fetch_request::Replica;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::deferred_fetches::DeferredFetches;
+use super::named_positions::NamedPositions;
+use crate::replica::followed::{Key, key_of};
+use crate::replica::partition::Partition;
+use crate::wake_chain;
+
+/// The epoch of a session that has ended. No request of a session has it.
+const ENDED: i32 = -1;
+
+/// How long replicas wait that the limit of replication holds back, before they are looked at again.
+const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
+
+/// The leader ends a stream if it has sent this many rows and the follower has reported no progress.
+const UNREPORTED_MAX: u32 = 40;
+
+/// What a follower waits for.
+#[derive(Debug, Clone)]
+pub struct Waiting {
+    /// The partition that this broker leads.
+    pub partition: Arc<Partition>,
+    /// Where the next row begins: at the end of the follower's log, or of the rows that were sent ahead.
+    pub fetch: FollowerFetch,
+    /// `partition_max_bytes`
+    pub max_bytes: i32,
+    /// Consumers read from the follower, so it must hear at once of a moved high watermark.
+    pub has_readers: bool,
+    /// The id of the stream in which the leader sends ahead, if the follower has opened one.
+    pub stream: Option<i32>,
+}
+
+#[derive(Debug)]
+struct OpenStream {
+    id: i32,
+    /// The rows since the follower's last report.
+    unreported: u32,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    epoch: i32,
+    /// Without keeping the partition: its follower may be away for long.
+    waiting: BTreeMap<Key, (Weak<Partition>, FollowerFetch, i32)>,
+    /// In the order in which something came for them.
+    ready: VecDeque<Key>,
+    /// Only their high watermark has moved, which waits for the next answer.
+    committed: BTreeSet<Key>,
+    /// Those of them that have readers at the follower: there it does not wait.
+    has_readers: BTreeSet<Key>,
+    /// Held back by the limit of replication, and since when.
+    throttled: Option<(Instant, Vec<Key>)>,
+    /// An entry stays while a row of its partition is read.
+    streams: BTreeMap<Key, OpenStream>,
+    /// The request waits longer than usual, so a moved high watermark must wake it.
+    is_resting: bool,
+}
+
+/// The session of one follower.
+#[derive(Debug)]
+pub struct FollowerSession {
+    /// Its number on the wire.
+    pub id: i32,
+    /// Whether consumers may read from this follower.
+    pub serves_consumers: bool,
+    /// Whether the follower understands rows that do not end its wait.
+    pub keeps_waiting: bool,
+    /// Set if the follower is a Kafka.
+    pub positions: Option<Mutex<NamedPositions>>,
+    /// Locked before `state`.
+    pub(super) deferred: Mutex<DeferredFetches>,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+impl State {
+    /// It waits no more: the follower names it again after the answer.
+    fn take(&mut self, key: &Key) -> Option<Waiting> {
+        let waiting = self.get(key);
+        self.has_readers.remove(key);
+        if self.waiting.remove(key).is_some() && waiting.is_none() {
+            self.streams.remove(key);
+        }
+        waiting
+    }
+
+    fn get(&self, key: &Key) -> Option<Waiting> {
+        let (partition, fetch, max_bytes) = self.waiting.get(key)?;
+        let (has_readers, stream) = (self.has_readers.contains(key), self.streams.get(key).map(|stream| stream.id));
+        Some(Waiting { partition: partition.upgrade()?, fetch: *fetch, max_bytes: *max_bytes, has_readers, stream })
+    }
+
+    /// Returns whether this stream was open.
+    fn close(&mut self, key: Key, id: Option<i32>) -> bool {
+        self.streams.get(&key).is_some_and(|stream| Some(stream.id) == id) && self.streams.remove(&key).is_some()
+    }
+}
+
+impl FollowerSession {
+    pub(crate) fn new(id: i32, follower: &Replica, is_kafka: bool) -> Arc<Self> {
+        Arc::new(Self {
+            id,
+            serves_consumers: follower.serves_consumers || is_kafka,
+            keeps_waiting: follower.keeps_waiting,
+            positions: is_kafka.then(Mutex::default),
+            deferred: Mutex::default(),
+            state: Mutex::default(),
+            changed: Notify::new(),
+        })
+    }
+
+    /// The epoch of the newest request.
+    pub(crate) fn epoch(&self) -> i32 {
+        self.state.lock().epoch
+    }
+
+    /// The request with this epoch begins; the one before does not wait any longer.
+    pub(crate) fn go_on(&self, epoch: i32) {
+        self.state.lock().epoch = epoch;
+        self.changed.notify_one();
+    }
+
+    pub(crate) fn end(&self) {
+        *self.state.lock() = State { epoch: ENDED, ..State::default() };
+        self.changed.notify_one();
+    }
+
+    pub(in crate::replica) fn has_ended(&self) -> bool {
+        self.epoch() == ENDED
+    }
+
+    /// Wakes the request that waits.
+    pub(in crate::replica) fn wake(&self) {
+        self.changed.notify_one();
+    }
+
+    /// Whether the request with this epoch is the newest.
+    pub fn is_newest(&self, epoch: i32) -> bool {
+        self.epoch() == epoch
+    }
+
+    /// The follower waits for a partition. `high_watermark` is what it knows of that.
+    pub fn wait(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset) {
+        let partition = Arc::clone(&waiting.partition);
+        let follower = waiting.fetch.replica_id;
+        self.hold(waiting, high_watermark, 0);
+
+        // A metadata change may have made the leader forget the fetch before this wait began. Respond now, so that the follower
+        // fetches again. Otherwise it stays out of the ISR of an idle partition.
+        if !partition.remembers_fetch_of(follower) {
+            self.ready(key_of(&partition));
+        }
+    }
+
+    /// A row of a stream is about to be sent. Waits for the row at `next`, and returns true; or ends the stream.
+    pub fn send_ahead(self: &Arc<Self>, sent: Waiting, next: Option<FollowerFetch>, high_watermark: Offset) -> bool {
+        let (mut state, key) = (self.state.lock(), key_of(&sent.partition));
+        let open = state.streams.get(&key).filter(|open| Some(open.id) == sent.stream);
+        let unreported = open.map(|open| open.unreported + 1).filter(|rows| *rows <= UNREPORTED_MAX);
+        let (Some(fetch), Some(unreported)) = (next, unreported) else {
+            state.close(key, sent.stream);
+            return false;
+        };
+        drop(state);
+        self.hold(Waiting { fetch, ..sent }, high_watermark, unreported);
+        true
+    }
+
+    /// The follower has reported its progress in a stream. If the leader refuses that, the next row is the last one. The follower
+    /// then sends an ordinary fetch, and hears the reason.
+    pub fn on_report(&self, key: Key, id: i32, is_accepted: bool) {
+        let mut state = self.state.lock();
+        if is_accepted {
+            if let Some(open) = state.streams.get_mut(&key).filter(|open| open.id == id) {
+                open.unreported = 0;
+            }
+        } else if state.close(key, Some(id)) {
+            drop(state);
+            self.ready(key);
+        }
+    }
+
+    fn hold(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset, unreported: u32) {
+        let Waiting { partition, fetch, max_bytes, has_readers, stream } = waiting;
+        let key = key_of(&partition);
+        {
+            let mut state = self.state.lock();
+            match stream {
+                Some(id) => state.streams.insert(key, OpenStream { id, unreported }),
+                None => state.streams.remove(&key),
+            };
+            state.waiting.insert(key, (partition.weak(), fetch, max_bytes));
+            if has_readers {
+                state.has_readers.insert(key);
+            } else {
+                state.has_readers.remove(&key);
+            }
+        }
+        partition.followers.add(self, fetch.fetch_offset);
+        // What happened before that has woken nobody.
+        let reader = partition.reader();
+        if reader.log_end_offset() > fetch.fetch_offset || reader.deleted_end() > fetch.log_start_offset {
+            self.ready(key);
+        } else if partition.high_watermark() > high_watermark {
+            self.committed_more(key);
+        }
+    }
+
+    fn committed_more(&self, key: Key) {
+        let mut state = self.state.lock();
+        if state.has_readers.contains(&key) {
+            drop(state);
+            self.ready(key);
+        } else {
+            state.committed.insert(key);
+            if std::mem::take(&mut state.is_resting) {
+                self.changed.notify_one();
+            }
+        }
+    }
+
+    /// Whether the request may wait longer than usual: no news waits for its usual deadline.
+    pub fn rest(&self) -> bool {
+        let mut state = self.state.lock();
+        state.is_resting = state.committed.is_empty() && state.throttled.is_none();
+        state.is_resting
+    }
+
+    fn ready(&self, key: Key) {
+        self.state.lock().ready.push_back(key);
+        self.changed.notify_one();
+    }
+
+    /// The next partition that has something.
+    pub fn next_ready(&self) -> Option<Waiting> {
+        let mut state = self.state.lock();
+        loop {
+            let key = state.ready.pop_front()?;
+            if let Some(waiting) = state.take(&key) {
+                return Some(waiting);
+            }
+        }
+    }
+
+    /// Partitions that were held back have waited long enough.
+    pub fn recall(&self, now: Instant) {
+        let mut state = self.state.lock();
+        if let Some((_, keys)) = state.throttled.take_if(|(since, _)| now >= *since + THROTTLED_PAUSE) {
+            state.ready.extend(keys);
+        }
+    }
+
+    /// A partition that was ready has to wait for the limit of replication.
+    pub fn put_back(&self, waiting: Waiting, now: Instant) {
+        let Waiting { partition, fetch, max_bytes, has_readers, .. } = waiting;
+        let key = key_of(&partition);
+        let mut state = self.state.lock();
+        // The follower may have named it again meanwhile.
+        if let Entry::Vacant(entry) = state.waiting.entry(key) {
+            entry.insert((partition.weak(), fetch, max_bytes));
+            if has_readers {
+                state.has_readers.insert(key);
+            }
+        }
+        state.throttled.get_or_insert_with(|| (now, Vec::new())).1.push(key);
+    }
+
+    /// Partitions whose high watermark has moved and that have nothing else. The follower still waits for them.
+    pub fn committed(&self) -> Vec<Waiting> {
+        let mut state = self.state.lock();
+        state.is_resting = false;
+        let keys = std::mem::take(&mut state.committed);
+        keys.iter().filter_map(|key| state.get(key)).collect()
+    }
+
+    /// Ends the wait for a partition, whatever its position is.
+    pub fn take(&self, key: &Key) -> Option<Waiting> {
+        self.state.lock().take(key)
+    }
+
+    /// Ends the wait for a partition, and its stream.
+    pub(in crate::replica) fn forget(&self, key: &Key) {
+        let mut state = self.state.lock();
+        state.take(key);
+        state.streams.remove(key);
+    }
+
+    /// The follower has its answer for this fetch. A newer fetch of the partition still needs its own.
+    pub fn end_wait(&self, answered: &Waiting) {
+        let (mut state, key) = (self.state.lock(), key_of(&answered.partition));
+        if state.waiting.get(&key).is_some_and(|(_, fetch, _)| *fetch == answered.fetch) {
+            state.take(&key);
+            state.streams.remove(&key);
+        }
+    }
+
+    /// Waits until something is ready or a newer request has come. Cancel-safe.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
+    }
+}
+
+/// The followers that wait for one partition.
+#[derive(Debug, Default)]
+pub struct WaitingFollowers {
+    /// Each with the end of its log.
+    waiting: Mutex<Vec<(Weak<FollowerSession>, Offset)>>,
+}
+
+impl WaitingFollowers {
+    fn add(&self, session: &Arc<FollowerSession>, from: Offset) {
+        let mut waiting = self.waiting.lock();
+        waiting.retain(|(other, _)| other.strong_count() > 0 && !std::ptr::eq(other.as_ptr(), Arc::as_ptr(session)));
+        waiting.push((Arc::downgrade(session), from));
+    }
+
+    /// The log has grown: it is ready for those who have less.
+    pub fn on_log_end(&self, partition: &Partition, log_end_offset: Offset) {
+        wake_chain::gather(|| self.wake(partition, |from| from < log_end_offset));
+    }
+
+    /// Something that every follower must hear of: another leader, another log start, the end.
+    pub fn wake_all(&self, partition: &Partition) {
+        self.wake(partition, |_| true);
+    }
+
+    fn wake(&self, partition: &Partition, has_news: impl Fn(Offset) -> bool) {
+        self.waiting.lock().retain(|(session, from)| {
+            let wakes = has_news(*from);
+            if wakes && let Some(session) = session.upgrade() {
+                session.ready(key_of(partition));
+            }
+            !wakes
+        });
+    }
+
+    /// The high watermark has moved, or the offset below which all replicas have compacted.
+    pub fn on_offsets_moved(&self, partition: &Partition) {
+        for session in self.waiting.lock().iter().filter_map(|(session, _)| session.upgrade()) {
+            session.committed_more(key_of(partition));
+        }
+    }
+}

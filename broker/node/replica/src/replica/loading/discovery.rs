@@ -1,0 +1,289 @@
+//! A start looks for the logs of this broker's partitions: what lies in the log dirs is matched with the metadata.
+//!
+//! No log is deleted here: the metadata may be older than the disk. A log that the metadata does not give this broker is renamed to
+//! `-stray`, as `LogManager.loadLog` does. `copies` chooses where a partition has several directories.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_integrity::Stale;
+use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use milena_metadata::log_report::Loss;
+use milena_metadata::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
+use milena_protocol::TopicPartition;
+use milena_storage::log_dir::{PartitionDir, PartitionDirKind};
+use milena_storage::{Reason, ScheduledDeletion};
+use uuid::Uuid;
+
+use super::missing_logs::{Assigned, Others, Traces, Verdict};
+use super::strays::knows_broker;
+use crate::events::{self, Event};
+use crate::replica::{Opening, Place, Replicas};
+
+/// Topic id and index.
+pub(in crate::replica) type Key = (Uuid, i32);
+
+/// What the log dirs hold of the partitions that the metadata knows.
+#[derive(Debug, Default)]
+pub(in crate::replica) struct Found {
+    /// The log dir of each log.
+    pub(in crate::replica) logs: BTreeMap<Key, usize>,
+    /// Directories that were renamed to `-stray`.
+    pub(in crate::replica) strays: BTreeMap<Key, PartitionDir>,
+    /// Copies in the log dirs that partitions were moving to.
+    pub(super) moving: BTreeMap<Key, (usize, PartitionDir)>,
+    /// Partitions that have left the log dir where this is, for one that is not found.
+    left_over: BTreeMap<Key, PartitionDir>,
+}
+
+fn report_strange(directory: &PartitionDir) {
+    tracing::warn!(
+        target: "kafka.log.LogManager",
+        "{} does not belong to any topic of this cluster and is ignored", directory.path.display()
+    );
+}
+
+impl Replicas {
+    /// Matches what lies in the log dirs with the metadata, by name and topic id.
+    pub(super) fn find_logs(&self, image: &MetadataImage) -> Found {
+        let mut found = Found::default();
+        let (mut nameless, mut left_over, mut futures) = (Vec::new(), Vec::new(), Vec::new());
+        let mut current: BTreeMap<Key, Vec<(usize, PartitionDir)>> = BTreeMap::new();
+        for log_dir in 0..self.directories.len() {
+            for directory in self.directories.partitions(log_dir) {
+                let index = directory.topic_partition.partition;
+                let known = directory.topic_id.filter(|id| image.topics.partition_by_id(*id, index).is_some());
+                let is_ours = known.is_some_and(|id| {
+                    let registration = image.topics.partition_by_id(id, index);
+                    registration.is_some_and(|registration| registration.replicas.contains(&self.host.id))
+                });
+                match (directory.kind, directory.topic_id, known) {
+                    (PartitionDirKind::Current, Some(_), _) if !is_ours => {
+                        // A node that is only a controller has not waited for current metadata.
+                        if knows_broker(image, self.host.id, self.host.broker_epoch) {
+                            self.directories.quarantine(log_dir, &directory.topic_partition, None);
+                        } else {
+                            report_strange(&directory);
+                        }
+                    }
+                    (PartitionDirKind::Deleted, _, Some(_)) if !is_ours => {
+                        let deletion = ScheduledDeletion::at_once(vec![directory.path.clone()], Reason::Decided);
+                        self.delete_unless_unproven(log_dir, directory, deletion);
+                    }
+                    (PartitionDirKind::Current, _, Some(topic_id)) => {
+                        current.entry((topic_id, index)).or_default().push((log_dir, directory));
+                    }
+                    (PartitionDirKind::Current, _, None) => nameless.push((log_dir, directory)),
+                    // A log that a rebuild or a reassignment has quarantined must not come back.
+                    (PartitionDirKind::Stray, _, Some(topic_id))
+                        if !self.directories.was_replaced(log_dir, &directory) =>
+                    {
+                        found.strays.insert((topic_id, index), directory);
+                    }
+                    (PartitionDirKind::Deleted, _, Some(topic_id))
+                        if !self.directories.is_unfinished(log_dir, &directory) =>
+                    {
+                        left_over.push(((topic_id, index), log_dir, directory));
+                    }
+                    (PartitionDirKind::Deleted, ..) => {
+                        self.schedule_deletion(
+                            log_dir,
+                            ScheduledDeletion::at_once(vec![directory.path], Reason::Decided),
+                        );
+                    }
+                    (PartitionDirKind::Future, _, Some(topic_id)) if is_ours => {
+                        futures.push(((topic_id, index), log_dir, directory));
+                    }
+                    (PartitionDirKind::Future, _, None) if self.directories.is_unfinished(log_dir, &directory) => {
+                        self.schedule_deletion(
+                            log_dir,
+                            ScheduledDeletion::at_once(vec![directory.path], Reason::SpareCopy),
+                        );
+                    }
+                    (PartitionDirKind::Stray | PartitionDirKind::Future | PartitionDirKind::ClusterMetadata, ..) => {}
+                }
+            }
+        }
+
+        for (key, copies) in current {
+            self.choose_log(image, key, copies, &mut found);
+        }
+
+        // Without a readable partition.metadata the name and the log dir decide, where the metadata agrees and nothing else is there.
+        for (log_dir, directory) in nameless {
+            let TopicPartition { topic, partition } = &directory.topic_partition;
+            let ours = image.topics.by_name(topic).and_then(|topic| Some((topic, topic.partitions.get(partition)?)));
+            let assigned = ours.and_then(|(_, registration)| registration.directory(self.host.id));
+            let belongs_here = assigned.is_some_and(|assigned| {
+                [UNASSIGNED_DIRECTORY, LOST_DIRECTORY, self.directories.get(log_dir).id].contains(&assigned)
+            });
+            match ours.map(|(topic, _)| (topic.id, *partition)) {
+                Some(key) if belongs_here && !found.logs.contains_key(&key) => {
+                    tracing::warn!(
+                        target: "kafka.log.LogManager",
+                        "{} has no readable partition.metadata file. Based on the directory name, the broker assumes \
+                         topic id {}",
+                        directory.path.display(), milena_protocol::kafka_uuid::encode(key.0)
+                    );
+                    found.logs.insert(key, log_dir);
+                }
+                _ => report_strange(&directory),
+            }
+        }
+
+        for (key, log_dir, copy) in futures {
+            self.settle_move(image, key, (log_dir, copy), &mut found);
+        }
+
+        // A log that has left for another log dir stays while an election counts on it, and the other one is not found.
+        for (key, log_dir, directory) in left_over {
+            let registration = image.topics.partition_by_id(key.0, key.1);
+            let is_needed = registration.is_some_and(|registration| registration.counts_on(self.host.id));
+            if is_needed && !found.logs.contains_key(&key) {
+                found.left_over.insert(key, directory);
+                continue;
+            }
+            let deletion = ScheduledDeletion::at_once(vec![directory.path.clone()], Reason::Decided);
+            self.delete_unless_unproven(log_dir, directory, deletion);
+        }
+        found
+    }
+
+    /// The log dirs whose checkpoints list partitions that are not there: the last run ended between the two.
+    pub(in crate::replica) fn outdated(&self, work: &BTreeMap<usize, Vec<Place>>) -> Vec<usize> {
+        let lists_missing = |log_dir: &usize| {
+            let there = work.get(log_dir).into_iter().flatten().filter(|(.., opening)| *opening == Opening::Existing);
+            let names: BTreeSet<(&str, i32)> = there.map(|(topic, index, _)| (&*topic.name, *index)).collect();
+            self.directories.lists_missing(*log_dir, |name| names.contains(&(&*name.topic, name.partition)))
+        };
+        (0..self.directories.len()).filter(lists_missing).collect()
+    }
+
+    /// In which log dir each partition is opened or created, as the start found them. Says which are missing.
+    pub(super) fn places(&self, image: &MetadataImage, found: &Found) -> BTreeMap<usize, Vec<Place>> {
+        let mut places: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+        let mut renamed = BTreeSet::new();
+        for topic in image.topics.iter() {
+            for (index, registration) in &topic.partitions {
+                if !registration.replicas.contains(&self.host.id) {
+                    continue;
+                }
+                let key = (topic.id, *index);
+                let stray = found.strays.get(&key);
+                let (log_dir, opening) = match found.logs.get(&key) {
+                    Some(log_dir) => {
+                        if let Some(stray) = stray {
+                            tracing::warn!(
+                                target: "kafka.log.LogManager",
+                                "{} is a second log of {}-{index}. The broker ignores this -stray directory and uses \
+                                 the other log. Check which of the two logs has your records",
+                                stray.path.display(), topic.name
+                            );
+                        }
+                        self.directories.remember(*log_dir);
+                        (Some(*log_dir), Opening::Existing)
+                    }
+                    None => (self.place_anew(topic, *index, registration, found), Opening::New),
+                };
+                if let Some(log_dir) = log_dir {
+                    places.entry(log_dir).or_default().push((Arc::clone(topic), *index, opening));
+                } else if let Some(parent) = stray.and_then(|stray| stray.path.parent()) {
+                    renamed.insert(parent);
+                }
+            }
+        }
+        for log_dir in renamed {
+            events::emit(Event::RenamedLogsFound(log_dir.into()));
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "Partitions in {} were renamed to -stray, for example by an Apache Kafka broker that was started on \
+                 this log dir. To restore them, stop every process that uses the log dir and run: {}",
+                log_dir.display(), command_that_brings_back(log_dir)
+            );
+        }
+        places
+    }
+
+    /// Where the log of a partition that was not found is to be created; `None` if it must not be yet.
+    fn place_anew(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        registration: &PartitionRegistration,
+        found: &Found,
+    ) -> Option<usize> {
+        let directories = &self.directories;
+        let (stray, left_over) = (found.strays.get(&(topic.id, index)), found.left_over.get(&(topic.id, index)));
+        let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
+        let assigned = match registration.directory(self.host.id) {
+            _ if left_over.is_some() => Assigned::Elsewhere,
+            None | Some(UNASSIGNED_DIRECTORY | LOST_DIRECTORY) => Assigned::Nowhere,
+            Some(id) => directories.online_with_id(id).map_or(Assigned::Elsewhere, Assigned::Online),
+        };
+        let traces = Traces {
+            assigned,
+            any_offline: directories.any_offline(),
+            is_checkpointed: directories.is_checkpointed(&name),
+            others: Others::of(registration, self.host.id),
+            is_renamed: stray.or(left_over).is_some(),
+            is_new: registration.is_newcomer(self.host.id),
+        };
+        let verdict = traces.verdict();
+        match (verdict, stray, left_over) {
+            (Verdict::New | Verdict::Copied(_), ..) => {}
+            (Verdict::Lost, ..) => tracing::error!(
+                target: "kafka.log.LogManager",
+                "The log of {name} is missing: the partition exists in the metadata, but not in any log dir. The \
+                 broker creates an empty log. The records are lost unless you restore them from a backup"
+            ),
+            (Verdict::Waits(_), ..) if traces.others == Others::Undecided => tracing::warn!(
+                target: "kafka.log.LogManager",
+                "{name} has no log on this broker. The partition will be replicated to this broker when another \
+                 replica becomes the leader"
+            ),
+            (_, Some(stray), _) => tracing::error!(
+                target: "kafka.log.LogManager",
+                "{name} stays offline: its log is quarantined as {}. To restore its records, stop the broker, rename \
+                 that directory to {name}, and start the broker",
+                stray.path.display()
+            ),
+            (_, _, Some(old)) => {
+                events::emit(Event::RenamedLogsFound(old.path.clone()));
+                tracing::error!(
+                    target: "kafka.log.LogManager",
+                    "{name} stays offline: it was moved to another log dir, but cannot be found there. Restore that log \
+                     dir and restart the broker. The records from before the move are in {}", old.path.display()
+                );
+            }
+            _ => tracing::error!(
+                target: "kafka.log.LogManager",
+                "{name} stays offline: its log is not in any online log dir. Restore the missing log dir and restart \
+                 the broker"
+            ),
+        }
+
+        match verdict {
+            Verdict::Copied(loss) | Verdict::Waits(loss) => {
+                let stale = if loss == Loss::LogDir { Stale::LostLogDir } else { Stale::LostLog };
+                self.host.set_stale((topic.id, index), Some(stale));
+            }
+            Verdict::Renamed => self.host.set_stale((topic.id, index), Some(Stale::Renamed)),
+            Verdict::New | Verdict::Lost | Verdict::Offline => {}
+        }
+        match (verdict, assigned) {
+            (Verdict::Waits(_) | Verdict::Renamed | Verdict::Offline, _) => None,
+            (_, Assigned::Online(log_dir)) => {
+                directories.remember(log_dir);
+                Some(log_dir)
+            }
+            _ => directories.choose(&name, &[]),
+        }
+    }
+}
+
+/// Gives every `-stray` directory its name back, unless something has that name. For a POSIX shell.
+fn command_that_brings_back(log_dir: &Path) -> String {
+    let quoted = log_dir.to_string_lossy().replace('\'', r"'\''");
+    format!(r#"cd '{quoted}' && for dir in *-stray; do [ -e "${{dir%.*}}" ] || mv "$dir" "${{dir%.*}}"; done"#)
+}

@@ -1,0 +1,163 @@
+//! A partition that the metadata gives this broker and whose log is in no log dir: may an empty log take its place? Pure.
+//!
+//! Kafka always creates one. An empty log that leads makes its followers truncate theirs, so here it is created only when it cannot
+//! lead, or when no other replica exists. Until then the missing log is itself the note of the loss, and no crash erases that.
+
+use milena_metadata::PartitionRegistration;
+use milena_metadata::log_report::Loss;
+
+/// What is known of a partition without a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Traces {
+    /// Where the metadata has it.
+    pub(in crate::replica) assigned: Assigned,
+    /// A log dir is offline: the log may be there.
+    pub(in crate::replica) any_offline: bool,
+    /// A checkpoint lists it: it had a log.
+    pub(in crate::replica) is_checkpointed: bool,
+    /// The partition's other replicas.
+    pub(in crate::replica) others: Others,
+    /// A directory of the partition lies under another name: `-stray`, or left by a move to a log dir that is not found.
+    pub(super) is_renamed: bool,
+    /// A reassignment is adding this replica, and no election counts on it yet. A renamed log is from an earlier assignment.
+    pub(in crate::replica) is_new: bool,
+}
+
+/// The log dir that the metadata names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::replica) enum Assigned {
+    /// None yet: this broker was to choose one. Or its log has failed there.
+    Nowhere,
+    /// One that is online.
+    Online(usize),
+    /// None of those that are online: it has failed, or another disk is in its place.
+    Elsewhere,
+}
+
+/// The other replicas of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::replica) enum Others {
+    /// There is none.
+    None,
+    /// Some are in sync, and this replica is neither in sync nor eligible: it must copy their records before it can lead.
+    InSync,
+    /// They may have records, and this replica could be elected before it has copied them.
+    Undecided,
+}
+
+impl Others {
+    pub(in crate::replica) fn of(registration: &PartitionRegistration, broker: i32) -> Self {
+        let PartitionRegistration { replicas, isr, .. } = registration;
+        if replicas.len() == 1 {
+            Others::None
+        } else if isr.is_empty() || registration.is_electable(broker) {
+            Others::Undecided
+        } else {
+            Others::InSync
+        }
+    }
+}
+
+/// What to do about it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::replica) enum Verdict {
+    /// The only replica never had a log: the crash came between its creation in the metadata and its creation on the disk.
+    New,
+    /// The log of the only replica is gone. An empty one takes its place, as in Kafka, and the operator must know.
+    Lost,
+    /// An empty log is created and copies the records of the other replicas.
+    Copied(Loss),
+    /// The replica reports its loss. It gets a log when the partition has a leader.
+    Waits(Loss),
+    /// Its records lie under another name, so it cannot report a loss. It gets a log when another replica leads.
+    Renamed,
+    /// Its log may be in a log dir that is offline.
+    Offline,
+}
+
+impl Traces {
+    pub(in crate::replica) fn verdict(self) -> Verdict {
+        let is_renamed = self.is_renamed && !self.is_new;
+        let loss = if self.assigned == Assigned::Elsewhere || is_renamed { Loss::LogDir } else { Loss::Log };
+        let may_be_offline = self.any_offline && !matches!(self.assigned, Assigned::Online(_));
+        match self.others {
+            _ if may_be_offline => Verdict::Offline,
+            Others::InSync => Verdict::Copied(loss),
+            _ if is_renamed => Verdict::Renamed,
+            Others::Undecided => Verdict::Waits(loss),
+            Others::None if loss == Loss::LogDir => Verdict::Waits(loss),
+            Others::None if self.is_checkpointed => Verdict::Lost,
+            Others::None => Verdict::New,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ALONE: Traces = Traces {
+        assigned: Assigned::Nowhere,
+        any_offline: false,
+        is_checkpointed: false,
+        others: Others::None,
+        is_renamed: false,
+        is_new: false,
+    };
+
+    #[track_caller]
+    fn check(traces: Traces, expected: Verdict) {
+        assert_eq!(traces.verdict(), expected, "{traces:?}");
+    }
+
+    #[test]
+    fn the_only_replica_gets_an_empty_log_unless_its_log_dir_is_gone() {
+        check(ALONE, Verdict::New);
+        check(Traces { assigned: Assigned::Online(1), ..ALONE }, Verdict::New);
+        check(Traces { assigned: Assigned::Online(1), any_offline: true, ..ALONE }, Verdict::New);
+        check(Traces { is_checkpointed: true, ..ALONE }, Verdict::Lost);
+        check(Traces { assigned: Assigned::Online(1), is_checkpointed: true, ..ALONE }, Verdict::Lost);
+        check(Traces { assigned: Assigned::Elsewhere, ..ALONE }, Verdict::Waits(Loss::LogDir));
+    }
+
+    /// A disk that was formatted again with its old id has no checkpoint, so its partitions counted as new.
+    #[test]
+    fn one_of_several_replicas_gets_an_empty_log_only_while_others_are_in_sync() {
+        for (assigned, loss) in
+            [(Assigned::Nowhere, Loss::Log), (Assigned::Online(0), Loss::Log), (Assigned::Elsewhere, Loss::LogDir)]
+        {
+            for is_checkpointed in [false, true] {
+                let missing = Traces { assigned, is_checkpointed, ..ALONE };
+                check(Traces { others: Others::InSync, ..missing }, Verdict::Copied(loss));
+                check(Traces { others: Others::Undecided, ..missing }, Verdict::Waits(loss));
+            }
+        }
+    }
+
+    #[test]
+    fn no_empty_log_stands_in_for_one_in_an_offline_log_dir() {
+        for others in [Others::None, Others::InSync, Others::Undecided] {
+            for assigned in [Assigned::Nowhere, Assigned::Elsewhere] {
+                check(Traces { assigned, others, any_offline: true, ..ALONE }, Verdict::Offline);
+            }
+        }
+    }
+
+    #[test]
+    fn a_renamed_log_blocks_only_a_replica_that_cannot_be_copied() {
+        for assigned in [Assigned::Nowhere, Assigned::Online(0), Assigned::Elsewhere] {
+            let renamed = Traces { assigned, is_renamed: true, ..ALONE };
+            check(renamed, Verdict::Renamed);
+            check(Traces { others: Others::Undecided, ..renamed }, Verdict::Renamed);
+            check(Traces { others: Others::InSync, ..renamed }, Verdict::Copied(Loss::LogDir));
+        }
+    }
+
+    /// A partition moved back to a broker that had its old log as `-stray`. After an outage, the election waited for ever for the
+    /// report of that replica.
+    #[test]
+    fn a_new_replica_reports_a_loss_in_spite_of_the_log_of_an_earlier_assignment() {
+        let added = Traces { others: Others::Undecided, is_renamed: true, is_new: true, ..ALONE };
+        check(added, Verdict::Waits(Loss::Log));
+    }
+}

@@ -1,0 +1,274 @@
+//! Opens or creates the log of one partition, and those of all partitions at a start. `creation` decides it for a running broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::HashMap;
+use milena_integrity::{Integrity, Stale};
+use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use milena_protocol::{Offset, Timestamp, TopicPartition};
+use milena_storage::log_dir::LoadLog;
+use milena_storage::{Log, LogConfig, StorageError};
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::replica::parallel::{in_parallel, side_by_side};
+use crate::replica::partition::{Partition, in_phase, mirror_phase};
+use crate::replica::{Opening, Place, Replicas, folded, lead_or_follow};
+
+impl Replicas {
+    /// Opens the logs of a start.
+    pub(in crate::replica) fn load(&self, now: Timestamp) {
+        let image = self.image();
+        self.directories.begin();
+        let (returned, found) = (self.restore_integrity(), self.find_logs(&image));
+        self.doubt_returned_logs(&image, &found, &returned);
+        let mut work = self.places(&image, &found);
+        let outdated = self.outdated(&work);
+        let configs: BTreeMap<Uuid, Arc<LogConfig>> =
+            image.topics.iter().map(|topic| (topic.id, self.settings.log_config(&image, &topic.name))).collect();
+        let opened = Mutex::new(Vec::new());
+        let open = |log_dir: usize, part: &[Place]| {
+            for (topic, index, opening) in part {
+                let config = configs.get(&topic.id).map_or_else(Arc::default, Arc::clone);
+                let found = self.open_or_wait(&image, topic, *index, (log_dir, *opening), &config, now);
+                opened.lock().extend(found);
+            }
+        };
+        let namesakes: Vec<_> = work.iter_mut().map(|(log_dir, all)| (*log_dir, take_namesakes(all))).collect();
+        let parts = work.iter().flat_map(|(log_dir, partitions)| {
+            let threads = self.directories.recovery_threads().min(partitions.len()).max(1);
+            partitions.chunks(partitions.len().div_ceil(threads)).map(move |part| (*log_dir, part))
+        });
+        side_by_side(parts.map(|(log_dir, part)| -> Box<dyn FnOnce() + Send> {
+            Box::new({
+                let open = &open;
+                move || open(log_dir, part)
+            })
+        }));
+        for (log_dir, partitions) in namesakes {
+            open(log_dir, &partitions);
+        }
+
+        let opened = opened.into_inner();
+        in_parallel(&opened, |partition| {
+            let registration = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
+            if let Some(registration) = registration {
+                lead_or_follow(partition, registration, &image);
+            }
+        });
+        self.host.following.wake();
+        let mut topics: HashMap<Uuid, BTreeMap<i32, Arc<Partition>>> = HashMap::new();
+        for partition in opened {
+            topics.entry(partition.topic_id).or_default().insert(partition.topic_partition.partition, partition);
+        }
+        self.topics.store(Arc::new(topics.into_iter().map(|(id, partitions)| (id, Arc::new(partitions))).collect()));
+        self.store_integrity();
+        for log_dir in outdated {
+            self.removed[log_dir].purge(|| self.directories.write_checkpoints(log_dir, &self.all()));
+        }
+        self.directories.list_copied_logs(&self.all());
+        self.resume_moves(found.moving);
+    }
+
+    /// Opens or creates a log in this log dir; `None` if that cannot be done now.
+    pub(in crate::replica) fn open_or_wait(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        index: i32,
+        (log_dir, opening): (usize, Opening),
+        config: &Arc<LogConfig>,
+        now: Timestamp,
+    ) -> Option<Arc<Partition>> {
+        match self.open_partition(image, topic, index, (log_dir, opening), config, now) {
+            Ok(partition) => Some(partition),
+            Err(error) => {
+                if self.on_failure(topic, index, &error) {
+                    let lies_in = (opening == Opening::Existing).then_some(log_dir);
+                    self.waiting_for_room.lock().insert((topic.id, index), lies_in);
+                } else if let (StorageError::Corrupt(damage), Opening::Existing) = (&error, opening) {
+                    self.waiting_for_room.lock().remove(&(topic.id, index));
+                    self.host.on_refusal((topic.id, index), log_dir, damage);
+                }
+                None
+            }
+        }
+    }
+
+    /// A log could not be opened or created. Answers whether it lacks only room.
+    pub(in crate::replica) fn on_failure(&self, topic: &TopicImage, index: i32, error: &StorageError) -> bool {
+        let name = &topic.name;
+        if let StorageError::Disk(error) = error {
+            self.open_errors.lock().insert((topic.id, index), error.to_string());
+        }
+        match error {
+            StorageError::Disk(error) if error.is_full() => {
+                // It is tried every second: the first time is enough to say so.
+                if !self.waiting_for_room.lock().contains_key(&(topic.id, index)) {
+                    tracing::error!(
+                        target: "kafka.log.LogManager",
+                        "{name}-{index} is offline until disk space is freed: {error}"
+                    );
+                }
+                true
+            }
+            error => {
+                tracing::error!(target: "kafka.log.LogManager", "{name}-{index} stays offline: {error}");
+                false
+            }
+        }
+    }
+
+    /// The replicas that are offline because a disk error has kept their logs from opening, each with that error.
+    pub fn unopened(&self) -> Vec<(TopicPartition, String)> {
+        let (image, mut unopened) = (self.image(), Vec::new());
+        self.open_errors.lock().retain(|&(topic_id, index), error| {
+            let is_open = self.of_topic(topic_id).is_some_and(|partitions| partitions.contains_key(&index));
+            let Some(topic) = image.topics.by_id(topic_id) else { return false };
+            let is_missing =
+                !is_open && topic.partitions.get(&index).is_some_and(|it| it.replicas.contains(&self.host.id));
+            if is_missing {
+                unopened.push((TopicPartition::new(Arc::clone(&topic.name), index), error.clone()));
+            }
+            is_missing
+        });
+        unopened
+    }
+
+    pub(in crate::replica) fn to_load(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        index: i32,
+        config: &Arc<LogConfig>,
+        now: Timestamp,
+    ) -> LoadLog {
+        LoadLog {
+            topic_partition: TopicPartition { topic: Arc::clone(&topic.name), partition: index },
+            topic_id: Some(topic.id),
+            config: in_phase(config, mirror_phase(image, topic.id, index)),
+            now,
+            producer_id_expiration_ms: self.settings.producer_id_expiration_ms(image),
+        }
+    }
+
+    pub(in crate::replica) fn open_partition(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        index: i32,
+        (log_dir, opening): (usize, Opening),
+        config: &Arc<LogConfig>,
+        now: Timestamp,
+    ) -> Result<Arc<Partition>, StorageError> {
+        let (place, topic_partition) =
+            ((topic.id, index), TopicPartition { topic: Arc::clone(&topic.name), partition: index });
+        let load = self.to_load(image, topic, index, config, now);
+        let mut opened = match opening {
+            Opening::Existing => {
+                let stored = self.directories.recovery_point(log_dir, &topic_partition);
+                let opened = self.directories.open_log(log_dir, load, image)?;
+                let end = opened.log.log_end_offset();
+                if end < stored {
+                    tracing::error!(
+                        target: "kafka.log.LogManager",
+                        "The log of {topic_partition} ends at offset {end}, but it had been flushed to disk up to \
+                         offset {stored}. The missing records are lost unless another replica or a backup has them"
+                    );
+                }
+
+                // Kafka's controller compares no logs. It would elect this one, and the others would truncate theirs.
+                let is_shorter = end < stored || (image.is_joined() && opened.has_lost_batches);
+                if is_shorter && !self.host.integrity.of(place, Integrity::has_outdated_high_watermark) {
+                    self.host.set_stale(place, Some(Stale::LostLog));
+                }
+                opened
+            }
+            Opening::New => self.directories.create_log(log_dir, load, image)?,
+        };
+        if opening == Opening::New {
+            // The other findings belong to an earlier log of this replica.
+            let stale = self.host.integrity.of(place, |it| it.stale);
+            self.host.forget_findings(place);
+            self.host.set_stale(place, stale);
+        } else if let Some(registration) = topic.partitions.get(&index) {
+            self.examine(place, &mut opened.log, registration, image)?;
+        }
+        let replication = self.replication(image, &topic.name, config);
+        Ok(Partition::new(&self.host, topic.id, log_dir, opened, replication))
+    }
+
+    /// Notes what recovery has found in a log, and has its known corruption checked again.
+    fn examine(
+        &self,
+        place: super::discovery::Key,
+        log: &mut Log,
+        registration: &PartitionRegistration,
+        image: &MetadataImage,
+    ) -> Result<(), StorageError> {
+        let (reader, known) = (log.reader(), self.host.integrity.get(place));
+        if log.was_corrupt() && known.integrity.stale.is_none() && self.must_catch_up(registration) {
+            self.host.set_stale(place, Some(Stale::Unconfirmed));
+        }
+        if reader.is_compacted() {
+            known.integrity.corrupt.keys().try_for_each(|base_offset| log.note_vanished(*base_offset))?;
+        }
+
+        // A joined broker keeps the evidence, and withholds the replica until the operator has replaced it.
+        let can_be_repaired =
+            image.features.checks_replicas() || (image.is_joined() && registration.replicas.len() > 1);
+        if !can_be_repaired && let Some(first) = reader.lost_from() {
+            let reason = if image.is_joined() {
+                "There is no other replica"
+            } else {
+                "A repair from other replicas needs milena.version 5 or higher, but this cluster has a lower version"
+            };
+            tracing::warn!(
+                target: "kafka.log.LogManager",
+                "The oldest segments of {} are missing, so this replica has lost the offsets {first} to {}. {reason} \
+                 (see docs/recovery.md)",
+                log.topic_partition(), reader.log_start_offset() - 1
+            );
+            log.give_up_below(Offset::MAX)?;
+        }
+        if let Some(before) =
+            reader.before_vanished().first().filter(|_| !can_be_repaired || registration.replicas.len() == 1)
+        {
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "A segment of {} is missing after the segment at offset {before}. It cannot be repaired from another \
+                 replica, so its records are lost",
+                log.topic_partition()
+            );
+            log.give_up_vanished()?;
+        }
+
+        let missing = |base| (base, format!("the segment that follows the segment at offset {base} is missing"));
+        let shortened = |base| (base, format!("the segment at offset {base} is shorter than its index indicates"));
+        let mut found: Vec<_> = reader.before_vanished().into_iter().map(missing).collect();
+        found.extend(reader.shortened_segments().into_iter().filter(|_| can_be_repaired).map(shortened));
+        if known.has_work() || !found.is_empty() {
+            self.host.change_findings(place, |findings| {
+                (findings.is_offline, findings.refused_in) = (false, None);
+                if image.is_joined() && !can_be_repaired {
+                    // No check would remove the entries, and they stop compaction. A read finds what is still corrupt.
+                    findings.integrity.corrupt.clear();
+                }
+                findings.suspects.extend(findings.integrity.corrupt.keys());
+                for (base_offset, reason) in found {
+                    findings.add_corrupt(base_offset, reason);
+                }
+            });
+        }
+        Ok(())
+    }
+}
+
+/// Takes out the new logs whose names differ from another log's only in case. Two threads could both claim their directory.
+fn take_namesakes(logs: &mut Vec<Place>) -> Vec<Place> {
+    let name = |(topic, index, _): &Place| folded(&topic.name, *index);
+    let mut taken = BTreeSet::new();
+    taken.extend(logs.iter().filter(|(.., opening)| *opening == Opening::Existing).map(name));
+    logs.extract_if(.., |log| log.2 == Opening::New && !taken.insert(name(log))).collect()
+}

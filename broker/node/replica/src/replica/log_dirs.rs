@@ -1,0 +1,577 @@
+//! The log dirs of this broker: which are online, how full each is, their checkpoints and committers.
+
+mod checkpoints;
+mod closed_logs;
+pub mod committer;
+pub(super) mod deletions;
+pub mod hang_detection;
+pub mod health;
+pub mod moves;
+mod quarantine;
+pub(super) mod removed_names;
+mod space;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use milena_metadata::MetadataImage;
+use milena_metrics::verification::LogProblem;
+use milena_protocol::{Offset, TopicPartition};
+use milena_storage::env::Env;
+use milena_storage::error::DiskError;
+use milena_storage::log_dir::{LoadLog, MetaProperties, OffsetCheckpoint, PartitionDir, least_loaded};
+use milena_storage::{FutureLog, Log, LogDir, RecoveryReport, StorageError};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+
+use super::partition::Partition;
+use committer::Committer;
+use health::{Failures, Health, Online};
+
+/// One log dir.
+#[derive(Debug)]
+pub struct Directory {
+    /// Its absolute path.
+    pub path: PathBuf,
+    /// Its id in `meta.properties`; nil if that could not be read.
+    pub id: Uuid,
+    /// Whether it serves.
+    pub health: Health,
+    /// Its group committer.
+    pub committer: Arc<Committer>,
+    partitions: AtomicUsize,
+    /// What each checkpoint said when it was last written: an idle broker writes nothing.
+    checkpointed: Mutex<BTreeMap<OffsetCheckpoint, BTreeMap<TopicPartition, Offset>>>,
+    /// A high watermark may have moved since the last checkpoint.
+    has_moved: AtomicBool,
+    /// A log was opened that the cleaner's checkpoint must list.
+    has_unlisted_holes: AtomicBool,
+    /// The number and the bytes of what lies aside, as last counted.
+    aside: Mutex<(usize, u64)>,
+    /// The old logs that were kept after a reassignment or a rebuild, each with the reason.
+    kept: Mutex<Vec<LogProblem>>,
+    has_new_quarantined: AtomicBool,
+    /// Takes no new partitions (KIP-1066).
+    cordoned: AtomicBool,
+    /// What lies there and could not be opened: nobody knows its state, so no stop is a clean one.
+    unopened: Mutex<BTreeSet<TopicPartition>>,
+    /// Admits one query of the disk's size.
+    space_query: Arc<Semaphore>,
+    /// `None` after a clean close, and if it could not be used at the start.
+    dir: RwLock<Option<LogDir>>,
+}
+
+impl Directory {
+    /// The next checkpoint of the high watermarks is worth writing.
+    pub fn note_moved(&self) {
+        // Most calls only read, so processors do not compete for the flag.
+        if !self.has_moved.load(Ordering::SeqCst) {
+            self.has_moved.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Whether [`Directory::note_moved`] was called since the last call.
+    pub fn take_moved(&self) -> bool {
+        self.has_moved.swap(false, Ordering::SeqCst)
+    }
+
+    /// Whether it takes no new partitions.
+    pub fn is_cordoned(&self) -> bool {
+        self.cordoned.load(Ordering::Relaxed)
+    }
+
+    /// Whether a file lies in it.
+    pub fn holds(&self, file: &Path) -> bool {
+        std::path::absolute(file).is_ok_and(|file| file.starts_with(&self.path))
+    }
+
+    /// `meta.properties`; `None` if the log dir cannot be used.
+    pub fn meta_properties(&self) -> Option<MetaProperties> {
+        self.dir.read().as_ref().and_then(|dir| dir.meta_properties().cloned())
+    }
+
+    /// Its disk has failed.
+    pub fn fail(&self, reason: &dyn std::fmt::Display) {
+        if self.health.fail() {
+            let path = self.path.display();
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "Log dir {path} has failed and is now offline (see docs/recovery.md): {reason}"
+            );
+        }
+    }
+}
+
+/// A log dir as the start found it.
+#[derive(Debug)]
+pub struct FoundDir {
+    pub path: PathBuf,
+    /// With its id, locked and formatted; `None` if it cannot be used.
+    pub dir: Option<(LogDir, Uuid)>,
+}
+
+/// A log as it was opened, with the high watermark that the checkpoint knew.
+#[derive(Debug)]
+pub struct OpenedLog {
+    pub log: Log,
+    /// From `replication-offset-checkpoint`, 0 if it is not listed.
+    pub high_watermark: Offset,
+    /// Whether recovery has cut off valid batches, because they followed a gap or corrupt bytes.
+    pub has_lost_batches: bool,
+}
+
+/// Opens a partition's log where it lies in a log dir, or creates it there.
+type OpenIn = fn(&LogDir, LoadLog) -> Result<(Log, RecoveryReport), StorageError>;
+
+/// All log dirs, in the order of `log.dirs`.
+#[derive(Debug)]
+pub struct Directories {
+    all: Arc<[Directory]>,
+    online: Online,
+    recovery_threads: usize,
+    /// Where partitions are to be created that somebody asked to have in a log dir before they were there. Held while one is chosen.
+    wishes: Mutex<BTreeMap<TopicPartition, usize>>,
+    /// Partitions whose move ends, and where: two log dirs list them meanwhile.
+    arriving: Mutex<BTreeMap<TopicPartition, usize>>,
+}
+
+/// Wishes that are remembered: anybody may name partitions that will never be.
+const WISHES_MAX: usize = 10_000;
+
+impl Directories {
+    /// Takes over opened and formatted log dirs and starts a committer for each. The broker ends with the one of
+    /// `metadata_log_dir`.
+    pub fn new(
+        dirs: Vec<FoundDir>,
+        metadata_log_dir: &Path,
+        recovery_threads: usize,
+        env: &Env,
+    ) -> std::io::Result<Self> {
+        let online = Online::new(dirs.iter().filter(|found| found.dir.is_some()).count());
+        let all = dirs
+            .into_iter()
+            .enumerate()
+            .map(|(index, FoundDir { path, dir })| {
+                let needed = (path == metadata_log_dir).then(|| {
+                    format!("Shutdown broker because the metadata log dir {} has failed", metadata_log_dir.display())
+                });
+                let health = if dir.is_some() { Health::new(&online, needed) } else { Health::unusable(&online) };
+                let (dir, id) = dir.map_or((None, Uuid::nil()), |(dir, id)| (Some(dir), id));
+                Ok(Directory {
+                    path: std::path::absolute(path)?,
+                    id,
+                    health,
+                    committer: Committer::start(index, env.clone())?,
+                    partitions: AtomicUsize::new(0),
+                    checkpointed: Mutex::default(),
+                    has_moved: AtomicBool::new(true),
+                    has_unlisted_holes: AtomicBool::new(false),
+                    aside: Mutex::default(),
+                    kept: Mutex::default(),
+                    has_new_quarantined: AtomicBool::new(true),
+                    cordoned: AtomicBool::new(false),
+                    unopened: Mutex::default(),
+                    space_query: Arc::new(Semaphore::new(1)),
+                    dir: RwLock::new(dir),
+                })
+            })
+            .collect::<std::io::Result<_>>()?;
+        Ok(Self { all, online, recovery_threads, wishes: Mutex::default(), arriving: Mutex::default() })
+    }
+
+    /// Notes the cluster's id in the log dirs of a new node, which has heard it from others.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn learn_cluster_id(&self, id: &str) -> Result<(), DiskError> {
+        self.change_meta_properties(|meta| _ = meta.cluster_id.get_or_insert_with(|| id.to_owned()))
+    }
+
+    /// Rewrites `meta.properties` in each log dir where `change` makes a difference.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn change_meta_properties(&self, change: impl Fn(&mut MetaProperties)) -> Result<(), DiskError> {
+        for directory in self.iter().filter(|directory| !directory.health.is_offline()) {
+            let Some(before) = directory.meta_properties() else { continue };
+            let mut meta = before.clone();
+            change(&mut meta);
+            if meta != before
+                && let Some(dir) = directory.dir.write().as_mut()
+            {
+                dir.write_meta_properties(meta)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    /// Whether there is none.
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// One of them.
+    pub fn get(&self, log_dir: usize) -> &Directory {
+        &self.all[log_dir]
+    }
+
+    /// All of them.
+    pub fn iter(&self) -> impl Iterator<Item = &Directory> {
+        self.all.iter()
+    }
+
+    /// All of them, for their partitions.
+    pub fn shared(&self) -> Arc<[Directory]> {
+        Arc::clone(&self.all)
+    }
+
+    /// The path of one.
+    pub fn path(&self, log_dir: usize) -> &Path {
+        &self.all[log_dir].path
+    }
+
+    /// Waits until the broker cannot go on, and says why: none is online, or the one with the metadata log is not.
+    /// Cancel-safe.
+    pub async fn lost(&self) -> String {
+        self.online.lost().await
+    }
+
+    /// Tells of every failure from now on.
+    pub fn failures(&self) -> Failures {
+        self.online.failures()
+    }
+
+    /// Waits until an append finds no room. Cancel-safe.
+    pub async fn room_wanted(&self) {
+        self.online.room_wanted().await;
+    }
+
+    /// How many appends have found no room so far.
+    pub fn refused(&self) -> u64 {
+        self.online.refused()
+    }
+
+    /// Whether any is offline: what is not found may lie there.
+    pub fn any_offline(&self) -> bool {
+        self.all.iter().any(|directory| directory.health.is_offline())
+    }
+
+    /// The online log dir with this id.
+    pub fn online_with_id(&self, id: Uuid) -> Option<usize> {
+        self.all.iter().position(|directory| directory.id == id && !directory.health.is_offline())
+    }
+
+    /// The disk of a log dir has failed.
+    pub fn fail(&self, log_dir: usize, reason: &dyn std::fmt::Display) {
+        self.all[log_dir].fail(reason);
+    }
+
+    /// `num.recovery.threads.per.data.dir`
+    pub fn recovery_threads(&self) -> usize {
+        self.recovery_threads.max(1)
+    }
+
+    /// `cordoned.log.dirs`: the log dirs that take no new partitions, `*` for all.
+    pub fn cordon(&self, listed: &[String]) {
+        for directory in self.iter() {
+            let is_it =
+                |name: &String| name == "*" || std::path::absolute(name).is_ok_and(|path| path == directory.path);
+            directory.cordoned.store(listed.iter().any(is_it), Ordering::Relaxed);
+        }
+    }
+
+    /// The ids of the log dirs that take no new partitions.
+    pub fn cordoned(&self) -> Vec<Uuid> {
+        let cordoned = self.all.iter().filter(|directory| directory.is_cordoned() && !directory.id.is_nil());
+        cordoned.map(|directory| directory.id).collect()
+    }
+
+    /// The online log dir with the fewest partitions, one more now; not one of those that were tried. `None` if none is left. A cordoned one is chosen only
+    /// if there is no other: the controller gave this broker the partition before it knew. A wish comes first.
+    pub fn choose(&self, partition: &TopicPartition, tried: &[usize]) -> Option<usize> {
+        let mut wishes = self.wishes.lock();
+        let is_left = |index: &usize| !tried.contains(index) && !self.all[*index].health.is_offline();
+        if let Some(wished) = wishes.remove(partition).filter(is_left) {
+            self.remember(wished);
+            return Some(wished);
+        }
+        let mut left: Vec<usize> = (0..self.len()).filter(is_left).collect();
+        if left.iter().any(|index| !self.all[*index].is_cordoned()) {
+            left.retain(|index| !self.all[*index].is_cordoned());
+        }
+        let loads: Vec<usize> = left.iter().map(|index| self.all[*index].partitions.load(Ordering::Relaxed)).collect();
+        let chosen = left[least_loaded(&loads)?];
+        self.remember(chosen);
+        Some(chosen)
+    }
+
+    /// A partition that is not there yet is to be created in this log dir.
+    pub fn wish(&self, partition: &TopicPartition, log_dir: usize) {
+        let mut wishes = self.wishes.lock();
+        if wishes.len() < WISHES_MAX || wishes.contains_key(partition) {
+            wishes.insert(partition.clone(), log_dir);
+        }
+    }
+
+    /// One partition more lies there.
+    pub fn remember(&self, log_dir: usize) {
+        self.all[log_dir].partitions.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// One partition less lies there.
+    pub fn forget(&self, log_dir: usize) {
+        self.all[log_dir].partitions.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// The broker epoch of the last run if it ended cleanly: all log dirs are online and have the mark, with the same epoch.
+    pub fn previous_broker_epoch(&self) -> Option<i64> {
+        let mut epochs = (0..self.len()).map(|log_dir| self.with(log_dir, LogDir::previous_broker_epoch).flatten());
+        let epoch = epochs.next().flatten();
+        epoch.filter(|_| epochs.all(|other| other == epoch))
+    }
+
+    /// Removes the marks of the last clean stop: from now on a crash is a crash.
+    pub fn begin(&self) {
+        for log_dir in 0..self.len() {
+            if let Some(Err(error)) = self.with(log_dir, LogDir::begin) {
+                self.fail(log_dir, &error);
+            }
+        }
+    }
+
+    /// Whether a checkpoint lists a partition that was not opened yet: it had a log in some log dir.
+    pub fn is_checkpointed(&self, partition: &TopicPartition) -> bool {
+        let lists =
+            |dir: &LogDir| OffsetCheckpoint::ALL.iter().any(|kind| dir.checkpointed(*kind, partition).is_some());
+        (0..self.len()).any(|log_dir| self.with(log_dir, lists) == Some(true))
+    }
+
+    /// Whether a checkpoint lists a partition that has no log there.
+    pub fn lists_missing(&self, log_dir: usize, has_log: impl Fn(&TopicPartition) -> bool) -> bool {
+        self.with(log_dir, LogDir::listed).is_some_and(|listed| listed.iter().any(|name| !has_log(name)))
+    }
+
+    /// What lies in a log dir; nothing if it cannot be read.
+    pub fn partitions(&self, log_dir: usize) -> Vec<PartitionDir> {
+        self.with(log_dir, LogDir::partitions)
+            .transpose()
+            .unwrap_or_else(|error| {
+                self.fail(log_dir, &error);
+                None
+            })
+            .unwrap_or_default()
+    }
+
+    /// Gives the copy of a move its partition's name. Returns whether it has it.
+    pub fn promote(&self, log_dir: usize, copy: &PartitionDir) -> bool {
+        self.with(log_dir, |dir| dir.promote(copy).inspect_err(|error| self.fail(log_dir, error)).is_ok()) == Some(true)
+    }
+
+    /// The text of a small file in a log dir; `None` if it has none.
+    pub(crate) fn read_note(&self, log_dir: usize, name: &str) -> Option<String> {
+        let bytes = self.with(log_dir, |dir| dir.disk().read(&dir.path().join(name)))?.ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Replaces that file, or removes it if `text` is empty. Returns whether that has worked.
+    pub(crate) fn write_note(&self, log_dir: usize, name: &str, text: &str) -> bool {
+        let write = |dir: &LogDir| {
+            let (disk, note) = (&**dir.disk(), dir.path().join(name));
+            let changed = if text.is_empty() { disk.remove_file(&note) } else { disk.replace(&note, text.as_bytes()) };
+            let failure =
+                changed.err().filter(|error| !text.is_empty() || error.kind() != std::io::ErrorKind::NotFound);
+            failure
+                .inspect(
+                    |error| tracing::warn!(target: "kafka.log.LogManager", "Cannot update {}: {error}", note.display()),
+                )
+                .is_none()
+        };
+        self.with(log_dir, write) == Some(true)
+    }
+
+    /// The offset below which a log that was not opened yet was on stable storage; 0 if the checkpoint does not list it.
+    pub fn recovery_point(&self, log_dir: usize, partition: &TopicPartition) -> Offset {
+        self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::RecoveryPoint, partition)).flatten().unwrap_or(0)
+    }
+
+    /// The stored high watermark of a log that was not opened yet; 0 if the checkpoint does not list it.
+    pub fn stored_high_watermark(&self, log_dir: usize, partition: &TopicPartition) -> Offset {
+        self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::HighWatermark, partition)).flatten().unwrap_or(0)
+    }
+
+    /// Whether a directory there is the copy of a move that did not end; false if that cannot be told.
+    pub fn is_unfinished(&self, log_dir: usize, partition: &PartitionDir) -> bool {
+        self.with(log_dir, |dir| dir.is_unfinished(partition)).is_some_and(|found| found.unwrap_or(false))
+    }
+
+    /// Whether an unfinished copy there is that of a rebuild, and not of a move.
+    pub(crate) fn is_rebuild(&self, log_dir: usize, copy: &PartitionDir) -> bool {
+        self.with(log_dir, |dir| dir.is_rebuild(copy)) == Some(true)
+    }
+
+    /// Opens a log that lies there.
+    pub fn open_log(&self, log_dir: usize, load: LoadLog, image: &MetadataImage) -> Result<OpenedLog, StorageError> {
+        let checkpointed =
+            self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::HighWatermark, &load.topic_partition));
+        let name = load.topic_partition.clone();
+        let opened = self.open_with(log_dir, load, image, LogDir::load_one).inspect_err(|error| {
+            self.all[log_dir].unopened.lock().insert(name.clone());
+            self.on_open_failure(log_dir, error);
+        })?;
+        Ok(OpenedLog { high_watermark: checkpointed.flatten().unwrap_or(0), ..opened })
+    }
+
+    /// Lets new checkpoints drop the old entries of a log that could not be opened. Returns whether there was such a log.
+    pub(super) fn forget_unopened(&self, partition: &TopicPartition) -> bool {
+        self.iter().filter(|directory| directory.unopened.lock().remove(partition)).count() > 0
+    }
+
+    /// Creates a log: whatever the checkpoints say of an earlier one of that name, it begins anew.
+    pub fn create_log(&self, log_dir: usize, load: LoadLog, image: &MetadataImage) -> Result<OpenedLog, StorageError> {
+        self.open_with(log_dir, load, image, LogDir::create_one)
+            .inspect_err(|error| self.on_open_failure(log_dir, error))
+    }
+
+    /// An empty copy of a partition that moves there; `None` if it cannot be made, which is logged.
+    pub fn begin_move(
+        &self,
+        log_dir: usize,
+        partition: &Partition,
+        unique: Uuid,
+        image: &MetadataImage,
+    ) -> Option<FutureLog> {
+        let name = &partition.topic_partition;
+        let begin = |dir: &LogDir| -> Result<_, StorageError> {
+            if dir.disk().metadata(&dir.partition_path(name)).is_ok() {
+                self.free_name((log_dir, dir), name, image)?;
+            }
+            Ok(dir.begin_move(name, Some(partition.topic_id), unique)?)
+        };
+        let begun = self.with(log_dir, begin)?;
+        let log = begun.inspect_err(|error| {
+            let path = self.path(log_dir).display();
+            tracing::error!(target: "kafka.log.LogManager", "Cannot move {name} to {path}: {error}");
+            self.on_open_failure(log_dir, error);
+        });
+        log.ok()
+    }
+
+    /// Lists a partition in the checkpoints of the log dir that it moves to, besides those of its own, until it has
+    /// [arrived](Directories::arrived). False if they cannot be written.
+    pub fn announce(&self, log_dir: usize, partition: &Partition, partitions: &[Arc<Partition>]) -> bool {
+        self.arriving.lock().insert(partition.topic_partition.clone(), log_dir);
+        self.write_checkpoints(log_dir, partitions)
+    }
+
+    /// The partition lies where it lies.
+    pub fn arrived(&self, partition: &Partition) {
+        self.arriving.lock().remove(&partition.topic_partition);
+    }
+
+    /// A device that refuses takes the log dir with it; damage, a full disk or something in the way concern one partition.
+    fn on_open_failure(&self, log_dir: usize, error: &StorageError) {
+        if let StorageError::Disk(error) = error
+            && error.is_device_failure()
+        {
+            self.fail(log_dir, error);
+        }
+    }
+
+    /// A crash may have kept a deleted topic's directory from going: it makes room for a new topic of the same name.
+    fn open_with(
+        &self,
+        log_dir: usize,
+        load: LoadLog,
+        image: &MetadataImage,
+        open: OpenIn,
+    ) -> Result<OpenedLog, StorageError> {
+        let guard = self.all[log_dir].dir.read();
+        let dir = guard.as_ref().ok_or(StorageError::Offline)?;
+        let name = load.topic_partition.clone();
+        let (log, report) = match open(dir, load.clone()) {
+            Err(StorageError::InconsistentTopicId(error)) => {
+                let aside = self.free_name((log_dir, dir), &name, image)?;
+                tracing::warn!(
+                    target: "kafka.log.LogManager",
+                    "{name} in {} has the log of another topic with the same name: {error}. \
+                     That directory was renamed to {}",
+                    self.path(log_dir).display(), aside.display()
+                );
+                dir.create_one(load)?
+            }
+            opened => opened?,
+        };
+        self.all[log_dir].has_unlisted_holes.fetch_or(report.has_unlisted_holes, Ordering::Relaxed);
+        // After a crash every log is looked at; those that were empty are not worth a line.
+        if report.scanned_bytes > 0 {
+            tracing::info!(
+                target: "kafka.log.UnifiedLog",
+                "[UnifiedLog partition={name}, dir={}] Recovered {} segments ({} bytes read, {} bytes truncated)",
+                self.path(log_dir).display(), report.recovered_segments, report.scanned_bytes, report.truncated_bytes
+            );
+        }
+        if report.quarantined_bytes > 0 {
+            self.all[log_dir].note_aside();
+            tracing::warn!(
+                target: "kafka.log.UnifiedLog",
+                "{name} was truncated to offset {}, where its log is corrupt or has a gap. The {} bytes after that \
+                 offset are quarantined: run \"milena storage aside\" to list them",
+                log.log_end_offset(), report.quarantined_bytes
+            );
+        }
+        if report.discarded_bytes > 0 {
+            tracing::warn!(
+                target: "kafka.log.UnifiedLog",
+                "Recovery of {name} discarded {} bytes of valid batches that followed a corrupt or incomplete batch: \
+                 there is not enough disk space to quarantine them", report.discarded_bytes
+            );
+        }
+        if report.was_corrupt && report.truncated_bytes > 0 && report.quarantined_bytes + report.discarded_bytes == 0 {
+            tracing::warn!(
+                target: "kafka.log.UnifiedLog",
+                "Recovery of {name} discarded {} corrupt bytes at the end of its log, which now ends at offset {}. A \
+                 power failure or a faulty disk can cause this",
+                report.truncated_bytes, log.log_end_offset()
+            );
+        }
+        Ok(OpenedLog {
+            log,
+            high_watermark: 0,
+            has_lost_batches: report.quarantined_bytes + report.discarded_bytes > 0,
+        })
+    }
+
+    /// Ends the committers, which sync what is still asked for.
+    pub fn stop_committers(&self) {
+        for directory in self.iter() {
+            directory.committer.stop();
+        }
+    }
+
+    /// Marks a clean shutdown and releases the directory. One with a log that was never opened is not clean: the next
+    /// start recovers that log from its recovery point instead of trusting it.
+    pub fn close(&self, log_dir: usize, broker_epoch: i64) {
+        if !self.all[log_dir].unopened.lock().is_empty() {
+            return;
+        }
+        let dir = self.all[log_dir].dir.write().take();
+        if let Some(Err(error)) = dir.map(|dir| dir.close(broker_epoch)) {
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "cannot close a log dir cleanly, so the next startup recovers its logs. Check the disk: {error}"
+            );
+        }
+    }
+
+    fn with<T>(&self, log_dir: usize, read: impl FnOnce(&LogDir) -> T) -> Option<T> {
+        self.all[log_dir].dir.read().as_ref().map(read)
+    }
+}

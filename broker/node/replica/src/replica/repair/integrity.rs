@@ -1,0 +1,150 @@
+//! The [`Integrity`] of this broker's replicas, and the state of their repairs. Startups, reads and scrubs add to it, and `scrubbing`
+//! repairs. `stored` keeps it across restarts.
+
+pub(crate) mod stored;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use milena_integrity::{Integrity, Stale};
+use milena_metrics::Meter;
+use milena_metrics::verification::Repair;
+use milena_protocol::Offset;
+use milena_storage::error::{CorruptFile, segment_of};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
+
+use crate::replica::host::Host;
+use crate::store_access::Place;
+
+const REPAIRS_MAX: usize = 100;
+
+/// The replicas against which something is known. Usually there is none.
+#[derive(Debug, Default)]
+pub(crate) struct IntegrityTable {
+    replicas: RwLock<BTreeMap<Place, Findings>>,
+    /// Spares each fetch the lock.
+    has_any: AtomicBool,
+    /// The text of each file, by its log dir and name, as it was last read or written.
+    stored: Mutex<BTreeMap<(usize, &'static str), String>>,
+    /// There is something new to repair.
+    pub(crate) has_work: Notify,
+    /// The files may be outdated.
+    pub(crate) is_unsaved: Notify,
+    /// The last repairs, the oldest first.
+    pub(crate) repairs: Mutex<VecDeque<Repair>>,
+    pub(crate) repair_count: Meter,
+}
+
+/// What is known of one replica. A restart keeps only `integrity`, and finds the rest again.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Findings {
+    pub(crate) integrity: Integrity,
+    /// Offsets whose segments must be read, to tell whether they lack batches.
+    pub(crate) suspects: BTreeSet<Offset>,
+    /// Whether corruption has taken the replica offline.
+    pub(crate) is_offline: bool,
+    /// The log dir of a log that is too corrupt to be opened.
+    pub(crate) refused_in: Option<usize>,
+    /// Why the last attempt to repair it has failed.
+    pub(crate) obstacle: Option<String>,
+}
+
+impl Findings {
+    pub(crate) fn has_work(&self) -> bool {
+        self.integrity.needs_repair() || !self.suspects.is_empty() || self.is_offline
+    }
+
+    /// A segment is corrupt. Returns whether that is new.
+    pub(crate) fn add_corrupt(&mut self, base_offset: Offset, reason: String) -> bool {
+        self.suspects.insert(base_offset);
+        self.integrity.corrupt.insert(base_offset, reason).is_none()
+    }
+}
+
+impl IntegrityTable {
+    /// Looks at the integrity of a replica.
+    pub(crate) fn of<T>(&self, place: Place, look: impl FnOnce(&Integrity) -> T) -> T {
+        let replicas = self.has_any.load(Ordering::Acquire).then(|| self.replicas.read());
+        match replicas.as_ref().and_then(|it| it.get(&place)) {
+            Some(findings) => look(&findings.integrity),
+            None => look(&Integrity::default()),
+        }
+    }
+
+    pub(crate) fn get(&self, place: Place) -> Findings {
+        self.replicas.read().get(&place).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn all(&self) -> BTreeMap<Place, Findings> {
+        self.replicas.read().clone()
+    }
+
+    pub(crate) fn note_repair(&self, repair: Repair) {
+        let mut repairs = self.repairs.lock();
+        if repairs.len() >= REPAIRS_MAX {
+            repairs.pop_front();
+        }
+        repairs.push_back(repair);
+        self.repair_count.add(1);
+    }
+}
+
+impl Host {
+    /// Changes what is known of a replica, and wakes the tasks that store, report and repair it.
+    pub(crate) fn change_findings<T>(&self, place: Place, change: impl FnOnce(&mut Findings) -> T) -> T {
+        let table = &self.integrity;
+        let mut replicas = table.replicas.write();
+        let before = replicas.remove(&place).unwrap_or_default();
+        let mut findings = before.clone();
+        let result = change(&mut findings);
+
+        // A task that is woken must wait for the lock, and not see an empty table.
+        table.has_any.store(true, Ordering::Release);
+        if findings.integrity != before.integrity {
+            table.is_unsaved.notify_one();
+            self.unreported.add([place.0]);
+        }
+        if !findings.has_work() {
+            findings.obstacle = None;
+        } else if findings != before {
+            table.has_work.notify_one();
+        }
+        if findings != Findings::default() {
+            replicas.insert(place, findings);
+        }
+        table.has_any.store(!replicas.is_empty(), Ordering::Release);
+        result
+    }
+
+    pub(in crate::replica) fn set_stale(&self, place: Place, stale: Option<Stale>) {
+        if self.integrity.of(place, |it| it.stale != stale) {
+            self.change_findings(place, |it| it.integrity.stale = stale);
+        }
+    }
+
+    /// The replica has left this broker.
+    pub(crate) fn forget_findings(&self, place: Place) {
+        if self.integrity.has_any.load(Ordering::Acquire) {
+            self.change_findings(place, |it| *it = Findings::default());
+        }
+    }
+
+    /// A read has met corrupt bytes. `goes_offline` is false if the replica was offline already.
+    pub(in crate::replica) fn on_corrupt_read(&self, place: Place, corrupt: &CorruptFile, goes_offline: bool) {
+        let Some(base_offset) = segment_of(&corrupt.path) else { return };
+        self.change_findings(place, |findings| {
+            findings.add_corrupt(base_offset, corrupt.to_string());
+            findings.is_offline |= goes_offline;
+        });
+    }
+
+    /// A log in this log dir is too corrupt to be opened.
+    pub(in crate::replica) fn on_refusal(&self, place: Place, log_dir: usize, corrupt: &CorruptFile) {
+        self.change_findings(place, |findings| {
+            let base_offset = segment_of(&corrupt.path).unwrap_or(0);
+            findings.add_corrupt(base_offset, corrupt.to_string());
+            (findings.suspects, findings.refused_in) = ([base_offset].into(), Some(log_dir));
+        });
+    }
+}

@@ -1,0 +1,100 @@
+//! What a repair needs of the replicas: the logs that are offline or could not be opened, and how a repaired one serves again.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use milena_metadata::MetadataImage;
+use milena_protocol::{Offset, TopicPartition};
+use milena_storage::{LogConfig, LogReader, OpenLog, Rebuild, StorageError};
+use uuid::Uuid;
+
+use crate::replica::Replicas;
+use crate::replica::partition::{Partition, mirror_phase};
+use crate::store_access::Place;
+
+/// No log of this name is created until this is dropped.
+pub(crate) struct Reserved<'a>(&'a Replicas, pub(crate) TopicPartition);
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        self.0.leaving.lock().remove(&self.1);
+    }
+}
+
+impl Replicas {
+    /// A hosted partition, also one that has failed alone.
+    pub(crate) fn hosted(&self, (topic_id, index): Place) -> Option<Arc<Partition>> {
+        let partition = self.of_topic(topic_id)?.get(&index).cloned();
+        partition.filter(|it| !it.is_retired() && (!it.is_offline() || it.has_failed_alone()))
+    }
+
+    /// Whether `cleanup.policy` of a topic has `compact`.
+    pub(crate) fn is_compacted(&self, image: &MetadataImage, topic_id: Uuid) -> bool {
+        image
+            .topics
+            .by_id(topic_id)
+            .is_some_and(|topic| self.settings.log_config(image, &topic.name).cleanup_policy.compact)
+    }
+
+    /// Reads a log that a start has refused. Also returns its recovery point.
+    pub(crate) fn read_refused(&self, (topic_id, index): Place, log_dir: usize) -> Result<(LogReader, Offset), String> {
+        let image = self.image();
+        let topic = image.topics.by_id(topic_id).ok_or("its topic was deleted")?;
+        let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
+        let is_compacted = self.is_compacted(&image, topic_id);
+        let stop_offset = mirror_phase(&image, topic_id, index).stop_offset();
+        let reader = self.directories.read_refused(log_dir, &name, is_compacted, stop_offset)?;
+        Ok((reader, self.directories.recovery_point(log_dir, &name)))
+    }
+
+    /// Keeps a new topic of the same name from the directory of a refused log. `None` if this broker has that replica no more.
+    pub(crate) fn reserve(&self, (topic_id, index): Place) -> Option<(Reserved<'_>, Arc<LogConfig>)> {
+        let name = Arc::clone(&self.image().topics.by_id(topic_id)?.name);
+        let name = TopicPartition { topic: name, partition: index };
+        let is_free = self.leaving.lock().insert(name.clone());
+        let (reserved, image) = (is_free.then(|| Reserved(self, name))?, self.host.newest_image());
+        let config = self.settings.log_config(&image, &reserved.1.topic);
+        image.topics.partition_by_id(topic_id, index)?.replicas.contains(&self.host.id).then_some((reserved, config))
+    }
+
+    /// How to open a copy of a replica's log in this log dir.
+    pub(crate) fn to_rebuild(&self, (topic_id, index): Place, log_dir: usize) -> Option<OpenLog> {
+        let image = self.image();
+        let topic = image.topics.by_id(topic_id)?;
+        let config = self.settings.log_config(&image, &topic.name);
+        self.directories.to_open(log_dir, self.to_load(&image, topic, index, &config, self.host.now()))
+    }
+
+    /// Lets a copy take the place of a refused log. Returns the path of that log. Blocks for the disk.
+    pub(crate) fn replace_refused(
+        &self,
+        (name, log_dir): (&TopicPartition, usize),
+        copy: Rebuild,
+        high_watermark: Offset,
+        reason: &str,
+    ) -> Result<PathBuf, StorageError> {
+        self.directories.prepare_rebuild(log_dir, name, &copy.reader(), high_watermark);
+        if !self.directories.write_checkpoints(log_dir, &self.all()) {
+            return Err(StorageError::Offline);
+        }
+        Ok(copy.replace_closed(reason)?)
+    }
+
+    /// Whether fewer replicas of a partition are in sync than its `min.insync.replicas`.
+    pub(crate) fn is_below_min_in_sync(&self, (topic_id, index): Place) -> bool {
+        let image = self.image();
+        let found = image.topics.by_id(topic_id).and_then(|topic| Some((topic, topic.partitions.get(&index)?)));
+        found.is_some_and(|(topic, it)| (it.isr.len() as i32) < self.settings.min_in_sync(&image, &topic.name))
+    }
+
+    /// Has a refused log opened again, in the order of the changes of the metadata.
+    pub(crate) fn reopen(&self, place: Place, log_dir: usize) {
+        self.waiting_for_room.lock().insert(place, Some(log_dir));
+        self.has_healed.notify_one();
+    }
+
+    /// See [`Partition::revive`].
+    pub(crate) async fn revive(&self, partition: &Partition) -> bool {
+        partition.revive(|image| self.replication(image, &partition.topic_partition.topic, &partition.config())).await
+    }
+}

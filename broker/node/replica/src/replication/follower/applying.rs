@@ -1,0 +1,140 @@
+//! Applies one row of a Fetch response to its partition, and logs why it was of no use.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_partition_core::{FetchOutcome, FetchPosition};
+use milena_storage::Cuts;
+
+use super::messages::{Answer, Row};
+use crate::node::ReplicaNode;
+use crate::replica::followed::Key;
+use crate::replica::log_dirs::hang_detection::RowKind;
+use crate::replica::partition::{
+    AccessError, AppendFailure, ExpectedTruncation, LeaderResponse, Partition, PartitionError,
+};
+
+/// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
+const USELESS_ANSWERS_MAX: u32 = 6;
+
+/// A row that is about to be applied.
+pub(super) struct Applying {
+    pub(super) key: Key,
+    pub(super) partition: Arc<Partition>,
+    /// The size of its records.
+    pub(super) bytes: usize,
+    node: Arc<ReplicaNode>,
+    leader: i32,
+    read_for: FetchPosition,
+    row: Row,
+    /// The number of the partition's failed fetches in a row.
+    failures: u32,
+    truncation: Option<ExpectedTruncation>,
+}
+
+/// What became of a row.
+pub(super) struct Applied {
+    pub(super) key: Key,
+    pub(super) partition: Arc<Partition>,
+    pub(super) bytes: usize,
+    /// Whether the partition may be fetched again without a pause.
+    pub(super) is_served: bool,
+    /// The log's truncations before the row, if the row does not name the position that it was read for.
+    pub(super) cuts_before: Option<Cuts>,
+}
+
+impl Applying {
+    pub(super) fn new(
+        (node, leader): (&Arc<ReplicaNode>, i32),
+        partition: Arc<Partition>,
+        read_for: FetchPosition,
+        row: Row,
+        failures: u32,
+    ) -> Self {
+        let (key, bytes, node) = (row.key, row.record_bytes(), Arc::clone(node));
+        Self { key, partition, bytes, node, leader, read_for, row, failures, truncation: None }
+    }
+
+    /// Returns `None` unless the row would wait for the append lock, or do more on the disk than append.
+    pub(super) fn kind_of_wait(&self) -> Option<RowKind> {
+        let Answer::Records { records, log_start_offset, .. } = &self.row.answer else {
+            // A truncation follows the other answers, unless they are errors.
+            return matches!(self.row.answer, Answer::Other(_)).then_some(RowKind::Sync);
+        };
+        // A new log start rewrites the leader epochs, and may quarantine records.
+        if *log_start_offset > self.partition.reader().log_start_offset() {
+            return Some(RowKind::Sync);
+        }
+        match self.partition.expects_sync_for(records, self.node.now()) {
+            Some(true) => Some(RowKind::Sync),
+            Some(false) => None,
+            None => Some(RowKind::Append),
+        }
+    }
+
+    pub(super) fn prepare_to_wait(&mut self) {
+        match &mut self.row.answer {
+            // A slice would keep the whole response in memory.
+            Answer::Records { records, .. } => *records = Bytes::copy_from_slice(records),
+            Answer::Other(FetchOutcome::Diverging(end)) => {
+                self.truncation = Some(self.partition.expect_truncation(*end));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) async fn apply(self) -> Applied {
+        let cuts_before = self.row.read_for.is_none().then(|| self.partition.reader().cuts());
+        let is_served = self.pass_to_partition().await;
+        let Self { key, partition, bytes, .. } = self;
+        Applied { key, partition, bytes, is_served, cuts_before }
+    }
+
+    /// Returns false if the next fetch must wait.
+    async fn pass_to_partition(&self) -> bool {
+        let Self { node, partition, leader, read_for, failures, .. } = self;
+        let name = &partition.topic_partition;
+        let answer = match self.row.answer {
+            Answer::Records { ref records, high_watermark, log_start_offset, gap_end, cleaned_everywhere } => {
+                LeaderResponse::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
+            }
+            Answer::Other(answer) => LeaderResponse::Other(answer),
+            Answer::OutOfRange => return false,
+            Answer::Refused(error) => {
+                tracing::debug!(
+                    target: "kafka.server.ReplicaFetcherThread",
+                    "broker {leader} does not serve {name}: {error}"
+                );
+                return false;
+            }
+        };
+
+        let write_checkpoints = || node.replicas.lower_bounds(partition);
+        match partition.on_fetch_response(*read_for, answer, node.now(), write_checkpoints).await {
+            Ok(is_useful) => {
+                if !is_useful && *failures == USELESS_ANSWERS_MAX {
+                    tracing::warn!(
+                        target: "kafka.server.ReplicaFetcherThread",
+                        "Replication of {name} is not making progress: the records from the leader, broker {leader}, \
+                         cannot be appended to this follower's log, which ends at offset {} in leader epoch {}. \
+                         Reassign this replica to another broker",
+                        read_for.fetch_offset, read_for.last_fetched_epoch
+                    );
+                }
+                is_useful
+            }
+            // The partition waits for what it needs of the tier.
+            Err(AppendFailure::Partition(PartitionError::Refused(AccessError::OffsetNotAvailable))) => false,
+            Err(error) => {
+                if *failures == 0 {
+                    tracing::warn!(
+                        target: "kafka.server.ReplicaFetcherThread",
+                        "Cannot apply the fetch response from broker {leader} to {name}. The follower will retry: \
+                         {error}"
+                    );
+                }
+                false
+            }
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Applies rows in tasks of their own, so that a fetcher does not wait for one partition while others have records.
+//!
+//! The first slow write cannot be foreseen, but after one the whole log dir counts as slow for a while. With one log dir, the fetcher
+//! applies the rows that look quick itself. With several, tasks write those too, and the fetcher waits only while they make progress.
+//! A partition is not fetched while its row is in a task.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::applying::{Applied, Applying};
+use crate::replica::followed::Key;
+use crate::replica::log_dirs::hang_detection::RowKind;
+
+/// An append is slow if it takes longer than this.
+pub(super) const SLOW: Duration = Duration::from_millis(20);
+/// How long a log dir counts as slow after a slow append.
+const SLOW_FOR: Duration = Duration::from_secs(10);
+
+/// The slow rows of one connection. Dropping this cancels those that still wait.
+#[derive(Default)]
+pub(super) struct SlowRows {
+    /// Not started yet, so that the truncations of one response can share a checkpoint.
+    queued: Vec<(Applying, RowKind)>,
+    /// Each also returns whether it was a slow append.
+    tasks: JoinSet<(Applied, bool)>,
+    partitions: BTreeSet<Key>,
+    /// Those of them whose row looks quick, with their log dirs.
+    quick: BTreeMap<Key, usize>,
+    bytes: usize,
+    /// By log dir.
+    slow_until: BTreeMap<usize, Instant>,
+    has_several_log_dirs: bool,
+}
+
+impl SlowRows {
+    pub(super) fn new(log_dirs: usize) -> Self {
+        Self { has_several_log_dirs: log_dirs > 1, ..Self::default() }
+    }
+
+    /// Whether this partition has a row that is not applied yet.
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.partitions.contains(key)
+    }
+
+    /// The size of the records that are not applied yet.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Applies a row now, or queues it for [`SlowRows::start`] and returns `None`.
+    pub(super) async fn apply_or_queue(&mut self, mut row: Applying) -> Option<Applied> {
+        let (log_dir, now) = (row.partition.log_dir(), Instant::now());
+        let is_disk_slow = row.bytes > 0 && self.slow_until.get(&log_dir).is_some_and(|until| now < *until);
+        let wait = row.kind_of_wait();
+        if is_disk_slow || wait.is_some() {
+            row.prepare_to_wait();
+        } else if self.has_several_log_dirs && row.bytes > 0 {
+            self.quick.insert(row.key, log_dir);
+        } else {
+            let applied = row.apply().await;
+            if now.elapsed() > SLOW {
+                self.note_slow(log_dir);
+            }
+            return Some(applied);
+        }
+
+        self.partitions.insert(row.key);
+        self.bytes += row.bytes;
+        self.queued.push((row, wait.unwrap_or(RowKind::Append)));
+        None
+    }
+
+    /// Starts a task for each queued row.
+    pub(super) fn start(&mut self) {
+        for (row, kind) in self.queued.drain(..) {
+            self.tasks.spawn(async move {
+                let partition = Arc::clone(&row.partition);
+                let _turn = partition.progress().turn_of(kind).await;
+                let started = Instant::now();
+                let applied = row.apply().await;
+                (applied, kind == RowKind::Append && started.elapsed() > SLOW)
+            });
+        }
+    }
+
+    /// Waits until a task has applied its row. Cancel-safe.
+    pub(super) async fn next(&mut self) -> Applied {
+        let Some(joined) = self.tasks.join_next().await else { return std::future::pending().await };
+        let (applied, was_slow) = match joined {
+            Ok(result) => result,
+            // The runtime shuts down.
+            Err(error) if error.is_cancelled() => return std::future::pending().await,
+            Err(error) => std::panic::resume_unwind(error.into_panic()),
+        };
+
+        self.partitions.remove(&applied.key);
+        self.quick.remove(&applied.key);
+        self.bytes -= applied.bytes;
+        if was_slow {
+            self.note_slow(applied.partition.log_dir());
+        }
+        applied
+    }
+
+    /// As [`SlowRows::next`], while a row that looks quick is left. Returns `None` once they are all applied, or turn out to be slow.
+    pub(super) async fn next_if_quick(&mut self) -> Option<Applied> {
+        if self.quick.is_empty() {
+            return None;
+        }
+        let applied = timeout(SLOW, self.next()).await.ok();
+        if applied.is_none() {
+            for log_dir in std::mem::take(&mut self.quick).into_values() {
+                self.note_slow(log_dir);
+            }
+        }
+        applied
+    }
+
+    /// Waits until all rows are applied.
+    pub(super) async fn finish(mut self) {
+        while !self.tasks.is_empty() {
+            self.next().await;
+        }
+    }
+
+    fn note_slow(&mut self, log_dir: usize) {
+        self.slow_until.insert(log_dir, Instant::now() + SLOW_FOR);
+    }
+}

@@ -1,0 +1,173 @@
+//! A fetcher's connection to the leader, with its fetch session and its unanswered fetches.
+//!
+//! The leader is a Milena, or in a joined cluster perhaps a Kafka. `questions` and `window` have the rules for each.
+
+use std::io;
+use std::time::Duration;
+
+use milena_net::PeerStream;
+use milena_partition_core::FetchOutcome;
+use milena_protocol::fetch_request::{Lane, Replica};
+use milena_protocol::{LeaderEpoch, TopicPartition};
+use tokio::time::{Instant, timeout};
+
+use super::in_flight::Questions;
+use super::messages::{self, Answer, Asked, Limits, Row, Session};
+use super::window::Window;
+use crate::brokers::{Brokers, Peer, log_bounds};
+use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
+use crate::node::ReplicaNode;
+
+/// A leader without any news answers so many times within `replica.socket.timeout.ms`, to show that it lives.
+const IDLE_ANSWERS: i32 = 6;
+/// Maximum partitions in each of several requests in flight. They then fit into the socket buffers, so both brokers cannot block
+/// on a write.
+const PARTITIONS_MAX: usize = 1_000;
+/// The leader sends at least one batch, however large it is.
+const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
+
+/// An open connection.
+pub(super) struct Connection {
+    pub(super) stream: PeerStream,
+    pub(super) window: Window,
+    /// Partitions that the leader has not answered yet.
+    pub(super) asked: Questions,
+    pub(super) is_kafka: bool,
+    session: Session,
+    limits: Limits,
+    /// Whether the last answer was empty.
+    is_idle: bool,
+    /// When a partition last left a Kafka's session.
+    forgot_at: Option<Instant>,
+    /// How long the leader may be silent while a request is in flight.
+    answer_timeout: Duration,
+}
+
+impl Connection {
+    pub(super) async fn open(node: &ReplicaNode, brokers: &Brokers, leader: i32, lane: Lane) -> io::Result<Self> {
+        let settings = std::sync::Arc::clone(&node.settings());
+        let wait_ms = settings.replica_fetch_wait_max_ms.max(1);
+        let Peer { stream, program } = brokers.connect(leader, settings.replica_socket_receive_buffer_bytes).await?;
+
+        let replica = Replica {
+            id: node.id,
+            epoch: node.broker_epoch,
+            incarnation_id: Some(node.controller.incarnation_id().unwrap_or_default()),
+            serves_consumers: true,
+            keeps_waiting: true,
+            lane,
+            ..Replica::NONE
+        };
+
+        // With a limit of 0 bytes, a leader of an earlier release would send no batch at all.
+        let response_bytes = settings.replica_fetch_response_max_bytes.max(1);
+        let partition_bytes = settings.replica_fetch_max_bytes;
+        let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_ANSWERS;
+        let (window, asked) = if program.is_kafka() {
+            (Window::single(response_bytes as usize), Questions::to_kafka())
+        } else {
+            (Window::new(response_bytes as usize, partition_bytes.max(0) as usize), Questions::default())
+        };
+
+        let mut connection = Self {
+            stream,
+            window,
+            asked,
+            is_kafka: program.is_kafka(),
+            session: Session::new(replica, &program)?,
+            limits: Limits { wait_ms, idle_wait_ms, response_bytes, partition_bytes },
+            is_idle: false,
+            forgot_at: None,
+            answer_timeout: Duration::from_millis(wait_ms as u64 + settings.replica_socket_timeout_ms.max(1) as u64),
+        };
+        if !connection.is_kafka {
+            connection.open_session().await?;
+        }
+        Ok(connection)
+    }
+
+    /// A Milena leader answers this empty request at once with the session's id.
+    async fn open_session(&mut self) -> io::Result<()> {
+        self.send(&[], self.next_limits()).await?;
+        self.receive().await?;
+        self.window.on_response(0, false, Instant::now());
+        if self.has_session() { Ok(()) } else { Err(io::Error::other("the leader does not know this broker yet")) }
+    }
+
+    /// Kafka grants no session if its cache is full, and ends one with its last partition. The next request then asks again.
+    pub(super) fn has_session(&self) -> bool {
+        self.session.id != NO_SESSION
+    }
+
+    /// Maximum partitions in the next request.
+    pub(super) fn partitions_max(&self) -> usize {
+        if self.is_kafka { usize::MAX } else { self.window.share(PARTITIONS_MAX) }
+    }
+
+    pub(super) fn next_limits(&self) -> Limits {
+        let idle_wait_ms = if self.is_idle { self.limits.idle_wait_ms } else { 0 };
+        Limits { idle_wait_ms, response_bytes: self.window.answer_bytes() as i32, ..self.limits }
+    }
+
+    /// Sends empty requests, until enough of them wait for the unanswered partitions.
+    pub(super) async fn keep_waiting(&mut self) -> io::Result<()> {
+        while !self.asked.is_empty() && (self.window.under_way() == 0 || self.window.lacks_request()) {
+            self.send(&[], self.next_limits()).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn send(&mut self, asked: &[Asked], mut limits: Limits) -> io::Result<()> {
+        let (forgotten, now) = (self.asked.take_forgotten(), Instant::now());
+        if !forgotten.is_empty() {
+            self.forgot_at = Some(now);
+        }
+        if let Some(forgot_at) = self.forgot_at {
+            // A partition that waits for a sync or a pause can return only with the next request. This at most doubles its wait.
+            let held_ms = i32::try_from((now - forgot_at).as_millis()).unwrap_or(i32::MAX);
+            limits.wait_ms = limits.wait_ms.min(held_ms.max(1));
+        }
+
+        let request = messages::request(&self.session, limits, asked, &forgotten);
+        self.session.epoch = next_epoch(self.session.epoch);
+        self.window.on_request(now);
+        timeout(self.answer_timeout, self.stream.send(&request)).await.map_err(|_| io::ErrorKind::TimedOut)?
+    }
+
+    /// The next answer's rows. Cancel-safe.
+    pub(super) async fn answer(&mut self) -> io::Result<Vec<Row>> {
+        let rows = self.receive().await?;
+        self.is_idle = rows.is_empty();
+        Ok(rows)
+    }
+
+    async fn receive(&mut self) -> io::Result<Vec<Row>> {
+        let received = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, self.answer_timeout).await;
+        let (session_id, rows) = messages::answer(&received?.ok_or(io::ErrorKind::UnexpectedEof)?)?;
+        if self.is_kafka || !self.has_session() {
+            self.session.id = session_id;
+        }
+        if !self.has_session() {
+            self.session.epoch = INITIAL_EPOCH;
+        }
+        Ok(rows)
+    }
+
+    /// Completes a Kafka's OFFSET_OUT_OF_RANGE with the bounds of its log.
+    pub(super) async fn ask_for_bounds(
+        &mut self,
+        follower: i32,
+        name: &TopicPartition,
+        leader_epoch: LeaderEpoch,
+    ) -> io::Result<Answer> {
+        if !self.is_kafka {
+            return Ok(Answer::OutOfRange);
+        }
+        Ok(match log_bounds(&mut self.stream, follower, name, leader_epoch).await? {
+            Ok([log_start_offset, log_end_offset]) => {
+                Answer::Other(FetchOutcome::OutOfRange { log_start_offset, log_end_offset })
+            }
+            Err(error) => Answer::Refused(error),
+        })
+    }
+}

@@ -1,0 +1,73 @@
+//! How many fetchers a follower runs for one leader.
+
+use milena_metadata::image::FETCH_LANES;
+use tokio::runtime::Handle;
+
+use crate::node::ReplicaNode;
+use milena_system::memory_of_this_process;
+
+/// Maximum fetchers for one leader if `num.replica.fetchers` is not set.
+const DEFAULT_MAX: u64 = 8;
+/// One Fetch response for each of those fetchers takes at most the memory divided by this.
+const MEMORY_PART: u64 = 16;
+
+/// The cores and the memory that this process may use.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::replication) struct Machine {
+    cores: u64,
+    memory_bytes: u64,
+}
+
+impl Machine {
+    /// The runtime has a thread for each core, and a spare one. A simulated node has one thread on any machine.
+    pub(in crate::replication) fn of_this_process() -> Self {
+        let threads = Handle::current().metrics().num_workers() as u64;
+        Self { cores: threads.saturating_sub(1), memory_bytes: memory_of_this_process() }
+    }
+
+    /// The fetchers of all leaders share half of the cores. So a large cluster gets no additional connections.
+    fn default_count(self, brokers: usize, response_bytes: i32) -> u8 {
+        let responses = self.memory_bytes / MEMORY_PART / response_bytes.max(1) as u64;
+        let leaders = brokers.saturating_sub(1).max(1) as u64;
+        (responses.min(self.cores / 2) / leaders).clamp(1, DEFAULT_MAX) as u8
+    }
+}
+
+/// `num.replica.fetchers`, or its default. A leader of an earlier release has one session for each follower.
+pub(in crate::replication) fn count(node: &ReplicaNode, machine: Machine, leader: i32) -> u8 {
+    let (image, settings) = (node.image(), node.settings());
+    if !image.runs_kafka(leader) && !image.brokers.get(leader).is_some_and(|broker| broker.has_feature(FETCH_LANES)) {
+        return 1;
+    }
+    // Fenced brokers count too, so that the failure of one does not restart the fetchers of the others.
+    let default = || machine.default_count(image.brokers.len(), settings.replica_fetch_response_max_bytes);
+    settings.num_replica_fetchers.unwrap_or_else(default)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_follows_the_cores_within_the_memory() {
+        for (cores, gibibytes, brokers, expected) in [
+            (2, 64, 2, 1),
+            (4, 64, 3, 1),
+            (8, 64, 3, 2),
+            (16, 64, 3, 4),
+            (32, 64, 5, 4),
+            (128, 64, 3, 8),
+            (32, 64, 100, 1),
+            (32, 1, 3, 3),
+            (32, 0, 0, 1),
+        ] {
+            let machine = Machine { cores, memory_bytes: gibibytes << 30 };
+            assert_eq!(machine.default_count(brokers, 10 << 20), expected, "{machine:?} with {brokers} brokers");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_runtime_with_one_thread_gets_one_fetcher() {
+        assert_eq!(Machine::of_this_process().default_count(2, 1), 1);
+    }
+}

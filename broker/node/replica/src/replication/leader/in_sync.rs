@@ -1,0 +1,154 @@
+//! The in-sync replicas of the partitions that this broker leads: AlterPartition, and the time after which a follower is too
+//! far behind. Source: `AlterPartitionManager`, `ReplicaManager.maybeShrinkIsr`.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use kafka_protocol::messages::alter_partition_response::PartitionData as PartitionAnswer;
+use kafka_protocol::messages::{AlterPartitionRequest, BrokerId};
+use milena_controller::overtaken;
+use milena_partition_core::{AlterPartition, AlterPartitionOutcome, InSyncReplica, Standing};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use crate::node::ReplicaNode;
+use crate::replica::partition::Partition;
+
+/// How long the controller may take, at first and at most. It may stand still, or be slow: the time doubles until it answers.
+const PATIENCE_MIN: Duration = Duration::from_secs(4);
+const PATIENCE_MAX: Duration = Duration::from_secs(30);
+/// The pause before a change is requested again.
+const TRY_AGAIN: Duration = Duration::from_millis(50);
+
+type Change = (Arc<Partition>, AlterPartition);
+
+/// Sends what leaders ask for, one request after the other. Never ends.
+pub(in crate::replication) async fn send_changes(node: Arc<ReplicaNode>) -> Infallible {
+    let mut telling = JoinSet::new();
+    let (mut number, mut patience) = (0, PATIENCE_MIN);
+    loop {
+        let changes = tokio::select! {
+            changes = node.replicas.host().in_sync_changes.next() => changes,
+            Some(_) = telling.join_next() => continue,
+        };
+        number += 1;
+        if node.image().is_joined() {
+            // Kafka would accept a late copy of a request after it has refused the next one. Its own brokers wait as long.
+            patience = PATIENCE_MAX;
+        }
+        let outcomes = ask(&node, number, &changes, patience).await;
+        let is_answered = !outcomes.contains(&AlterPartitionOutcome::Unknown);
+        patience = if is_answered { PATIENCE_MIN } else { PATIENCE_MAX.min(patience * 2) };
+        for ((partition, change), outcome) in changes.into_iter().zip(outcomes) {
+            // Each on its own: one may wait for a disk that does not answer.
+            telling.spawn(async move {
+                partition.on_alter_partition(&change, &outcome).await;
+                if outcome == AlterPartitionOutcome::Unknown {
+                    sleep(TRY_AGAIN).await;
+                    partition.ask_again().await;
+                }
+            });
+        }
+    }
+}
+
+/// What became of each change.
+async fn ask(node: &ReplicaNode, number: u64, changes: &[Change], patience: Duration) -> Vec<AlterPartitionOutcome> {
+    let request = AlterPartitionRequest::default()
+        .with_broker_id(BrokerId(node.id))
+        .with_broker_epoch(node.broker_epoch)
+        .with_topics(changes.iter().map(topic).collect());
+    let submitted = node.controller.submit((3, overtaken::number(request, number)), Instant::now() + patience).await;
+    let mut rows = Vec::new();
+    match submitted.map(|submitted| submitted.response) {
+        Ok(response) if response.error_code == 0 => {
+            rows = response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
+        }
+        Ok(response) => {
+            let error = milena_protocol::errors::name(response.error_code);
+            tracing::warn!(
+                target: "kafka.server.AlterPartitionManager",
+                "The controller rejected a request to change in-sync replicas: {error}"
+            );
+        }
+        Err(error) => {
+            tracing::debug!(target: "kafka.server.AlterPartitionManager", "no response to a change of the ISR: {error}");
+        }
+    }
+    let mut rows = rows.iter();
+    changes.iter().map(|_| rows.next().map_or(AlterPartitionOutcome::Unknown, outcome)).collect()
+}
+
+/// One for each partition, so that the answers come in the order of the changes.
+fn topic((partition, change): &Change) -> TopicData {
+    let member = |replica: &InSyncReplica| {
+        BrokerState::default().with_broker_id(BrokerId(replica.broker_id)).with_broker_epoch(replica.broker_epoch)
+    };
+    let row = PartitionData::default()
+        .with_partition_index(partition.topic_partition.partition)
+        .with_leader_epoch(change.leader_epoch)
+        .with_partition_epoch(change.partition_epoch)
+        .with_new_isr_with_epochs(change.new_isr.iter().map(member).collect());
+    TopicData::default().with_topic_id(partition.topic_id).with_partitions(vec![row])
+}
+
+fn outcome(row: &PartitionAnswer) -> AlterPartitionOutcome {
+    match ResponseError::try_from_code(row.error_code) {
+        None => AlterPartitionOutcome::Committed {
+            leader_epoch: row.leader_epoch,
+            partition_epoch: row.partition_epoch,
+            isr: row.isr.iter().map(|replica| replica.0).collect(),
+        },
+        Some(ResponseError::IneligibleReplica | ResponseError::OperationNotAttempted) => {
+            AlterPartitionOutcome::NotAttempted
+        }
+        Some(ResponseError::NotController | ResponseError::RequestTimedOut | ResponseError::UnknownServerError) => {
+            AlterPartitionOutcome::Unknown
+        }
+        Some(_) => AlterPartitionOutcome::Superseded,
+    }
+}
+
+/// Has every led partition look at its followers, often enough for `replica.lag.time.max.ms`, and when a broker comes or
+/// goes. Never ends.
+pub(in crate::replication) async fn look_after_followers(node: Arc<ReplicaNode>) -> Infallible {
+    let mut late = JoinSet::new();
+    loop {
+        let lag_time_max_ms = node.settings().replica_lag_time_max_ms;
+        tokio::select! {
+            () = sleep(Duration::from_millis(lag_time_max_ms.max(2) as u64 / 2)) => {}
+            () = node.replicas.host().brokers_changed.notified() => {}
+        }
+
+        // This round replaces the tasks that still wait for a busy log.
+        late.shutdown().await;
+        for partition in node.replicas.all().iter().filter(|it| it.published().standing == Standing::Led) {
+            partition.look_after_followers(&mut late).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_outcome_follows_from_the_error_code() {
+        let row = |error_code| {
+            let isr = vec![BrokerId(1), BrokerId(2)];
+            PartitionAnswer::default()
+                .with_error_code(error_code)
+                .with_leader_epoch(3)
+                .with_partition_epoch(7)
+                .with_isr(isr)
+        };
+        let committed = AlterPartitionOutcome::Committed { leader_epoch: 3, partition_epoch: 7, isr: vec![1, 2] };
+        assert_eq!(outcome(&row(0)), committed);
+        assert_eq!(outcome(&row(ResponseError::IneligibleReplica.code())), AlterPartitionOutcome::NotAttempted);
+        assert_eq!(outcome(&row(ResponseError::NotController.code())), AlterPartitionOutcome::Unknown);
+        assert_eq!(outcome(&row(ResponseError::FencedLeaderEpoch.code())), AlterPartitionOutcome::Superseded);
+    }
+}
