@@ -1,7 +1,7 @@
-//! A client's connection to a Kafka server: it asks first which versions the server speaks, then sends requests.
+//! The client side of Kafka's protocol: request framing and version negotiation.
 //!
-//! Tools and mirrors use it. Every answer passes the guard, and its strings and records stay in the received frame. An answer may
-//! take any time while its bytes keep coming.
+//! Tools and mirrors use a [`Connection`]. Brokers have their own handshake and timeouts for each other, so they use [`exchange`]
+//! and [`request_frame`] on a plain stream.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +19,9 @@ use crate::PeerStream;
 
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The version of ApiVersions that shows all features.
-const API_VERSIONS: i16 = 4;
+pub const FEATURES_VERSION: i16 = 4;
+/// The client software name in our ApiVersions requests.
+pub const SOFTWARE_NAME: &str = "milena";
 
 /// Why a request has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -38,28 +40,42 @@ pub enum RequestError {
     Unsupported(String),
 }
 
-/// A connection that is ready for requests. It is of no use after a call that is cancelled.
+/// The versions that a server reports in its ApiVersions response.
+#[derive(Debug, Default)]
+pub struct ServerVersions {
+    /// The supported versions, by API key.
+    pub apis: BTreeMap<i16, RangeInclusive<i16>>,
+    /// The highest supported `milena.version`; `None` for Kafka.
+    pub milena_version: Option<i16>,
+}
+
+impl From<&ApiVersionsResponse> for ServerVersions {
+    fn from(response: &ApiVersionsResponse) -> Self {
+        let apis = response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect();
+        let feature = response.supported_features.iter().find(|feature| &*feature.name == "milena.version");
+        Self { apis, milena_version: feature.map(|feature| feature.max_version) }
+    }
+}
+
+/// A connection that is ready for requests. It is unusable after a cancelled call.
+///
+/// The strings and records of a response point into the received frame. A response may take any time while its bytes keep
+/// arriving.
 #[derive(Debug)]
 pub struct Connection {
     stream: PeerStream,
     client_id: StrBytes,
     correlation_id: i32,
-    versions: BTreeMap<i16, RangeInclusive<i16>>,
-    milena_version: i16,
+    versions: ServerVersions,
 }
 
 impl Connection {
     /// Learns the versions on a stream that a [`Connector`](crate::Connector) has opened.
     pub async fn start(stream: PeerStream, client_id: &str, silence: Duration) -> Result<Self, RequestError> {
         let client_id = StrBytes::from_string(client_id.to_owned());
-        let mut connection =
-            Self { stream, client_id, correlation_id: 0, versions: BTreeMap::new(), milena_version: 0 };
-        let answer = connection.api_versions(silence).await?;
-
-        let versions = answer.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
-        connection.versions = versions.collect();
-        let feature = answer.supported_features.iter().find(|feature| &*feature.name == "milena.version");
-        connection.milena_version = feature.map_or(0, |feature| feature.max_version);
+        let mut connection = Self { stream, client_id, correlation_id: 0, versions: ServerVersions::default() };
+        let response = connection.api_versions(silence).await?;
+        connection.versions = ServerVersions::from(&response);
         Ok(connection)
     }
 
@@ -75,34 +91,32 @@ impl Connection {
 
     /// The highest `milena.version` that the server supports; 0 for a Kafka.
     pub fn milena_version(&self) -> i16 {
-        self.milena_version
+        self.versions.milena_version.unwrap_or(0)
     }
 
     /// Whether the server speaks this version of an API.
     pub fn serves(&self, key: i16, version: i16) -> bool {
-        self.versions.get(&key).is_some_and(|served| served.contains(&version))
+        self.versions.apis.get(&key).is_some_and(|served| served.contains(&version))
     }
 
     /// The versions that the server speaks, by API key.
     pub fn versions(&self) -> &BTreeMap<i16, RangeInclusive<i16>> {
-        &self.versions
+        &self.versions.apis
     }
 
     /// What the server says about itself.
     pub async fn api_versions(&mut self, silence: Duration) -> Result<ApiVersionsResponse, RequestError> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str("milena"))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let id = self.send(&request, API_VERSIONS, silence).await?;
+        let request = api_versions_request();
+        let id = self.send(&request, FEATURES_VERSION, silence).await?;
         let body = self.receive_body(id, 0, silence).await?;
 
         // A server that does not know the version answers in version 0, and says which ones it knows.
         let refused = decode::<ApiVersionsRequest>(body.clone(), 0).ok();
         let Some(refused) = refused.filter(|it| it.error_code == ResponseError::UnsupportedVersion.code()) else {
-            return decode::<ApiVersionsRequest>(body, API_VERSIONS);
+            return decode::<ApiVersionsRequest>(body, FEATURES_VERSION);
         };
         let known = refused.api_keys.iter().find(|api| api.api_key == ApiVersionsRequest::KEY);
-        let version = known.map_or(0, |api| api.max_version.clamp(0, API_VERSIONS));
+        let version = known.map_or(0, |api| api.max_version.clamp(0, FEATURES_VERSION));
         let request = if version < 3 { ApiVersionsRequest::default() } else { request };
         self.call(&request, version, silence).await
     }
@@ -116,7 +130,7 @@ impl Connection {
     pub fn version_of(&self, key: i16, known: RangeInclusive<i16>) -> Result<i16, RequestError> {
         let name = api::find(key).map_or("this request", |api| api.name);
         let refuse = |why: &str| RequestError::Unsupported(format!("The node does not support {name}{why}"));
-        let served = self.versions.get(&key).ok_or_else(|| refuse(""))?;
+        let served = self.versions.apis.get(&key).ok_or_else(|| refuse(""))?;
         let version = *served.end().min(known.end());
         if version < *known.start() || version < *served.start() {
             return Err(refuse(" in a version that this program knows"));
@@ -182,14 +196,8 @@ impl Connection {
 
     fn next_header(&mut self, key: i16, version: i16, header_version: i16) -> Result<BytesMut, RequestError> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
-        let header = RequestHeader::default()
-            .with_request_api_key(key)
-            .with_request_api_version(version)
-            .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(self.client_id.clone()));
-        let mut frame = BytesMut::new();
-        header.encode(&mut frame, header_version).map_err(|error| RequestError::Unsupported(error.to_string()))?;
-        Ok(frame)
+        encode_header(self.client_id.clone(), self.correlation_id, key, version, header_version)
+            .map_err(|error| RequestError::Unsupported(error.to_string()))
     }
 
     async fn send_frame(&mut self, frame: &[u8], time: Duration) -> Result<i32, RequestError> {
@@ -205,6 +213,57 @@ impl Connection {
         }
         Ok(answer)
     }
+}
+
+/// An ApiVersions request with the name and version of this software.
+pub fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str(SOFTWARE_NAME))
+        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
+}
+
+/// Sends a request and returns the unchecked body of its response, which may have up to `max_bytes`.
+///
+/// No other request may be in flight, because correlation ids are not compared. The caller applies the timeout.
+pub async fn exchange(
+    stream: &mut PeerStream,
+    client_id: impl ToString,
+    key: i16,
+    version: i16,
+    body: &[u8],
+    max_bytes: usize,
+) -> io::Result<Bytes> {
+    stream.send(&request_frame(client_id, key, version, body)?).await?;
+
+    let mut response = stream.receive(max_bytes).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    frame::parse_response_header(&mut response, api::response_header_version(key, version))
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    Ok(response)
+}
+
+/// Encodes a request header with correlation id 0, followed by `body`.
+pub fn request_frame(client_id: impl ToString, key: i16, version: i16, body: &[u8]) -> io::Result<BytesMut> {
+    let client_id = StrBytes::from_string(client_id.to_string());
+    let mut frame = encode_header(client_id, 0, key, version, api::request_header_version(key, version))?;
+    frame.extend_from_slice(body);
+    Ok(frame)
+}
+
+fn encode_header(
+    client_id: StrBytes,
+    correlation_id: i32,
+    key: i16,
+    version: i16,
+    header_version: i16,
+) -> io::Result<BytesMut> {
+    let header = RequestHeader::default()
+        .with_request_api_key(key)
+        .with_request_api_version(version)
+        .with_correlation_id(correlation_id)
+        .with_client_id(Some(client_id));
+    let mut frame = BytesMut::new();
+    header.encode(&mut frame, header_version).map_err(io::Error::other)?;
+    Ok(frame)
 }
 
 /// Checks and reads the body of an answer.

@@ -7,13 +7,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable as _, Encodable, StrBytes};
-use milena_metadata::image::MILENA_VERSION;
+use milena_net::kafka::{self, FEATURES_VERSION, ServerVersions};
 use milena_net::{Connector, PeerStream};
-use milena_protocol::{Offset, api, frame, guard};
+use milena_protocol::{Offset, api, guard};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -31,27 +31,20 @@ pub const SCHEMA_LOG: i16 = 0x4D44;
 /// The API key of ReplicaCheck, with which replicas are compared and healed.
 pub const REPLICA_CHECK: i16 = 0x4D45;
 const OWN_REQUESTS: [i16; 3] = [HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK];
-/// The software name with which a broker begins each connection to another one.
-pub const SOFTWARE_NAME: &str = "milena";
 /// The version of ApiVersions that names the expected cluster and node (KIP-1242).
 const IDENTITY_VERSION: i16 = 5;
-/// The version of ApiVersions that shows Milena's feature.
-const FEATURES_VERSION: i16 = 4;
 
 /// The program at the other end of a connection.
 #[derive(Debug)]
 pub(crate) enum Program {
     Milena,
-    /// With its highest version of each API.
-    Kafka(BTreeMap<i16, i16>),
+    Kafka(ServerVersions),
 }
 
 impl Program {
     fn of(response: &ApiVersionsResponse) -> Self {
-        if response.supported_features.iter().any(|feature| &*feature.name == MILENA_VERSION) {
-            return Self::Milena;
-        }
-        Self::Kafka(response.api_keys.iter().map(|api| (api.api_key, api.max_version)).collect())
+        let versions = ServerVersions::from(response);
+        if versions.milena_version.is_some() { Self::Milena } else { Self::Kafka(versions) }
     }
 
     pub(crate) fn is_kafka(&self) -> bool {
@@ -62,7 +55,9 @@ impl Program {
     pub(crate) fn version(&self, key: ApiKey, highest: i16) -> i16 {
         match self {
             Self::Milena => highest,
-            Self::Kafka(versions) => versions.get(&(key as i16)).map_or(highest, |served| highest.min(*served)),
+            Self::Kafka(versions) => {
+                versions.apis.get(&(key as i16)).map_or(highest, |served| highest.min(*served.end()))
+            }
         }
     }
 }
@@ -214,9 +209,7 @@ impl Brokers {
     /// Fails if another broker answers. A cache of DNS may name an address that has passed to another broker, and the
     /// connection would outlive that mistake. An earlier release answers UNSUPPORTED_VERSION, and passes.
     async fn check_identity(&self, stream: &mut PeerStream, broker: i32) -> io::Result<Program> {
-        let anonymous = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str(SOFTWARE_NAME))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let anonymous = kafka::api_versions_request();
         let cluster_id = StrBytes::from_string(self.cluster_id.clone());
         let expected = anonymous.clone().with_cluster_id(Some(cluster_id)).with_node_id(broker);
 
@@ -247,11 +240,9 @@ impl Brokers {
     ) -> io::Result<(Option<ResponseError>, Bytes)> {
         let mut body = Vec::new();
         asked.encode(&mut body, version).map_err(io::Error::other)?;
-        stream.send(&request(self.id, api::API_VERSIONS, version, &body)?).await?;
+        let answer = kafka::exchange(stream, self.id, api::API_VERSIONS, version, &body, RESPONSE_BYTES_MAX).await?;
 
-        // In every version, the error code follows a header of version 0.
-        let mut answer = stream.receive(RESPONSE_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        frame::parse_response_header(&mut answer, 0).map_err(invalid)?;
+        // In every version, the body begins with the error code.
         Ok((answer.clone().try_get_i16().ok().and_then(ResponseError::try_from_code), answer))
     }
 
@@ -289,31 +280,10 @@ impl Brokers {
     }
 }
 
+/// Sends a request with the broker id `from` as its client id. The guard checks the response, unless the API is our own.
 async fn exchange(stream: &mut PeerStream, from: i32, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
-    let exchanged = async {
-        stream.send(&request(from, key, version, body)?).await?;
-        stream.receive(RESPONSE_BYTES_MAX).await
-    };
+    let exchanged = kafka::exchange(stream, from, key, version, body, RESPONSE_BYTES_MAX);
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, exchanged).await.map_err(|_| io::ErrorKind::TimedOut)??;
-    body_of_answer(answer.ok_or(io::ErrorKind::UnexpectedEof)?, key, version)
-}
-
-/// The frame of a request. `client` is who asks: for a broker its id.
-pub(crate) fn request(client: impl ToString, key: i16, version: i16, body: &[u8]) -> io::Result<BytesMut> {
-    let mut request = BytesMut::new();
-    let header = RequestHeader::default()
-        .with_request_api_key(key)
-        .with_request_api_version(version)
-        .with_client_id(Some(StrBytes::from_string(client.to_string())));
-    header.encode(&mut request, api::request_header_version(key, version)).map_err(io::Error::other)?;
-    request.extend_from_slice(body);
-    Ok(request)
-}
-
-/// What follows the header of an answer, checked: a decoder may read it.
-fn body_of_answer(mut answer: Bytes, key: i16, version: i16) -> io::Result<Bytes> {
-    let header_version = api::response_header_version(key, version);
-    frame::parse_response_header(&mut answer, header_version).map_err(invalid)?;
     if !OWN_REQUESTS.contains(&key) {
         guard::check_response(key, version, &answer).map_err(invalid)?;
     }

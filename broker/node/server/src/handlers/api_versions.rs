@@ -12,8 +12,8 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::Encodable;
 
 use milena_metadata::image::{KRAFT_VERSION, SUPPORTED_FEATURES};
+use milena_net::kafka::SOFTWARE_NAME;
 use milena_protocol::messages::api_versions::{is_misrouted, is_valid};
-use milena_replica::brokers::SOFTWARE_NAME;
 
 use super::context::{Context, EndpointType};
 use super::support::outcome::HasOutcome as _;

@@ -22,7 +22,7 @@ use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
 use uuid::Uuid;
 
-use crate::brokers::{self, Program};
+use crate::brokers::Program;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION};
 use crate::replica::followed::Key;
 
@@ -58,7 +58,7 @@ impl Session {
     /// Its first request asks the leader for a new session.
     pub(super) fn new(replica: Replica, leader: &Program) -> io::Result<Self> {
         let version = leader.version(ApiKey::Fetch, FetchRequest::FOLLOWERS_VERSION);
-        let header = brokers::request(replica.id, ApiKey::Fetch as i16, version, &[])?;
+        let header = milena_net::kafka::request_frame(replica.id, ApiKey::Fetch as i16, version, &[])?;
         Ok(Self { replica, header, version, id: NO_SESSION, epoch: INITIAL_EPOCH })
     }
 }
