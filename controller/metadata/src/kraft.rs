@@ -186,7 +186,7 @@ impl Replay {
     fn metadata_record(&mut self, offset: i64, value: &[u8]) -> Result<(), ReplayError> {
         let mut reader = Reader::new(value, Encoding::Flexible);
         let (frame_version, api_key) = (reader.unsigned_varint()?, reader.unsigned_varint()?);
-        let makes_sense = match (frame_version, api_key, reader.unsigned_varint()?) {
+        let is_valid = match (frame_version, api_key, reader.unsigned_varint()?) {
             // Milena knows its controllers from the quorum. After a release they register with Kafka again.
             (1, REGISTER_CONTROLLER | UNREGISTER_CONTROLLER, 0) => true,
             (1, ZK_MIGRATION_STATE, 0) => {
@@ -209,7 +209,7 @@ impl Replay {
                 Err(error) => return Err(ReplayError::Unknown(error.to_string())),
             },
         };
-        if makes_sense {
+        if is_valid {
             return Ok(());
         }
         Err(ReplayError::Corrupt(format!(
@@ -233,7 +233,7 @@ impl State {
     fn replay(&mut self, mut record: Record) -> Result<bool, ReplayError> {
         let image = &mut self.image;
         let level = image.features.metadata_version();
-        if image.is_joined() && (is_ignored_for_tls(&record) || !keep_as_kafka_acts(&mut record, level)) {
+        if image.is_joined() && (is_ignored_for_tls(&record) || !normalize_kafka_record(&mut record, level)) {
             return Ok(true);
         }
         match &record {
@@ -288,7 +288,7 @@ impl State {
 }
 
 /// Makes a record of Kafka mean to Milena what it means to Kafka. Returns false if Kafka ignores it at this `metadata.version`.
-pub fn keep_as_kafka_acts(record: &mut Record, metadata_version: i16) -> bool {
+pub fn normalize_kafka_record(record: &mut Record, metadata_version: i16) -> bool {
     // Milena takes every directory but the unassigned one for a disk.
     let forget_unknown = |directories: &mut Vec<Uuid>| {
         directories.iter_mut().filter(|it| **it == MIGRATING_DIRECTORY).for_each(|it| *it = UNASSIGNED_DIRECTORY);

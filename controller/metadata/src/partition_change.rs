@@ -386,8 +386,10 @@ impl<'a> PartitionChange<'a> {
 
     /// The directories after a replica without a log is elected. It chooses a log dir when it creates its log.
     fn directories_without(&self, leader: i32) -> Vec<Uuid> {
-        let places = self.partition.replicas.iter().zip(&self.partition.directories);
-        places.map(|(replica, directory)| if *replica == leader { UNASSIGNED_DIRECTORY } else { *directory }).collect()
+        let assignments = self.partition.replicas.iter().zip(&self.partition.directories);
+        assignments
+            .map(|(replica, directory)| if *replica == leader { UNASSIGNED_DIRECTORY } else { *directory })
+            .collect()
     }
 
     /// The value of [`PartitionRegistration::last_known_elr`] for the state `after` this change.

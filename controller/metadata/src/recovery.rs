@@ -16,7 +16,7 @@ use crate::record::{MirrorRecord, NO_LEADER, PartitionRecord, ProducerIdsRecord,
 /// How far leader epochs, partition epochs and the quorum's term leap.
 pub const EPOCH_LEAP: i32 = 1_000_000;
 /// How far producer ids and the metadata offset leap. Broker epochs are offsets.
-const ID_LEAP: i64 = 1_000_000_000;
+const ID_JUMP: i64 = 1_000_000_000;
 /// The lost metadata may have had a cut-over, and the copy must not go on after the records of this cluster's producers.
 const MIRROR_IN_DOUBT: &str = "The cluster metadata was recovered from a copy that may be outdated, so it may not show \
     that this topic was cut over. If the topic was cut over, run --stop with --force, and never --recover. Otherwise \
@@ -59,10 +59,10 @@ pub fn recover(image: &MetadataImage, gone: &BTreeSet<i32>, founder: Uuid, origi
                 let name =
                     image.topics.by_id(partition.topic_id).map(|it| (Arc::clone(&it.name), partition.partition_id));
                 match shrink(partition, gone, image) {
-                    Fate::Whole => {}
-                    Fate::InSync => in_sync.extend(name),
-                    Fate::Behind => behind.extend(name),
-                    Fate::Lost => lost.extend(name),
+                    Survival::Whole => {}
+                    Survival::InSync => in_sync.extend(name),
+                    Survival::Behind => behind.extend(name),
+                    Survival::Lost => lost.extend(name),
                 }
                 partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_LEAP);
                 partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_LEAP);
@@ -89,13 +89,13 @@ pub fn recover(image: &MetadataImage, gone: &BTreeSet<i32>, founder: Uuid, origi
     records.push(Record::ProducerIds(ProducerIdsRecord {
         broker_id: ids.last_broker_id,
         broker_epoch: ids.last_broker_epoch,
-        next_producer_id: ids.next_producer_id + ID_LEAP,
+        next_producer_id: ids.next_producer_id + ID_JUMP,
     }));
-    let image = MetadataImage::from_records(&records, image.offset + ID_LEAP, image.epoch);
+    let image = MetadataImage::from_records(&records, image.offset + ID_JUMP, image.epoch);
     Recovered { image, in_sync, behind, lost }
 }
 
-enum Fate {
+enum Survival {
     Whole,
     InSync,
     Behind,
@@ -103,19 +103,19 @@ enum Fate {
 }
 
 /// Takes the brokers in `gone` out of a partition.
-fn shrink(partition: &mut PartitionRecord, gone: &BTreeSet<i32>, image: &MetadataImage) -> Fate {
+fn shrink(partition: &mut PartitionRecord, gone: &BTreeSet<i32>, image: &MetadataImage) -> Survival {
     let survives = |id: &i32| !gone.contains(id);
     if partition.replicas.iter().all(survives) {
-        return Fate::Whole;
+        return Survival::Whole;
     }
     if !partition.replicas.iter().any(survives) {
         partition.leader = NO_LEADER;
         partition.directories.fill(UNASSIGNED_DIRECTORY);
-        return Fate::Lost;
+        return Survival::Lost;
     }
 
-    let places = partition.replicas.iter().zip(&partition.directories);
-    partition.directories = places.filter(|(id, _)| survives(id)).map(|(_, directory)| *directory).collect();
+    let assignments = partition.replicas.iter().zip(&partition.directories);
+    partition.directories = assignments.filter(|(id, _)| survives(id)).map(|(_, directory)| *directory).collect();
     partition.replicas.retain(survives);
     partition.isr.retain(survives);
     // A reassignment ends here: all surviving replicas stay.
@@ -123,13 +123,13 @@ fn shrink(partition: &mut PartitionRecord, gone: &BTreeSet<i32>, image: &Metadat
     partition.last_known_elr = None;
     let eligible: Vec<i32> = partition.eligible_leader_replicas.take().into_iter().flatten().filter(survives).collect();
 
-    let mut fate = Fate::InSync;
+    let mut survival = Survival::InSync;
     if !partition.isr.is_empty() {
         partition.eligible_leader_replicas = (!eligible.is_empty()).then_some(eligible);
     } else if let Some(first) = eligible.first() {
         partition.isr = vec![*first];
     } else {
-        fate = Fate::Behind;
+        survival = Survival::Behind;
         // Among several, the controller elects the longest log once all have reported.
         if partition.replicas.len() == 1 || !image.features.elr_enabled() {
             partition.isr = vec![partition.replicas[0]];
@@ -138,5 +138,5 @@ fn shrink(partition: &mut PartitionRecord, gone: &BTreeSet<i32>, image: &Metadat
     if !partition.isr.contains(&partition.leader) {
         partition.leader = partition.isr.iter().copied().find(|id| image.brokers.is_unfenced(*id)).unwrap_or(NO_LEADER);
     }
-    fate
+    survival
 }

@@ -70,16 +70,16 @@ pub(crate) struct Connection {
     /// The memory of the bodies of all connections.
     bodies: Rc<Cell<usize>>,
     /// A clone of this exists from the end of a request to the end of its response, which marks the connection as busy.
-    answering: Rc<()>,
+    busy: Rc<()>,
 }
 
 impl Connection {
     pub(crate) fn new(peer: SocketAddr, limits: Limits, handler: Rc<Handler>, bodies: Rc<Cell<usize>>) -> Self {
-        Self { peer, limits, handler, bodies, answering: Rc::default() }
+        Self { peer, limits, handler, bodies, busy: Rc::default() }
     }
 
     pub(crate) fn waits_for_request(&self) -> bool {
-        Rc::strong_count(&self.answering) == 1
+        Rc::strong_count(&self.busy) == 1
     }
 
     pub(crate) async fn run(self: Rc<Self>, stream: TcpStream, tls: Option<Arc<Tls>>) -> io::Result<()> {
@@ -93,7 +93,7 @@ impl Connection {
         };
 
         let limits = self.limits;
-        let service = service_fn(move |request| Rc::clone(&self).answer(request));
+        let service = service_fn(move |request| Rc::clone(&self).respond(request));
         let connection = http1::Builder::new()
             .timer(Timer)
             .header_read_timeout(limits.read_time)
@@ -103,14 +103,14 @@ impl Connection {
         connection.await.map_err(io::Error::other)
     }
 
-    async fn answer(
+    async fn respond(
         self: Rc<Self>,
         request: hyper::Request<Incoming>,
     ) -> Result<hyper::Response<Outgoing>, Infallible> {
         let (head, body) = request.into_parts();
-        let mut share = Share { bodies: &self.bodies, bytes: 0 };
-        let body = timeout(self.limits.read_time, read_body(body, self.limits, &mut share)).await;
-        let answering = Rc::clone(&self.answering);
+        let mut reservation = BodyReservation { bodies: &self.bodies, bytes: 0 };
+        let body = timeout(self.limits.read_time, read_body(body, self.limits, &mut reservation)).await;
+        let busy = Rc::clone(&self.busy);
 
         let response = match body.unwrap_or_else(|_| Err(Response::text(408, "The request took too long.\n"))) {
             Err(refusal) => refusal.with_header("connection", "close"),
@@ -127,30 +127,34 @@ impl Connection {
                 (self.handler)(request).await
             }
         };
-        Ok(encode(response, answering))
+        Ok(encode(response, busy))
     }
 }
 
 /// One body's part of the memory of all bodies.
-struct Share<'a> {
+struct BodyReservation<'a> {
     bodies: &'a Cell<usize>,
     bytes: usize,
 }
 
-impl Share<'_> {
+impl BodyReservation<'_> {
     fn resize(&mut self, bytes: usize) {
         self.bodies.set(self.bodies.get() - self.bytes + bytes);
         self.bytes = bytes;
     }
 }
 
-impl Drop for Share<'_> {
+impl Drop for BodyReservation<'_> {
     fn drop(&mut self) {
         self.resize(0);
     }
 }
 
-async fn read_body(mut body: Incoming, limits: Limits, share: &mut Share<'_>) -> Result<Bytes, Response> {
+async fn read_body(
+    mut body: Incoming,
+    limits: Limits,
+    reservation: &mut BodyReservation<'_>,
+) -> Result<Bytes, Response> {
     let too_large = || Response::text(413, format!("The request is larger than {} bytes.\n", limits.body_bytes));
     if body.size_hint().lower() > limits.body_bytes as u64 {
         return Err(too_large());
@@ -165,16 +169,16 @@ async fn read_body(mut body: Incoming, limits: Limits, share: &mut Share<'_>) ->
         if length > limits.body_bytes {
             return Err(too_large());
         }
-        whole.take_if(|_| length > SMALL_BODY_BYTES && share.bodies.get() + data.len() > limits.all_bodies_bytes);
+        whole.take_if(|_| length > SMALL_BODY_BYTES && reservation.bodies.get() + data.len() > limits.all_bodies_bytes);
         if let Some(whole) = &mut whole {
             whole.extend_from_slice(data);
         }
-        share.resize(whole.as_ref().map_or(0, Vec::capacity));
+        reservation.resize(whole.as_ref().map_or(0, Vec::capacity));
     }
     whole.map(Bytes::from).ok_or_else(|| Response::text(503, "Too many large requests are in progress.\n"))
 }
 
-fn encode(response: Response, answering: Rc<()>) -> hyper::Response<Outgoing> {
+fn encode(response: Response, busy: Rc<()>) -> hyper::Response<Outgoing> {
     let header = |(name, value): &(&str, String)| {
         Some((HeaderName::from_bytes(name.as_bytes()).ok()?, HeaderValue::from_str(value).ok()?))
     };
@@ -184,7 +188,7 @@ fn encode(response: Response, answering: Rc<()>) -> hyper::Response<Outgoing> {
         _ => (StatusCode::INTERNAL_SERVER_ERROR, HeaderMap::new(), Content::Whole(Bytes::new())),
     };
 
-    let mut encoded = hyper::Response::new(Outgoing { content, _answering: answering });
+    let mut encoded = hyper::Response::new(Outgoing { content, _busy: busy });
     (*encoded.status_mut(), *encoded.headers_mut()) = (status, headers);
     encoded
 }
@@ -192,7 +196,7 @@ fn encode(response: Response, answering: Rc<()>) -> hyper::Response<Outgoing> {
 /// The body of a response.
 struct Outgoing {
     content: Content,
-    _answering: Rc<()>,
+    _busy: Rc<()>,
 }
 
 impl Body for Outgoing {

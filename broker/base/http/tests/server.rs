@@ -62,8 +62,8 @@ fn answers_requests_within_the_limits_and_refuses_others() {
         ("\0\0\0\x10 no HTTP\r\n\r\n", " 400 "),
         (&long, " 431 "),
     ] {
-        let answer = rest(send(&server, request));
-        assert!(answer.contains(expected), "{request}: {answer}");
+        let response = rest(send(&server, request));
+        assert!(response.contains(expected), "{request}: {response}");
     }
 }
 

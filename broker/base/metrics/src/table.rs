@@ -221,7 +221,7 @@ metrics! {
         "Free space on the disk of a log dir.";
     DISK_SIZE: Gauge "milena_log_dir_capacity_bytes" [path]
         "Size of the disk of a log dir.";
-    ASIDE: Gauge "milena_log_dir_aside_bytes" [path]
+    QUARANTINED_BYTES: Gauge "milena_log_dir_aside_bytes" [path]
         "Quarantined bytes in a log dir. They stay until an operator removes them.";
     RETENTION_PAUSED: Gauge "milena_retention_paused_partitions" []
         "Replicas on this broker whose retention and compaction are paused after a restore of the metadata.";
@@ -423,7 +423,7 @@ metrics! {
     // Mirrors. A cluster without a mirror has none of these series.
     MIRROR_TOPICS: Gauge "milena_mirror_topics" [mirror state]
         "Number of a mirror's topics in each state. Every broker reports the same number.";
-    MIRROR_TROUBLES: Gauge "milena_mirror_troubles" [mirror]
+    MIRROR_ERRORS: Gauge "milena_mirror_troubles" [mirror]
         "Current errors that keep this broker from copying from the source cluster. `milena doctor` lists them.";
     MIRROR_NOT_SEEN: Gauge "milena_mirror_not_seen" [mirror subject]
         "Items that this broker could not compare with the source cluster. The label `subject` is their kind: \

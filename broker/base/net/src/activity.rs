@@ -7,7 +7,7 @@ use std::time::Duration;
 /// A connection's reads and writes are noticed this often within its idle time.
 const CHECKS: u32 = 8;
 /// And at least this often, so that an idle connection soon gives its memory back.
-const CHECK_EVERY_MAX: Duration = Duration::from_secs(15);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(15);
 
 /// Counts the bytes of one connection; shared by its two directions and its watchers.
 #[derive(Debug, Clone, Default)]
@@ -36,13 +36,13 @@ impl Activity {
 
     /// Waits until nothing has moved in either direction for `max_idle`. Cancel-safe.
     pub async fn ceased(&self, max_idle: Duration) {
-        let check_every = (max_idle / CHECKS).clamp(Duration::from_millis(1), CHECK_EVERY_MAX);
+        let check_interval = (max_idle / CHECKS).clamp(Duration::from_millis(1), CHECK_INTERVAL_MAX);
         let (mut before, mut quiet) = (self.moved_bytes(), Duration::ZERO);
         while quiet < max_idle {
-            tokio::time::sleep(check_every).await;
+            tokio::time::sleep(check_interval).await;
             let now = self.moved_bytes();
             if now == before {
-                quiet += check_every;
+                quiet += check_interval;
                 self.0.quiet_checks.fetch_add(1, Ordering::Relaxed);
             } else {
                 quiet = Duration::ZERO;

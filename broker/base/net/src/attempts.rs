@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 /// After a refusal, the other IP family gets this time, plus twice the time that the refusal took.
 ///
 /// The server is probably restarting, and a firewall may drop the other family's packets. Kafka never tries that family.
-const AFTER_REFUSAL: Duration = Duration::from_millis(500);
+const TIMEOUT_AFTER_REFUSAL: Duration = Duration::from_millis(500);
 
 /// The address that last accepted a connection of this process, for each server with several addresses.
 static LAST_WORKED: Mutex<BTreeMap<(String, u16), IpAddr>> = Mutex::new(BTreeMap::new());
@@ -20,7 +20,7 @@ static LAST_WORKED: Mutex<BTreeMap<(String, u16), IpAddr>> = Mutex::new(BTreeMap
 ///
 /// Returns the error of the first address, because a refusal by an address that was never used does not show that the
 /// server is down.
-pub(crate) async fn first_accepting<T, F: Future<Output = io::Result<T>>>(
+pub(crate) async fn connect_to_first<T, F: Future<Output = io::Result<T>>>(
     (host, port): (&str, u16),
     mut addresses: Vec<IpAddr>,
     time: Duration,
@@ -34,7 +34,9 @@ pub(crate) async fn first_accepting<T, F: Future<Output = io::Result<T>>>(
     let mut refusal: Option<(IpAddr, Duration)> = None;
     for &address in &addresses {
         let time = match refusal {
-            Some((refused, took)) if refused.is_ipv4() != address.is_ipv4() => time.min(AFTER_REFUSAL + 2 * took),
+            Some((refused, took)) if refused.is_ipv4() != address.is_ipv4() => {
+                time.min(TIMEOUT_AFTER_REFUSAL + 2 * took)
+            }
             _ => time,
         };
         let began = Instant::now();
@@ -84,7 +86,7 @@ mod tests {
             }
         };
         let began = Instant::now();
-        let connected = first_accepting((host, 9092), addresses.into(), TIME, connect).await;
+        let connected = connect_to_first((host, 9092), addresses.into(), TIME, connect).await;
         (connected.map_err(|error| error.kind()), began.elapsed())
     }
 
@@ -101,7 +103,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_silent_family_delays_the_next_attempt_to_reach_a_stopped_server_only_briefly() {
         use Port::{Closed, Silent};
-        assert_eq!(connect("b", [Closed, Closed, Silent]).await, (Err(ConnectionRefused), AFTER_REFUSAL));
+        assert_eq!(connect("b", [Closed, Closed, Silent]).await, (Err(ConnectionRefused), TIMEOUT_AFTER_REFUSAL));
         assert_eq!(connect("b", [Closed, Silent, Closed]).await, (Err(ConnectionRefused), TIME));
     }
 }

@@ -11,7 +11,7 @@
 //! it ends, and the next in the queue gets its turn.
 //!
 //! That leaves peers that do not go on. While somebody waits, whoever holds room must move so fast that it would be
-//! done within [`DONE_WITHIN`], or lose its connection; so must a peer that does not read its answers while somebody
+//! done within [`COMPLETION_SECONDS_MAX`], or lose its connection; so must a peer that does not read its answers while somebody
 //! waits to be answered. Time matters only while somebody waits: a slow peer of a broker that has room is left alone.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -26,9 +26,9 @@ const STEP_BYTES: usize = 1024 * 1024;
 /// Larger requests keep to themselves: a producer's, by its defaults, is not larger.
 const LARGE_BYTES: usize = 1024 * 1024;
 /// For so long the pace of a peer is measured.
-const MEASURED_OVER: Duration = Duration::from_secs(5);
+const RATE_WINDOW: Duration = Duration::from_secs(5);
 /// At its pace, a peer that holds what others wait for must be done by then.
-const DONE_WITHIN: u64 = 10;
+const COMPLETION_SECONDS_MAX: u64 = 10;
 
 /// One connection.
 pub(crate) type AccountId = u64;
@@ -43,7 +43,7 @@ pub struct MemoryLimits {
     /// For the buffers that connections keep between two large requests.
     pub kept_buffers: usize,
     /// For answers that their clients have not taken yet. One that is being made may exceed it.
-    pub answers: usize,
+    pub responses: usize,
 }
 
 /// Room for requests.
@@ -61,7 +61,7 @@ impl MemoryLimits {
         usual: RequestLimits { pool: usize::MAX, reserve: usize::MAX },
         large: RequestLimits { pool: usize::MAX, reserve: usize::MAX },
         kept_buffers: usize::MAX,
-        answers: usize::MAX,
+        responses: usize::MAX,
     };
 
     /// Divides `queued_max` bytes of requests, none of which is larger than `request_max`. Where `queued_max` is less
@@ -73,7 +73,7 @@ impl MemoryLimits {
             usual: RequestLimits { pool: half.saturating_sub(reserve), reserve },
             large: RequestLimits { pool: half, reserve: queued_max - 2 * half },
             kept_buffers: queued_max / 8,
-            answers: queued_max / 2,
+            responses: queued_max / 2,
         }
     }
 }
@@ -89,28 +89,28 @@ enum Lane {
 /// Room for requests and who waits for it.
 #[derive(Debug)]
 struct Requests {
-    room: RequestLimits,
+    limits: RequestLimits,
     pool_used: usize,
     reserve_used: usize,
     queue: VecDeque<AccountId>,
 }
 
 impl Requests {
-    fn new(room: RequestLimits) -> Self {
-        Self { room, pool_used: 0, reserve_used: 0, queue: VecDeque::new() }
+    fn new(limits: RequestLimits) -> Self {
+        Self { limits, pool_used: 0, reserve_used: 0, queue: VecDeque::new() }
     }
 
     fn grant(&self, held: usize, remaining: usize) -> Option<Grant> {
         let ample = remaining.min(STEP_BYTES);
-        let step = if self.pool_used.saturating_add(ample) <= self.room.pool / 2 {
+        let step = if self.pool_used.saturating_add(ample) <= self.limits.pool / 2 {
             ample
         } else {
             ample.min(held.max(FREE_BYTES))
         };
-        if self.pool_used.saturating_add(step) <= self.room.pool {
+        if self.pool_used.saturating_add(step) <= self.limits.pool {
             return Some(Grant::Pool(step));
         }
-        (self.reserve_used == 0 || self.reserve_used.saturating_add(remaining) <= self.room.reserve)
+        (self.reserve_used == 0 || self.reserve_used.saturating_add(remaining) <= self.limits.reserve)
             .then_some(Grant::Reserve(remaining))
     }
 }
@@ -122,8 +122,8 @@ struct MemoryAccount {
     lane: Lane,
     pool_held: usize,
     reserve_held: usize,
-    answers_held: usize,
-    keeps_buffer: usize,
+    responses_held: usize,
+    kept_buffer_bytes: usize,
     /// Bytes that its request still needs, while it stands in the queue.
     wanted: Option<usize>,
     /// Given to it while it stood in the queue.
@@ -131,23 +131,23 @@ struct MemoryAccount {
     /// What its request needed when it last asked, and what had moved by then.
     needed: (usize, u64),
     /// Its request is at work, and time is not in its peer's hands.
-    at_work: bool,
+    is_processing: bool,
     /// Since when it has not moved, as far as anybody looked.
-    mark: Option<(u64, Duration)>,
+    window_start: Option<(u64, Duration)>,
 }
 
 /// Who has which room.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    room: MemoryLimits,
+    limits: MemoryLimits,
     usual: Requests,
     large: Requests,
-    answers_used: usize,
+    responses_used: usize,
     buffers_kept: usize,
     accounts: BTreeMap<AccountId, MemoryAccount>,
     next_account: AccountId,
     /// How many wait until their request may be answered.
-    unanswered: usize,
+    response_waiters: usize,
 }
 
 enum Grant {
@@ -156,16 +156,16 @@ enum Grant {
 }
 
 impl Budget {
-    pub(crate) fn new(room: MemoryLimits) -> Self {
+    pub(crate) fn new(limits: MemoryLimits) -> Self {
         Self {
-            room,
-            usual: Requests::new(room.usual),
-            large: Requests::new(room.large),
-            answers_used: 0,
+            limits,
+            usual: Requests::new(limits.usual),
+            large: Requests::new(limits.large),
+            responses_used: 0,
             buffers_kept: 0,
             accounts: BTreeMap::new(),
             next_account: 0,
-            unanswered: 0,
+            response_waiters: 0,
         }
     }
 
@@ -180,8 +180,8 @@ impl Budget {
     pub(crate) fn leave(&mut self, id: AccountId) -> Vec<AccountId> {
         let served = self.release(id);
         if let Some(account) = self.accounts.remove(&id) {
-            self.buffers_kept -= account.keeps_buffer;
-            self.answers_used -= account.answers_held;
+            self.buffers_kept -= account.kept_buffer_bytes;
+            self.responses_used -= account.responses_held;
         }
         served
     }
@@ -247,8 +247,8 @@ impl Budget {
             requests.queue.retain(|waiting| *waiting != id);
         }
         account.granted = 0;
-        account.at_work = false;
-        account.mark = None;
+        account.is_processing = false;
+        account.window_start = None;
         self.serve_queue(lane)
     }
 
@@ -264,7 +264,7 @@ impl Budget {
             if let Some(account) = self.accounts.get_mut(&id) {
                 account.wanted = None;
                 account.granted = bytes;
-                account.mark = None;
+                account.window_start = None;
             }
             served.push(id);
         }
@@ -272,58 +272,58 @@ impl Budget {
     }
 
     /// Its request is complete, and what it waits for from now on is not its peer.
-    pub(crate) fn at_work(&mut self, id: AccountId) {
+    pub(crate) fn mark_processing(&mut self, id: AccountId) {
         if let Some(account) = self.accounts.get_mut(&id) {
-            account.at_work = true;
+            account.is_processing = true;
         }
     }
 
     /// Whether a connection may keep a buffer of `bytes` for its next request.
     pub(crate) fn keep_buffer(&mut self, id: AccountId, bytes: usize) -> bool {
         let Some(account) = self.accounts.get_mut(&id) else { return false };
-        let others = self.buffers_kept - account.keeps_buffer;
-        let keeps = others.saturating_add(bytes) <= self.room.kept_buffers;
-        account.keeps_buffer = if keeps { bytes } else { 0 };
-        self.buffers_kept = others + account.keeps_buffer;
+        let others = self.buffers_kept - account.kept_buffer_bytes;
+        let keeps = others.saturating_add(bytes) <= self.limits.kept_buffers;
+        account.kept_buffer_bytes = if keeps { bytes } else { 0 };
+        self.buffers_kept = others + account.kept_buffer_bytes;
         keeps
     }
 
     pub(crate) fn used(&self) -> usize {
         let requests = [&self.usual, &self.large].map(|lane| lane.pool_used + lane.reserve_used);
-        requests.iter().sum::<usize>() + self.answers_used
+        requests.iter().sum::<usize>() + self.responses_used
     }
 
-    pub(crate) fn answers_are_full(&self) -> bool {
-        self.answers_used >= self.room.answers
+    pub(crate) fn is_response_memory_full(&self) -> bool {
+        self.responses_used >= self.limits.responses
     }
 
-    /// An answer of this connection is in memory; it leaves with [`answered`](Self::answered).
+    /// An answer of this connection is in memory; it leaves with [`release_response`](Self::answered).
     pub(crate) fn reserve_response(&mut self, id: AccountId, bytes: usize) {
         if let Some(account) = self.accounts.get_mut(&id) {
-            account.answers_held += bytes;
-            self.answers_used += bytes;
+            account.responses_held += bytes;
+            self.responses_used += bytes;
         }
     }
 
-    pub(crate) fn answered(&mut self, id: AccountId, bytes: usize) {
+    pub(crate) fn release_response(&mut self, id: AccountId, bytes: usize) {
         if let Some(account) = self.accounts.get_mut(&id) {
-            account.answers_held -= bytes;
-            self.answers_used -= bytes;
-            account.mark = None;
+            account.responses_held -= bytes;
+            self.responses_used -= bytes;
+            account.window_start = None;
         }
     }
 
-    pub(crate) fn wait_to_be_answered(&mut self) {
-        self.unanswered += 1;
+    pub(crate) fn add_response_waiter(&mut self) {
+        self.response_waiters += 1;
     }
 
-    pub(crate) fn may_be_answered(&mut self) {
-        self.unanswered -= 1;
+    pub(crate) fn remove_response_waiter(&mut self) {
+        self.response_waiters -= 1;
     }
 
     /// Whether somebody waits for room.
-    pub(crate) fn is_short(&self) -> bool {
-        !self.usual.queue.is_empty() || !self.large.queue.is_empty() || self.unanswered > 0
+    pub(crate) fn has_waiters(&self) -> bool {
+        !self.usual.queue.is_empty() || !self.large.queue.is_empty() || self.response_waiters > 0
     }
 
     /// Who is too slow while others wait: their connections end.
@@ -332,22 +332,25 @@ impl Budget {
         let mut slow = Vec::new();
         for (id, account) in &mut self.accounts {
             let others_wait = if account.lane == Lane::Usual { usual } else { large };
-            let receives = account.pool_held + account.reserve_held > 0 && !account.at_work && account.wanted.is_none();
+            let receives =
+                account.pool_held + account.reserve_held > 0 && !account.is_processing && account.wanted.is_none();
             let moved = account.activity.moved_bytes();
             let left = if others_wait && receives {
                 let (needed, before) = account.needed;
                 (needed as u64).saturating_sub(moved - before)
-            } else if self.unanswered > 0 && account.answers_held > 0 {
-                account.answers_held as u64
+            } else if self.response_waiters > 0 && account.responses_held > 0 {
+                account.responses_held as u64
             } else {
-                account.mark = None;
+                account.window_start = None;
                 continue;
             };
-            match account.mark {
-                Some((_, since)) if now.saturating_sub(since) < MEASURED_OVER => {}
+            match account.window_start {
+                Some((_, since)) if now.saturating_sub(since) < RATE_WINDOW => {}
                 // A request that is complete moves nothing: it waits, and may wait for long.
-                Some((before, _)) if left >= (moved - before) * DONE_WITHIN / MEASURED_OVER.as_secs() => slow.push(*id),
-                _ => account.mark = Some((moved, now)),
+                Some((before, _)) if left >= (moved - before) * COMPLETION_SECONDS_MAX / RATE_WINDOW.as_secs() => {
+                    slow.push(*id);
+                }
+                _ => account.window_start = Some((moved, now)),
             }
         }
         slow
@@ -365,9 +368,9 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn small_room() -> MemoryLimits {
+    fn small_limits() -> MemoryLimits {
         let requests = RequestLimits { pool: MIB, reserve: MIB };
-        MemoryLimits { usual: requests, large: requests, kept_buffers: 2 * MIB, answers: MIB }
+        MemoryLimits { usual: requests, large: requests, kept_buffers: 2 * MIB, responses: MIB }
     }
 
     /// Takes room for all of a request; false if it must wait.
@@ -381,14 +384,14 @@ mod tests {
     }
 
     fn within(requests: &Requests) -> bool {
-        requests.pool_used <= requests.room.pool && requests.reserve_used <= requests.room.reserve
+        requests.pool_used <= requests.limits.pool && requests.reserve_used <= requests.limits.reserve
     }
 
     #[test]
     fn the_largest_request_fits_whatever_the_limit() {
         for queued_max in [16 * MIB, LARGEST, 128 * MIB, 400 * MIB] {
-            let room @ MemoryLimits { usual, large, .. } = MemoryLimits::of(queued_max, LARGEST);
-            let mut budget = Budget::new(room);
+            let limits @ MemoryLimits { usual, large, .. } = MemoryLimits::of(queued_max, LARGEST);
+            let mut budget = Budget::new(limits);
             let id = budget.enter(Activity::default());
             assert!(send(&mut budget, id, LARGEST));
             assert!(usual.reserve >= LARGE_BYTES);
@@ -449,12 +452,12 @@ mod tests {
         }
         let used = |requests: &Requests| requests.pool_used + requests.reserve_used;
         assert_eq!((used(&budget.usual), used(&budget.large)), (0, 0));
-        assert!(!budget.is_short());
+        assert!(!budget.has_waiters());
     }
 
     #[test]
     fn nobody_waits_for_larger_requests() {
-        let mut budget = Budget::new(small_room());
+        let mut budget = Budget::new(small_limits());
         let holders: Vec<AccountId> = (0..3).map(|_| budget.enter(Activity::default())).collect();
         assert!(send(&mut budget, holders[0], MIB + 1));
         assert!(!send(&mut budget, holders[1], 2 * MIB));
@@ -463,7 +466,7 @@ mod tests {
 
     #[test]
     fn who_stands_still_while_others_wait_loses_its_connection() {
-        let mut budget = Budget::new(small_room());
+        let mut budget = Budget::new(small_limits());
         let stalled: Vec<AccountId> = (0..2).map(|_| budget.enter(Activity::default())).collect();
         let honest = budget.enter(Activity::default());
         assert!(send(&mut budget, stalled[0], MIB));
@@ -479,13 +482,13 @@ mod tests {
 
     #[test]
     fn a_peer_that_is_fast_enough_and_a_request_at_work_are_left_alone() {
-        let mut budget = Budget::new(small_room());
+        let mut budget = Budget::new(small_limits());
         let moving = Activity::default();
         let (moving_id, working_id) = (budget.enter(moving.clone()), budget.enter(Activity::default()));
         let waiting_id = budget.enter(Activity::default());
         assert!(send(&mut budget, moving_id, MIB));
         assert!(send(&mut budget, working_id, MIB));
-        budget.at_work(working_id);
+        budget.mark_processing(working_id);
         assert_eq!(budget.take(waiting_id, MIB), None);
         for second in 0..8 {
             assert!(budget.expire(seconds(second)).is_empty());
@@ -498,24 +501,24 @@ mod tests {
 
     #[test]
     fn time_counts_only_while_somebody_waits() {
-        let mut budget = Budget::new(small_room());
+        let mut budget = Budget::new(small_limits());
         let slow = budget.enter(Activity::default());
         budget.take(slow, MIB).unwrap();
         for second in 0..100 {
             assert!(budget.expire(seconds(second)).is_empty());
         }
         budget.reserve_response(slow, 2 * MIB);
-        assert!(budget.answers_are_full());
-        budget.wait_to_be_answered();
+        assert!(budget.is_response_memory_full());
+        budget.add_response_waiter();
         assert!(budget.expire(seconds(100)).is_empty());
         assert_eq!(budget.expire(seconds(105)), [slow]);
-        budget.answered(slow, 2 * MIB);
-        assert!(!budget.answers_are_full());
+        budget.release_response(slow, 2 * MIB);
+        assert!(!budget.is_response_memory_full());
     }
 
     #[test]
     fn buffers_are_kept_while_there_is_room_for_them() {
-        let mut budget = Budget::new(small_room());
+        let mut budget = Budget::new(small_limits());
         let accounts: Vec<AccountId> = (0..3).map(|_| budget.enter(Activity::default())).collect();
         assert!(budget.keep_buffer(accounts[0], MIB));
         assert!(budget.keep_buffer(accounts[1], MIB));

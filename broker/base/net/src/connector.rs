@@ -14,7 +14,7 @@ use crate::tls::HANDSHAKE_TIMEOUT;
 use crate::{ConnectionSetup, PeerStream, ticket, token};
 
 /// Maximum size of an answer during SASL: the default of `sasl.server.max.receive.size`.
-const SASL_ANSWER_BYTES_MAX: usize = 512 * 1024;
+const SASL_RESPONSE_BYTES_MAX: usize = 512 * 1024;
 /// The part of a SASL session's lifetime in which a connection is used, as in Kafka's clients.
 const USABLE_LIFETIME: f64 = 0.85;
 
@@ -120,8 +120,8 @@ impl Connector {
         }
         loop {
             stream.send(&frame).await?;
-            let answer = stream.receive(SASL_ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-            match exchange.receive(answer).map_err(denied)? {
+            let response = stream.receive(SASL_RESPONSE_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            match exchange.receive(response).map_err(denied)? {
                 ClientStep::Send(next) => frame = next,
                 ClientStep::Done { lifetime } => {
                     stream.usable_until = lifetime.and_then(|time| began.checked_add(time.mul_f64(USABLE_LIFETIME)));

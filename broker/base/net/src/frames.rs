@@ -85,7 +85,7 @@ impl FrameReader {
             if let Some(size) = announced
                 && self.received() >= LENGTH_BYTES + size
             {
-                return Ok(Some(self.cut(size)));
+                return Ok(Some(self.split_frame(size)));
             }
             self.readable().await?;
             let read = match announced {
@@ -105,7 +105,7 @@ impl FrameReader {
 
     /// Takes the empty frame that [`next`](Self::next) has refused, if that was the reason.
     pub fn take_empty(&mut self) -> Option<Frame> {
-        (self.large.is_empty() && self.buffer.starts_with(&[0; LENGTH_BYTES])).then(|| self.cut(0))
+        (self.large.is_empty() && self.buffer.starts_with(&[0; LENGTH_BYTES])).then(|| self.split_frame(0))
     }
 
     /// Waits for bytes, or for the end of the stream. Who has been quiet for a while waits without a buffer.
@@ -145,8 +145,9 @@ impl FrameReader {
                 let ahead = step.max(self.large.len()).min(remaining);
                 self.large.reserve_exact(ahead);
             }
-            let room = self.large.capacity() - self.large.len();
-            tls::read(self.tls.as_ref(), &mut self.socket, &mut (&mut self.large).limit(step.min(room))).await?
+            let spare_capacity = self.large.capacity() - self.large.len();
+            tls::read(self.tls.as_ref(), &mut self.socket, &mut (&mut self.large).limit(step.min(spare_capacity)))
+                .await?
         } else {
             self.buffer.reserve(step);
             // The beginning of the next frame may come along.
@@ -163,7 +164,7 @@ impl FrameReader {
     }
 
     /// Hands a complete frame on.
-    fn cut(&mut self, size: usize) -> Frame {
+    fn split_frame(&mut self, size: usize) -> Frame {
         let held = (LENGTH_BYTES + size > FREE_BYTES).then(|| Held::new(&self.account));
         self.allowance = 0;
         if !self.large.is_empty() {
@@ -305,7 +306,7 @@ mod tests {
     #[tokio::test]
     async fn a_frame_that_stands_still_loses_its_room_to_one_that_waits() {
         let requests = RequestLimits { pool: MIB, reserve: MIB };
-        let memory = Memory::new(MemoryLimits { usual: requests, large: requests, kept_buffers: 0, answers: MIB });
+        let memory = Memory::new(MemoryLimits { usual: requests, large: requests, kept_buffers: 0, responses: MIB });
         let mut stalled = Vec::new();
         for _ in 0..2 {
             let (peer, mut accepted) = connect(&memory).await;
@@ -332,7 +333,7 @@ mod tests {
                 drop((frames, sender, account));
             }
         };
-        while !memory.is_short() {
+        while !memory.has_waiters() {
             assert!(waits(&mut honest.frames).await);
             tokio::task::yield_now().await;
         }

@@ -17,7 +17,7 @@ const RESPONSE_BYTES_MAX: u64 = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a login waits for a fetch. It is longer than the default pause between two fetches.
 const WAIT_MAX: Duration = Duration::from_secs(15);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum logins that wait at once. Any client can send an unknown key id, so further logins are rejected immediately.
 static WAITING: Semaphore = Semaphore::const_new(256);
 
@@ -47,7 +47,7 @@ pub async fn await_keys(server: &Server) {
     let wanted = jwks.wanted_fetch();
     let fetched = async {
         while !jwks.has_fetched(wanted) {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     // After the timeout the token is checked with the old keys.

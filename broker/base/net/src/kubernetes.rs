@@ -88,18 +88,18 @@ impl Api {
 
     /// Reads an object or a list.
     pub fn get(&self, path: &str) -> Result<Value, Error> {
-        self.answer(self.authorized(self.agent.get(self.url(path)))?.call())
+        self.read_response(self.authorized(self.agent.get(self.url(path)))?.call())
     }
 
     /// Creates an object.
     pub fn post(&self, path: &str, body: &Value) -> Result<Value, Error> {
-        self.answer(self.authorized(self.agent.post(self.url(path)))?.content_type(JSON).send(body.to_string()))
+        self.read_response(self.authorized(self.agent.post(self.url(path)))?.content_type(JSON).send(body.to_string()))
     }
 
     /// Deletes an object, with these `DeleteOptions`.
     pub fn delete(&self, path: &str, options: &Value) -> Result<Value, Error> {
         let request = self.authorized(self.agent.delete(self.url(path)))?.force_send_body();
-        self.answer(request.content_type(JSON).send(options.to_string()))
+        self.read_response(request.content_type(JSON).send(options.to_string()))
     }
 
     /// Always puts a slash after the port, so that no path can name another host.
@@ -113,7 +113,7 @@ impl Api {
         Ok(request.header("Authorization", format!("Bearer {token}")).header("Accept", JSON))
     }
 
-    fn answer(&self, response: Result<Response<Body>, ureq::Error>) -> Result<Value, Error> {
+    fn read_response(&self, response: Result<Response<Body>, ureq::Error>) -> Result<Value, Error> {
         let failed = |error: ureq::Error| Error {
             status: None,
             message: format!("no response from the Kubernetes API at {}: {error}", self.origin),
@@ -121,7 +121,7 @@ impl Api {
         let mut response = response.map_err(failed)?;
         let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec();
         if !response.status().is_success() {
-            return Err(Error::of_refusal(response.status(), &body.unwrap_or_default()));
+            return Err(Error::from_response(response.status(), &body.unwrap_or_default()));
         }
         serde_json::from_slice(&body.map_err(failed)?).map_err(|_| Error {
             status: Some(response.status().as_u16()),
@@ -132,7 +132,7 @@ impl Api {
 
 impl Error {
     /// Takes the message of the `Status` object in `body`, as one line.
-    fn of_refusal(status: StatusCode, body: &[u8]) -> Self {
+    fn from_response(status: StatusCode, body: &[u8]) -> Self {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         let message = body["message"].as_str().or(status.canonical_reason()).unwrap_or_default();
         let message = message.chars().take(MESSAGE_CHARS_MAX).map(|char| if char.is_control() { ' ' } else { char });
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_refusal_has_only_the_message_of_the_server() {
-        let message = |body: &str| Error::of_refusal(StatusCode::FORBIDDEN, body.as_bytes()).message;
+        let message = |body: &str| Error::from_response(StatusCode::FORBIDDEN, body.as_bytes()).message;
         assert_eq!(message(r#"{"message":"two\nlines","data":"other"}"#), "two lines");
         assert_eq!(message("<html>"), "Forbidden");
         assert_eq!(message("[1]"), "Forbidden");

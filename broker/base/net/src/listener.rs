@@ -109,14 +109,14 @@ impl Accepted {
 /// A connection on its way to another runtime.
 #[derive(Debug)]
 pub struct HandedOver {
-    stream: OfNoRuntime,
+    stream: DetachedStream,
     tls: Option<Session>,
     received: BytesMut,
     peer: SocketAddr,
 }
 
 #[derive(Debug)]
-enum OfNoRuntime {
+enum DetachedStream {
     Machine(std::net::TcpStream),
     /// It has never left its runtime.
     Simulated(Connected),
@@ -129,8 +129,8 @@ impl HandedOver {
     /// The reactor does not take it.
     pub fn accept(self) -> io::Result<Incoming> {
         let stream = match self.stream {
-            OfNoRuntime::Machine(stream) => Connected::Machine(TcpStream::from_std(stream)?),
-            OfNoRuntime::Simulated(stream) => stream,
+            DetachedStream::Machine(stream) => Connected::Machine(TcpStream::from_std(stream)?),
+            DetachedStream::Simulated(stream) => stream,
         };
         Ok(Incoming { stream, tls: self.tls, received: self.received, peer: self.peer })
     }
@@ -163,8 +163,8 @@ impl Incoming {
     /// The reactor does not let it go.
     pub fn hand_over(self) -> io::Result<HandedOver> {
         let stream = match self.stream {
-            Connected::Machine(stream) => OfNoRuntime::Machine(stream.into_std()?),
-            stream @ Connected::Simulated(_) => OfNoRuntime::Simulated(stream),
+            Connected::Machine(stream) => DetachedStream::Machine(stream.into_std()?),
+            stream @ Connected::Simulated(_) => DetachedStream::Simulated(stream),
         };
         Ok(HandedOver { stream, tls: self.tls, received: self.received, peer: self.peer })
     }

@@ -17,15 +17,15 @@ use crate::Activity;
 use crate::budget::{AccountId, Budget, FREE_BYTES, MemoryLimits};
 
 /// How often it is looked for peers that stand still, while somebody waits.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What all connections of a process share.
 #[derive(Debug)]
 pub struct Memory {
     shared: Mutex<Shared>,
-    answers_full: AtomicBool,
-    short: Notify,
-    answers_have_room: Notify,
+    response_memory_full: AtomicBool,
+    waiter_added: Notify,
+    response_memory_freed: Notify,
 }
 
 #[derive(Debug)]
@@ -56,13 +56,13 @@ pub type EndReceiver = oneshot::Receiver<Ended>;
 
 impl Memory {
     /// Memory with this much room.
-    pub fn new(room: MemoryLimits) -> Arc<Self> {
-        let shared = Shared { budget: Budget::new(room), waiting: BTreeMap::new(), ends: BTreeMap::new() };
+    pub fn new(limits: MemoryLimits) -> Arc<Self> {
+        let shared = Shared { budget: Budget::new(limits), waiting: BTreeMap::new(), ends: BTreeMap::new() };
         Arc::new(Self {
             shared: Mutex::new(shared),
-            answers_full: AtomicBool::new(false),
-            short: Notify::new(),
-            answers_have_room: Notify::new(),
+            response_memory_full: AtomicBool::new(false),
+            waiter_added: Notify::new(),
+            response_memory_freed: Notify::new(),
         })
     }
 
@@ -94,11 +94,11 @@ impl Memory {
     pub async fn watch(&self) {
         let started = Instant::now();
         loop {
-            self.short.notified().await;
+            self.waiter_added.notified().await;
             loop {
-                tokio::time::sleep(CHECK_EVERY).await;
+                tokio::time::sleep(STALL_CHECK_INTERVAL).await;
                 self.expire(started.elapsed());
-                if !self.is_short() {
+                if !self.has_waiters() {
                     break;
                 }
             }
@@ -113,20 +113,20 @@ impl Memory {
     }
 
     /// Whether somebody waits for room.
-    pub(crate) fn is_short(&self) -> bool {
-        self.shared.lock().budget.is_short()
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.shared.lock().budget.has_waiters()
     }
 
     fn change(&self, change: impl FnOnce(&mut Budget) -> Vec<AccountId>) {
         let mut shared = self.shared.lock();
         let served = change(&mut shared.budget);
         let wakers: Vec<Waker> = served.into_iter().filter_map(|id| shared.waiting.remove(&id)).collect();
-        let full = shared.budget.answers_are_full();
-        let was_full = self.answers_full.swap(full, Ordering::Relaxed);
+        let full = shared.budget.is_response_memory_full();
+        let was_full = self.response_memory_full.swap(full, Ordering::Relaxed);
         drop(shared);
         wakers.into_iter().for_each(Waker::wake);
         if was_full && !full {
-            self.answers_have_room.notify_waiters();
+            self.response_memory_freed.notify_waiters();
         }
     }
 }
@@ -152,7 +152,7 @@ impl MemoryAccount {
         }
         shared.waiting.insert(self.id, task.waker().clone());
         drop(shared);
-        self.memory.short.notify_one();
+        self.memory.waiter_added.notify_one();
         Poll::Pending
     }
 
@@ -174,7 +174,7 @@ impl MemoryAccount {
 
     /// Whether the answers that clients have not taken leave room for another.
     pub fn has_response_memory(&self) -> bool {
-        !self.memory.answers_full.load(Ordering::Relaxed)
+        !self.memory.response_memory_full.load(Ordering::Relaxed)
     }
 
     /// Waits until the answers that clients have not taken leave room for another. Cancel-safe.
@@ -182,10 +182,10 @@ impl MemoryAccount {
         if self.has_response_memory() {
             return;
         }
-        let _waiting = Unanswered::new(&self.memory);
-        self.memory.short.notify_one();
+        let _waiting = ResponseWaiter::new(&self.memory);
+        self.memory.waiter_added.notify_one();
         loop {
-            let mut notified = std::pin::pin!(self.memory.answers_have_room.notified());
+            let mut notified = std::pin::pin!(self.memory.response_memory_freed.notified());
             notified.as_mut().enable();
             if self.has_response_memory() {
                 return;
@@ -216,8 +216,8 @@ impl Held {
     }
 
     /// The request is at work: that it takes long is not its peer's doing, so it is never ended for standing still.
-    pub fn at_work(&self) {
-        self.account.memory.shared.lock().budget.at_work(self.account.id);
+    pub fn mark_processing(&self) {
+        self.account.memory.shared.lock().budget.mark_processing(self.account.id);
     }
 }
 
@@ -237,23 +237,23 @@ pub struct ResponseReservation {
 impl Drop for ResponseReservation {
     fn drop(&mut self) {
         self.account.memory.change(|budget| {
-            budget.answered(self.account.id, self.bytes);
+            budget.release_response(self.account.id, self.bytes);
             Vec::new()
         });
     }
 }
 
-struct Unanswered<'a>(&'a Memory);
+struct ResponseWaiter<'a>(&'a Memory);
 
-impl<'a> Unanswered<'a> {
+impl<'a> ResponseWaiter<'a> {
     fn new(memory: &'a Memory) -> Self {
-        memory.shared.lock().budget.wait_to_be_answered();
+        memory.shared.lock().budget.add_response_waiter();
         Self(memory)
     }
 }
 
-impl Drop for Unanswered<'_> {
+impl Drop for ResponseWaiter<'_> {
     fn drop(&mut self) {
-        self.0.shared.lock().budget.may_be_answered();
+        self.0.shared.lock().budget.remove_response_waiter();
     }
 }

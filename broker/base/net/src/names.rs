@@ -18,7 +18,7 @@ use crate::hosts;
 use crate::socket::{Later, simulated};
 
 /// How long a connection waits for a look-up if addresses of the host are known.
-const PATIENCE: Duration = Duration::from_millis(100);
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The addresses of a host, in the order in which they are tried.
 pub fn look_up(host: &str) -> Later<'static, Vec<IpAddr>> {
@@ -39,7 +39,7 @@ struct Name {
     addresses: Vec<IpAddr>,
     /// Why the last look-up failed.
     failure: String,
-    is_looked_up: bool,
+    is_lookup_running: bool,
 }
 
 impl Names {
@@ -50,13 +50,13 @@ impl Names {
         look_up: impl FnOnce(&str) -> Later<'static, Vec<IpAddr>>,
     ) -> io::Result<Vec<IpAddr>> {
         let name = self.0.lock().entry(host.to_owned()).or_default().clone();
-        if name.send_if_modified(|name| !std::mem::replace(&mut name.is_looked_up, true)) {
-            let (answer, running) = (look_up(host), Running(name.clone()));
-            tokio::spawn(async move { running.end(answer.await) });
+        if name.send_if_modified(|name| !std::mem::replace(&mut name.is_lookup_running, true)) {
+            let (lookup, running) = (look_up(host), RunningLookup(name.clone()));
+            tokio::spawn(async move { running.end(lookup.await) });
         }
 
-        let patience = if name.borrow().addresses.is_empty() { Duration::MAX } else { PATIENCE };
-        _ = timeout(patience, name.subscribe().wait_for(|name| !name.is_looked_up)).await;
+        let wait_max = if name.borrow().addresses.is_empty() { Duration::MAX } else { REFRESH_TIMEOUT };
+        _ = timeout(wait_max, name.subscribe().wait_for(|name| !name.is_lookup_running)).await;
 
         let name = name.borrow();
         if name.addresses.is_empty() { Err(io::Error::other(name.failure.clone())) } else { Ok(name.addresses.clone()) }
@@ -64,20 +64,20 @@ impl Names {
 }
 
 /// A look-up that is under way. It also ends if its runtime stops.
-struct Running(watch::Sender<Name>);
+struct RunningLookup(watch::Sender<Name>);
 
-impl Running {
-    fn end(self, answer: io::Result<Vec<IpAddr>>) {
-        self.0.send_modify(|name| match answer {
+impl RunningLookup {
+    fn end(self, result: io::Result<Vec<IpAddr>>) {
+        self.0.send_modify(|name| match result {
             Ok(addresses) => name.addresses = addresses,
             Err(error) => name.failure = error.to_string(),
         });
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningLookup {
     fn drop(&mut self) {
-        self.0.send_modify(|name| name.is_looked_up = false);
+        self.0.send_modify(|name| name.is_lookup_running = false);
     }
 }
 
@@ -93,10 +93,10 @@ mod tests {
     const NEW: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
 
     /// Asks for a host whose name server answers, or fails, after `seconds`.
-    async fn ask(names: &Names, seconds: u64, answer: Option<IpAddr>) -> Result<Vec<IpAddr>, String> {
+    async fn resolve(names: &Names, seconds: u64, result: Option<IpAddr>) -> Result<Vec<IpAddr>, String> {
         let server = async move {
             sleep(Duration::from_secs(seconds)).await;
-            answer.map(|address| vec![address]).ok_or_else(|| io::Error::other("no name server"))
+            result.map(|address| vec![address]).ok_or_else(|| io::Error::other("no name server"))
         };
         names.addresses("kafka1", |_| Box::pin(server)).await.map_err(|error| error.to_string())
     }
@@ -104,27 +104,27 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_first_look_up_may_take_any_time() {
         let names = Names::default();
-        assert_eq!(ask(&names, 40, None).await, Err("no name server".to_owned()));
-        assert_eq!(ask(&names, 40, Some(OLD)).await, Ok(vec![OLD]));
+        assert_eq!(resolve(&names, 40, None).await, Err("no name server".to_owned()));
+        assert_eq!(resolve(&names, 40, Some(OLD)).await, Ok(vec![OLD]));
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_last_answer_counts_while_the_name_server_is_slow_or_down() {
         let (names, start) = (Names::default(), Instant::now());
-        assert_eq!(ask(&names, 0, Some(OLD)).await, Ok(vec![OLD]));
-        assert_eq!(ask(&names, 0, None).await, Ok(vec![OLD]));
-        assert_eq!(ask(&names, 5, Some(NEW)).await, Ok(vec![OLD]));
-        assert_eq!(start.elapsed(), PATIENCE);
+        assert_eq!(resolve(&names, 0, Some(OLD)).await, Ok(vec![OLD]));
+        assert_eq!(resolve(&names, 0, None).await, Ok(vec![OLD]));
+        assert_eq!(resolve(&names, 5, Some(NEW)).await, Ok(vec![OLD]));
+        assert_eq!(start.elapsed(), REFRESH_TIMEOUT);
 
         sleep(Duration::from_secs(5)).await;
-        assert_eq!(ask(&names, 0, None).await, Ok(vec![NEW]), "the slow answer has come");
-        assert_eq!(ask(&names, 0, Some(OLD)).await, Ok(vec![OLD]), "a prompt answer counts at once");
+        assert_eq!(resolve(&names, 0, None).await, Ok(vec![NEW]), "the slow answer has come");
+        assert_eq!(resolve(&names, 0, Some(OLD)).await, Ok(vec![OLD]), "a prompt answer counts at once");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_look_up_outlives_the_connection_that_began_it() {
         let names = Names::default();
-        assert!(timeout(Duration::from_secs(1), ask(&names, 2, Some(OLD))).await.is_err());
-        assert_eq!(ask(&names, 0, Some(NEW)).await, Ok(vec![OLD]), "no second look-up began");
+        assert!(timeout(Duration::from_secs(1), resolve(&names, 2, Some(OLD))).await.is_err());
+        assert_eq!(resolve(&names, 0, Some(NEW)).await, Ok(vec![OLD]), "no second look-up began");
     }
 }

@@ -15,7 +15,7 @@ use milena_tls::Tls;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
-use crate::attempts::first_accepting;
+use crate::attempts::connect_to_first;
 use crate::listener::Incoming;
 use crate::names::look_up;
 use crate::socket::Socket;
@@ -62,7 +62,7 @@ impl PeerStream {
         receive_buffer_bytes: Option<u32>,
     ) -> io::Result<Self> {
         let connect = |address| Socket::connect(address, port, receive_buffer_bytes);
-        first_accepting((host, port), addresses, timeout, connect).await.map(Self::new)
+        connect_to_first((host, port), addresses, timeout, connect).await.map(Self::new)
     }
 
     fn new(socket: Socket) -> Self {
@@ -107,7 +107,7 @@ impl PeerStream {
             match timeout(silence, self.receive(max_bytes)).await {
                 Ok(received) => match received?.ok_or(io::ErrorKind::UnexpectedEof)? {
                     report if report.is_empty() => {}
-                    answer => return Ok(answer),
+                    response => return Ok(response),
                 },
                 Err(_) if self.received.len() > before => {}
                 Err(_) => return Err(io::ErrorKind::TimedOut.into()),

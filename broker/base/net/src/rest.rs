@@ -70,14 +70,14 @@ impl Rest {
     /// Returns the answer with its whole body.
     ///
     /// # Errors
-    /// There is no complete answer, or its body reaches `answer_bytes_max`.
+    /// There is no complete answer, or its body reaches `response_bytes_max`.
     pub fn send(
         &self,
         method: &str,
         url: &str,
         authorization: Option<&str>,
         body: Option<&str>,
-        answer_bytes_max: u64,
+        response_bytes_max: u64,
     ) -> Result<Response<Vec<u8>>, String> {
         let own_type = Some(self.content_type).filter(|it| it.ends_with("+json"));
         let accepted = own_type.map(|it| format!("{it}, ")).unwrap_or_default() + "application/json";
@@ -93,7 +93,7 @@ impl Rest {
             None => request.body(()).map(|it| self.run(it)),
         };
         let (head, mut body) = sent.map_err(|error| error.to_string())?.map_err(explained)?.into_parts();
-        let body = body.with_config().limit(answer_bytes_max).read_to_vec().map_err(explained)?;
+        let body = body.with_config().limit(response_bytes_max).read_to_vec().map_err(explained)?;
         Ok(Response::from_parts(head, body))
     }
 

@@ -47,7 +47,7 @@ impl Sender {
     }
 
     /// Bytes that went out from our memory, and bytes that the kernel took from the page cache itself.
-    pub fn bytes_by_road(&self) -> (u64, u64) {
+    pub fn bytes_by_method(&self) -> (u64, u64) {
         (self.bytes_copied, self.bytes_sent_by_kernel)
     }
 
@@ -184,16 +184,16 @@ impl Drop for Sender {
 fn take_into(chunks: &mut VecDeque<Chunk>, buffer: &mut [u8]) -> io::Result<usize> {
     let mut filled = 0;
     while let Some(chunk) = chunks.front_mut() {
-        let room = &mut buffer[filled..];
+        let unfilled = &mut buffer[filled..];
         let (step, left) = match chunk {
             Chunk::Bytes(bytes) => {
-                let step = bytes.len().min(room.len());
-                bytes.copy_to_slice(&mut room[..step]);
+                let step = bytes.len().min(unfilled.len());
+                bytes.copy_to_slice(&mut unfilled[..step]);
                 (step, bytes.len())
             }
             Chunk::File(range) => {
-                let step = range.len.min(room.len());
-                range.source.read_exact_at(&mut room[..step], range.position)?;
+                let step = range.len.min(unfilled.len());
+                range.source.read_exact_at(&mut unfilled[..step], range.position)?;
                 range.position += step as u64;
                 range.len -= step;
                 (step, range.len)
@@ -281,14 +281,14 @@ mod tests {
         ];
         let sending = async {
             sender.send(chunks).await.unwrap();
-            let roads = sender.bytes_by_road();
+            let bytes_by_method = sender.bytes_by_method();
             drop(sender);
-            roads
+            bytes_by_method
         };
         let mut received = Vec::new();
-        let (roads, _) = tokio::join!(sending, peer.read_to_end(&mut received));
+        let (bytes_by_method, _) = tokio::join!(sending, peer.read_to_end(&mut received));
         assert_eq!(received, [b"head", &content[10..], b"tail"].concat());
-        (received, roads)
+        (received, bytes_by_method)
     }
 
     #[tokio::test]

@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 /// How long the machine of another node may acknowledge nothing.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Between two questions to one that is silent.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A future that a simulated network answers with.
 pub type Later<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
@@ -124,7 +124,7 @@ impl Socket {
         if let Self::Machine(socket) = self {
             // As above.
             let _ = sockopt::set_tcp_keepidle(socket, SILENCE_MAX / 2);
-            let _ = sockopt::set_tcp_keepintvl(socket, ASK_AGAIN);
+            let _ = sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL);
             crate::platform::limit_silence(socket.as_fd(), SILENCE_MAX);
         }
     }

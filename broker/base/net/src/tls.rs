@@ -159,14 +159,14 @@ impl State {
         task: &mut Context<'_>,
         buffer: &mut impl BufMut,
     ) -> Poll<io::Result<usize>> {
-        let room = buffer.chunk_mut().len();
+        let capacity = buffer.chunk_mut().len();
         let mut filled = 0;
-        while filled < room {
+        while filled < capacity {
             let mut reader = self.connection.reader();
             match reader.fill_buf() {
                 Ok([]) => break,
                 Ok(plain) => {
-                    let taken = plain.len().min(room - filled);
+                    let taken = plain.len().min(capacity - filled);
                     buffer.put_slice(&plain[..taken]);
                     reader.consume(taken);
                     filled += taken;
@@ -174,7 +174,7 @@ impl State {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Poll::Ready(Err(error)),
                 Err(_) if !self.received.is_empty() => self.decrypt()?,
                 Err(_) => {
-                    if filled > 0 || ready!(self.poll_receive(socket, task, room))? == 0 {
+                    if filled > 0 || ready!(self.poll_receive(socket, task, capacity))? == 0 {
                         break;
                     }
                 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::identity_provider::{fetch, now_ms};
 
 /// How often to check whether another connection's fetch has ended.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Fetches a token if one is due. The caller waits only if there is no valid token.
 pub(crate) async fn renew(provider: &Arc<Provider>) -> Result<(), Failure> {
@@ -24,7 +24,7 @@ pub(crate) async fn renew(provider: &Arc<Provider>) -> Result<(), Failure> {
                 return Ok(());
             }
             Need::Now => return start().await.unwrap_or_else(|error| Err(retriable(&error))),
-            Need::Wait => sleep(LOOK_AGAIN).await,
+            Need::Wait => sleep(POLL_INTERVAL).await,
             Need::Failed(failure) => return Err(failure),
         }
     }
@@ -34,9 +34,9 @@ pub(crate) async fn renew(provider: &Arc<Provider>) -> Result<(), Failure> {
 async fn fetch_token(provider: Arc<Provider>) -> Result<(), Failure> {
     let (began, mut pause) = (Instant::now(), provider.backoff);
     loop {
-        let asked = Arc::clone(&provider);
+        let task_provider = Arc::clone(&provider);
         let fetched = spawn_blocking(move || {
-            let fetched = fetch(&asked.endpoint, asked.request());
+            let fetched = fetch(&task_provider.endpoint, task_provider.request());
             fetched.map_err(|error| error.downcast_ref().cloned().unwrap_or_else(|| retriable(&error)))
         });
         let fetched = fetched.await.unwrap_or_else(|error| Err(retriable(&error)));

@@ -13,7 +13,7 @@ use super::http::{BytesMax, classified};
 use super::{Backend, Failure, StoreError};
 
 /// Maximum failures in one removal. A store that fails this often probably refuses all objects.
-pub(super) const REFUSALS_MAX: usize = 10;
+pub(super) const DELETE_FAILURES_MAX: usize = 10;
 
 /// A store that `object_store` has a client for.
 pub(super) trait Bucket: Send + Sync + Debug {
@@ -75,7 +75,7 @@ pub(super) fn checked<T: Bucket>(error: StoreError) -> StoreError {
 /// Removes each object with its own request. Continues after a missing or refused one, and returns the first refusal.
 pub(super) fn remove_each(names: &[String], remove: impl Fn(&str) -> Result<(), StoreError>) -> Result<(), StoreError> {
     let errors = names.iter().filter_map(|name| remove(name).err()).filter(|error| error.kind != Failure::NotFound);
-    errors.take(REFUSALS_MAX).reduce(|first, _| first).map_or(Ok(()), Err)
+    errors.take(DELETE_FAILURES_MAX).reduce(|first, _| first).map_or(Ok(()), Err)
 }
 
 /// Runs a request on this thread. Only the pauses between its attempts need a runtime.

@@ -340,8 +340,8 @@ mod tests {
     #[test]
     fn a_missing_token_is_no_missing_object() {
         let invalid = r#"{"access_token": "hidden\n", "expires_in": 9}"#;
-        for (answer, kind) in [((404, "hidden"), Failure::Denied), ((200, invalid), Failure::Other)] {
-            let (server, metadata) = (Mock::start(&[]), Mock::start(&[answer; 2]));
+        for (response, kind) in [((404, "hidden"), Failure::Denied), ((200, invalid), Failure::Other)] {
+            let (server, metadata) = (Mock::start(&[]), Mock::start(&[response; 2]));
             let store = with_metadata(&server, &metadata);
             for error in [store.get("a", 8).unwrap_err(), store.delete(&["a".to_owned()]).unwrap_err()] {
                 assert!(error.kind == kind && !error.message.contains("hidden"), "{error}");

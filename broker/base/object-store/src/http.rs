@@ -76,7 +76,7 @@ impl Http {
     pub(super) fn send(&self, request: &Request<()>, body: &[u8]) -> Result<Vec<u8>, StoreError> {
         let (start, mut outcome) = (Instant::now(), self.exchange(request.clone(), body));
         for _ in 0..RETRIES {
-            if outcome.as_ref().is_ok_and(|answer| !is_busy(answer.status())) || start.elapsed() > RETRY_TIMEOUT {
+            if outcome.as_ref().is_ok_and(|response| !is_busy(response.status())) || start.elapsed() > RETRY_TIMEOUT {
                 break;
             }
             std::thread::sleep(RETRY_PAUSE);
@@ -84,8 +84,8 @@ impl Http {
         }
 
         let (status, text) = match outcome {
-            Ok(answer) if answer.status().is_success() => return Ok(answer.into_body()),
-            Ok(answer) => (Some(answer.status()), String::from_utf8_lossy(answer.body()).into_owned()),
+            Ok(response) if response.status().is_success() => return Ok(response.into_body()),
+            Ok(response) => (Some(response.status()), String::from_utf8_lossy(response.body()).into_owned()),
             Err(error) => (None, format!("HTTP error: {error}")),
         };
         Err(classified(
@@ -170,8 +170,8 @@ impl HttpService for Http {
             let (head, body) = request.into_parts();
             let body = body.collect().await?.to_bytes();
             // Every request can be repeated: it reads, removes, or writes the same bytes to the same name.
-            let answer = self.exchange(Request::from_parts(head, ()), &body);
-            Ok(answer.map_err(|error| HttpError::new(HttpErrorKind::Request, error))?.map(HttpResponseBody::from))
+            let response = self.exchange(Request::from_parts(head, ()), &body);
+            Ok(response.map_err(|error| HttpError::new(HttpErrorKind::Request, error))?.map(HttpResponseBody::from))
         })
     }
 }

@@ -14,12 +14,12 @@ use object_store::client::HttpConnector;
 use object_store::path::Path;
 use ureq::http::Uri;
 
-use super::bucket::{Bucket, REFUSALS_MAX, explained, is_plain, plain_url, run, variable};
+use super::bucket::{Bucket, DELETE_FAILURES_MAX, explained, is_plain, plain_url, run, variable};
 use super::http::{Http, retries};
 use super::{DELETES_MAX, Failure, StoreError};
 
 /// The variables that describe a role.
-const OF_ROLES: [&str; 7] = [
+const ROLE_VARIABLES: [&str; 7] = [
     "AWS_ENDPOINT_URL_STS",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
     "AWS_ROLE_ARN",
@@ -66,14 +66,14 @@ impl S3Config {
     }
 
     /// The URL of one of Amazon's services in the region.
-    fn amazons(&self, service: &str) -> String {
+    fn aws_service_url(&self, service: &str) -> String {
         let region = self.region();
         format!("https://{service}.{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" })
     }
 
     /// The URL of the server. It contains the bucket, unless that is part of the path.
     fn url(&self) -> Result<Uri, StoreError> {
-        let url = self.endpoint.clone().unwrap_or_else(|| self.amazons("s3"));
+        let url = self.endpoint.clone().unwrap_or_else(|| self.aws_service_url("s3"));
         let url = if self.is_path_style { url } else { url.replacen("://", &format!("://{}.", self.bucket), 1) };
         plain_url(&url).filter(|_| is_plain(&self.bucket) && is_plain(self.region())).ok_or_else(|| {
             Failure::Other.because(
@@ -103,8 +103,9 @@ impl S3Config {
                  or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or rsm.config.instance.credentials.enable=true",
             ));
         }
-        let builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, self.amazons("sts"));
-        let role = OF_ROLES.iter().filter_map(|name| Some((name.to_lowercase().parse().ok()?, self.variable(name)?)));
+        let builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, self.aws_service_url("sts"));
+        let role =
+            ROLE_VARIABLES.iter().filter_map(|name| Some((name.to_lowercase().parse().ok()?, self.variable(name)?)));
         Ok(role.fold(builder, |builder, (key, value)| builder.with_config(key, value)))
     }
 }
@@ -141,8 +142,8 @@ impl S3 {
             .with_retry(retries())
             .with_http_connector(connector);
         // A bucket with Object Lock demands a checksum. Some other servers refuse one that they do not know.
-        let is_amazons = url.host().is_some_and(|host| host.trim_end_matches(".cn").ends_with(".amazonaws.com"));
-        let builder = if is_amazons { builder.with_checksum_algorithm(Checksum::CRC64NVME) } else { builder };
+        let is_aws = url.host().is_some_and(|host| host.trim_end_matches(".cn").ends_with(".amazonaws.com"));
+        let builder = if is_aws { builder.with_checksum_algorithm(Checksum::CRC64NVME) } else { builder };
         let builder = config.with_credentials(builder)?;
         let build = |builder: AmazonS3Builder| builder.build().map_err(|error| explained(&error));
         Ok(Self { client: build(builder.clone())?, one_by_one: build(builder.with_disable_bulk_delete(true))? })
@@ -172,7 +173,7 @@ fn delete(client: &AmazonS3, names: &[String], may_be_missing: bool) -> Result<(
     let mut outcomes = client.delete_stream(stream::iter(paths).boxed());
     let (mut first, mut failures) = (None, 0);
     run(async {
-        while failures < REFUSALS_MAX
+        while failures < DELETE_FAILURES_MAX
             && let Some(outcome) = outcomes.next().await
         {
             let error = outcome.err().map(|error| explained(&error));
@@ -206,17 +207,20 @@ mod tests {
         }
     }
 
-    fn get(config: impl FnOnce(u16) -> S3Config, answers: &[(u16, &str)]) -> (Result<Bytes, StoreError>, Vec<String>) {
-        ask(config, answers, |store| store.get("a/b", 8))
+    fn get(
+        config: impl FnOnce(u16) -> S3Config,
+        responses: &[(u16, &str)],
+    ) -> (Result<Bytes, StoreError>, Vec<String>) {
+        send_request(config, responses, |store| store.get("a/b", 8))
     }
 
     /// Sends a request to a server on loopback that gives these answers. Returns the outcome and the requests.
-    fn ask<T>(
+    fn send_request<T>(
         config: impl FnOnce(u16) -> S3Config,
-        answers: &[(u16, &str)],
+        responses: &[(u16, &str)],
         request: impl FnOnce(&S3) -> T,
     ) -> (T, Vec<String>) {
-        let server = Mock::start(answers);
+        let server = Mock::start(responses);
         let store = S3::with(&config(server.port), Http::new(None, None)).unwrap();
         (request(&store), server.requests())
     }
@@ -260,8 +264,8 @@ mod tests {
             request: HttpRequest,
         ) -> BoxFuture<'call, Result<HttpResponse, HttpError>> {
             let has_checksum = request.headers().contains_key("x-amz-checksum-crc64nvme");
-            let asked = format!("checksum {has_checksum}, asked {}", request.uri());
-            Box::pin(async { Err(HttpError::new_boxed(HttpErrorKind::Unknown, asked.into())) })
+            let description = format!("checksum {has_checksum}, asked {}", request.uri());
+            Box::pin(async { Err(HttpError::new_boxed(HttpErrorKind::Unknown, description.into())) })
         }
     }
 
@@ -319,8 +323,9 @@ mod tests {
 
     #[test]
     fn a_server_without_delete_objects_gets_plain_deletes() {
-        let answers = [(400, "<Error><Code>NotImplemented</Code></Error>"), (204, "")];
-        let (outcome, heads) = ask(|port| config(port, &KEY), &answers, |store| store.delete(&["a/b".to_owned()]));
+        let responses = [(400, "<Error><Code>NotImplemented</Code></Error>"), (204, "")];
+        let (outcome, heads) =
+            send_request(|port| config(port, &KEY), &responses, |store| store.delete(&["a/b".to_owned()]));
         assert_eq!(outcome, Ok(()));
         assert!(heads[0].starts_with("POST /bucket") && heads[1].starts_with("DELETE /bucket/a/b "), "{heads:?}");
     }

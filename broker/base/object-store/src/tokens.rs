@@ -62,13 +62,13 @@ impl<T> Tokens<T> {
     }
 
     fn fetch(&self, now: Instant) -> Result<Token<T>, StoreError> {
-        let answer = self.http.send(&self.request, (self.form)()?.as_bytes()).map_err(|error| {
+        let body = self.http.send(&self.request, (self.form)()?.as_bytes()).map_err(|error| {
             // A 404 means an unknown identity here, and must not pass for a missing object.
-            let is_refusal = error.kind == Failure::NotFound || error.message.contains("[400 ");
-            let kind = if is_refusal { Failure::Denied } else { error.kind };
+            let is_denied = error.kind == Failure::NotFound || error.message.contains("[400 ");
+            let kind = if is_denied { Failure::Denied } else { error.kind };
             kind.because(format_args!("cannot get a token: {error}"))
         })?;
-        let (token, lifetime) = parse(&answer).ok_or_else(|| {
+        let (token, lifetime) = parse(&body).ok_or_else(|| {
             Failure::Other.because("cannot get a token: the response has no valid access_token and expires_in")
         })?;
         let (credential, lifetime) = (Arc::new((self.credential_of)(token)), lifetime.min(LIFETIME_MAX));
@@ -106,8 +106,8 @@ pub(super) fn read_secret(path: &Path) -> Result<String, StoreError> {
     Ok(text)
 }
 
-fn parse(answer: &[u8]) -> Option<(String, Duration)> {
-    let json: Value = serde_json::from_slice(answer).ok()?;
+fn parse(body: &[u8]) -> Option<(String, Duration)> {
+    let json: Value = serde_json::from_slice(body).ok()?;
     // Azure's metadata service writes the number as a string.
     let seconds = json["expires_in"].as_u64().or_else(|| json["expires_in"].as_str()?.parse().ok())?;
     Some((access_token(&json)?.to_owned(), Duration::from_secs(seconds)))
@@ -121,23 +121,23 @@ mod tests {
     const TOKEN: (u16, &str) = (200, r#"{"access_token": "a", "expires_in": 3600}"#);
 
     /// Asks for a token at each of these minutes, and checks that the service has given all of its answers.
-    fn failures(answers: &[(u16, &str)], minutes: &[u64]) -> Vec<Option<Failure>> {
-        let service = Mock::start(answers);
+    fn failures(responses: &[(u16, &str)], minutes: &[u64]) -> Vec<Option<Failure>> {
+        let service = Mock::start(responses);
         let request = Request::get(service.url()).body(()).unwrap();
         let tokens = Tokens::new(Http::new(None, None), request, Box::new(|| Ok(String::new())), |token| token);
         let (start, mut last) = (Instant::now(), None);
 
         let outcomes = minutes.iter().map(|minute| tokens.current(&mut last, start + Duration::from_mins(*minute)));
         let failures = outcomes.map(|outcome| outcome.err().map(|error| error.kind)).collect();
-        assert_eq!(service.requests().len(), answers.len());
+        assert_eq!(service.requests().len(), responses.len());
         failures
     }
 
     /// One failed renewal stopped all reads and uploads, although the token was valid for another half hour.
     #[test]
     fn a_valid_token_outlasts_an_outage_of_the_service() {
-        let answers = [TOKEN, (410, ""), (410, ""), TOKEN];
-        assert_eq!(failures(&answers, &[0, 31, 31, 59, 59]), [None, None, None, Some(Failure::Other), None]);
+        let responses = [TOKEN, (410, ""), (410, ""), TOKEN];
+        assert_eq!(failures(&responses, &[0, 31, 31, 59, 59]), [None, None, None, Some(Failure::Other), None]);
     }
 
     #[test]

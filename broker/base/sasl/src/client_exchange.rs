@@ -137,16 +137,16 @@ impl ClientExchange {
     }
 
     /// Takes the answer to the last frame.
-    pub fn receive(&mut self, answer: Bytes) -> Result<ClientStep, ClientError> {
+    pub fn receive(&mut self, frame: Bytes) -> Result<ClientStep, ClientError> {
         match self.sent.api_key {
             API_VERSIONS => {
-                let ApiVersionsResponse { api_keys, .. } = self.read(answer)?;
+                let ApiVersionsResponse { api_keys, .. } = self.read(frame)?;
                 let served = api_keys.iter().find(|api| api.api_key == AUTHENTICATE);
                 self.authenticate_version = served.map(|api| api.max_version.clamp(0, AUTHENTICATE_VERSION));
                 Ok(ClientStep::Send(self.handshake()))
             }
             HANDSHAKE => {
-                self.check_handshake(&self.read(answer)?)?;
+                self.check_handshake(&self.read(frame)?)?;
                 match &self.awaited {
                     // With bare frames, the server would not answer the last message.
                     Awaited::KerberosOffer(_) if self.authenticate_version.is_none() => {
@@ -156,9 +156,9 @@ impl ClientExchange {
                     _ => Ok(self.send(self.first_message.expose().to_owned())),
                 }
             }
-            _ if self.authenticate_version.is_none() => self.evaluate(&answer, 0),
+            _ if self.authenticate_version.is_none() => self.evaluate(&frame, 0),
             _ => {
-                let response: SaslAuthenticateResponse = self.read(answer)?;
+                let response: SaslAuthenticateResponse = self.read(frame)?;
                 if response.error_code != 0 {
                     let message = response.error_message.as_deref().unwrap_or("SASL Authentication failed.");
                     return Err(ClientError::Failed(message.to_owned()));
@@ -229,8 +229,8 @@ impl ClientExchange {
         frames::request(&self.sent, body)
     }
 
-    fn read<T: Decodable>(&self, answer: Bytes) -> Result<T, ClientError> {
+    fn read<T: Decodable>(&self, frame: Bytes) -> Result<T, ClientError> {
         const UNREADABLE: &str = "Invalid SASL mechanism response, server may be expecting a different protocol";
-        frames::read_answer(&self.sent, answer).ok_or_else(|| ClientError::IllegalState(UNREADABLE.to_owned()))
+        frames::read_response(&self.sent, frame).ok_or_else(|| ClientError::IllegalState(UNREADABLE.to_owned()))
     }
 }

@@ -33,14 +33,14 @@ pub(crate) fn read_request<T: Decodable>(head: &RequestHead, mut body: Bytes) ->
 }
 
 /// The answer to a request of a known version.
-pub(crate) fn answer(head: &RequestHead, body: &impl Encodable) -> Bytes {
+pub(crate) fn response(head: &RequestHead, body: &impl Encodable) -> Bytes {
     let mut frame = BytesMut::new();
     put_response_header(&mut frame, api::response_header_version(head.api_key, head.api_version), head.correlation_id);
     body.encode(&mut frame, head.api_version).expect(FITS);
     frame.freeze()
 }
 
-pub(crate) fn read_answer<T: Decodable>(head: &RequestHead, mut frame: Bytes) -> Option<T> {
+pub(crate) fn read_response<T: Decodable>(head: &RequestHead, mut frame: Bytes) -> Option<T> {
     let header_version = api::response_header_version(head.api_key, head.api_version);
     parse_response_header(&mut frame, header_version).ok().filter(|id| *id == head.correlation_id)?;
     guard::check_response(head.api_key, head.api_version, &frame).ok()?;

@@ -64,8 +64,8 @@ pub fn resolved(keys: &BTreeMap<String, String>, grants: &dyn Grants) -> Result<
 /// Replaces the references in the JAAS options, and refuses what the node does not grant. It opens no keytab.
 pub(crate) fn confine(settings: Settings<'_>, modules: &mut Modules, grants: &dyn Grants) -> Result<(), ConfigError> {
     for name in CREDENTIALS {
-        let place = format!("the JAAS option {name}");
-        modules.replace(name, |value| grants.resolve(value)).map_err(|reason| unresolved(&place, &reason))?;
+        let setting = format!("the JAAS option {name}");
+        modules.replace(name, |value| grants.resolve(value)).map_err(|reason| unresolved(&setting, &reason))?;
     }
 
     let check_file = |name: &str, path: &str| {
@@ -85,6 +85,6 @@ pub(crate) fn confine(settings: Settings<'_>, modules: &mut Modules, grants: &dy
     }
 }
 
-fn unresolved(place: &str, reason: &str) -> ConfigError {
-    ConfigError(format!("cannot resolve the reference to a secret in {place}: {reason}"))
+fn unresolved(setting: &str, reason: &str) -> ConfigError {
+    ConfigError(format!("cannot resolve the reference to a secret in {setting}: {reason}"))
 }

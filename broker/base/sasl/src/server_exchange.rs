@@ -121,14 +121,14 @@ impl ServerExchange {
         let state = std::mem::replace(&mut self.state, State::Ended);
         if let State::Messages { enabled, is_bare: true, awaited } = state {
             let outcome = self.evaluate(&enabled, awaited, &frame, image, now_ms);
-            return self.answer(None, enabled, outcome);
+            return self.respond(None, enabled, outcome);
         }
         let Ok(head) = RequestHead::parse(&mut frame) else { return malformed() };
         match (state, head.api_key) {
             (State::VersionsOrHandshake, API_VERSIONS) => {
                 // A client may ask again after an error, for example in a lower version.
-                let is_answered = is_valid_api_versions(&head, &frame);
-                self.state = if is_answered { State::Handshake } else { State::VersionsOrHandshake };
+                let is_valid_request = is_valid_api_versions(&head, &frame);
+                self.state = if is_valid_request { State::Handshake } else { State::VersionsOrHandshake };
                 ServerStep::ApiVersions
             }
             (_, API_VERSIONS | HANDSHAKE | AUTHENTICATE) if !frames::has_known_version(&head) => malformed(),
@@ -141,7 +141,7 @@ impl ServerExchange {
                     return closed("a re-authentication cannot change the SASL mechanism");
                 }
                 let outcome = self.evaluate(&enabled, awaited, &auth_bytes, image, now_ms);
-                self.answer(Some(&head), enabled, outcome)
+                self.respond(Some(&head), enabled, outcome)
             }
             (State::Messages { .. }, _) => unexpected(&head, "authentication", illegal_state(&head)),
             _ => unexpected(&head, "handshake", None),
@@ -153,15 +153,15 @@ impl ServerExchange {
         let response =
             SaslHandshakeResponse::default().with_mechanisms(self.server.mechanisms().map(Into::into).collect());
         let Some(enabled) = self.server.enabled.iter().find(|enabled| enabled.mechanism.name() == &*mechanism) else {
-            let answer =
-                frames::answer(head, &response.with_error_code(ResponseError::UnsupportedSaslMechanism.code()));
+            let frame =
+                frames::response(head, &response.with_error_code(ResponseError::UnsupportedSaslMechanism.code()));
             let reason = format!("Unsupported SASL mechanism {:.100}", &*mechanism);
-            return ServerStep::Failed { answer: Some(answer), reason };
+            return ServerStep::Failed { answer: Some(frame), reason };
         };
         // Clients that send bare frames are older than re-authentication.
         let is_bare = head.api_version == 0 && self.previous.is_none();
         self.state = State::Messages { enabled: Arc::clone(enabled), is_bare, awaited: Awaited::First };
-        ServerStep::Send(frames::answer(head, &response))
+        ServerStep::Send(frames::response(head, &response))
     }
 
     /// Gives a message to its mechanism, and returns that mechanism's answer.
@@ -174,15 +174,15 @@ impl ServerExchange {
         now_ms: i64,
     ) -> Result<(Bytes, Progress), MechanismError> {
         let kerberos = |step: Result<Step, String>| match step.map_err(MechanismError::Kerberos)? {
-            Step::Challenge(answer, candidate) => Ok((answer.into(), Progress::Awaits(Awaited::Kerberos(candidate)))),
+            Step::Challenge(reply, candidate) => Ok((reply.into(), Progress::Awaits(Awaited::Kerberos(candidate)))),
             Step::Done(identity) => Ok((Bytes::new(), Progress::Done(self.session(enabled, &identity, now_ms)?))),
         };
-        let (identity, answer) = match (awaited, &enabled.check) {
+        let (identity, reply) = match (awaited, &enabled.check) {
             (Awaited::First, Check::Plain { users }) => (plain::check(users, message)?, String::new()),
             (Awaited::First, Check::Scram { hash, tokens }) => {
                 let lookup = Lookup { hash: *hash, image, tokens: tokens.as_ref(), now_ms };
-                let (challenge, answer) = Challenge::new(message, &lookup, &random_text())?;
-                return Ok((answer.into(), Progress::Awaits(Awaited::ScramProof(Box::new(challenge)))));
+                let (challenge, reply) = Challenge::new(message, &lookup, &random_text())?;
+                return Ok((reply.into(), Progress::Awaits(Awaited::ScramProof(Box::new(challenge)))));
             }
             (Awaited::ScramProof(challenge), _) => challenge.verify(message)?,
             (Awaited::First, Check::OAuthBearer(validator)) => match validator.check(message, now_ms)? {
@@ -195,7 +195,7 @@ impl ServerExchange {
             (Awaited::First, Check::Gssapi(acceptor)) => return kerberos(acceptor.accept(message)),
             (Awaited::Kerberos(candidate), _) => return kerberos(candidate.receive(message)),
         };
-        Ok((answer.into(), Progress::Done(self.session(enabled, &identity, now_ms)?)))
+        Ok((reply.into(), Progress::Done(self.session(enabled, &identity, now_ms)?)))
     }
 
     fn session(&self, enabled: &Enabled, identity: &Identity, now_ms: i64) -> Result<Session, MechanismError> {
@@ -214,7 +214,7 @@ impl ServerExchange {
     }
 
     /// Frames the mechanism's answer. `head` is absent if the frames are bare.
-    fn answer(
+    fn respond(
         &mut self,
         head: Option<&RequestHead>,
         enabled: Arc<Enabled>,
@@ -224,7 +224,7 @@ impl ServerExchange {
             let Some(head) = head else { return message };
             let lifetime_ms = lifetime.filter(|_| head.api_version >= 1).unwrap_or_default().as_millis() as i64;
             let response = SaslAuthenticateResponse::default().with_auth_bytes(message);
-            frames::answer(head, &response.with_session_lifetime_ms(lifetime_ms))
+            frames::response(head, &response.with_session_lifetime_ms(lifetime_ms))
         };
         match outcome {
             Ok((_, Progress::Awaits(Awaited::Confirmation(Rejection { reason: UNKNOWN_KEY, .. }))))
@@ -239,15 +239,15 @@ impl ServerExchange {
                 ServerStep::Send(framed(message, None))
             }
             Ok((message, Progress::Done(session))) => {
-                let has_answer = head.is_some() || enabled.mechanism != Mechanism::Gssapi;
-                ServerStep::Done { answer: has_answer.then(|| framed(message, session.lifetime)), session }
+                let has_response = head.is_some() || enabled.mechanism != Mechanism::Gssapi;
+                ServerStep::Done { answer: has_response.then(|| framed(message, session.lifetime)), session }
             }
             Err(refusal) => {
                 let (reason, told) = self.texts(enabled.mechanism, refusal);
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ResponseError::SaslAuthenticationFailed.code())
                     .with_error_message(Some(told.into()));
-                ServerStep::Failed { answer: head.map(|head| frames::answer(head, &response)), reason }
+                ServerStep::Failed { answer: head.map(|head| frames::response(head, &response)), reason }
             }
         }
     }
@@ -278,15 +278,18 @@ fn is_valid_api_versions(head: &RequestHead, body: &Bytes) -> bool {
 fn illegal_state(head: &RequestHead) -> Option<Bytes> {
     let code = ResponseError::IllegalSaslState.code();
     match head.api_key {
-        HANDSHAKE => Some(frames::answer(head, &SaslHandshakeResponse::default().with_error_code(code))),
-        API_VERSIONS => Some(frames::answer(head, &ApiVersionsResponse::default().with_error_code(code))),
+        HANDSHAKE => Some(frames::response(head, &SaslHandshakeResponse::default().with_error_code(code))),
+        API_VERSIONS => Some(frames::response(head, &ApiVersionsResponse::default().with_error_code(code))),
         _ => None,
     }
 }
 
-fn unexpected(head: &RequestHead, phase: &str, answer: Option<Bytes>) -> ServerStep {
+fn unexpected(head: &RequestHead, phase: &str, response: Option<Bytes>) -> ServerStep {
     let Some(api) = api::find(head.api_key) else { return malformed() };
-    ServerStep::Failed { answer, reason: format!("Unexpected Kafka request of type {} during SASL {phase}.", api.name) }
+    ServerStep::Failed {
+        answer: response,
+        reason: format!("Unexpected Kafka request of type {} during SASL {phase}.", api.name),
+    }
 }
 
 fn malformed() -> ServerStep {

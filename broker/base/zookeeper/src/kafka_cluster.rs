@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep};
 use crate::{
     ensemble::Ensemble,
     error::Error,
-    session::{Session, understood},
-    store::TRY_AGAIN,
-    wire::{self, Described, Request},
+    session::{Session, require_valid},
+    store::RETRY_BACKOFF,
+    wire::{self, GetDataResponse, Request},
 };
 
 const CLUSTER_ID: &str = "/cluster/id";
@@ -104,7 +104,7 @@ pub async fn read_kafka(connect_string: &str, timeout: Duration) -> Result<Kafka
         if began.elapsed() >= timeout {
             return Err(Error::Unreachable(reasons.join(", ")));
         }
-        sleep(TRY_AGAIN).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
@@ -130,7 +130,7 @@ async fn read_trees(session: &mut Session, chroot: &str) -> Result<BTreeMap<Stri
     while !level.is_empty() {
         let mut parents = Vec::new();
         let keep = |path: &str, body| {
-            let Described { znode, created, has_children } = understood(wire::znode(body))?;
+            let GetDataResponse { znode, created, has_children } = require_valid(wire::znode(body))?;
             if has_children {
                 parents.push(if is_topic(path) { format!("{path}/partitions") } else { path.to_owned() });
             }
@@ -142,7 +142,7 @@ async fn read_trees(session: &mut Session, chroot: &str) -> Result<BTreeMap<Stri
         level.clear();
         let descend = |parent: &str, body| {
             let end = if parent.strip_suffix("/partitions").is_some_and(is_topic) { "/state" } else { "" };
-            for name in understood(wire::children(body))? {
+            for name in require_valid(wire::children(body))? {
                 spend(parent.len() + name.len())?;
                 level.push(format!("{parent}/{name}{end}"));
             }

@@ -28,7 +28,7 @@ const STARTED: &str = "started";
 const DATA_DIR: &str = "data-dir";
 /// A request fails if a frozen process holds the folder's lock for longer.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-const LOCK_AGAIN: Duration = Duration::from_millis(5);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The local rosters of this user in this network namespace, one for each port.
 #[derive(Debug, Clone)]
@@ -197,7 +197,7 @@ impl LocalSession {
         let (folder, deadline) = (File::open(self.rosters.folder(self.port))?, Instant::now() + LOCK_TIMEOUT);
         loop {
             match folder.try_lock() {
-                Err(TryLockError::WouldBlock) if Instant::now() < deadline => sleep(LOCK_AGAIN).await,
+                Err(TryLockError::WouldBlock) if Instant::now() < deadline => sleep(LOCK_RETRY_INTERVAL).await,
                 locked => return Ok(locked.map(|()| folder)?),
             }
         }

@@ -28,14 +28,14 @@ use crate::{
     wire::Lifetime,
 };
 
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum wait for a missing roster. ZooKeeper may have lost it, and running members try to restore it once a second.
 const RESTORE_TIME: Duration = Duration::from_secs(2);
 /// Minimum wait of a node without an id for a member of the cluster. It is longer than a ZooKeeper session.
 const RETURN_TIME: Duration = Duration::from_secs(12);
 /// Where Kafka begins to generate ids, above those that people choose.
 pub const GENERATED_IDS: RangeFrom<i32> = 1001..;
-const SAY_AGAIN: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a request keeps the session alive while connections to members are pending.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
@@ -88,9 +88,9 @@ impl MeetingPoint {
     }
 
     /// Creates the chroot and Milena's znode, unless an Apache Kafka runs there. The registration of a killed Kafka stays until its
-    /// session expires, so it is given `patience` to go.
-    pub async fn prepare(&mut self, patience: Duration) -> Result<(), Error> {
-        let (deadline, mut has_said) = (Instant::now() + patience, false);
+    /// session expires, so it is given `wait_max` to go.
+    pub async fn prepare(&mut self, wait_max: Duration) -> Result<(), Error> {
+        let (deadline, mut has_logged) = (Instant::now() + wait_max, false);
         loop {
             let brokers = kafka::living_brokers(&mut self.store, &self.ensemble.chroot).await?;
             if brokers.is_empty() {
@@ -100,18 +100,18 @@ impl MeetingPoint {
             if Instant::now() >= deadline {
                 return Err(Error::KafkaRuns { ensemble: self.ensemble.to_string(), ids });
             }
-            if !std::mem::replace(&mut has_said, true) {
-                tracing::info!("Waiting up to {patience:?} for these Apache Kafka brokers to leave ZooKeeper: {ids}");
+            if !std::mem::replace(&mut has_logged, true) {
+                tracing::info!("Waiting up to {wait_max:?} for these Apache Kafka brokers to leave ZooKeeper: {ids}");
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Waits for running members to restore a roster that ZooKeeper has lost. Call it before a new node enters.
     ///
     /// The file of this node implies a cluster of so many `brokers`. While fewer new nodes wait, the missing ones may be
-    /// members that are about to start, and get `patience` to do so. The first node of a local roster does not wait.
-    pub async fn await_roster(&mut self, brokers: usize, patience: Duration) -> Result<(), Error> {
+    /// members that are about to start, and get `wait_max` to do so. The first node of a local roster does not wait.
+    pub async fn await_roster(&mut self, brokers: usize, wait_max: Duration) -> Result<(), Error> {
         if self.store.is_local() || self.read().await?.0.is_some() {
             return Ok(());
         }
@@ -120,7 +120,7 @@ impl MeetingPoint {
         self.store.create(&format!("{new_path}/{:x}", self.store.session_id()), &[], Lifetime::Ephemeral).await?;
         if brokers > 1 {
             tracing::info!(
-                "No cluster is registered in ZooKeeper. This node waits up to {patience:?} in case the nodes of an \
+                "No cluster is registered in ZooKeeper. This node waits up to {wait_max:?} in case the nodes of an \
                  existing cluster are still starting. It stops waiting early if {brokers} new nodes register to form a \
                  new cluster"
             );
@@ -129,11 +129,11 @@ impl MeetingPoint {
         let began = Instant::now();
         while self.read().await?.0.is_none() {
             let are_all_new = self.store.children(&new_path).await?.len() >= brokers;
-            let wait = if are_all_new { RESTORE_TIME } else { RESTORE_TIME.max(patience) };
+            let wait = if are_all_new { RESTORE_TIME } else { RESTORE_TIME.max(wait_max) };
             if began.elapsed() >= wait + self.store.network_delay() {
                 break;
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -183,7 +183,7 @@ impl MeetingPoint {
                 }
                 return Ok(true);
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -201,7 +201,7 @@ impl MeetingPoint {
 
     /// Enters a new node into the roster, as the founder or beside a member that runs. Waits for such a member without a limit.
     pub async fn enter(&mut self, newcomer: &Newcomer) -> Result<Roster, Error> {
-        let (me, mut said) = (&newcomer.member, None::<Instant>);
+        let (me, mut logged_at) = (&newcomer.member, None::<Instant>);
         loop {
             self.claim_id(me).await?;
             let (found, version) = self.read().await?;
@@ -218,7 +218,7 @@ impl MeetingPoint {
             if roster.lists(me) {
                 return Ok(roster);
             }
-            if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
+            if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL) {
                 tracing::info!(
                     "Waiting for a node of the cluster {}. That cluster is registered under zookeeper.connect, but its \
                      nodes are unreachable: {}. Start one of these nodes, so that this node can join. If they have all \
@@ -228,9 +228,9 @@ impl MeetingPoint {
                     silent.unwrap_or_default().join(", "),
                     self.place()
                 );
-                said = Some(Instant::now());
+                logged_at = Some(Instant::now());
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -287,7 +287,7 @@ impl MeetingPoint {
                 Some(claim) if claim.owner == Some(self.store.session_id()) => return Ok(()),
                 // An earlier session of this node.
                 Some(claim) if claim.data == me.directory_id => self.store.delete(&path).await?,
-                Some(_) if Instant::now() < deadline => sleep(LOOK_AGAIN).await,
+                Some(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 Some(_) => return Err(Error::IdTaken(me.node_id)),
             }
         }

@@ -21,7 +21,7 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Twice the `jute.maxbuffer` of Kafka's client. The list of all topics is one answer.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// Half of the `globalOutstandingLimit` at which a server throttles all its clients.
-const REQUESTS_UNDER_WAY_MAX: usize = 500;
+const IN_FLIGHT_REQUESTS_MAX: usize = 500;
 
 // `KeeperException.Code`
 const CONNECTION_LOSS: i32 = -4;
@@ -49,21 +49,21 @@ impl Session {
     pub(crate) async fn open(server: &Address) -> io::Result<Self> {
         let mut stream = PeerStream::connect(&server.host, server.port, CONNECT_TIMEOUT).await?;
         let sent = Instant::now();
-        let answer = exchange(&mut stream, &wire::connect_request(SESSION_TIMEOUT)).await?;
-        let (id, timeout) = understood(wire::connect_response(answer))?;
+        let response = exchange(&mut stream, &wire::connect_request(SESSION_TIMEOUT)).await?;
+        let (id, timeout) = require_valid(wire::connect_response(response))?;
         Ok(Self { stream, xid: 0, id, server: server.clone(), timeout, round_trip: sent.elapsed() })
     }
 
     /// `None` if there is no such znode.
     pub(crate) async fn get(&mut self, path: &str) -> Result<Option<Znode>, Error> {
         let body = self.call(path, Request::GetData).await?;
-        Ok(body.map(|body| understood(wire::znode(body))).transpose()?.map(|described| described.znode))
+        Ok(body.map(|body| require_valid(wire::znode(body))).transpose()?.map(|described| described.znode))
     }
 
     /// The names of the children in their order; none if there is no such znode.
     pub(crate) async fn children(&mut self, path: &str) -> Result<Vec<String>, Error> {
         let Some(body) = self.call(path, Request::GetChildren).await? else { return Ok(Vec::new()) };
-        let mut names = understood(wire::children(body))?;
+        let mut names = require_valid(wire::children(body))?;
         names.sort();
         Ok(names)
     }
@@ -77,16 +77,16 @@ impl Session {
         paths: &[String],
         mut take: impl FnMut(&str, Bytes) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (mut unsent, mut under_way) = (paths.iter(), VecDeque::new());
+        let (mut unsent, mut in_flight) = (paths.iter(), VecDeque::new());
         loop {
-            for path in unsent.by_ref().take(REQUESTS_UNDER_WAY_MAX - under_way.len()) {
+            for path in unsent.by_ref().take(IN_FLIGHT_REQUESTS_MAX - in_flight.len()) {
                 let xid = self.next_xid();
                 let frame = request.encode(xid, &format!("{chroot}{path}"));
                 timeout(SESSION_TIMEOUT, self.stream.send(&frame)).await.map_err(io::Error::from)??;
-                under_way.push_back((xid, path));
+                in_flight.push_back((xid, path));
             }
 
-            let Some((xid, path)) = under_way.pop_front() else { return Ok(()) };
+            let Some((xid, path)) = in_flight.pop_front() else { return Ok(()) };
             let frame = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, SESSION_TIMEOUT).await?;
             let frame = frame.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
             if let Some(body) = body_of(frame, xid, &format!("{chroot}{path}"))? {
@@ -145,7 +145,7 @@ impl Session {
 
 /// The body of an answer; `None` if the znode is absent, present or changed against the request's expectation.
 fn body_of(frame: Bytes, xid: i32, path: &str) -> Result<Option<Bytes>, Error> {
-    let (code, body) = understood(wire::reply(frame, xid))?;
+    let (code, body) = require_valid(wire::reply(frame, xid))?;
     let reason = match code {
         0 => return Ok(Some(body)),
         NO_NODE | NODE_EXISTS | BAD_VERSION => return Ok(None),
@@ -157,19 +157,19 @@ fn body_of(frame: Bytes, xid: i32, path: &str) -> Result<Option<Bytes>, Error> {
 }
 
 async fn exchange(stream: &mut PeerStream, request: &[u8]) -> io::Result<Bytes> {
-    let answer = async {
+    let response = async {
         stream.send(request).await?;
         stream.receive(RESPONSE_BYTES_MAX).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     };
-    timeout(SESSION_TIMEOUT, answer).await?
+    timeout(SESSION_TIMEOUT, response).await?
 }
 
-pub(crate) fn understood<T>(decoded: Option<T>) -> io::Result<T> {
+pub(crate) fn require_valid<T>(decoded: Option<T>) -> io::Result<T> {
     decoded.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the response is not a valid ZooKeeper response"))
 }
 
 /// `localhost` may also mean `::1` on a machine without IPv6.
-pub(crate) fn is_refusal(error: &io::Error) -> bool {
+pub(crate) fn is_connection_refused(error: &io::Error) -> bool {
     use io::ErrorKind::{AddrNotAvailable, ConnectionRefused, NetworkUnreachable};
     matches!(error.kind(), ConnectionRefused | AddrNotAvailable | NetworkUnreachable)
 }

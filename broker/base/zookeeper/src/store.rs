@@ -8,11 +8,11 @@ use crate::{
     ensemble::{Address, Ensemble},
     error::Error,
     local::{LocalRosters, LocalSession},
-    session::{Session, is_refusal},
+    session::{Session, is_connection_refused},
     wire::{Lifetime, Znode},
 };
 
-pub(crate) const TRY_AGAIN: Duration = Duration::from_millis(200);
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// How long a killed process may take to release the locks of its files.
 const LOCAL_EXPIRY: Duration = Duration::from_secs(1);
 /// Upper bound of the requests with which a member restores its roster.
@@ -47,7 +47,7 @@ impl Store {
                     Ok(session) => return Ok(Self::ZooKeeper { session, opening: began.elapsed() }),
                     Err(error) => error,
                 };
-                all_refuse &= server.is_loopback() && is_refusal(&error);
+                all_refuse &= server.is_loopback() && is_connection_refused(&error);
                 reasons.push(format!("{server} ({error})"));
             }
 
@@ -69,7 +69,7 @@ impl Store {
             if now >= deadlines.silent || all_refuse && now >= deadlines.refusing {
                 return Err(Error::Unreachable(reasons.join(", ")));
             }
-            sleep(TRY_AGAIN).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 

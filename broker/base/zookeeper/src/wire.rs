@@ -82,7 +82,7 @@ pub(crate) struct Znode {
 
 /// The answer to [`Request::GetData`].
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Described {
+pub(crate) struct GetDataResponse {
     pub(crate) znode: Znode,
     /// `czxid`: the transaction that created the znode.
     pub(crate) created: i64,
@@ -110,12 +110,12 @@ pub(crate) fn connect_response(mut body: Bytes) -> Option<(i64, Duration)> {
 
 /// The error code and the body of the answer to request `xid`.
 pub(crate) fn reply(mut frame: Bytes, xid: i32) -> Option<(i32, Bytes)> {
-    frame.try_get_i32().ok().filter(|answered| *answered == xid)?;
+    frame.try_get_i32().ok().filter(|response_xid| *response_xid == xid)?;
     take(&mut frame, 8)?; // zxid
     Some((frame.try_get_i32().ok()?, frame))
 }
 
-pub(crate) fn znode(mut body: Bytes) -> Option<Described> {
+pub(crate) fn znode(mut body: Bytes) -> Option<GetDataResponse> {
     let data = get_buffer(&mut body)?;
     let created = body.try_get_i64().ok()?;
     take(&mut body, 24)?; // mzxid, ctime, mtime
@@ -123,7 +123,7 @@ pub(crate) fn znode(mut body: Bytes) -> Option<Described> {
     take(&mut body, 8)?; // cversion, aversion
     let owner = Some(body.try_get_i64().ok()?).filter(|owner| *owner != 0);
     take(&mut body, 4)?; // dataLength
-    Some(Described { znode: Znode { data, version, owner }, created, has_children: body.try_get_i32().ok()? > 0 })
+    Some(GetDataResponse { znode: Znode { data, version, owner }, created, has_children: body.try_get_i32().ok()? > 0 })
 }
 
 pub(crate) fn children(mut body: Bytes) -> Option<Vec<String>> {
@@ -155,7 +155,7 @@ mod tests {
         let parts: [&[u8]; 8] = [b"\0\0\0\x02hi", &created, &[1; 24], &version, &[1; 8], &owner, &[1; 4], &[0; 4]];
         let whole = Bytes::from(parts.concat());
         let expected = Znode { data: "hi".into(), version: 7, owner: Some(9) };
-        assert_eq!(znode(whole.clone()), Some(Described { znode: expected, created: 5, has_children: false }));
+        assert_eq!(znode(whole.clone()), Some(GetDataResponse { znode: expected, created: 5, has_children: false }));
         assert!((0..whole.len()).all(|length| znode(whole.slice(..length)).is_none()));
     }
 

@@ -11,7 +11,7 @@ use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::image::{
     METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SUPPORTED_FEATURES, registered_features,
 };
-use milena_metadata::kraft::keep_as_kafka_acts;
+use milena_metadata::kraft::normalize_kafka_record;
 use milena_metadata::record::{AdoptedRecord, BrokerFeature, FeatureLevelRecord, RegisterBrokerRecord};
 use milena_metadata::{ConfigResourceType, MetadataImage, Record};
 
@@ -44,7 +44,7 @@ pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Blocker>> {
                 await_successor(broker);
             }
         }
-        keep_as_kafka_acts(record, kafka.features.metadata_version())
+        normalize_kafka_record(record, kafka.features.metadata_version())
     });
 
     let adopted = AdoptedRecord { end_offset: log.end_offset, epoch: log.epoch, kept_features: Vec::new() };

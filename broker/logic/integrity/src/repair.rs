@@ -122,7 +122,7 @@ impl Situation<'_> {
     /// Why it must wait.
     pub fn next_repair(&self) -> Result<Repair, Obstacle> {
         let lost = &self.integrity.lost_head;
-        if let Some(repair) = self.without_lost_head(lost).filter(|_| !lost.is_empty()) {
+        if let Some(repair) = self.resolve_lost_head(lost).filter(|_| !lost.is_empty()) {
             return Ok(repair);
         }
         if self.has_no_copy_of_vanished() {
@@ -141,7 +141,11 @@ impl Situation<'_> {
         if head_from.is_some() || !(sources.is_empty() || self.integrity.corrupt.is_empty()) {
             return Ok(Repair::CopyRange { sources, head_from });
         }
-        Err(self.awaited().unwrap_or(if self.peers.is_empty() { Obstacle::NoOtherReplica } else { Obstacle::NoSource }))
+        Err(self.awaited_broker().unwrap_or(if self.peers.is_empty() {
+            Obstacle::NoOtherReplica
+        } else {
+            Obstacle::NoSource
+        }))
     }
 
     /// The brokers whose batches a log that was never compacted may take. The leader is busy, so it comes after the other in-sync replicas.
@@ -173,7 +177,7 @@ impl Situation<'_> {
         let is_only_diverged = !self.integrity.may_replicate() && corrupt.is_empty() && lost_head.is_empty();
         let obstacle = match self.logs().find(|(peer, _)| Some(peer.id) == self.leader) {
             Some((leader, _)) if is_only_diverged => Obstacle::DivergedFromIncomplete(leader.id),
-            _ => self.awaited().unwrap_or(Obstacle::NoCompleteReplica),
+            _ => self.awaited_broker().unwrap_or(Obstacle::NoCompleteReplica),
         };
         source.map(|(peer, _)| peer.id).ok_or(obstacle)
     }
@@ -196,7 +200,7 @@ impl Situation<'_> {
     }
 
     /// Only the leader gives records up. The others follow its log start.
-    fn without_lost_head(&self, lost: &Range<Offset>) -> Option<Repair> {
+    fn resolve_lost_head(&self, lost: &Range<Offset>) -> Option<Repair> {
         if self.leader != Some(self.id) {
             let (_, leader) = self.logs().find(|(peer, _)| Some(peer.id) == self.leader)?;
             return (leader.deleted_end > lost.start).then(|| Repair::Forget(leader.deleted_end.min(lost.end)));
@@ -237,7 +241,7 @@ impl Situation<'_> {
     }
 
     /// A broker that may have the lost oldest records.
-    fn awaited(&self) -> Option<Obstacle> {
+    fn awaited_broker(&self) -> Option<Obstacle> {
         let lost = &self.integrity.lost_head;
         let may_have_them = |peer: &&Peer| peer.log.as_ref().is_none_or(|log| log.offsets.start < lost.end);
         self.peers.iter().find(may_have_them).filter(|_| !lost.is_empty()).map(|peer| Obstacle::AwaitsBroker(peer.id))

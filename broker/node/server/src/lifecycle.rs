@@ -75,7 +75,7 @@ async fn beat(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
                 // A large change takes long to act on. With a log dir that hangs it may take for ever.
                 let image = if node.replicas.host().any_hangs() { node.image() } else { node.controller.image() };
                 let is_cut_off = lag.look(image.offset, now) > session;
-                let gives_way = (is_full || is_cut_off) && node.image().topics.go_on_without(node.id);
+                let gives_way = (is_full || is_cut_off) && node.image().topics.stay_available_without(node.id);
                 if !wants_fence.swap(gives_way, Ordering::Relaxed) && gives_way && is_cut_off {
                     tracing::warn!(
                         target: "kafka.server.BrokerLifecycleManager",

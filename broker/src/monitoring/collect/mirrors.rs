@@ -25,7 +25,7 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, detail: Detail) {
     }
     for mirror in &mirrors {
         let count = mirror.errors.len() + mirror.topics.iter().flat_map(Topic::errors).count();
-        out.put(&table::MIRROR_TROUBLES, &[&mirror.name], count);
+        out.put(&table::MIRROR_ERRORS, &[&mirror.name], count);
     }
     for mirror in &mirrors {
         // Only one broker compares configs and ACLs.

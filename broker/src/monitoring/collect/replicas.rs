@@ -149,7 +149,7 @@ pub(super) fn write_log_dirs(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampl
         out.put(&table::DISK_SIZE, &[&path(*log_dir)], space.total_bytes);
     }
     for (log_dir, directory) in directories.iter().enumerate() {
-        out.put(&table::ASIDE, &[&path(log_dir)], directory.quarantined().1);
+        out.put(&table::QUARANTINED_BYTES, &[&path(log_dir)], directory.quarantined().1);
     }
     let paused = node.replicas.all().into_iter().filter(|partition| partition.config().is_retention_paused);
     out.put(&table::RETENTION_PAUSED, &[], paused.count());

@@ -11,10 +11,10 @@ use super::broker_heartbeat::current_registration;
 use super::{Context, Decision, PRODUCER_ID_BLOCK_SIZE, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &AllocateProducerIdsRequest) -> Decision {
-    let answer = |records, response| Decision { records, response: Response::AllocateProducerIds(response) };
+    let decision = |records, response| Decision { records, response: Response::AllocateProducerIds(response) };
     let refuse = |error: ResponseError| {
         let response = AllocateProducerIdsResponse::default().with_error_code(error.code());
-        answer(Vec::new(), response)
+        decision(Vec::new(), response)
     };
     if current_registration(context.image, request.broker_id.0, request.broker_epoch).is_none() {
         return refuse(ResponseError::StaleBrokerEpoch);
@@ -28,5 +28,5 @@ pub(super) fn decide(context: &Context<'_>, request: &AllocateProducerIdsRequest
     let response = AllocateProducerIdsResponse::default()
         .with_producer_id_start(ProducerId(first))
         .with_producer_id_len(PRODUCER_ID_BLOCK_SIZE);
-    answer(vec![Record::ProducerIds(record)], response)
+    decision(vec![Record::ProducerIds(record)], response)
 }

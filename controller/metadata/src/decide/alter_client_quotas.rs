@@ -9,8 +9,8 @@ use kafka_protocol::messages::alter_client_quotas_request::OpData;
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
-use super::answer::{ApiError, check_record_count, text};
 use super::older_brokers::check_security_records;
+use super::response::{ApiError, check_record_count, text};
 use super::{Context, Decision, Response};
 use crate::config_def::ConfigType;
 use crate::image::MetadataImage;
@@ -38,7 +38,8 @@ pub(super) fn decide(context: &Context<'_>, request: &AlterClientQuotasRequest) 
     if request.validate_only || whole.is_err() {
         records.clear();
     }
-    let entries = outcomes.into_iter().map(|(parts, (_, outcome))| row(parts, whole.clone().and(outcome))).collect();
+    let entries =
+        outcomes.into_iter().map(|(parts, (_, outcome))| entry_result(parts, whole.clone().and(outcome))).collect();
     let response = AlterClientQuotasResponse::default().with_entries(entries);
     Decision { records, response: Response::AlterClientQuotas(response) }
 }
@@ -101,13 +102,13 @@ fn duplicate(parts: &Parts<'_>) -> ApiError {
     ApiError::invalid_request(format!("Ignoring duplicate entity ClientQuotaEntity(entries={{{}}})", parts.join(", ")))
 }
 
-fn row(parts: Parts<'_>, outcome: Result<(), ApiError>) -> EntryData {
+fn entry_result(parts: Parts<'_>, outcome: Result<(), ApiError>) -> EntryData {
     let entity = parts.into_iter().map(|(entity_type, name)| {
         EntityData::default().with_entity_type(text(entity_type)).with_entity_name(name.map(text))
     });
-    let row = EntryData::default().with_entity(entity.collect());
+    let result = EntryData::default().with_entity(entity.collect());
     match outcome {
-        Ok(()) => row.with_error_message(None),
-        Err(error) => row.with_error_code(error.code).with_error_message(error.message()),
+        Ok(()) => result.with_error_message(None),
+        Err(error) => result.with_error_code(error.code).with_error_message(error.message()),
     }
 }

@@ -16,8 +16,8 @@ use crate::image::{ConfigResource, ConfigResourceType};
 use crate::record::Record;
 use crate::topic_config;
 
-use super::answer::ApiError;
 use super::config_change::{check, check_resource_shape, decide_each, records};
+use super::response::ApiError;
 use super::{Context, Decision, Response};
 
 const SET: i8 = 0;
@@ -26,31 +26,31 @@ const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
 pub(super) fn decide(context: &Context<'_>, request: &IncrementalAlterConfigsRequest) -> Decision {
-    let (records, refusals) = decide_each(
+    let (records, errors) = decide_each(
         context,
         request.validate_only,
         &request.resources,
         |resource| (resource.resource_type, &resource.resource_name),
-        |resource, is_twice| alter(context, resource, is_twice),
+        |resource, is_duplicate| alter(context, resource, is_duplicate),
     );
-    let rows = request.resources.iter().zip(refusals).map(|(resource, error)| {
+    let responses = request.resources.iter().zip(errors).map(|(resource, error)| {
         AlterConfigsResourceResponse::default()
             .with_error_code(error.as_ref().map_or(0, |error| error.code))
             .with_error_message(error.as_ref().and_then(ApiError::message))
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
     });
-    let response = IncrementalAlterConfigsResponse::default().with_responses(rows.collect());
+    let response = IncrementalAlterConfigsResponse::default().with_responses(responses.collect());
     Decision { records, response: Response::IncrementalAlterConfigs(response) }
 }
 
-fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_twice: bool) -> Result<Vec<Record>, ApiError> {
+fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_duplicate: bool) -> Result<Vec<Record>, ApiError> {
     let keys: Vec<_> = wanted
         .configs
         .iter()
         .map(|config| (config.name.as_str(), config.config_operation != DELETE && config.value.is_none()))
         .collect();
-    let resource = check_resource_shape(wanted.resource_type, &wanted.resource_name, is_twice, &keys)
+    let resource = check_resource_shape(wanted.resource_type, &wanted.resource_name, is_duplicate, &keys)
         .map_err(ApiError::invalid_request)?;
     let present = context.image.configs.get(&resource);
     let mut changes = BTreeMap::new();

@@ -12,32 +12,32 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use crate::image::ConfigResourceType;
 use crate::record::Record;
 
-use super::answer::ApiError;
 use super::config_change::{MIN_INSYNC_REPLICAS, check, check_resource_shape, decide_each, records};
+use super::response::ApiError;
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &AlterConfigsRequest) -> Decision {
-    let (records, refusals) = decide_each(
+    let (records, errors) = decide_each(
         context,
         request.validate_only,
         &request.resources,
         |resource| (resource.resource_type, &resource.resource_name),
-        |resource, is_twice| alter(context, resource, is_twice),
+        |resource, is_duplicate| alter(context, resource, is_duplicate),
     );
-    let rows = request.resources.iter().zip(refusals).map(|(resource, error)| {
+    let responses = request.resources.iter().zip(errors).map(|(resource, error)| {
         AlterConfigsResourceResponse::default()
             .with_error_code(error.as_ref().map_or(0, |error| error.code))
             .with_error_message(error.as_ref().and_then(ApiError::message))
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
     });
-    let response = AlterConfigsResponse::default().with_responses(rows.collect());
+    let response = AlterConfigsResponse::default().with_responses(responses.collect());
     Decision { records, response: Response::AlterConfigs(response) }
 }
 
-fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_twice: bool) -> Result<Vec<Record>, ApiError> {
+fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_duplicate: bool) -> Result<Vec<Record>, ApiError> {
     let keys: Vec<_> = wanted.configs.iter().map(|config| (config.name.as_str(), config.value.is_none())).collect();
-    let resource = check_resource_shape(wanted.resource_type, &wanted.resource_name, is_twice, &keys)
+    let resource = check_resource_shape(wanted.resource_type, &wanted.resource_name, is_duplicate, &keys)
         .map_err(ApiError::invalid_request)?;
     let mut changes: BTreeMap<Arc<str>, Option<Arc<str>>> =
         context.image.configs.get(&resource).keys().map(|key| (Arc::clone(key), None)).collect();

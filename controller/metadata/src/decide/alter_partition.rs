@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData};
-use kafka_protocol::messages::alter_partition_response::{PartitionData as PartitionAnswer, TopicData as TopicAnswer};
+use kafka_protocol::messages::alter_partition_response::{
+    PartitionData as PartitionResponse, TopicData as TopicResponse,
+};
 use kafka_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerId};
 use uuid::Uuid;
 
@@ -26,33 +28,33 @@ pub const LOG_EPOCH: i32 = 0x4D4D;
 const LOG_EPOCH_MAX: i32 = i32::MAX - (1 << 20);
 
 pub(super) fn decide(context: &Context<'_>, version: i16, request: &AlterPartitionRequest) -> Decision {
-    let answer = |records, response| Decision { records, response: Response::AlterPartition(response) };
+    let decision = |records, response| Decision { records, response: Response::AlterPartition(response) };
     let leader = request.broker_id.0;
     if current_registration(context.image, leader, request.broker_epoch).is_none() {
         let code = ResponseError::StaleBrokerEpoch.code();
-        return answer(Vec::new(), AlterPartitionResponse::default().with_error_code(code));
+        return decision(Vec::new(), AlterPartitionResponse::default().with_error_code(code));
     }
 
     let mut records = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let rows = topic.partitions.iter().map(|wanted| {
+        let partitions = topic.partitions.iter().map(|wanted| {
             let isr = if version < 3 { without_epochs(&wanted.new_isr) } else { wanted.new_isr_with_epochs.clone() };
-            let row = PartitionAnswer::default().with_partition_index(wanted.partition_index);
+            let result = PartitionResponse::default().with_partition_index(wanted.partition_index);
             match alter(context, leader, topic.topic_id, wanted, &isr, &mut records) {
-                Ok(partition) => row
+                Ok(partition) => result
                     .with_leader_id(BrokerId(partition.leader))
                     .with_leader_epoch(partition.leader_epoch)
                     .with_isr(partition.isr.iter().map(|replica| BrokerId(*replica)).collect())
                     .with_leader_recovery_state(partition.leader_recovery_state)
                     .with_partition_epoch(partition.partition_epoch),
-                Err(error) => row.with_error_code(error.code()),
+                Err(error) => result.with_error_code(error.code()),
             }
         });
-        let rows = rows.collect();
-        topics.push(TopicAnswer::default().with_topic_id(topic.topic_id).with_partitions(rows));
+        let partitions = partitions.collect();
+        topics.push(TopicResponse::default().with_topic_id(topic.topic_id).with_partitions(partitions));
     }
-    answer(records, AlterPartitionResponse::default().with_topics(topics))
+    decision(records, AlterPartitionResponse::default().with_topics(topics))
 }
 
 /// Version 2 knows no broker epochs; -1 skips their check.
@@ -126,7 +128,7 @@ fn check(
     }
 
     let members: BTreeSet<i32> = isr.iter().map(|replica| replica.broker_id.0).collect();
-    let is_sound = members.len() == isr.len()
+    let is_valid_isr = members.len() == isr.len()
         && members.contains(&partition.leader)
         && members.iter().all(|member| partition.replicas.contains(member));
     let is_state_possible = match wanted.leader_recovery_state {
@@ -135,7 +137,7 @@ fn check(
         LEADER_RECOVERING => isr.len() == 1 && partition.leader_recovery_state == LEADER_RECOVERING,
         _ => false,
     };
-    if !is_sound || !is_state_possible {
+    if !is_valid_isr || !is_state_possible {
         return Err(ResponseError::InvalidRequest);
     }
 

@@ -15,24 +15,24 @@ use crate::placement::default_directory;
 use crate::reassignment::Reassignment;
 use crate::record::Record;
 
-use super::answer::ApiError;
 use super::leadership::{may_lead, min_isr, unclean_leader_election_enabled};
 use super::new_partitions::check_assignment;
-use super::topic_name::shown;
+use super::response::ApiError;
+use super::topic_name::abbreviated;
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &AlterPartitionReassignmentsRequest) -> Decision {
     let may_change_factor = request.allow_replication_factor_change;
     let mut records = Vec::new();
     let topics = request.topics.iter().map(|topic| {
-        let rows = topic.partitions.iter().map(|wanted| {
+        let partitions = topic.partitions.iter().map(|wanted| {
             let error = reassign(context, topic.name.as_str(), wanted, may_change_factor, &mut records).err();
             ReassignablePartitionResponse::default()
                 .with_partition_index(wanted.partition_index)
                 .with_error_code(error.as_ref().map_or(0, |error| error.code))
                 .with_error_message(error.as_ref().and_then(ApiError::message))
         });
-        ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(rows.collect())
+        ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(may_change_factor)
@@ -51,7 +51,7 @@ fn reassign(
     let unknown = |message| ApiError::new(ResponseError::UnknownTopicOrPartition, message);
     let (image, index) = (context.image, wanted.partition_index);
     let topic = image.topics.by_name(name);
-    let topic = topic.ok_or_else(|| unknown(format!("Unable to find a topic named {}.", shown(name))))?;
+    let topic = topic.ok_or_else(|| unknown(format!("Unable to find a topic named {}.", abbreviated(name))))?;
     let partition = topic.partitions.get(&index);
     let partition = partition.ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
 

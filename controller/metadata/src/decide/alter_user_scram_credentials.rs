@@ -11,8 +11,8 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
-use super::answer::ApiError;
 use super::older_brokers::check_security_records;
+use super::response::ApiError;
 use super::{Context, Decision, Response};
 use crate::image::MetadataImage;
 use crate::record::{Record, UserScramCredentialRecord};
@@ -27,10 +27,10 @@ pub(super) fn decide(context: &Context<'_>, request: &AlterUserScramCredentialsR
         outcomes.insert(user, earlier.and_then(|earlier| joined(earlier, outcome)));
     }
     let results = outcomes.iter().map(|(user, outcome)| {
-        let row = AlterUserScramCredentialsResult::default().with_user((*user).clone());
+        let result = AlterUserScramCredentialsResult::default().with_user((*user).clone());
         match outcome {
-            Ok(_) => row.with_error_message(None),
-            Err(error) => row.with_error_code(error.code).with_error_message(error.message()),
+            Ok(_) => result.with_error_message(None),
+            Err(error) => result.with_error_code(error.code).with_error_message(error.message()),
         }
     });
     let response = AlterUserScramCredentialsResponse::default().with_results(results.collect());

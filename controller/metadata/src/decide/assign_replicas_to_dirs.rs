@@ -25,20 +25,20 @@ use super::leadership::{self, unclean_leader_election_enabled};
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &AssignReplicasToDirsRequest) -> Decision {
-    let answer = |records, response| Decision { records, response: Response::AssignReplicasToDirs(response) };
+    let decision = |records, response| Decision { records, response: Response::AssignReplicasToDirs(response) };
     let Some(broker) = current_registration(context.image, request.broker_id.0, request.broker_epoch) else {
         let code = ResponseError::StaleBrokerEpoch.code();
-        return answer(Vec::new(), AssignReplicasToDirsResponse::default().with_error_code(code));
+        return decision(Vec::new(), AssignReplicasToDirsResponse::default().with_error_code(code));
     };
     if let Some(reports) = LogReport::all_in(request) {
         let changes = reports.filter_map(|report| on_report(context, broker, &report));
-        return answer(changes.map(Record::PartitionChange).collect(), AssignReplicasToDirsResponse::default());
+        return decision(changes.map(Record::PartitionChange).collect(), AssignReplicasToDirsResponse::default());
     }
     if let Some(reports) = IntegrityReport::all_in(request) {
         // Each change is decided on the same image, so a partition must not get two.
         let reports: BTreeMap<_, _> = reports.map(|it| ((it.topic_id, it.partition_id), it)).collect();
         let changes = reports.values().filter_map(|report| on_integrity(context, broker.id, report));
-        return answer(changes.map(Record::PartitionChange).collect(), AssignReplicasToDirsResponse::default());
+        return decision(changes.map(Record::PartitionChange).collect(), AssignReplicasToDirsResponse::default());
     }
 
     let mut records = Vec::new();
@@ -46,7 +46,7 @@ pub(super) fn decide(context: &Context<'_>, request: &AssignReplicasToDirsReques
     for directory in &request.directories {
         let mut topics = Vec::with_capacity(directory.topics.len());
         for topic in &directory.topics {
-            let rows = topic.partitions.iter().map(|partition| {
+            let partitions = topic.partitions.iter().map(|partition| {
                 let index = partition.partition_index;
                 let code = match assign(context, broker, directory.id, topic.topic_id, index) {
                     Ok(change) => {
@@ -57,12 +57,12 @@ pub(super) fn decide(context: &Context<'_>, request: &AssignReplicasToDirsReques
                 };
                 PartitionData::default().with_partition_index(index).with_error_code(code)
             });
-            let rows = rows.collect();
-            topics.push(TopicData::default().with_topic_id(topic.topic_id).with_partitions(rows));
+            let partitions = partitions.collect();
+            topics.push(TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions));
         }
         directories.push(DirectoryData::default().with_id(directory.id).with_topics(topics));
     }
-    answer(records, AssignReplicasToDirsResponse::default().with_directories(directories))
+    decision(records, AssignReplicasToDirsResponse::default().with_directories(directories))
 }
 
 fn assign(
@@ -74,10 +74,10 @@ fn assign(
 ) -> Result<Option<PartitionChangeRecord>, ResponseError> {
     let topic = context.image.topics.by_id(topic_id).ok_or(ResponseError::UnknownTopicId)?;
     let partition = topic.partitions.get(&index).ok_or(ResponseError::UnknownTopicOrPartition)?;
-    let place = partition.replicas.iter().position(|replica| *replica == broker.id);
-    let place = place.ok_or(ResponseError::NotLeaderOrFollower)?;
+    let position = partition.replicas.iter().position(|replica| *replica == broker.id);
+    let position = position.ok_or(ResponseError::NotLeaderOrFollower)?;
     let mut assigned = PartitionRegistration::clone(partition);
-    match assigned.directories.get_mut(place) {
+    match assigned.directories.get_mut(position) {
         Some(known) if *known != directory => *known = directory,
         _ => return Ok(None),
     }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::answer::number_in;
+use super::response::number_in;
 use super::topic_name::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use super::{Allowance, Context, Decision, Response, create_topics};
 
@@ -47,7 +47,7 @@ impl AutoCreateTopics {
 
     /// One of the topics, as CreateTopics asks Kafka's controller for it.
     pub fn creatable(&self, name: &str) -> CreatableTopic {
-        described(self.settings.as_ref().unwrap_or(&BTreeMap::new()), name)
+        topic_with_defaults(self.settings.as_ref().unwrap_or(&BTreeMap::new()), name)
     }
 }
 
@@ -64,7 +64,7 @@ pub struct AutoCreatedTopic {
 }
 
 /// The partitions, replicas and configuration of a topic that nobody described.
-fn described(settings: &BTreeMap<String, String>, name: &str) -> CreatableTopic {
+fn topic_with_defaults(settings: &BTreeMap<String, String>, name: &str) -> CreatableTopic {
     let number = |key: &str, default: i32| number_in(settings, key, default);
     let replicas = |key: &str| number_in(settings, key, 3);
     let segment_bytes = |key: &str| ("segment.bytes", number(key, 104_857_600).to_string());
@@ -120,23 +120,23 @@ pub(super) fn decide(context: &Context<'_>, request: &AutoCreateTopics, allowanc
     let missing: BTreeSet<&str> =
         request.names.iter().map(|name| &**name).filter(|name| context.image.topics.by_name(name).is_none()).collect();
     let create = CreateTopicsRequest::default()
-        .with_topics(missing.into_iter().map(|name| described(of_broker, name)).collect());
+        .with_topics(missing.into_iter().map(|name| topic_with_defaults(of_broker, name)).collect());
     let Decision { records, response } = create_topics::decide(context, CREATE_TOPICS_VERSION, &create, allowance);
-    let rows = match response {
+    let results = match response {
         Response::CreateTopics(response) => response.topics,
         _ => Vec::new(),
     };
-    let rows: BTreeMap<&str, _> = rows.iter().map(|row| (row.name.as_str(), row)).collect();
+    let results: BTreeMap<&str, _> = results.iter().map(|result| (result.name.as_str(), result)).collect();
     let outcome = |name: &Arc<str>| {
-        let row = rows.get(&**name);
+        let result = results.get(&**name);
         AutoCreatedTopic {
             name: Arc::clone(name),
-            topic_id: match row {
-                Some(row) => row.topic_id,
+            topic_id: match result {
+                Some(result) => result.topic_id,
                 None => context.image.topics.by_name(name).map_or(Uuid::nil(), |topic| topic.id),
             },
-            error_code: row.map_or(0, |row| row.error_code),
-            error_message: row.and_then(|row| row.error_message.as_ref()).map(ToString::to_string),
+            error_code: result.map_or(0, |result| result.error_code),
+            error_message: result.and_then(|result| result.error_message.as_ref()).map(ToString::to_string),
         }
     };
     let outcomes = request.names.iter().map(outcome).collect();

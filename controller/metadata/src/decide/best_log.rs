@@ -82,7 +82,7 @@ impl Candidate<'_> {
     }
 
     /// A replica without a log has no directory either. It creates an empty log when it is elected.
-    fn may_begin_anew(&self) -> bool {
+    fn may_lead_without_log(&self) -> bool {
         self.is_active && self.has_lost_all()
     }
 }
@@ -149,7 +149,7 @@ impl<'a> Candidates<'a> {
 
     /// A running replica that has lost its log. Only an operator's request elects it while another replica may have records.
     pub(super) fn without_log(&self) -> Option<i32> {
-        self.replicas.iter().find(|replica| replica.may_begin_anew()).map(|replica| replica.id)
+        self.replicas.iter().find(|replica| replica.may_lead_without_log()).map(|replica| replica.id)
     }
 
     /// Returns the replica to elect even if unclean elections are off, or `None` if the partition must wait.

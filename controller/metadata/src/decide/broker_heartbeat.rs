@@ -26,10 +26,10 @@ enum State {
 }
 
 pub(super) fn decide(context: &Context<'_>, request: &BrokerHeartbeatRequest) -> Decision {
-    let answer = |records, response| Decision { records, response: Response::BrokerHeartbeat(response) };
+    let decision = |records, response| Decision { records, response: Response::BrokerHeartbeat(response) };
     let Some(broker) = current_registration(context.image, request.broker_id.0, request.broker_epoch) else {
         let code = ResponseError::StaleBrokerEpoch.code();
-        return answer(Vec::new(), BrokerHeartbeatResponse::default().with_error_code(code));
+        return decision(Vec::new(), BrokerHeartbeatResponse::default().with_error_code(code));
     };
     let caught_up = request.current_metadata_offset >= context.image.brokers.offset_to_reach(broker);
     let present = match broker {
@@ -52,7 +52,7 @@ pub(super) fn decide(context: &Context<'_>, request: &BrokerHeartbeatRequest) ->
         .with_is_caught_up(caught_up)
         .with_is_fenced(matches!(next, State::Fenced | State::ShutdownNow))
         .with_should_shut_down(next == State::ShutdownNow);
-    answer(records, response)
+    decision(records, response)
 }
 
 /// These brokers, each with its epoch, have been silent for too long. One that is fenced or has another epoch by now is left out.
@@ -97,7 +97,9 @@ fn next_state(
         State::Fenced if !request.want_fence && caught_up => State::Unfenced,
         State::Unfenced if request.want_fence && request.want_shut_down => State::ShutdownNow,
         // Brokers whose disks fill together each count on the others.
-        State::Unfenced if request.want_fence && image.topics.go_on_without(request.broker_id.0) => State::Fenced,
+        State::Unfenced if request.want_fence && image.topics.stay_available_without(request.broker_id.0) => {
+            State::Fenced
+        }
         State::Unfenced if request.want_shut_down && leads() => State::ControlledShutdown,
         State::Unfenced if request.want_shut_down => State::ShutdownNow,
         State::ControlledShutdown if !leads() => State::ShutdownNow,

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::answer::ApiError;
-use super::topic_name::{shown, validate_topic_name};
+use super::response::ApiError;
+use super::topic_name::{abbreviated, validate_topic_name};
 use super::{Context, Decision, Response};
 use crate::image::{MetadataImage, TopicImage};
 use crate::mirror::{
@@ -57,8 +57,8 @@ struct Draft {
 
 impl Draft {
     fn push(&mut self, record: Record) {
-        let made_sense = self.image.try_replay(&record);
-        debug_assert!(made_sense, "a mirror's record against nothing: {record:?}");
+        let is_valid = self.image.try_replay(&record);
+        debug_assert!(is_valid, "a mirror's record against nothing: {record:?}");
         self.records.push(record);
     }
 
@@ -89,7 +89,7 @@ fn change(context: &Context<'_>, draft: &mut Draft, request: ChangeMirror) -> Re
             }
             MirrorChange::Delete => Ok(()),
             _ => {
-                let message = format!("The mirror '{}' does not exist.", shown(&name));
+                let message = format!("The mirror '{}' does not exist.", abbreviated(&name));
                 Err(ApiError::new(ResponseError::ResourceNotFound, message))
             }
         };
@@ -125,11 +125,11 @@ fn create(draft: &mut Draft, mirror: Mirror) -> Result<(), ApiError> {
     if validate_topic_name(&mirror.name).is_err() {
         return Err(ApiError::invalid_request(format!(
             "'{}' is not a valid mirror name. Use 1 to 249 ASCII letters, digits, '.', '_' and '-'.",
-            shown(&mirror.name).escape_debug()
+            abbreviated(&mirror.name).escape_debug()
         )));
     }
     let source = &mirror.source_cluster_id;
-    if source.is_empty() || shown(source).len() < source.len() {
+    if source.is_empty() || abbreviated(source).len() < source.len() {
         return Err(ApiError::invalid_request("The source has no valid cluster id."));
     }
     if draft.image.cluster.as_ref().is_some_and(|cluster| cluster.cluster_id == *source) {
@@ -151,7 +151,7 @@ fn alter(draft: &mut Draft, mirror: &Mirror, config: MirrorConfig, source_cluste
              bootstrap.servers.",
             mirror.name,
             mirror.source_cluster_id,
-            shown(source_cluster_id)
+            abbreviated(source_cluster_id)
         );
         return Err(ApiError::new(ResponseError::InconsistentClusterId, message));
     }

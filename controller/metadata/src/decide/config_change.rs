@@ -14,7 +14,7 @@ use crate::record::{ClearElrRecord, ConfigRecord, Record};
 use crate::{group_config, topic_config};
 
 use super::Context;
-use super::answer::ApiError;
+use super::response::ApiError;
 use super::topic_name::{is_internal, validate_topic_name};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -36,23 +36,23 @@ pub(super) fn decide_each<'a, R>(
     key: impl Fn(&'a R) -> (i8, &'a str),
     alter: impl Fn(&'a R, bool) -> Result<Vec<Record>, ApiError>,
 ) -> (Vec<Record>, Vec<Option<ApiError>>) {
-    let twice = repeated_resources(resources.iter().map(&key));
+    let duplicates = repeated_resources(resources.iter().map(&key));
     let mut decided = Vec::new();
-    let mut refusals = Vec::with_capacity(resources.len());
+    let mut errors = Vec::with_capacity(resources.len());
     for resource in resources {
-        match alter(resource, twice.contains(&key(resource))) {
+        match alter(resource, duplicates.contains(&key(resource))) {
             Ok(records) => {
                 decided.extend(records);
-                refusals.push(None);
+                errors.push(None);
             }
-            Err(error) => refusals.push(Some(error)),
+            Err(error) => errors.push(Some(error)),
         }
     }
     clear_elr(context, &mut decided);
     if validate_only {
         decided.clear();
     }
-    (decided, refusals)
+    (decided, errors)
 }
 
 /// Resources that come more than once.
@@ -68,10 +68,10 @@ pub fn repeated_resources<'a>(resources: impl Iterator<Item = (i8, &'a str)>) ->
 pub fn check_resource_shape(
     resource_type: i8,
     resource_name: &str,
-    is_twice: bool,
+    is_duplicate: bool,
     keys: &[(&str, bool)],
 ) -> Result<ConfigResource, String> {
-    if is_twice {
+    if is_duplicate {
         return Err("Each resource must appear at most once.".to_owned());
     }
     let mut seen = BTreeSet::new();

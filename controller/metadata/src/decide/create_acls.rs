@@ -9,8 +9,8 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
-use super::answer::{ApiError, check_record_count};
 use super::older_brokers::check_security_records;
+use super::response::{ApiError, check_record_count};
 use super::{Context, Decision, Response};
 use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
 use crate::image::FeaturesImage;
@@ -21,8 +21,10 @@ use crate::record::{AccessControlEntryRecord, MirrorRecord, Record};
 pub(super) fn decide(context: &Context<'_>, request: &CreateAclsRequest) -> Decision {
     let acls: Vec<_> = request.creations.iter().map(acl_of).collect();
     let (records, results) = match create_all(context, &acls) {
-        Ok(records) => (records, acls.iter().map(|acl| row(validate(acl, &context.image.features))).collect()),
-        Err(error) => (Vec::new(), vec![row(Err(error)); acls.len()]),
+        Ok(records) => {
+            (records, acls.iter().map(|acl| creation_result(validate(acl, &context.image.features))).collect())
+        }
+        Err(error) => (Vec::new(), vec![creation_result(Err(error)); acls.len()]),
     };
     Decision { records, response: Response::CreateAcls(CreateAclsResponse::default().with_results(results)) }
 }
@@ -98,7 +100,7 @@ fn validate_network(host: &str, features: &FeaturesImage) -> Result<(), ApiError
     }
 }
 
-fn row(outcome: Result<(), ApiError>) -> AclCreationResult {
+fn creation_result(outcome: Result<(), ApiError>) -> AclCreationResult {
     match outcome {
         Ok(()) => AclCreationResult::default(),
         Err(error) => AclCreationResult::default().with_error_code(error.code).with_error_message(error.message()),

@@ -16,34 +16,34 @@ use rand::Rng;
 use crate::placement;
 use crate::record::Record;
 
-use super::answer::ApiError;
 use super::change_mirror::check_not_mirrored;
 use super::new_partitions::{assigned_partition, check_assignment, placed_partitions};
+use super::response::ApiError;
 use super::{Allowance, Context, Decision, MAX_RECORDS_PER_USER_OP, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &CreatePartitionsRequest, allowance: &mut Allowance) -> Decision {
     let mut seen = BTreeSet::new();
-    let mut twice = BTreeSet::new();
+    let mut duplicates = BTreeSet::new();
     for topic in &request.topics {
         if !seen.insert(topic.name.as_str()) {
-            twice.insert(topic.name.as_str());
+            duplicates.insert(topic.name.as_str());
         }
     }
-    let mut results: Vec<_> = twice
+    let mut results: Vec<_> = duplicates
         .iter()
         .map(|name| {
             let name = TopicName(StrBytes::from_string((*name).to_owned()));
-            row(&name, Some(&ApiError::new(ResponseError::InvalidRequest, "Duplicate topic name.")))
+            topic_result(&name, Some(&ApiError::new(ResponseError::InvalidRequest, "Duplicate topic name.")))
         })
         .collect();
-    let topics: Vec<_> = request.topics.iter().filter(|topic| !twice.contains(topic.name.as_str())).collect();
+    let topics: Vec<_> = request.topics.iter().filter(|topic| !duplicates.contains(topic.name.as_str())).collect();
     let mut records = Vec::new();
     match create_all(context, &topics, allowance) {
-        Ok((made, rows)) => {
+        Ok((made, topic_results)) => {
             records = made;
-            results.extend(rows);
+            results.extend(topic_results);
         }
-        Err(error) => results.extend(topics.iter().map(|topic| row(&topic.name, Some(&error)))),
+        Err(error) => results.extend(topics.iter().map(|topic| topic_result(&topic.name, Some(&error)))),
     }
     if request.validate_only {
         records.clear();
@@ -58,23 +58,23 @@ fn create_all(
     topics: &[&CreatePartitionsTopic],
     allowance: &mut Allowance,
 ) -> Result<(Vec<Record>, Vec<CreatePartitionsTopicResult>), ApiError> {
-    check_partitions_in_all(context, topics)?;
+    check_total_partitions(context, topics)?;
     let mut rng = placement::rng(context.seed);
     let mut records = Vec::new();
-    let mut rows = Vec::new();
+    let mut results = Vec::new();
     for topic in topics {
         match create_one(context, topic, &mut rng, allowance) {
             Ok(made) => {
                 records.extend(made);
-                rows.push(row(&topic.name, None));
+                results.push(topic_result(&topic.name, None));
             }
-            Err(error) => rows.push(row(&topic.name, Some(&error))),
+            Err(error) => results.push(topic_result(&topic.name, Some(&error))),
         }
     }
-    Ok((records, rows))
+    Ok((records, results))
 }
 
-fn check_partitions_in_all(context: &Context<'_>, topics: &[&CreatePartitionsTopic]) -> Result<(), ApiError> {
+fn check_total_partitions(context: &Context<'_>, topics: &[&CreatePartitionsTopic]) -> Result<(), ApiError> {
     let additional = topics.iter().filter_map(|wanted| {
         let present = context.image.topics.by_name(wanted.name.as_str())?.partition_count();
         usize::try_from(wanted.count.saturating_sub(present)).ok()
@@ -133,7 +133,7 @@ fn create_one(
     Ok(partitions?.into_iter().map(Record::Partition).collect())
 }
 
-fn row(name: &TopicName, error: Option<&ApiError>) -> CreatePartitionsTopicResult {
+fn topic_result(name: &TopicName, error: Option<&ApiError>) -> CreatePartitionsTopicResult {
     CreatePartitionsTopicResult::default()
         .with_name(name.clone())
         .with_error_code(error.map_or(0, |error| error.code))

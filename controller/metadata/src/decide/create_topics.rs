@@ -22,8 +22,8 @@ use crate::placement;
 use crate::record::{ConfigRecord, PartitionRecord, Record, TopicRecord};
 use crate::topic_config;
 
-use super::answer::{ApiError, check_record_count, static_number};
 use super::new_partitions::{assigned_partition, check_assignment, placed_partitions};
+use super::response::{ApiError, check_record_count, static_number};
 use super::topic_name::{colliding_topic, validate_topic_name};
 use super::{Allowance, Context, Decision, Response};
 
@@ -40,7 +40,7 @@ pub(super) fn decide(
     let (topics, refused) = split_refused(&request.topics);
     let (mut records, mut results) = match create_all(context, &topics, allowance) {
         Ok(created) => created,
-        Err(error) => (Vec::new(), topics.iter().map(|topic| error_row(&topic.name, &error)).collect()),
+        Err(error) => (Vec::new(), topics.iter().map(|topic| error_result(&topic.name, &error)).collect()),
     };
     if request.validate_only {
         records.clear();
@@ -59,24 +59,25 @@ pub(super) fn decide(
 /// The topics to look at, and one row for each name that came twice or is the metadata topic's.
 fn split_refused(topics: &[CreatableTopic]) -> (Vec<&CreatableTopic>, Vec<CreatableTopicResult>) {
     let mut seen = BTreeSet::new();
-    let mut twice = BTreeSet::new();
+    let mut duplicates = BTreeSet::new();
     for topic in topics {
         if !seen.insert(topic.name.as_str()) {
-            twice.insert(topic.name.as_str());
+            duplicates.insert(topic.name.as_str());
         }
     }
     let accepted = topics
         .iter()
-        .filter(|topic| !twice.contains(topic.name.as_str()) && topic.name.as_str() != CLUSTER_METADATA_TOPIC)
+        .filter(|topic| !duplicates.contains(topic.name.as_str()) && topic.name.as_str() != CLUSTER_METADATA_TOPIC)
         .collect();
-    let row = |name: &str, message: String| {
+    let invalid_request = |name: &str, message: String| {
         let name = TopicName(StrBytes::from_string(name.to_owned()));
-        error_row(&name, &ApiError::new(ResponseError::InvalidRequest, message))
+        error_result(&name, &ApiError::new(ResponseError::InvalidRequest, message))
     };
-    let mut refused: Vec<_> = twice.iter().map(|name| row(name, "Duplicate topic name.".to_owned())).collect();
-    if seen.contains(CLUSTER_METADATA_TOPIC) && !twice.contains(CLUSTER_METADATA_TOPIC) {
+    let mut refused: Vec<_> =
+        duplicates.iter().map(|name| invalid_request(name, "Duplicate topic name.".to_owned())).collect();
+    if seen.contains(CLUSTER_METADATA_TOPIC) && !duplicates.contains(CLUSTER_METADATA_TOPIC) {
         let message = format!("Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited.");
-        refused.push(row(CLUSTER_METADATA_TOPIC, message));
+        refused.push(invalid_request(CLUSTER_METADATA_TOPIC, message));
     }
     (accepted, refused)
 }
@@ -86,7 +87,7 @@ fn create_all(
     topics: &[&CreatableTopic],
     allowance: &mut Allowance,
 ) -> Result<(Vec<Record>, Vec<CreatableTopicResult>), ApiError> {
-    check_partitions_in_all(context, topics)?;
+    check_total_partitions(context, topics)?;
     let mut rng = placement::rng(context.seed);
     let mut records = Vec::new();
     let mut results = Vec::new();
@@ -96,14 +97,14 @@ fn create_all(
                 records.extend(topic_records);
                 results.push(result);
             }
-            Err(error) => results.push(error_row(&topic.name, &error)),
+            Err(error) => results.push(error_result(&topic.name, &error)),
         }
         check_record_count(records.len())?;
     }
     Ok((records, results))
 }
 
-fn check_partitions_in_all(context: &Context<'_>, topics: &[&CreatableTopic]) -> Result<(), ApiError> {
+fn check_total_partitions(context: &Context<'_>, topics: &[&CreatableTopic]) -> Result<(), ApiError> {
     let wanted = |topic: &&&CreatableTopic| match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len() as i64,
         -1 => i64::from(default_num_partitions(context)),
@@ -257,7 +258,7 @@ fn effective_configs(context: &Context<'_>, configs: &ConfigMap) -> Vec<Creatabl
         .collect()
 }
 
-fn error_row(name: &TopicName, error: &ApiError) -> CreatableTopicResult {
+fn error_result(name: &TopicName, error: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name.clone())
         .with_error_code(error.code)

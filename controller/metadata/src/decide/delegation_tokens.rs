@@ -12,8 +12,8 @@ use kafka_protocol::messages::{
 use milena_protocol::kafka_uuid;
 use milena_protocol::principal::Principal;
 
-use super::answer::{static_number, text};
 use super::older_brokers::check_security_records;
+use super::response::{static_number, text};
 use super::{Context, Decision, Response};
 use crate::delegation_token::DelegationToken;
 use crate::placement;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
-use super::answer::{ApiError, text};
+use super::response::{ApiError, text};
 use super::{Context, Decision, MAX_RECORDS_PER_USER_OP, Response};
 use crate::acl::{Acl, AclFilter, AclOperation, PatternType, Permission, ResourceType};
 use crate::image::AclsImage;
@@ -16,7 +16,7 @@ const LISTED_MAX: usize = 10 * MAX_RECORDS_PER_USER_OP;
 
 pub(super) fn decide(context: &Context<'_>, request: &DeleteAclsRequest) -> Decision {
     let (records, results) = delete_all(&context.image.acls, request)
-        .unwrap_or_else(|error| (Vec::new(), vec![refusal(&error); request.filters.len()]));
+        .unwrap_or_else(|error| (Vec::new(), vec![error_result(&error); request.filters.len()]));
     Decision { records, response: Response::DeleteAcls(DeleteAclsResponse::default().with_filter_results(results)) }
 }
 
@@ -27,7 +27,7 @@ fn delete_all(
     let (mut ids, mut results, mut listed) = (BTreeSet::new(), Vec::new(), 0);
     for filter in request.filters.iter().map(AclFilter::from) {
         if let Err(error) = validate(&filter) {
-            results.push(refusal(&error));
+            results.push(error_result(&error));
             continue;
         }
         let selected = select(acls, &filter);
@@ -38,8 +38,8 @@ fn delete_all(
                 "Cannot remove more than {MAX_RECORDS_PER_USER_OP} acls in a single delete operation."
             )));
         }
-        let rows = selected.into_iter().map(row).collect();
-        results.push(DeleteAclsFilterResult::default().with_error_message(None).with_matching_acls(rows));
+        let matching = selected.into_iter().map(matching_acl).collect();
+        results.push(DeleteAclsFilterResult::default().with_error_message(None).with_matching_acls(matching));
     }
     Ok((ids.into_iter().map(|id| Record::RemoveAccessControlEntry { id }).collect(), results))
 }
@@ -64,11 +64,11 @@ fn validate(filter: &AclFilter<'_>) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn refusal(error: &ApiError) -> DeleteAclsFilterResult {
+fn error_result(error: &ApiError) -> DeleteAclsFilterResult {
     DeleteAclsFilterResult::default().with_error_code(error.code).with_error_message(error.message())
 }
 
-fn row(acl: &Acl) -> DeleteAclsMatchingAcl {
+fn matching_acl(acl: &Acl) -> DeleteAclsMatchingAcl {
     DeleteAclsMatchingAcl::default()
         .with_error_message(None)
         .with_resource_type(acl.resource_type.id())

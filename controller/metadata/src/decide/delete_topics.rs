@@ -15,12 +15,12 @@ use uuid::Uuid;
 
 use crate::record::{Record, RemoveTopicRecord};
 
-use super::answer::ApiError;
 use super::change_mirror::check_not_mirrored;
+use super::response::ApiError;
 use super::{Allowance, Context, Decision, Response};
 
 /// What a row of the request names.
-type Wanted = (Option<TopicName>, Uuid);
+type TopicRef = (Option<TopicName>, Uuid);
 
 pub(super) fn decide(
     context: &Context<'_>,
@@ -28,7 +28,7 @@ pub(super) fn decide(
     request: &DeleteTopicsRequest,
     allowance: &mut Allowance,
 ) -> Decision {
-    let wanted: Vec<Wanted> = if version >= 6 {
+    let wanted: Vec<TopicRef> = if version >= 6 {
         request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect()
     } else {
         request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil())).collect()
@@ -44,7 +44,7 @@ pub(super) fn decide(
     let (records, responses) = match whole {
         Some(error) => {
             let error = ApiError::without_message(error);
-            (Vec::new(), wanted.into_iter().map(|(name, id)| row(name, id, Some(&error))).collect())
+            (Vec::new(), wanted.into_iter().map(|(name, id)| topic_result(name, id, Some(&error))).collect())
         }
         None => delete_all(context, &wanted, allowance),
     };
@@ -59,24 +59,24 @@ pub(super) fn is_disabled(context: &Context<'_>) -> bool {
 
 fn delete_all(
     context: &Context<'_>,
-    wanted: &[Wanted],
+    wanted: &[TopicRef],
     allowance: &mut Allowance,
 ) -> (Vec<Record>, Vec<DeletableTopicResult>) {
     let topics = &context.image.topics;
     let invalid = |message: &str| ApiError::new(ResponseError::InvalidRequest, message);
     let mut seen = BTreeSet::new();
-    let twice: BTreeSet<_> = wanted.iter().map(key).filter(|row| !seen.insert(*row)).collect();
-    let mut answered = BTreeSet::new();
+    let duplicates: BTreeSet<_> = wanted.iter().map(key).filter(|entry| !seen.insert(*entry)).collect();
+    let mut reported_duplicates = BTreeSet::new();
     let mut responses = Vec::new();
     let mut resolved: BTreeMap<Uuid, usize> = BTreeMap::new();
-    for row_wanted in wanted {
-        let (name, id) = row_wanted;
-        let refuse = |error: ApiError| row(name.clone(), *id, Some(&error));
+    for requested in wanted {
+        let (name, id) = requested;
+        let refuse = |error: ApiError| topic_result(name.clone(), *id, Some(&error));
         let response = match name {
             None if id.is_nil() => refuse(invalid("Neither topic name nor id were specified.")),
             Some(_) if !id.is_nil() => refuse(invalid("You may not specify both topic name and topic id.")),
-            _ if twice.contains(&key(row_wanted)) => {
-                if !answered.insert(key(row_wanted)) {
+            _ if duplicates.contains(&key(requested)) => {
+                if !reported_duplicates.insert(key(requested)) {
                     continue;
                 }
                 refuse(invalid(if name.is_some() { "Duplicate topic name." } else { "Duplicate topic id." }))
@@ -101,14 +101,14 @@ fn delete_all(
                         if let Some(earlier) = resolved.get(&topic.id).and_then(|index| responses.get_mut(*index)) {
                             let message = "The provided topic name maps to an ID that was already supplied.";
                             let name = TopicName(StrBytes::from_string(topic.name.to_string()));
-                            *earlier = row(Some(name), topic.id, Some(&invalid(message)));
+                            *earlier = topic_result(Some(name), topic.id, Some(&invalid(message)));
                         }
                         continue;
                     }
                     Some(topic) => {
                         resolved.insert(topic.id, responses.len());
                         let name = TopicName(StrBytes::from_string(topic.name.to_string()));
-                        row(Some(name), topic.id, None)
+                        topic_result(Some(name), topic.id, None)
                     }
                 }
             }
@@ -122,17 +122,17 @@ fn delete_all(
         let checked = check_not_mirrored(context.image, topic, "delete it");
         match checked.and_then(|()| allowance.spend(topic.partitions.len())) {
             Ok(()) => records.push(Record::RemoveTopic(RemoveTopicRecord { topic_id })),
-            Err(error) => *response = row(response.name.take(), topic_id, Some(&error)),
+            Err(error) => *response = topic_result(response.name.take(), topic_id, Some(&error)),
         }
     }
     (records, responses)
 }
 
-fn key(row: &Wanted) -> (Option<&str>, Uuid) {
-    (row.0.as_ref().map(|name| name.as_str()), row.1)
+fn key(entry: &TopicRef) -> (Option<&str>, Uuid) {
+    (entry.0.as_ref().map(|name| name.as_str()), entry.1)
 }
 
-fn row(name: Option<TopicName>, id: Uuid, error: Option<&ApiError>) -> DeletableTopicResult {
+fn topic_result(name: Option<TopicName>, id: Uuid, error: Option<&ApiError>) -> DeletableTopicResult {
     DeletableTopicResult::default()
         .with_name(name)
         .with_topic_id(id)

@@ -15,9 +15,9 @@ use crate::partition_change::Election;
 use crate::planned_election::PlannedElection;
 use crate::record::Record;
 
-use super::answer::ApiError;
 use super::leadership::{self, unclean_leader_election_enabled};
-use super::topic_name::shown;
+use super::response::ApiError;
+use super::topic_name::abbreviated;
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, version: i16, request: &ElectLeadersRequest) -> Decision {
@@ -60,8 +60,9 @@ fn refuse_all(request: &ElectLeadersRequest, error: &ApiError) -> Vec<ReplicaEle
     topics
         .iter()
         .map(|topic| {
-            let rows = topic.partitions.iter().map(|partition_id| row(*partition_id, Some(error))).collect();
-            ReplicaElectionResult::default().with_topic(topic.topic.clone()).with_partition_result(rows)
+            let partition_results =
+                topic.partitions.iter().map(|partition_id| partition_result(*partition_id, Some(error))).collect();
+            ReplicaElectionResult::default().with_topic(topic.topic.clone()).with_partition_result(partition_results)
         })
         .collect()
 }
@@ -81,30 +82,31 @@ fn elect_all(
 ) -> Vec<ReplicaElectionResult> {
     let mut results = Vec::new();
     let mut elections = Elections { records, partitions: BTreeSet::new(), plan: PlannedElection::of(request) };
-    let result =
-        |topic: TopicName, rows| ReplicaElectionResult::default().with_topic(topic).with_partition_result(rows);
+    let result = |topic: TopicName, partition_results| {
+        ReplicaElectionResult::default().with_topic(topic).with_partition_result(partition_results)
+    };
 
     match &request.topic_partitions {
         Some(topics) => {
             for topic in topics {
-                let mut rows = Vec::new();
+                let mut partition_results = Vec::new();
                 for partition_id in &topic.partitions {
                     let error = elect(context, topic.topic.as_str(), *partition_id, election, &mut elections).err();
-                    rows.push(row(*partition_id, error.as_ref()));
+                    partition_results.push(partition_result(*partition_id, error.as_ref()));
                 }
-                results.push(result(topic.topic.clone(), rows));
+                results.push(result(topic.topic.clone(), partition_results));
             }
         }
         None => {
             for topic in context.image.topics.iter() {
-                let mut rows = Vec::new();
+                let mut partition_results = Vec::new();
                 for partition_id in topic.partitions.keys() {
                     match elect(context, &topic.name, *partition_id, election, &mut elections) {
                         Err(error) if error.code == ResponseError::ElectionNotNeeded.code() => {}
-                        outcome => rows.push(row(*partition_id, outcome.err().as_ref())),
+                        outcome => partition_results.push(partition_result(*partition_id, outcome.err().as_ref())),
                     }
                 }
-                results.push(result(TopicName(StrBytes::from_string(topic.name.to_string())), rows));
+                results.push(result(TopicName(StrBytes::from_string(topic.name.to_string())), partition_results));
             }
         }
     }
@@ -120,7 +122,7 @@ fn elect(
 ) -> Result<(), ApiError> {
     let unknown = |message| ApiError::new(ResponseError::UnknownTopicOrPartition, message);
     let topics = &context.image.topics;
-    let topic = topics.by_name(name).ok_or_else(|| unknown(format!("No such topic as {}", shown(name))))?;
+    let topic = topics.by_name(name).ok_or_else(|| unknown(format!("No such topic as {}", abbreviated(name))))?;
     let partition = topic
         .partitions
         .get(&partition_id)
@@ -170,7 +172,7 @@ fn elect(
     }
 }
 
-fn row(partition_id: i32, error: Option<&ApiError>) -> PartitionResult {
+fn partition_result(partition_id: i32, error: Option<&ApiError>) -> PartitionResult {
     PartitionResult::default()
         .with_partition_id(partition_id)
         .with_error_code(error.map_or(0, |error| error.code))

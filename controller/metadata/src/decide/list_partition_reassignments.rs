@@ -41,13 +41,13 @@ fn ongoing<'a>(
 ) -> Option<OngoingTopicReassignment> {
     let partitions: Vec<_> = wanted
         .filter(|(_, partition)| partition.is_reassigning())
-        .map(|(partition_id, partition)| row(*partition_id, partition))
+        .map(|(partition_id, partition)| ongoing_partition(*partition_id, partition))
         .collect();
     let name = TopicName(StrBytes::from_string(topic.name.to_string()));
     (!partitions.is_empty()).then(|| OngoingTopicReassignment::default().with_name(name).with_partitions(partitions))
 }
 
-fn row(partition_id: i32, partition: &PartitionRegistration) -> OngoingPartitionReassignment {
+fn ongoing_partition(partition_id: i32, partition: &PartitionRegistration) -> OngoingPartitionReassignment {
     let ids = |replicas: &[i32]| replicas.iter().map(|id| BrokerId(*id)).collect();
     let mut adding = partition.adding_replicas.clone();
     adding.retain(|id| !partition.removing_replicas.contains(id));

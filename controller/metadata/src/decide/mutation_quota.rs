@@ -5,7 +5,7 @@
 
 use kafka_protocol::ResponseError;
 
-use super::answer::{ApiError, static_number};
+use super::response::{ApiError, static_number};
 use super::{Context, Decision, Operation, decide, decide_within};
 use crate::quota::{QuotaEntity, QuotaKind};
 use crate::recently_used::RecentlyUsed;
@@ -44,7 +44,7 @@ impl MutationQuotas {
         let mut allowance = Allowance {
             tokens: burst.min(bucket.tokens + seconds * quota.limit),
             per_second: quota.limit,
-            is_strict: understands_refusal(&operation),
+            is_strict: supports_quota_error(&operation),
             throttle_time_ms: 0,
         };
         let decision = decide_within(context, *operation, &mut allowance);
@@ -54,7 +54,7 @@ impl MutationQuotas {
 }
 
 /// Old versions of requests do not have the error THROTTLING_QUOTA_EXCEEDED.
-fn understands_refusal(operation: &Operation) -> bool {
+fn supports_quota_error(operation: &Operation) -> bool {
     matches!(
         operation,
         Operation::CreateTopics { version: 6.., .. }

@@ -9,7 +9,7 @@ use crate::image::MetadataImage;
 use crate::placement;
 use crate::record::{LEADER_RECOVERED, PartitionRecord};
 
-use super::answer::ApiError;
+use super::response::ApiError;
 
 /// The replicas of one partition as a request gives them, checked (`validateManualPartitionAssignment`).
 ///

@@ -5,7 +5,7 @@
 
 use kafka_protocol::ResponseError;
 
-use super::answer::ApiError;
+use super::response::ApiError;
 use crate::image::{BrokerRegistration, MetadataImage, SECURITY_RECORDS};
 
 impl MetadataImage {
@@ -25,14 +25,14 @@ fn has_own_features(broker: &BrokerRegistration) -> bool {
 }
 
 /// The registrations that Milena made, fenced ones included.
-pub(super) fn of_milena(image: &MetadataImage) -> impl Iterator<Item = &BrokerRegistration> {
+pub(super) fn milena_brokers(image: &MetadataImage) -> impl Iterator<Item = &BrokerRegistration> {
     image.brokers.iter().map(|broker| &**broker).filter(|broker| !image.is_left_by_kafka(broker))
 }
 
 /// Checks that every registered broker reads the records of ACLs, credentials and quotas. A fenced broker counts, because
 /// it may return with its old release.
 pub(super) fn check_security_records(image: &MetadataImage) -> Result<(), ApiError> {
-    let older = of_milena(image).find(|broker| !broker.has_feature(SECURITY_RECORDS));
+    let older = milena_brokers(image).find(|broker| !broker.has_feature(SECURITY_RECORDS));
     let Some(broker) = older else { return Ok(()) };
     let message = format!(
         "Broker {} runs a release that does not support ACLs, credentials and quotas. Upgrade it, or unregister it if \

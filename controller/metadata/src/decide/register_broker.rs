@@ -21,12 +21,12 @@ use super::leadership::{BrokerEvent, partition_changes};
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &BrokerRegistrationRequest) -> Decision {
-    let answer = |records, response| Decision { records, response: Response::RegisterBroker(response) };
+    let decision = |records, response| Decision { records, response: Response::RegisterBroker(response) };
     match register(context, request) {
-        Ok((records, epoch)) => answer(records, BrokerRegistrationResponse::default().with_broker_epoch(epoch)),
+        Ok((records, epoch)) => decision(records, BrokerRegistrationResponse::default().with_broker_epoch(epoch)),
         Err(error) => {
             let response = BrokerRegistrationResponse::default().with_error_code(error.code()).with_broker_epoch(-1);
-            answer(Vec::new(), response)
+            decision(Vec::new(), response)
         }
     }
 }

@@ -20,7 +20,7 @@ const SHOWN_BYTES_MAX: usize = 2 * MAX_NAME_LENGTH;
 
 /// As much of a name as a message repeats: one that is a little too long as a whole, as Kafka shows it; but what no topic
 /// can be called may be 32 KiB long, and a request may ask for thousands of its partitions, each with a message of its own.
-pub(super) fn shown(name: &str) -> &str {
+pub(super) fn abbreviated(name: &str) -> &str {
     &name[..name.floor_char_boundary(SHOWN_BYTES_MAX)]
 }
 
@@ -40,11 +40,11 @@ pub fn validate_topic_name(name: &str) -> Result<(), InvalidTopicName> {
     }
     let length = name.encode_utf16().count();
     if length > MAX_NAME_LENGTH {
-        let name = shown(name);
+        let name = abbreviated(name);
         return refuse(format!("the length of '{name}' is longer than the max allowed length {MAX_NAME_LENGTH}"));
     }
     if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-')) {
-        let name = shown(name);
+        let name = abbreviated(name);
         return refuse(format!(
             "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
         ));

@@ -5,8 +5,8 @@ use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse
 
 use crate::record::{Record, UnregisterBrokerRecord};
 
-use super::answer::ApiError;
 use super::leadership::{BrokerEvent, partition_changes};
+use super::response::ApiError;
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &UnregisterBrokerRequest) -> Decision {

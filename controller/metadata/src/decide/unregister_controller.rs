@@ -7,7 +7,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
-use super::answer::text;
+use super::response::text;
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &UnregisterControllerRequest) -> Decision {
@@ -15,9 +15,9 @@ pub(super) fn decide(context: &Context<'_>, request: &UnregisterControllerReques
     let response = if id == context.node_id || !context.image.features.unregisters_controllers() {
         refuse_unregistration(id, Some(context.node_id))
     } else if context.controllers.contains(&id) {
-        answer(0, "")
+        response_with(0, "")
     } else {
-        answer(
+        response_with(
             ResponseError::ControllerIdNotRegistered.code(),
             &format!("Controller ID {id} is not currently registered."),
         )
@@ -28,12 +28,15 @@ pub(super) fn decide(context: &Context<'_>, request: &UnregisterControllerReques
 /// The answer for the active controller, and for any other id below `metadata.version` 33.
 pub fn refuse_unregistration(id: i32, active_controller: Option<i32>) -> UnregisterControllerResponse {
     if active_controller == Some(id) {
-        return answer(ResponseError::InvalidRequest.code(), "Controller cannot unregister itself while it is active.");
+        return response_with(
+            ResponseError::InvalidRequest.code(),
+            "Controller cannot unregister itself while it is active.",
+        );
     }
     let message = "The current MetadataVersion is too old to support controller unregistration.";
-    answer(ResponseError::UnsupportedVersion.code(), message)
+    response_with(ResponseError::UnsupportedVersion.code(), message)
 }
 
-fn answer(error_code: i16, message: &str) -> UnregisterControllerResponse {
+fn response_with(error_code: i16, message: &str) -> UnregisterControllerResponse {
     UnregisterControllerResponse::default().with_error_code(error_code).with_error_message(Some(text(message)))
 }

@@ -23,8 +23,8 @@ use crate::image::{
 };
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
-use super::answer::ApiError;
-use super::older_brokers::of_milena;
+use super::older_brokers::milena_brokers;
+use super::response::ApiError;
 use super::{Context, Decision, Response};
 
 const UPGRADE: i8 = 1;
@@ -62,7 +62,9 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &UpdateFeatur
     let mut records = Vec::new();
     let mut error = None;
     for update in &request.feature_updates {
-        match update_one(context, version, update).and_then(|changes| check_needs(context, request, update, changes)) {
+        match update_one(context, version, update)
+            .and_then(|changes| check_dependencies(context, request, update, changes))
+        {
             Ok(changes) => records.extend(changes),
             Err(refusal) => {
                 error = Some(refusal);
@@ -78,13 +80,13 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &UpdateFeatur
         response.error_code = error.code;
         response.error_message = Some(StrBytes::from_string(message));
     } else if version <= 1 {
-        let row = |update: &FeatureUpdateKey| {
+        let result = |update: &FeatureUpdateKey| {
             UpdatableFeatureResult::default()
                 .with_feature(update.feature.clone())
                 .with_error_code(0)
                 .with_error_message(Some(StrBytes::from_static_str("NONE")))
         };
-        response.results = request.feature_updates.iter().map(row).collect();
+        response.results = request.feature_updates.iter().map(result).collect();
     }
     if request.validate_only && version >= 1 {
         records.clear();
@@ -142,7 +144,8 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         );
     }
     if name == MILENA_VERSION
-        && let Some(reason) = context.controller_versions.iter().find_map(|controller| controller.refusal(level))
+        && let Some(reason) =
+            context.controller_versions.iter().find_map(|controller| controller.reason_lacking_level(level))
     {
         return refuse(reason);
     }
@@ -153,7 +156,7 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         return refuse(format!("Controller {} does not support this feature.", older.node_id));
     }
     if level > present
-        && let Some(reason) = context.controller_versions.iter().find_map(|it| it.refusal_of_kafka_4_4(name, level))
+        && let Some(reason) = context.controller_versions.iter().find_map(|it| it.reason_lacking_kafka_4_4(name, level))
     {
         return refuse(reason);
     }
@@ -177,7 +180,7 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
 }
 
 /// Eligible leader replicas need a `metadata.version`, which the same request may raise (`Feature.validateVersion`).
-fn check_needs(
+fn check_dependencies(
     context: &Context<'_>,
     request: &UpdateFeaturesRequest,
     update: &FeatureUpdateKey,
@@ -198,12 +201,12 @@ fn check_needs(
 
 impl ControllerVersions {
     /// Why it may lack a level of `milena.version`.
-    fn refusal(&self, level: i16) -> Option<String> {
+    fn reason_lacking_level(&self, level: i16) -> Option<String> {
         self.outside(self.supported, level)
     }
 
     /// Why it may lack a level that came with Kafka 4.4.
-    fn refusal_of_kafka_4_4(&self, name: &str, level: i16) -> Option<String> {
+    fn reason_lacking_kafka_4_4(&self, name: &str, level: i16) -> Option<String> {
         let (_, min, max) = KAFKA_4_3_FEATURES.into_iter().find(|(known, _, max)| *known == name && level > *max)?;
         let max = if self.lacks_kafka_4_4 { max } else { level };
         self.outside(self.supported.and(Some((min, max))), level)
@@ -237,7 +240,7 @@ fn reason_not_supported(context: &Context<'_>, name: &str, level: i16) -> Option
         return Some(format!("Feature {name} not found."));
     }
     reason(format!("Local controller {}", context.node_id), ours).or_else(|| {
-        of_milena(context.image).find_map(|broker| {
+        milena_brokers(context.image).find_map(|broker| {
             let feature = broker.features.iter().find(|feature| &*feature.name == name);
             let range = feature.map(|feature| (feature.min_supported_version, feature.max_supported_version));
             reason(format!("Broker {}", broker.id), range)

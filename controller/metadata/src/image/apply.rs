@@ -14,8 +14,8 @@ impl MetadataImage {
     pub fn apply(&self, records: &[Record], offset: i64, epoch: i32) -> (MetadataImage, MetadataDelta) {
         let mut image = self.clone();
         for record in records {
-            let made_sense = image.replay(record);
-            debug_assert!(made_sense.is_some(), "metadata record against nothing: {record:?}");
+            let is_valid = image.replay(record);
+            debug_assert!(is_valid.is_some(), "metadata record against nothing: {record:?}");
         }
         image.offset = offset;
         image.epoch = epoch;

@@ -4,7 +4,7 @@
 //! default of all brokers, so it reaches brokers that start later, and every release reads its record.
 
 use super::MetadataImage;
-use super::tiers::default_of_brokers;
+use super::tiers::default_broker_config;
 use crate::record::Record;
 
 /// While this default of all brokers is true, no broker applies retention or compaction.
@@ -22,5 +22,5 @@ impl MetadataImage {
 
 /// The record that pauses retention and compaction.
 pub(crate) fn pause_retention() -> Record {
-    default_of_brokers(RETENTION_PAUSED, "true")
+    default_broker_config(RETENTION_PAUSED, "true")
 }

@@ -90,15 +90,15 @@ impl MetadataImage {
 
 /// The record that pauses the removal of objects.
 pub(crate) fn pause_removal() -> Record {
-    default_of_brokers(REMOVAL_PAUSED, "true")
+    default_broker_config(REMOVAL_PAUSED, "true")
 }
 
 /// The record that names the store.
 pub(crate) fn name_store(id: Uuid) -> Record {
-    default_of_brokers(STORE_ID, &kafka_uuid::encode(id))
+    default_broker_config(STORE_ID, &kafka_uuid::encode(id))
 }
 
-pub(super) fn default_of_brokers(name: &str, value: &str) -> Record {
+pub(super) fn default_broker_config(name: &str, value: &str) -> Record {
     Record::Config(ConfigRecord {
         resource_type: ConfigResourceType::Broker.id(),
         resource_name: "".into(),

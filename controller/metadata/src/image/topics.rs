@@ -261,7 +261,7 @@ impl TopicsImage {
     }
 
     /// Whether the broker is the last in-sync replica of no partition.
-    pub fn go_on_without(&self, broker: i32) -> bool {
+    pub fn stay_available_without(&self, broker: i32) -> bool {
         self.iter().all(|topic| topic.partitions.values().all(|partition| partition.isr != [broker]))
     }
 

@@ -32,7 +32,7 @@ pub(crate) fn wanted(cluster: &Cluster, isr: &[i32]) -> PartitionData {
         .with_new_isr_with_epochs(in_sync(cluster, isr))
 }
 
-pub(crate) fn ask(cluster: &Cluster, broker: i32, partition: PartitionData) -> Operation {
+pub(crate) fn alter_partition_request(cluster: &Cluster, broker: i32, partition: PartitionData) -> Operation {
     let topic = TopicData::default().with_topic_id(cluster.topic("t").id).with_partitions(vec![partition]);
     let request = AlterPartitionRequest::default()
         .with_broker_id(BrokerId(broker))
@@ -42,33 +42,33 @@ pub(crate) fn ask(cluster: &Cluster, broker: i32, partition: PartitionData) -> O
 }
 
 /// Error code, ISR and partition epoch of the answer's only row.
-fn row(decision: &Decision) -> (i16, Vec<i32>, i32) {
+fn partition_outcome(decision: &Decision) -> (i16, Vec<i32>, i32) {
     let Response::AlterPartition(response) = &decision.response else { panic!("not AlterPartition") };
     assert_eq!(response.error_code, 0);
-    let row = &response.topics[0].partitions[0];
-    (row.error_code, row.isr.iter().map(|id| id.0).collect(), row.partition_epoch)
+    let partition = &response.topics[0].partitions[0];
+    (partition.error_code, partition.isr.iter().map(|id| id.0).collect(), partition.partition_epoch)
 }
 
 #[test]
 fn a_follower_leaves_the_isr_and_joins_it_again() {
     let (mut cluster, [a, b, c]) = cluster();
     for (isr, epoch) in [(vec![a, c], 1), (vec![a, b, c], 2)] {
-        let decision = cluster.run(ask(&cluster, a, wanted(&cluster, &isr)));
+        let decision = cluster.run(alter_partition_request(&cluster, a, wanted(&cluster, &isr)));
         let change =
             PartitionChangeRecord { isr: Some(isr.clone()), ..PartitionChangeRecord::new(cluster.topic("t").id, 0) };
         assert_eq!(decision.records, [Record::PartitionChange(change)]);
-        assert_eq!(row(&decision), (0, isr, epoch));
+        assert_eq!(partition_outcome(&decision), (0, isr, epoch));
         assert_eq!(cluster.topic("t").partitions[&0].leader_epoch, 0, "the leader leads on");
     }
-    let decision = cluster.run(ask(&cluster, a, wanted(&cluster, &[a, b, c])));
+    let decision = cluster.run(alter_partition_request(&cluster, a, wanted(&cluster, &[a, b, c])));
     assert!(decision.records.is_empty(), "nothing changes");
-    assert_eq!(row(&decision), (0, vec![a, b, c], 2));
+    assert_eq!(partition_outcome(&decision), (0, vec![a, b, c], 2));
 }
 
 #[test]
 fn requests_that_kafka_refuses_are_refused() {
     let (mut cluster, [a, b, c]) = cluster();
-    cluster.run(ask(&cluster, a, wanted(&cluster, &[a, b])));
+    cluster.run(alter_partition_request(&cluster, a, wanted(&cluster, &[a, b])));
     // The leader epoch rises to 1, the partition epoch to 2.
     let epoch = cluster.image.brokers.get(a).unwrap().epoch;
     cluster.run(Operation::FenceBroker { broker_id: a, broker_epoch: epoch });
@@ -77,8 +77,8 @@ fn requests_that_kafka_refuses_are_refused() {
     let check = |broker: i32, change: &dyn Fn(&mut PartitionData), error: ResponseError| {
         let mut partition = wanted(&cluster, &[b]);
         change(&mut partition);
-        let decision = cluster.decide(ask(&cluster, broker, partition));
-        assert_eq!(row(&decision), (error.code(), vec![], 0), "{error:?}");
+        let decision = cluster.decide(alter_partition_request(&cluster, broker, partition));
+        assert_eq!(partition_outcome(&decision), (error.code(), vec![], 0), "{error:?}");
         assert!(decision.records.is_empty());
     };
     check(b, &|wanted| wanted.partition_index = 1, ResponseError::UnknownTopicOrPartition);
@@ -99,10 +99,14 @@ fn requests_that_kafka_refuses_are_refused() {
     };
     check(b, &restarted, ResponseError::IneligibleReplica);
 
-    let Operation::AlterPartition { version, mut request } = ask(&cluster, b, wanted(&cluster, &[b])) else { panic!() };
+    let Operation::AlterPartition { version, mut request } =
+        alter_partition_request(&cluster, b, wanted(&cluster, &[b]))
+    else {
+        panic!()
+    };
     request.topics[0].topic_id = Uuid::from_u128(5);
     let decision = cluster.decide(Operation::AlterPartition { version, request: request.clone() });
-    assert_eq!(row(&decision).0, ResponseError::UnknownTopicId.code());
+    assert_eq!(partition_outcome(&decision).0, ResponseError::UnknownTopicId.code());
     request.broker_epoch -= 1;
     let decision = cluster.decide(Operation::AlterPartition { version, request });
     let Response::AlterPartition(response) = decision.response else { panic!("not AlterPartition") };
@@ -121,34 +125,34 @@ fn others_join_the_isr_once_the_leader_has_recovered() {
     assert_eq!((&*partition.isr, partition.leader_recovery_state), (&[leader][..], LEADER_RECOVERING));
 
     let too_early = wanted(&cluster, &[a, b, c]).with_leader_recovery_state(LEADER_RECOVERING);
-    let refused = cluster.run(ask(&cluster, leader, too_early));
-    assert_eq!(row(&refused).0, ResponseError::InvalidRequest.code());
+    let refused = cluster.run(alter_partition_request(&cluster, leader, too_early));
+    assert_eq!(partition_outcome(&refused).0, ResponseError::InvalidRequest.code());
 
-    let recovered = cluster.run(ask(&cluster, leader, wanted(&cluster, &[leader])));
+    let recovered = cluster.run(alter_partition_request(&cluster, leader, wanted(&cluster, &[leader])));
     let change = PartitionChangeRecord {
         leader_recovery_state: LEADER_RECOVERED,
         ..PartitionChangeRecord::new(cluster.topic("t").id, 0)
     };
     assert_eq!(recovered.records, [Record::PartitionChange(change)]);
-    let joined = cluster.run(ask(&cluster, leader, wanted(&cluster, &[a, b, c])));
-    assert_eq!(row(&joined).1, [a, b, c]);
+    let joined = cluster.run(alter_partition_request(&cluster, leader, wanted(&cluster, &[a, b, c])));
+    assert_eq!(partition_outcome(&joined).1, [a, b, c]);
 }
 
 #[test]
 fn a_leader_gets_an_epoch_above_those_of_its_log() {
     let (mut cluster, [a, b, c]) = cluster();
     let with_log_epoch = |cluster: &Cluster, epoch: i32| {
-        let mut row = wanted(cluster, &[a, b, c]);
-        row.unknown_tagged_fields.insert(milena_metadata::decide::LOG_EPOCH, epoch.to_be_bytes().to_vec().into());
-        row
+        let mut data = wanted(cluster, &[a, b, c]);
+        data.unknown_tagged_fields.insert(milena_metadata::decide::LOG_EPOCH, epoch.to_be_bytes().to_vec().into());
+        data
     };
     for (broker, epoch) in [(b, 12), (a, -1), (a, i32::MAX)] {
-        let decision = cluster.run(ask(&cluster, broker, with_log_epoch(&cluster, epoch)));
-        assert_eq!((row(&decision).0, decision.records.len()), (ResponseError::InvalidRequest.code(), 0));
+        let decision = cluster.run(alter_partition_request(&cluster, broker, with_log_epoch(&cluster, epoch)));
+        assert_eq!((partition_outcome(&decision).0, decision.records.len()), (ResponseError::InvalidRequest.code(), 0));
     }
 
-    let decision = cluster.run(ask(&cluster, a, with_log_epoch(&cluster, 12)));
-    assert_eq!(row(&decision), (0, vec![a, b, c], 1));
+    let decision = cluster.run(alter_partition_request(&cluster, a, with_log_epoch(&cluster, 12)));
+    assert_eq!(partition_outcome(&decision), (0, vec![a, b, c], 1));
     let partition = &cluster.topic("t").partitions[&0];
     assert_eq!((partition.leader, partition.leader_epoch), (a, 13));
 }

@@ -105,7 +105,7 @@ fn only_an_unclean_election_gives_missing_disks_up() {
         (1..=2).for_each(|id| _ = outage.report_loss(id, Loss::LogDir));
         outage
     };
-    assert_eq!(waiting().ask_for_unclean_election(), 3);
+    assert_eq!(waiting().request_unclean_election(), 3);
 
     let mut outage = waiting();
     outage.set("unclean.leader.election.enable", "true");

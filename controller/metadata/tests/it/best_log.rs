@@ -117,7 +117,7 @@ impl Outage {
         self.leader()
     }
 
-    pub(crate) fn ask_for_unclean_election(&mut self) -> i32 {
+    pub(crate) fn request_unclean_election(&mut self) -> i32 {
         let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
         self.0.run(Operation::ElectLeaders { version: 2, request: request.with_timeout_ms(1) });
         self.leader()
@@ -222,7 +222,7 @@ fn a_partition_whose_logs_are_all_gone_begins_anew_unless_a_disk_may_return() {
 
     let mut outage = Outage::new();
     assert_eq!([1, 2, 3].map(|id| outage.report_loss(id, Loss::LogDir)), [NO_LEADER; 3]);
-    assert_eq!(outage.ask_for_unclean_election(), 1);
+    assert_eq!(outage.request_unclean_election(), 1);
     assert_eq!(outage.partition().directories, [UNASSIGNED_DIRECTORY, directory(2), directory(3)]);
 }
 
@@ -250,7 +250,7 @@ fn a_report_ends_with_its_broker_epoch_its_leader_epoch_and_its_controller() {
         |outage| outage.restart(1),
         |outage| {
             outage.fence(1);
-            assert_eq!(outage.ask_for_unclean_election(), 3);
+            assert_eq!(outage.request_unclean_election(), 3);
             outage.restart(3);
             outage.0.heartbeat(1, false, false);
         },
@@ -289,7 +289,7 @@ fn an_unclean_election_takes_the_best_log_that_is_there() {
         assert!(outage.0.run(Operation::ElectUncleanLeaders).records.is_empty());
         outage
     };
-    assert_eq!(waiting().ask_for_unclean_election(), 2);
+    assert_eq!(waiting().request_unclean_election(), 2);
 
     let mut outage = waiting();
     outage.set("unclean.leader.election.enable", "true");

@@ -211,7 +211,7 @@ pub(crate) fn alter(cluster: &mut Cluster, resources: Vec<AlterConfigsResource>)
         Response::IncrementalAlterConfigs(response) => response
             .responses
             .into_iter()
-            .map(|row| (row.error_code, row.error_message.map(|message| message.to_string())))
+            .map(|result| (result.error_code, result.error_message.map(|message| message.to_string())))
             .collect(),
         other => panic!("{other:?}"),
     }
@@ -260,8 +260,8 @@ fn refuses_changes_that_kafka_refuses() {
 fn refuses_a_resource_that_comes_twice_in_each_of_its_rows() {
     let mut cluster = cluster();
     let twice = (42, Some("Each resource must appear at most once.".to_owned()));
-    let rows = alter(&mut cluster, vec![resource(2, "t", &[]), resource(2, "t", &[]), resource(4, "", &[])]);
-    assert_eq!(rows, [twice.clone(), twice, (0, None)]);
+    let results = alter(&mut cluster, vec![resource(2, "t", &[]), resource(2, "t", &[]), resource(4, "", &[])]);
+    assert_eq!(results, [twice.clone(), twice, (0, None)]);
 }
 
 #[test]
@@ -274,8 +274,8 @@ fn lists_are_extended_and_shortened_from_the_default() {
         (3, "compact", ""),
     ];
     for (operation, given, expected) in steps {
-        let rows = alter(&mut cluster, vec![resource(2, "t", &[("cleanup.policy", operation, Some(given))])]);
-        assert_eq!(rows, [(0, None)]);
+        let results = alter(&mut cluster, vec![resource(2, "t", &[("cleanup.policy", operation, Some(given))])]);
+        assert_eq!(results, [(0, None)]);
         assert_eq!(&*cluster.image.configs.topic("t")["cleanup.policy"], expected);
     }
     alter(&mut cluster, vec![resource(2, "t", &[("cleanup.policy", 2, Some(" compact , delete"))])]);

@@ -34,7 +34,7 @@ fn assign(cluster: &mut Cluster, epoch: i64, index: i32, to: Uuid) -> (AssignRep
     (response, decision.records.len())
 }
 
-fn row_code(response: &AssignReplicasToDirsResponse) -> i16 {
+fn partition_error_code(response: &AssignReplicasToDirsResponse) -> i16 {
     response.directories[0].topics[0].partitions[0].error_code
 }
 
@@ -47,7 +47,7 @@ fn what_lies_in_a_failed_directory_has_no_leader_until_the_directory_is_back() {
     assert_eq!(cluster.topic("t").partitions[&0].directories, [UNASSIGNED_DIRECTORY]);
     for (index, to) in [(0, directory(1)), (1, SECOND)] {
         let before = cluster.topic("t").partitions[&index].leader_epoch;
-        assert_eq!(row_code(&assign(&mut cluster, epoch, index, to).0), 0);
+        assert_eq!(partition_error_code(&assign(&mut cluster, epoch, index, to).0), 0);
         let after = &cluster.topic("t").partitions[&index];
         assert_eq!((&*after.directories, after.leader_epoch), (&[to][..], before), "an assignment elects nobody");
         assert_eq!(assign(&mut cluster, epoch, index, to).1, 0, "what is assigned already makes no record");
@@ -80,7 +80,7 @@ fn a_replica_that_is_lost_alone_neither_leads_nor_joins_the_isr() {
     };
     assign(&mut cluster, epoch, 0, LOST_DIRECTORY);
     check(&cluster, 2, &[2, 3]);
-    let joins = alter_partition::ask(&cluster, 2, alter_partition::wanted(&cluster, &[1, 2, 3]));
+    let joins = alter_partition::alter_partition_request(&cluster, 2, alter_partition::wanted(&cluster, &[1, 2, 3]));
     assert!(cluster.run(joins).records.is_empty());
     for id in [2, 3] {
         let broker_epoch = cluster.image.brokers.get(id).unwrap().epoch;
@@ -91,7 +91,7 @@ fn a_replica_that_is_lost_alone_neither_leads_nor_joins_the_isr() {
     assert_eq!(cluster.topic("t").partitions[&0].leader, NO_LEADER, "others may have more records");
     cluster.start_broker(3, 60, cluster.image.brokers.get(3).unwrap().epoch);
     check(&cluster, 3, &[3]);
-    let joins = alter_partition::ask(&cluster, 3, alter_partition::wanted(&cluster, &[1, 3]));
+    let joins = alter_partition::alter_partition_request(&cluster, 3, alter_partition::wanted(&cluster, &[1, 3]));
     cluster.run(joins);
     check(&cluster, 3, &[1, 3]);
 }
@@ -114,5 +114,5 @@ fn assignments_of_strangers_and_of_what_is_not_there_are_refused() {
     let epoch = cluster.image.brokers.get(1).unwrap().epoch;
     assert_eq!(assign(&mut cluster, epoch + 9, 0, SECOND).0.error_code, ResponseError::StaleBrokerEpoch.code());
     let (response, records) = assign(&mut cluster, epoch, 7, SECOND);
-    assert_eq!((row_code(&response), records), (ResponseError::UnknownTopicOrPartition.code(), 0));
+    assert_eq!((partition_error_code(&response), records), (ResponseError::UnknownTopicOrPartition.code(), 0));
 }

@@ -40,7 +40,7 @@ fn an_unclean_election_prefers_a_silent_replica_to_one_without_records() {
     (1..=3).for_each(|id| outage.restart(id));
     outage.fence(3);
     outage.report_loss(1, Loss::Log);
-    assert_eq!(outage.ask_for_unclean_election(), 2);
+    assert_eq!(outage.request_unclean_election(), 2);
 }
 
 #[test]
@@ -54,8 +54,8 @@ fn a_failed_election_of_all_partitions_names_each_with_the_error_of_its_type() {
         let request = ElectLeadersRequest::default().with_election_type(election_type).with_topic_partitions(None);
         let decision = outage.0.decide(Operation::ElectLeaders { version, request: request.with_timeout_ms(1) });
         let Response::ElectLeaders(response) = decision.response else { panic!("another response") };
-        let rows = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-        assert_eq!(rows.map(|row| row.error_code).collect::<Vec<_>>(), [error.code()]);
+        let results = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+        assert_eq!(results.map(|result| result.error_code).collect::<Vec<_>>(), [error.code()]);
     }
 }
 

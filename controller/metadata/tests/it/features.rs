@@ -33,7 +33,7 @@ pub(crate) fn update(cluster: &mut Cluster, version: i16, updates: &[(&str, i16,
         .with_feature_updates(updates.iter().map(update).collect());
     match cluster.run(Operation::UpdateFeatures { version, request }).response {
         Response::UpdateFeatures(response) => {
-            let fits = |row: &UpdatableFeatureResult| row.error_message.as_deref() == Some("NONE");
+            let fits = |result: &UpdatableFeatureResult| result.error_message.as_deref() == Some("NONE");
             assert!(response.results.iter().all(fits));
             (response.error_code, response.error_message.map(|text| text.to_string()), response.results.len())
         }

@@ -10,7 +10,7 @@ use milena_metadata::record::{FeatureLevelRecord, NO_LEADER, decode_all, encode_
 use milena_metadata::{MetadataImage, Operation, PartitionRegistration, Record};
 use uuid::Uuid;
 
-use crate::alter_partition::{ask, wanted};
+use crate::alter_partition::{alter_partition_request, wanted};
 use crate::best_log::Outage;
 use crate::features::update;
 use crate::reassignments::reassign;
@@ -39,11 +39,11 @@ impl Outage {
     }
 
     fn set_isr(&mut self, isr: &[i32]) {
-        self.0.run(ask(&self.0, self.leader(), wanted(&self.0, isr)));
+        self.0.run(alter_partition_request(&self.0, self.leader(), wanted(&self.0, isr)));
         assert_eq!(self.partition().isr, isr);
     }
 
-    fn ask_for_preferred_election(&mut self) -> i32 {
+    fn request_preferred_election(&mut self) -> i32 {
         let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(1);
         self.0.run(Operation::ElectLeaders { version: 2, request });
         self.leader()
@@ -98,11 +98,11 @@ fn an_incomplete_leader_gives_way_stays_in_sync_and_is_not_preferred_until_it_is
     for mut outage in partitions() {
         assert_eq!([0; 2].map(|_| outage.report_integrity(1, false, 0..0)), [1, 0]);
         assert_eq!((outage.leader(), outage.partition().isr), (2, vec![1, 2, 3]));
-        assert_eq!(outage.ask_for_preferred_election(), 2);
+        assert_eq!(outage.request_preferred_election(), 2);
 
         outage.report_integrity(1, true, 0..0);
         assert_eq!((outage.leader(), outage.integrity()), (2, PartitionIntegrity::default()));
-        assert_eq!(outage.ask_for_preferred_election(), 1);
+        assert_eq!(outage.request_preferred_election(), 1);
     }
 }
 
@@ -158,7 +158,7 @@ fn an_unclean_election_without_reports_prefers_a_complete_replica() {
             outage.report_integrity(2, false, 0..0);
             outage.set_isr(&[1]);
             outage.fence(1);
-            assert_eq!(outage.ask_for_unclean_election(), 3, "{is_automatic}");
+            assert_eq!(outage.request_unclean_election(), 3, "{is_automatic}");
         }
     }
 }
@@ -190,7 +190,7 @@ fn an_unclean_election_passes_the_others_over_until_they_are_in_sync() {
     for mut outage in partitions() {
         outage.set_isr(&[1]);
         outage.fence(1);
-        assert_eq!(outage.ask_for_unclean_election(), 2);
+        assert_eq!(outage.request_unclean_election(), 2);
         assert_eq!(outage.integrity().passed_over, [1, 3]);
         assert_eq!(outage.partition().partial_election_epoch, outage.partition().leader_epoch);
 
@@ -244,7 +244,7 @@ fn nothing_is_recorded_below_level_7_and_the_level_never_falls() {
         assert_eq!(outage.report_integrity(1, false, 0..10), 0);
         outage.set_isr(&[1]);
         outage.fence(1);
-        assert_eq!(outage.ask_for_unclean_election(), 2);
+        assert_eq!(outage.request_unclean_election(), 2);
         assert_eq!(outage.integrity(), PartitionIntegrity::default());
         assert_eq!(outage.partition().partial_election_epoch, outage.partition().leader_epoch);
 

@@ -212,13 +212,13 @@ fn elect(cluster: &mut Cluster, kind: i8, wanted: Option<&[(&str, &[i32])]>) -> 
     let Response::ElectLeaders(response) = cluster.run(Operation::ElectLeaders { version: 2, request }).response else {
         panic!("not ElectLeaders")
     };
-    let rows = response
+    let results = response
         .replica_election_results
         .iter()
         .flat_map(|topic| &topic.partition_result)
-        .map(|row| (row.partition_id, row.error_code, row.error_message.as_ref().map(ToString::to_string)))
+        .map(|result| (result.partition_id, result.error_code, result.error_message.as_ref().map(ToString::to_string)))
         .collect();
-    (response.error_code, rows)
+    (response.error_code, results)
 }
 
 #[test]

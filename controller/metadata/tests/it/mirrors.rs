@@ -242,7 +242,7 @@ fn many_topics_come_in_batches_and_stop_in_one_record() {
 
 #[test]
 fn a_cut_over_has_no_way_back() {
-    let (refused, asked) = (None, [Mirroring, Paused, Stopping, Ending, Forced, Stopped, Failed]);
+    let (refused, requested) = (None, [Mirroring, Paused, Stopping, Ending, Forced, Stopped, Failed]);
     for (present, expected) in [
         (Mirroring, [Some(Mirroring), Some(Paused), Some(Stopping), refused, Some(Forced)]),
         (Paused, [Some(Mirroring), Some(Paused), refused, refused, Some(Forced)]),
@@ -253,7 +253,7 @@ fn a_cut_over_has_no_way_back() {
         (Failed, [Some(Mirroring), refused, refused, refused, Some(Forced)]),
     ] {
         let before = in_state(present);
-        for (wanted, expected) in asked.into_iter().zip(expected.into_iter().chain([refused; 2])) {
+        for (wanted, expected) in requested.into_iter().zip(expected.into_iter().chain([refused; 2])) {
             let mut cluster = before.clone();
             let error = change(&mut cluster, "old", set(&before, wanted)).error;
             assert_eq!(error.is_none().then(|| state(&cluster)), expected, "{present:?} to {wanted:?}");

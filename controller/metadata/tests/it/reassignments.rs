@@ -7,7 +7,7 @@ use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, Lis
 use milena_metadata::image::PartitionRegistration;
 use milena_metadata::{Operation, Response};
 
-use crate::alter_partition::{ask, wanted};
+use crate::alter_partition::{alter_partition_request, wanted};
 use crate::support::{Cluster, directory, topic_name};
 use crate::topics::{assigned, create};
 
@@ -26,8 +26,8 @@ pub(crate) fn reassign(cluster: &mut Cluster, replicas: Option<&[i32]>) -> (i16,
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
     let decision = cluster.run(Operation::AlterPartitionReassignments { version: 1, request });
     let Response::AlterPartitionReassignments(response) = decision.response else { panic!("another answer") };
-    let row = &response.responses[0].partitions[0];
-    (row.error_code, row.error_message.as_ref().map(ToString::to_string))
+    let result = &response.responses[0].partitions[0];
+    (result.error_code, result.error_message.as_ref().map(ToString::to_string))
 }
 
 fn partition(cluster: &Cluster) -> PartitionRegistration {
@@ -37,7 +37,7 @@ fn partition(cluster: &Cluster) -> PartitionRegistration {
 /// The leader reports these in-sync replicas.
 pub(crate) fn in_sync(cluster: &mut Cluster, isr: &[i32]) {
     let leader = partition(cluster).leader;
-    let operation = ask(cluster, leader, wanted(cluster, isr));
+    let operation = alter_partition_request(cluster, leader, wanted(cluster, isr));
     cluster.run(operation);
 }
 
@@ -131,5 +131,5 @@ fn named_partitions_are_listed_in_the_order_of_the_request() {
     let request = ListPartitionReassignmentsRequest::default().with_topics(Some(vec![named]));
     let decision = cluster.decide(Operation::ListPartitionReassignments { version: 0, request });
     let Response::ListPartitionReassignments(response) = decision.response else { panic!("another answer") };
-    assert_eq!(response.topics[0].partitions.iter().map(|row| row.partition_index).collect::<Vec<_>>(), [2, 0]);
+    assert_eq!(response.topics[0].partitions.iter().map(|result| result.partition_index).collect::<Vec<_>>(), [2, 0]);
 }

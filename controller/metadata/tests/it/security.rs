@@ -79,9 +79,9 @@ fn the_host_of_a_new_acl_is_checked_by_the_level() {
         request.creations[0].host = text(host);
         let decision = formatted(&[(METADATA_VERSION, level)]).run(Operation::CreateAcls { version, request });
         let Response::CreateAcls(response) = decision.response else { panic!("not CreateAcls") };
-        let row = &response.results[0];
-        assert_eq!(decision.records.len(), usize::from(row.error_code == 0));
-        (row.error_code, row.error_message.as_deref().unwrap_or_default().to_owned())
+        let result = &response.results[0];
+        assert_eq!(decision.records.len(), usize::from(result.error_code == 0));
+        (result.error_code, result.error_message.as_deref().unwrap_or_default().to_owned())
     };
     for (level, host, code, message) in [
         (30, "no address", 0, ""),

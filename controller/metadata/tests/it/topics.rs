@@ -53,8 +53,8 @@ pub(crate) fn create(cluster: &mut Cluster, topics: Vec<CreatableTopic>) -> Crea
     }
 }
 
-fn outcome(row: &CreatableTopicResult) -> (&str, i16, Option<&str>) {
-    (row.name.as_str(), row.error_code, row.error_message.as_deref())
+fn outcome(result: &CreatableTopicResult) -> (&str, i16, Option<&str>) {
+    (result.name.as_str(), result.error_code, result.error_message.as_deref())
 }
 
 fn check_refused(topic: CreatableTopic, code: i16, message: &str) {
@@ -64,10 +64,10 @@ fn check_refused(topic: CreatableTopic, code: i16, message: &str) {
     let name = topic.name.to_string();
     let response = create(&mut cluster, vec![topic]);
     assert_eq!(response.topics.len(), 1);
-    let row = &response.topics[0];
-    assert_eq!(outcome(row), (name.as_str(), code, Some(message)));
-    assert_eq!((row.topic_id, row.num_partitions, row.replication_factor), (Uuid::nil(), -1, -1));
-    assert_eq!(row.configs.as_deref(), Some(&[][..]));
+    let result = &response.topics[0];
+    assert_eq!(outcome(result), (name.as_str(), code, Some(message)));
+    assert_eq!((result.topic_id, result.num_partitions, result.replication_factor), (Uuid::nil(), -1, -1));
+    assert_eq!(result.configs.as_deref(), Some(&[][..]));
     assert_eq!(cluster.image.topics, before);
 }
 
@@ -135,8 +135,8 @@ fn refuses_assignments_that_kafka_refuses() {
 fn answers_a_duplicate_once_and_last() {
     let mut cluster = Cluster::with_brokers(1);
     let response = create(&mut cluster, vec![new_topic("a", 1, 1), new_topic("a", 1, 1), new_topic("b", 1, 1)]);
-    let rows: Vec<_> = response.topics.iter().map(outcome).collect();
-    assert_eq!(rows, [("b", 0, None), ("a", 42, Some("Duplicate topic name."))]);
+    let results: Vec<_> = response.topics.iter().map(outcome).collect();
+    assert_eq!(results, [("b", 0, None), ("a", 42, Some("Duplicate topic name."))]);
     assert!(cluster.image.topics.by_name("a").is_none());
 }
 
@@ -155,8 +155,8 @@ fn refuses_more_records_than_one_request_may_make() {
         let Response::CreateTopics(response) = decision.response else { panic!("not CreateTopics") };
         let code = if expected.is_some() { 44 } else { 0 };
         assert_eq!(response.topics.len(), count);
-        for row in &response.topics {
-            assert_eq!((row.error_code, row.error_message.as_deref()), (code, expected));
+        for result in &response.topics {
+            assert_eq!((result.error_code, result.error_message.as_deref()), (code, expected));
         }
         assert!(decision.records.is_empty());
     };
@@ -178,8 +178,8 @@ fn a_timeout_of_zero_creates_the_topic() {
     let request = request(vec![new_topic("a", 1, 1)]).with_timeout_ms(0);
     let decision = cluster.run(Operation::CreateTopics { version: 7, request });
     let Response::CreateTopics(response) = decision.response else { panic!("not CreateTopics") };
-    let rows: Vec<_> = response.topics.iter().map(outcome).collect();
-    assert_eq!(rows, [("a", 0, None)]);
+    let results: Vec<_> = response.topics.iter().map(outcome).collect();
+    assert_eq!(results, [("a", 0, None)]);
     assert!(cluster.image.topics.by_name("a").is_some());
 }
 
@@ -188,14 +188,14 @@ fn a_created_topic_is_led_and_described() {
     let mut cluster = Cluster::with_brokers(1);
     let topic = with_configs(new_topic("logs", -1, -1), &[("retention.ms", Some("x")), ("retention.ms", Some("5000"))]);
     let response = create(&mut cluster, vec![topic]);
-    let row = &response.topics[0];
-    assert_eq!((row.error_code, row.num_partitions, row.replication_factor), (0, 1, 1));
+    let result = &response.topics[0];
+    assert_eq!((result.error_code, result.num_partitions, result.replication_factor), (0, 1, 1));
     let image = cluster.topic("logs");
-    assert_eq!(image.id, row.topic_id);
+    assert_eq!(image.id, result.topic_id);
     let partition = &image.partitions[&0];
     assert_eq!((partition.leader, partition.leader_epoch, partition.partition_epoch), (1, 0, 0));
     assert_eq!((&*partition.isr, &*partition.directories), (&[1][..], &[directory(1)][..]));
-    let configs: Vec<_> = row.configs.as_ref().unwrap().iter().collect();
+    let configs: Vec<_> = result.configs.as_ref().unwrap().iter().collect();
     assert_eq!(configs.len(), 37);
     let source = |key: &str| {
         let config = configs.iter().find(|config| config.name.as_str() == key).unwrap();
@@ -259,12 +259,14 @@ fn check_deleted(wanted: &[Wanted<'_>], expected: &[(Option<&str>, i16, Option<&
     let request = DeleteTopicsRequest::default().with_topics(wanted.iter().map(state).collect()).with_timeout_ms(1000);
     let decision = cluster.run(Operation::DeleteTopics { version: 6, request });
     let Response::DeleteTopics(response) = decision.response else { panic!("not DeleteTopics") };
-    let rows: Vec<_> = response
+    let results: Vec<_> = response
         .responses
         .iter()
-        .map(|row| (row.name.as_ref().map(|name| name.as_str()), row.error_code, row.error_message.as_deref()))
+        .map(|result| {
+            (result.name.as_ref().map(|name| name.as_str()), result.error_code, result.error_message.as_deref())
+        })
         .collect();
-    assert_eq!(rows, expected);
+    assert_eq!(results, expected);
     cluster
 }
 
@@ -333,8 +335,9 @@ fn check_grown(topics: Vec<CreatePartitionsTopic>, expected: &[(i16, Option<&str
     let request = CreatePartitionsRequest::default().with_topics(topics).with_timeout_ms(1000);
     let decision = cluster.run(Operation::CreatePartitions { version: 3, request });
     let Response::CreatePartitions(response) = decision.response else { panic!("not CreatePartitions") };
-    let rows: Vec<_> = response.results.iter().map(|row| (row.error_code, row.error_message.as_deref())).collect();
-    assert_eq!(rows, expected);
+    let results: Vec<_> =
+        response.results.iter().map(|result| (result.error_code, result.error_message.as_deref())).collect();
+    assert_eq!(results, expected);
     cluster
 }
 
@@ -372,7 +375,7 @@ fn refuses_growth_that_kafka_refuses() {
         .with_timeout_ms(1000);
     let decision = cluster.run(Operation::CreatePartitions { version: 3, request });
     let Response::CreatePartitions(response) = decision.response else { panic!("not CreatePartitions") };
-    let codes: Vec<_> = response.results.iter().map(|row| row.error_code).collect();
+    let codes: Vec<_> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [44, 44]);
     assert_eq!(decision.records, []);
 }

@@ -188,7 +188,7 @@ fn below_the_level_every_replica_is_awaited_and_nothing_is_recorded() {
         outage.0.apply(&[Record::FeatureLevel(FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: 5 })]);
         outage.restart(1);
         assert_eq!([1, 2].map(|it| outage.report_at(SESSION * it, &[log(1, 10, Synced)], None)), [NO_LEADER; 2]);
-        assert_eq!((outage.ask_for_unclean_election(), outage.partition().partial_election_epoch), (1, -1));
+        assert_eq!((outage.request_unclean_election(), outage.partition().partial_election_epoch), (1, -1));
     }
 }
 

@@ -14,16 +14,16 @@ pub(crate) struct Mock {
 
 impl Mock {
     /// Answers one request with each status and body, and then stops.
-    pub(crate) fn start(answers: &[(u16, &str)]) -> Self {
+    pub(crate) fn start(responses: &[(u16, &str)]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (port, (sender, requests)) = (listener.local_addr().unwrap().port(), mpsc::channel());
-        let answer = |(status, body): &(u16, &str)| {
+        let response = |(status, body): &(u16, &str)| {
             format!("HTTP/1.1 {status} X\r\n{HEADERS}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
         };
-        let answers: Vec<String> = answers.iter().map(answer).collect();
+        let responses: Vec<String> = responses.iter().map(response).collect();
 
         std::thread::spawn(move || {
-            for answer in answers {
+            for response in responses {
                 let (mut socket, _) = listener.accept().unwrap();
                 let mut reader = BufReader::new(&socket);
                 let lines = (&mut reader).lines().map(Result::unwrap);
@@ -33,7 +33,7 @@ impl Mock {
                 reader.read_exact(&mut body).unwrap();
 
                 _ = sender.send(format!("{head}\n\n{}", String::from_utf8_lossy(&body)));
-                socket.write_all(answer.as_bytes()).unwrap();
+                socket.write_all(response.as_bytes()).unwrap();
             }
         });
         Self { port, requests }

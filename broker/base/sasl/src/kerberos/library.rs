@@ -239,7 +239,7 @@ pub(super) struct Accepted {
     pub(super) client: String,
     pub(super) is_anonymous: bool,
     /// Empty unless the client asks for mutual authentication.
-    pub(super) answer: Vec<u8>,
+    pub(super) response: Vec<u8>,
 }
 
 impl Context {
@@ -257,15 +257,15 @@ impl Context {
 
     /// Checks a client's token against the keytab, the clock and the replay cache. It never asks the KDC.
     pub(super) fn accept(own: &Credentials, token: &[u8]) -> Result<Accepted, String> {
-        let (mut context, mut client, mut answer, mut flags) = (Self(null_mut()), Name::empty()?, Output::new(), 0);
+        let (mut context, mut client, mut response, mut flags) = (Self(null_mut()), Name::empty()?, Output::new(), 0);
         let (new, name, none) = (&raw mut context.0, &raw mut client.0.0, null_mut());
         // SAFETY: the handles are live. Channel bindings and the other outputs may be null.
         call(|gss, minor| unsafe {
             let accept = gss.gss_accept_sec_context;
-            accept(minor, new, own.0.0, &input(token), none, name, none, &mut answer, &mut flags, none, none)
+            accept(minor, new, own.0.0, &input(token), none, name, none, &mut response, &mut flags, none, none)
         })?;
         let is_anonymous = flags & ANONYMOUS_FLAG != 0;
-        Ok(Accepted { context, client: client.in_full()?, is_anonymous, answer: answer.bytes().to_vec() })
+        Ok(Accepted { context, client: client.in_full()?, is_anonymous, response: response.bytes().to_vec() })
     }
 
     /// The principal whose key decrypted the client's ticket.

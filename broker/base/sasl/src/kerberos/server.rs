@@ -60,14 +60,14 @@ impl Acceptor {
             return Err("the ticket uses RC4 or DES, and krb5.conf does not set allow_weak_crypto = true".to_owned());
         }
         let accepted = Context::accept(&self.keytab.keys()?, token);
-        let Accepted { context, client, is_anonymous, answer } =
+        let Accepted { context, client, is_anonymous, response } =
             accepted.or_else(|reason| self.accept_any_version(token).ok_or(reason))?;
         if is_anonymous {
             return Err("anonymous Kerberos tickets are not accepted".to_owned());
         }
 
         let candidate = Candidate { context, user: self.rules.short_name(&client)?, has_offer: false };
-        if answer.is_empty() { candidate.receive(&[]) } else { Ok(Step::Challenge(answer, candidate)) }
+        if response.is_empty() { candidate.receive(&[]) } else { Ok(Step::Challenge(response, candidate)) }
     }
 
     /// Java takes a key whatever its version. The library does that only if it may try the keys of all principals.

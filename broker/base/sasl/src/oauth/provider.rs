@@ -119,7 +119,7 @@ impl Provider {
     pub fn take(&self, fetched: Result<Vec<u8>, Failure>, now_ms: i64) -> Result<(), Failure> {
         // A token file may be empty while it is replaced.
         let unreadable = |reason: &str| Failure { reason: reason.to_owned(), is_retriable: true };
-        match fetched.and_then(|answer| self.read(&answer).map_err(unreadable)) {
+        match fetched.and_then(|response| self.read(&response).map_err(unreadable)) {
             Ok((token, expiry_ms)) => {
                 let next_fetch_ms = expiry_ms.saturating_sub(expiry_ms.saturating_sub(now_ms) / 5);
                 *self.state() = State { token, expiry_ms, next_fetch_ms, ..State::default() };
@@ -143,11 +143,11 @@ impl Provider {
     }
 
     /// The token in an answer or a file, and its expiry.
-    fn read(&self, answer: &[u8]) -> Result<(Secret, i64), &'static str> {
-        let json: Value = serde_json::from_slice(answer).unwrap_or_default();
+    fn read(&self, response: &[u8]) -> Result<(Secret, i64), &'static str> {
+        let json: Value = serde_json::from_slice(response).unwrap_or_default();
         let token = match self.request {
             Some(_) => json["access_token"].as_str().or(json["id_token"].as_str()),
-            None => str::from_utf8(answer).ok(),
+            None => str::from_utf8(response).ok(),
         };
         let token = token.ok_or("the response has no access_token")?.trim();
         let expiry_ms = Jwt::parse(token).and_then(|jwt| jwt.time_ms("exp")).map_err(|rejection| rejection.reason)?;

@@ -73,9 +73,10 @@ impl Challenge {
         let (claimed, credential) = if is_token { lookup.token(&name) } else { lookup.user(&name) }?;
         check_authorization_id(&unescaped(authorization_id)?, &name)?;
         let nonce = format!("{client_nonce}{server_nonce}");
-        let answer = format!("r={nonce},s={},i={}", BASE64_STANDARD.encode(&credential.salt), credential.iterations);
-        let (client_nonce, transcript) = (client_nonce.to_owned(), format!("{bare},{answer}"));
-        Ok((Self { hash: lookup.hash, claimed, credential, client_nonce, nonce, transcript }, answer))
+        let server_first =
+            format!("r={nonce},s={},i={}", BASE64_STANDARD.encode(&credential.salt), credential.iterations);
+        let (client_nonce, transcript) = (client_nonce.to_owned(), format!("{bare},{server_first}"));
+        Ok((Self { hash: lookup.hash, claimed, credential, client_nonce, nonce, transcript }, server_first))
     }
 
     /// Checks the client's final message and answers it.

@@ -96,13 +96,13 @@ fn over(mut server: ServerExchange, login: &Login, mut wire: impl FnMut(Bytes) -
             ServerStep::AwaitKeys => server.receive(sent, &KNOWN, NOW_MS),
             step => step,
         };
-        let (answer, session) = match step {
+        let (response, session) = match step {
             ServerStep::AwaitKeys => panic!("it waits twice"),
-            ServerStep::Send(answer) | ServerStep::Failed { answer: Some(answer), .. } => (answer, None),
-            ServerStep::Done { answer, session } => (answer.unwrap(), Some(session)),
+            ServerStep::Send(response) | ServerStep::Failed { answer: Some(response), .. } => (response, None),
+            ServerStep::Done { answer: response, session } => (response.unwrap(), Some(session)),
             ServerStep::ApiVersions | ServerStep::Failed { .. } => return Err("closed".to_owned()),
         };
-        match client.receive(wire(answer)).map_err(|error| error.to_string())? {
+        match client.receive(wire(response)).map_err(|error| error.to_string())? {
             ClientStep::Send(next) => frame = next,
             ClientStep::Done { lifetime } => {
                 return session.filter(|session| session.lifetime == lifetime).ok_or("the sides disagree".to_owned());
@@ -143,10 +143,10 @@ fn the_newest_api_versions_is_refused_after_the_handshake() {
     let mut exchange = server(&[]);
     let (_, handshake) = ClientExchange::start(&login(Mechanism::Plain, ALICE), "", Opening::Handshake, NOW_MS);
     assert!(matches!(exchange.receive(handshake, &KNOWN, NOW_MS), ServerStep::Send(_)));
-    let ServerStep::Failed { answer: Some(answer), .. } = exchange.receive(api_versions_5(-1), &KNOWN, NOW_MS) else {
+    let ServerStep::Failed { answer: Some(response), .. } = exchange.receive(api_versions_5(-1), &KNOWN, NOW_MS) else {
         panic!("no answer")
     };
-    assert_eq!(&answer[..], [0, 0, 0, 7, 0, 34, 1, 0, 0, 0, 0, 0]);
+    assert_eq!(&response[..], [0, 0, 0, 7, 0, 34, 1, 0, 0, 0, 0, 0]);
 }
 
 #[test]
@@ -201,10 +201,10 @@ fn a_damaged_frame_causes_no_panic_and_admits_no_wrong_password() {
     let rejected = "username=alice password=wrong unsecuredLoginStringClaim_name=alice";
     for (mechanism, frames) in [(Mechanism::Plain, 4), (SCRAM, 6), (Mechanism::OAuthBearer, 4)] {
         let (server, login) = (Arc::new(configure(&[]).unwrap()), login(mechanism, rejected));
-        for (damaged, at) in (0..frames).flat_map(|frame| (0..40).map(move |at| (frame, at))) {
+        for (corrupted, at) in (0..frames).flat_map(|frame| (0..40).map(move |at| (frame, at))) {
             let mut numbers = 0..;
             let wire = |frame: Bytes| match numbers.next() {
-                Some(number) if number != damaged || at >= frame.len() => frame,
+                Some(number) if number != corrupted || at >= frame.len() => frame,
                 _ if at % 3 == 0 => frame.slice(..at),
                 _ => [&frame[..at], &[0x7f], &frame[at + 1..]].concat().into(),
             };

@@ -120,7 +120,8 @@ fn an_own_certificate_must_suit_a_client_only_if_the_listener_asks_for_one() {
         "keystore.type=PEM | keystore.key={key} | keystore.certificate.chain={chain} | \
          truststore.type=PEM | truststore.certificates={root}"
     );
-    let judge = |asks| load(&format!("{stores} | client.auth={asks}")).unwrap().check_own_certificate(None);
+    let judge =
+        |client_auth| load(&format!("{stores} | client.auth={client_auth}")).unwrap().check_own_certificate(None);
     judge("none").unwrap();
     fails(judge("requested"), "lacks clientAuth");
 }

@@ -20,7 +20,7 @@ const COMPARISONS_MAX: usize = 1 << 16;
 
 /// The place of an authority in a path.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum AuthorityKind {
     /// Java ignores the constraints of a root. We apply them, but not to the common name and the email address of the
     /// subject: clients such as `CN=alice` exist below roots that are limited to a domain. Nor do we apply those of
     /// a type that we cannot compare, such as the principal names of Windows.
@@ -30,7 +30,7 @@ pub(super) enum Place {
 
 /// The constraints of the authorities above a certificate.
 pub(super) struct Constraints<'c> {
-    place: Place,
+    authority_kind: AuthorityKind,
     /// The subjects of the authorities that have constraints.
     authorities: Vec<String>,
     permitted: Vec<&'c GeneralName<'c>>,
@@ -38,8 +38,8 @@ pub(super) struct Constraints<'c> {
 }
 
 impl<'c> Constraints<'c> {
-    pub(super) fn new(place: Place) -> Self {
-        Self { place, authorities: Vec::new(), permitted: Vec::new(), excluded: Vec::new() }
+    pub(super) fn new(authority_kind: AuthorityKind) -> Self {
+        Self { authority_kind, authorities: Vec::new(), permitted: Vec::new(), excluded: Vec::new() }
     }
 
     /// Adds the constraints of the next authority on the way down.
@@ -53,7 +53,7 @@ impl<'c> Constraints<'c> {
             |subtrees: &'c Option<Vec<GeneralSubtree<'c>>>| subtrees.iter().flatten().map(|subtree| &subtree.base);
         let (permitted, excluded) = (bases(&found.permitted_subtrees), bases(&found.excluded_subtrees));
         let are_well_formed =
-            self.place == Place::Root || permitted.clone().chain(excluded.clone()).all(is_well_formed);
+            self.authority_kind == AuthorityKind::Root || permitted.clone().chain(excluded.clone()).all(is_well_formed);
         require(are_well_formed && form::NAME_CONSTRAINTS.describes(extension.value), UNREADABLE)?;
 
         self.authorities.push(names::subject(authority));
@@ -101,12 +101,14 @@ impl<'c> Constraints<'c> {
         let check_name = |name: &GeneralName<'_>| {
             let verdicts = |bases: &[&GeneralName<'_>]| -> Vec<_> {
                 let of_type = bases.iter().filter(|base| discriminant(**base) == discriminant(name));
-                match self.place {
-                    Place::Root if matches!(name, GeneralName::OtherName(..) | GeneralName::RegisteredID(_)) => {
+                match self.authority_kind {
+                    AuthorityKind::Root
+                        if matches!(name, GeneralName::OtherName(..) | GeneralName::RegisteredID(_)) =>
+                    {
                         Vec::new()
                     }
-                    Place::Root => of_type.map(|base| root_contains(base, name)).collect(),
-                    Place::Intermediate => of_type.map(|base| contains(base, name)).collect(),
+                    AuthorityKind::Root => of_type.map(|base| root_contains(base, name)).collect(),
+                    AuthorityKind::Intermediate => of_type.map(|base| contains(base, name)).collect(),
                 }
             };
             let (permitted, excluded) = (verdicts(&self.permitted), verdicts(&self.excluded));
@@ -127,7 +129,7 @@ impl<'c> Constraints<'c> {
             check_name(&GeneralName::DirectoryName(subject.clone()))?;
         }
         alternative_names.iter().try_for_each(check_name)?;
-        if self.place == Place::Root {
+        if self.authority_kind == AuthorityKind::Root {
             return Ok(());
         }
         if !alternative_names.iter().all(names::is_well_formed) {

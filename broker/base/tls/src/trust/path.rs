@@ -10,7 +10,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ParsedExtension, X509Extension};
 use x509_parser::x509::X509Version;
 
-use super::name_constraints::{Constraints, Place};
+use super::name_constraints::{AuthorityKind, Constraints};
 use super::policies::Policies;
 use super::{Path, Side, TrustError, algorithms, form};
 use crate::names;
@@ -46,7 +46,8 @@ pub(super) fn check(
     let top = path[path.len() - 1];
     check_root_is_meant(top, root).map_err(|fault| blame(top, fault))?;
 
-    let (mut of_root, mut of_intermediates) = (Constraints::new(Place::Root), Constraints::new(Place::Intermediate));
+    let (mut of_root, mut of_intermediates) =
+        (Constraints::new(AuthorityKind::Root), Constraints::new(AuthorityKind::Intermediate));
     of_root.add(root).map_err(|fault| blame(root, fault))?;
     let mut policies = Policies::new();
     for (position, certificate) in path.iter().enumerate().rev() {

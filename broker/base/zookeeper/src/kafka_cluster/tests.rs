@@ -57,16 +57,16 @@ impl Server {
                 return None;
             }
 
-            held.push(self.answer(xid, op_code, path));
+            held.push(self.respond(xid, op_code, path));
             if !path.ends_with("/state") || held.len() >= self.states_at_once {
-                for answer in held.drain(..) {
-                    stream.send(&answer).await.ok()?;
+                for response in held.drain(..) {
+                    stream.send(&response).await.ok()?;
                 }
             }
         }
     }
 
-    fn answer(&self, xid: i32, op_code: i32, path: &str) -> Vec<u8> {
+    fn respond(&self, xid: i32, op_code: i32, path: &str) -> Vec<u8> {
         let mut out = [&xid.to_be_bytes()[..], &[0; 8]].concat();
         let put_text = |out: &mut Vec<u8>, text: &str| {
             out.put_i32(text.len() as i32);

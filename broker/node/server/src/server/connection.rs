@@ -202,7 +202,7 @@ impl Connection {
             let answered = async {
                 match weight(&bytes) {
                     // It is slow only if the disk is, which is not the client's doing.
-                    Weight::Append => held.iter().for_each(Held::at_work),
+                    Weight::Append => held.iter().for_each(Held::mark_processing),
                     Weight::Light => {}
                     Weight::Answer => account.wait_for_response_memory().await,
                 }

@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use super::Draft;
 use crate::acl::{Acl, Permission, ResourceType};
-use crate::decide::answer::ApiError;
 use crate::decide::create_acls::{is_specific, validate};
-use crate::decide::topic_name::shown;
+use crate::decide::response::ApiError;
+use crate::decide::topic_name::abbreviated;
 use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
 use crate::mirror::NEXT_BATCH;
 use crate::placement;
@@ -81,7 +81,7 @@ fn accepted<'a>(context: &Context<'_>, draft: &mut Draft, source: &BTreeSet<&'a 
             valid.push(acl);
             continue;
         };
-        draft.refused.push((describe(acl), shown(&error.message.unwrap_or_default()).to_owned()));
+        draft.refused.push((describe(acl), abbreviated(&error.message.unwrap_or_default()).to_owned()));
         if acl.permission == Permission::Deny {
             denied.insert((acl.resource_type, &*acl.principal));
             denied_types.insert(acl.resource_type);
@@ -101,6 +101,7 @@ fn accepted<'a>(context: &Context<'_>, draft: &mut Draft, source: &BTreeSet<&'a 
 
 fn describe(acl: &Acl) -> String {
     let Acl { resource_type, pattern_type, operation, permission, .. } = acl;
-    let (principal, host, name) = (shown(&acl.principal), shown(&acl.host), shown(&acl.resource_name));
+    let (principal, host, name) =
+        (abbreviated(&acl.principal), abbreviated(&acl.host), abbreviated(&acl.resource_name));
     format!("{permission} {operation} for {principal} from {host} on {resource_type}:{pattern_type}:{name}")
 }

@@ -8,12 +8,12 @@ use rand::Rng;
 use uuid::Uuid;
 
 use super::{Draft, acls, states};
-use crate::decide::answer::{ApiError, text};
 use crate::decide::config_change::check_topic_configs;
 use crate::decide::create_topics::{CLUSTER_METADATA_TOPIC, create_one};
 use crate::decide::mutation_quota::Allowance;
 use crate::decide::new_partitions::placed_partitions;
-use crate::decide::topic_name::{is_internal, shown};
+use crate::decide::response::{ApiError, text};
+use crate::decide::topic_name::{abbreviated, is_internal};
 use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
 use crate::image::{ConfigMap, TopicImage};
 use crate::mirror::{Join, MirrorState, MirroredPartition, MirroredTopic, NEXT_BATCH, Reached, SourceTopic};
@@ -35,7 +35,7 @@ pub(super) fn all(context: &Context<'_>, draft: &mut Draft, mirror: &Arc<str>, t
             Err(NEXT_BATCH.to_owned())
         };
         if let Err(reason) = outcome {
-            draft.refused.push((shown(&source.name).to_owned(), reason));
+            draft.refused.push((abbreviated(&source.name).to_owned(), reason));
         }
     }
 }
@@ -143,7 +143,7 @@ fn create(
 fn accepted_configs(context: &Context<'_>, source: &SourceTopic) -> (ConfigMap, Vec<String>) {
     let (mut accepted, mut skipped) = (ConfigMap::new(), Vec::new());
     for (key, value) in &source.configs {
-        let key = shown(key);
+        let key = abbreviated(key);
         let checked = if value.len() > VALUE_BYTES_MAX {
             Err(format!("Its value has more than {VALUE_BYTES_MAX} bytes."))
         } else {

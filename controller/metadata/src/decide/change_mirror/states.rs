@@ -11,9 +11,9 @@ use uuid::Uuid;
 
 use super::Draft;
 use crate::decide::Context;
-use crate::decide::answer::ApiError;
 use crate::decide::broker_heartbeat::current_registration;
 use crate::decide::delete_topics::is_disabled;
+use crate::decide::response::ApiError;
 use crate::image::{MetadataImage, TopicImage};
 use crate::mirror::MirrorState::{self, Ending, Failed, Forced, Mirroring, Paused, Stopped, Stopping};
 use crate::mirror::{Finding, MirroredPartition, MirroredTopic, Parting, PartitionReport};

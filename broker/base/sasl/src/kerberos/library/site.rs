@@ -15,15 +15,15 @@ macro_rules! krb5 {
     }};
 }
 
-/// Calls `ask` with a context that has read `krb5.conf`.
-fn with_context<T>(ask: impl FnOnce(Handle) -> Option<T>) -> Option<T> {
+/// Calls `query` with a context that has read `krb5.conf`.
+fn with_context<T>(query: impl FnOnce(Handle) -> Option<T>) -> Option<T> {
     let mut context = null_mut();
     // SAFETY: krb5.h declares both functions with these types. The context is freed once, after its last use.
     unsafe {
         (krb5!(krb5_init_context(&raw mut context => *mut Handle) -> c_int) == 0).then_some(())?;
-        let answer = ask(context);
+        let result = query(context);
         krb5!(krb5_free_context(context => Handle) -> ());
-        answer
+        result
     }
 }
 
