@@ -140,23 +140,24 @@ impl<'a> PartitionChange<'a> {
         self.complete_reassignment();
         let elected = self.elect();
         let (isr, elr) = self.isr_and_elr_after(elected);
-        match elected {
-            Elected::Unclean(leader) if leader != partition.leader => self.record_unclean_leader(&mut record, leader),
-            Elected::Clean(leader) if leader != partition.leader => record.leader = leader,
-            Elected::Nobody if partition.has_leader() => record.leader = NO_LEADER,
-            _ if self.needs_new_epoch() => record.leader = partition.leader,
-            _ => {}
-        }
-        let is_unclean = record.isr.is_some();
+
+        self.record_leader(&mut record, elected);
         self.repeat_loss_for(record.leader);
 
-        if !is_unclean && isr != partition.isr && (!isr.is_empty() || self.empties_isr()) {
+        // An unclean election of a new leader has set the ISR already.
+        let is_unclean = record.isr.is_some();
+        let is_isr_allowed = !isr.is_empty() || self.empties_isr();
+        if !is_unclean && is_isr_allowed && isr != partition.isr {
             record.isr = Some(isr);
         }
         if elr != partition.elr {
             record.eligible_leader_replicas = Some(elr);
         }
-        record.integrity = self.integrity.clone().filter(|it| *it != partition.integrity);
+        if let Some(integrity) = &self.integrity
+            && *integrity != partition.integrity
+        {
+            record.integrity = Some(integrity.clone());
+        }
         self.target.set_changes(partition, &mut record);
         if self.target_leader_recovery_state != partition.leader_recovery_state {
             record.leader_recovery_state = self.target_leader_recovery_state;
@@ -164,9 +165,9 @@ impl<'a> PartitionChange<'a> {
 
         // An earlier release may have left an outdated list. Correcting it alone would make a failed election look successful.
         if record != unchanged || self.replica_with_loss.is_some() {
-            let last_known = self.last_known(&partition.merge(&record), is_unclean);
-            if last_known != partition.last_known_elr {
-                record.last_known_elr = Some(last_known);
+            let last_known_elr = self.last_known_elr(&partition.merge(&record), is_unclean);
+            if last_known_elr != partition.last_known_elr {
+                record.last_known_elr = Some(last_known_elr);
             }
         }
         if record == unchanged {
@@ -231,6 +232,18 @@ impl<'a> PartitionChange<'a> {
         (isr, elr)
     }
 
+    /// Writes the outcome of the election into `record`. A record that names a leader raises the leader epoch.
+    fn record_leader(&mut self, record: &mut PartitionChangeRecord, elected: Elected) {
+        let partition = self.partition;
+        match elected {
+            Elected::Unclean(leader) if leader != partition.leader => self.record_unclean_leader(record, leader),
+            Elected::Clean(leader) if leader != partition.leader => record.leader = leader,
+            Elected::Nobody if partition.has_leader() => record.leader = NO_LEADER,
+            _ if self.needs_new_epoch() => record.leader = partition.leader,
+            _ => {}
+        }
+    }
+
     fn record_unclean_leader(&mut self, record: &mut PartitionChangeRecord, leader: i32) {
         record.leader = leader;
         record.isr = Some(vec![leader]);
@@ -266,13 +279,15 @@ impl<'a> PartitionChange<'a> {
     /// The replicas that may have committed records which `leader` lacks after its unclean election.
     fn passed_over_by(&self, leader: i32) -> Vec<i32> {
         let Fallback { best, witnessed, passed_over, .. } = &self.fallback;
-        let is_best_reported = [*best, *witnessed].contains(&Some(leader));
-        without(if is_best_reported { passed_over } else { &self.partition.replicas }, &[leader])
+        let is_best_reported = *best == Some(leader) || *witnessed == Some(leader);
+        let replicas = if is_best_reported { passed_over } else { &self.partition.replicas };
+        without(replicas, &[leader])
     }
 
     /// Checks the state `after` this change. The state before may come from Kafka, so nothing is assumed about it.
     fn check(&self, after: &PartitionRegistration) -> Result<(), BrokenInvariant> {
-        let (before, wanted_isr) = (self.partition, &self.target_isr);
+        let before = self.partition;
+        let wanted_isr = &self.target_isr;
         let PartitionRegistration { leader, replicas, isr, elr, .. } = after;
         for id in elr {
             invariant!(!isr.contains(id), "replica {id} is both in the ISR and in the ELR (eligible leader replicas)");
@@ -340,25 +355,35 @@ impl<'a> PartitionChange<'a> {
         }
 
         // No in-sync or eligible replica can lead, so any other leader may lack records.
-        // The fallback was chosen before this change, which may complete a reassignment.
-        let replicas = &self.target.replicas;
-        let assigned = |choice: Option<i32>| choice.filter(|id| replicas.contains(id));
         if self.empties_isr()
             && elr.is_empty()
-            && let Some(leader) = assigned(self.fallback.best)
+            && let Some(leader) = self.if_assigned(self.fallback.best)
         {
             return Elected::Unclean(leader);
         }
-        if let Some(leader) = assigned(self.fallback.witnessed) {
+        if let Some(leader) = self.if_assigned(self.fallback.witnessed) {
             return Elected::Unclean(leader);
         }
         if self.election != Election::Unclean {
             return Elected::Nobody;
         }
 
-        let acceptable = replicas.iter().copied().filter(|id| (self.is_acceptable_leader)(*id));
-        let first = acceptable.min_by_key(|id| !self.is_complete(*id));
-        assigned(self.fallback.unclean).or(first).map_or(Elected::Nobody, Elected::Unclean)
+        if let Some(leader) = self.if_assigned(self.fallback.unclean) {
+            return Elected::Unclean(leader);
+        }
+
+        // The first acceptable replica leads, a complete one if possible.
+        let acceptable = self.target.replicas.iter().copied().filter(|id| (self.is_acceptable_leader)(*id));
+        match acceptable.min_by_key(|id| !self.is_complete(*id)) {
+            Some(leader) => Elected::Unclean(leader),
+            None => Elected::Nobody,
+        }
+    }
+
+    /// Returns a choice of the [`Fallback`] if it is still a replica. The choice was made before this change, which may
+    /// complete a reassignment.
+    fn if_assigned(&self, choice: Option<i32>) -> Option<i32> {
+        choice.filter(|id| self.target.replicas.contains(id))
     }
 
     /// The replica of `electable` that leads. A complete replica comes first. If there is none, the present leader stays.
@@ -393,28 +418,43 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// The value of [`PartitionRegistration::last_known_elr`] for the state `after` this change.
-    fn last_known(&self, after: &PartitionRegistration, is_unclean: bool) -> Vec<i32> {
+    fn last_known_elr(&self, after: &PartitionRegistration, is_unclean: bool) -> Vec<i32> {
         let Some(last_leader) = self.last_leader(after) else { return Vec::new() };
+
+        let mut last_known_elr = vec![last_leader];
+        if self.remembers_replicas {
+            let others = after.replicas.iter().copied().filter(|id| *id != last_leader);
+            last_known_elr.extend(others.filter(|id| self.must_remember(*id, after, is_unclean)));
+        }
+
+        // A list with only the last leader is not needed while that replica leads, or is the only member of the ISR.
+        let is_leader_known = after.has_leader() || (!self.elr_enabled && after.isr == [last_leader]);
+        if last_known_elr.len() == 1 && is_leader_known {
+            return Vec::new();
+        }
+        last_known_elr
+    }
+
+    /// Whether a replica other than the last leader belongs in the last known ELR `after` this change.
+    fn must_remember(&self, replica: i32, after: &PartitionRegistration, is_unclean: bool) -> bool {
+        // The ISR or the ELR names it already.
+        if after.is_electable(replica) {
+            return false;
+        }
+        // It copies the leader's log again.
+        if after.has_leader() && self.replica_with_loss == Some(replica) {
+            return false;
+        }
+        if !self.partition.counts_on(replica) {
+            return false;
+        }
+        if after.adding_replicas.contains(&replica) {
+            return true;
+        }
 
         // The replicas that had all committed records still have them, as long as nothing is committed.
         let commits_nothing = self.keeps_eligible(&after.isr) || (self.elects_by_witnesses && !after.has_leader());
-        let remembers_all = commits_nothing && !is_unclean;
-
-        let mut last_known = vec![last_leader];
-        for id in &after.replicas {
-            let is_named = *id == last_leader || after.is_electable(*id);
-            let copies_again = after.has_leader() && self.replica_with_loss == Some(*id);
-            let is_remembered = self.partition.counts_on(*id) && (remembers_all || after.adding_replicas.contains(id));
-            if self.remembers_replicas && is_remembered && !is_named && !copies_again {
-                last_known.push(*id);
-            }
-        }
-
-        let is_leader_known = after.has_leader() || (!self.elr_enabled && after.isr == [last_leader]);
-        if last_known.len() == 1 && is_leader_known {
-            return Vec::new();
-        }
-        last_known
+        commits_nothing && !is_unclean
     }
 
     /// The replica that leads `after` this change, or else the one that has led last.

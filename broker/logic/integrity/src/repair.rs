@@ -122,7 +122,9 @@ impl Situation<'_> {
     /// Why it must wait.
     pub fn next_repair(&self) -> Result<Repair, Obstacle> {
         let lost = &self.integrity.lost_head;
-        if let Some(repair) = self.resolve_lost_head(lost).filter(|_| !lost.is_empty()) {
+        if !lost.is_empty()
+            && let Some(repair) = self.resolve_lost_head(lost)
+        {
             return Ok(repair);
         }
         if self.has_no_copy_of_vanished() {
@@ -135,17 +137,17 @@ impl Situation<'_> {
             return self.source_of_rebuild().map(Repair::Rebuild);
         }
 
-        // A copy is checked against the leader epochs at its end, so the oldest records come back from the newest down.
-        let holders = self.logs().filter(|(peer, log)| sources.contains(&peer.id) && log.offsets.end >= lost.end);
-        let head_from = holders.map(|(_, log)| log.offsets.start.max(lost.start)).min().filter(|it| lost.contains(it));
-        if head_from.is_some() || !(sources.is_empty() || self.integrity.corrupt.is_empty()) {
+        let head_from = self.copyable_head_start(&sources);
+        let can_copy_corrupt = !self.integrity.corrupt.is_empty() && !sources.is_empty();
+        if head_from.is_some() || can_copy_corrupt {
             return Ok(Repair::CopyRange { sources, head_from });
         }
-        Err(self.awaited_broker().unwrap_or(if self.peers.is_empty() {
-            Obstacle::NoOtherReplica
-        } else {
-            Obstacle::NoSource
-        }))
+
+        match self.awaited_broker() {
+            Some(broker) => Err(Obstacle::AwaitsBroker(broker)),
+            None if self.peers.is_empty() => Err(Obstacle::NoOtherReplica),
+            None => Err(Obstacle::NoSource),
+        }
     }
 
     /// The brokers whose batches a log that was never compacted may take. The leader is busy, so it comes after the other in-sync replicas.
@@ -163,23 +165,31 @@ impl Situation<'_> {
     pub fn source_of_rebuild(&self) -> Result<i32, Obstacle> {
         let mut complete = self.logs().filter(|(_, log)| log.may_give_log);
         let source = match (self.leader, self.offline_end) {
-            (Some(leader), _) if leader == self.id && complete.any(|(peer, _)| peer.is_in_sync) => {
+            (Some(leader), _) if leader == self.id && self.complete_in_sync_peer().is_some() => {
                 return Err(Obstacle::StillLeads);
             }
+            // The leader is not among its own peers, so it has no source.
+            (Some(leader), _) if leader == self.id => None,
             (Some(leader), _) => complete.find(|(peer, _)| peer.id == leader),
             (None, Some((end, epoch))) => {
                 complete.filter(|(_, log)| may_contain(log, end, epoch)).max_by_key(|(_, log)| log.offsets.end)
             }
             (None, None) => return Err(Obstacle::NoLeader),
         };
+        if let Some((peer, _)) = source {
+            return Ok(peer.id);
+        }
 
         let Integrity { corrupt, lost_head, .. } = self.integrity;
         let is_only_diverged = !self.integrity.may_replicate() && corrupt.is_empty() && lost_head.is_empty();
-        let obstacle = match self.logs().find(|(peer, _)| Some(peer.id) == self.leader) {
-            Some((leader, _)) if is_only_diverged => Obstacle::DivergedFromIncomplete(leader.id),
-            _ => self.awaited_broker().unwrap_or(Obstacle::NoCompleteReplica),
-        };
-        source.map(|(peer, _)| peer.id).ok_or(obstacle)
+        if is_only_diverged && let Some((leader, _)) = self.leader_log() {
+            return Err(Obstacle::DivergedFromIncomplete(leader.id));
+        }
+
+        match self.awaited_broker() {
+            Some(broker) => Err(Obstacle::AwaitsBroker(broker)),
+            None => Err(Obstacle::NoCompleteReplica),
+        }
     }
 
     /// Whether the operator may give up the records that this replica lacks. `better` is the result of
@@ -188,21 +198,35 @@ impl Situation<'_> {
     /// # Errors
     /// A complete replica can repair it, it lacks only oldest records, which are the leader's to give up, or another way loses less.
     pub fn may_give_up(&self, better: Option<Way>) -> Result<(), Obstacle> {
-        let complete = self.logs().find(|(peer, log)| peer.is_in_sync && log.may_give_log);
-        match (complete, self.leader) {
-            (Some(_), Some(leader)) if leader == self.id => Err(Obstacle::StillLeads),
-            (Some((peer, _)), Some(_)) => Err(Obstacle::LeaderHasThem(peer.id)),
-            (None, Some(leader)) if leader != self.id && self.integrity.corrupt.is_empty() => {
-                Err(Obstacle::NoCompleteReplica)
+        if let Some(leader) = self.leader {
+            let is_leader = leader == self.id;
+            match self.complete_in_sync_peer() {
+                Some(_) if is_leader => return Err(Obstacle::StillLeads),
+                Some(peer) => return Err(Obstacle::LeaderHasThem(peer.id)),
+                None if !is_leader && self.integrity.corrupt.is_empty() => return Err(Obstacle::NoCompleteReplica),
+                None => {}
             }
-            _ => better.map_or(Ok(()), |way| Err(Obstacle::BetterWay(way))),
         }
+
+        match better {
+            Some(way) => Err(Obstacle::BetterWay(way)),
+            None => Ok(()),
+        }
+    }
+
+    /// The lowest offset from which `sources` can restore the lost oldest records; `None` if they can restore none.
+    fn copyable_head_start(&self, sources: &[i32]) -> Option<Offset> {
+        let lost = &self.integrity.lost_head;
+        // A copy is checked against the leader epochs at its end, so the oldest records come back from the newest down.
+        let holders = self.logs().filter(|(peer, log)| sources.contains(&peer.id) && log.offsets.end >= lost.end);
+        let start = holders.map(|(_, log)| log.offsets.start.max(lost.start)).min()?;
+        lost.contains(&start).then_some(start)
     }
 
     /// Only the leader gives records up. The others follow its log start.
     fn resolve_lost_head(&self, lost: &Range<Offset>) -> Option<Repair> {
         if self.leader != Some(self.id) {
-            let (_, leader) = self.logs().find(|(peer, _)| Some(peer.id) == self.leader)?;
+            let (_, leader) = self.leader_log()?;
             return (leader.deleted_end > lost.start).then(|| Repair::Forget(leader.deleted_end.min(lost.end)));
         }
 
@@ -241,10 +265,24 @@ impl Situation<'_> {
     }
 
     /// A broker that may have the lost oldest records.
-    fn awaited_broker(&self) -> Option<Obstacle> {
+    fn awaited_broker(&self) -> Option<i32> {
         let lost = &self.integrity.lost_head;
+        if lost.is_empty() {
+            return None;
+        }
+
         let may_have_them = |peer: &&Peer| peer.log.as_ref().is_none_or(|log| log.offsets.start < lost.end);
-        self.peers.iter().find(may_have_them).filter(|_| !lost.is_empty()).map(|peer| Obstacle::AwaitsBroker(peer.id))
+        self.peers.iter().find(may_have_them).map(|peer| peer.id)
+    }
+
+    /// The first in-sync peer whose log may be the source of a rebuild.
+    fn complete_in_sync_peer(&self) -> Option<&Peer> {
+        self.logs().find(|(peer, log)| peer.is_in_sync && log.may_give_log).map(|(peer, _)| peer)
+    }
+
+    /// The leader and its log, if another replica leads and has responded.
+    fn leader_log(&self) -> Option<(&Peer, &PeerLog)> {
+        self.logs().find(|(peer, _)| Some(peer.id) == self.leader)
     }
 
     fn logs(&self) -> impl Iterator<Item = (&Peer, &PeerLog)> {
@@ -264,7 +302,10 @@ fn may_contain(log: &PeerLog, end: Offset, epoch: Option<LeaderEpoch>) -> bool {
 /// They would leave too little for producers.
 pub fn check_space(bytes: u64, total: u64, usable: u64) -> Result<(), Obstacle> {
     let needed = bytes.saturating_add(RESERVE_BYTES_MAX.min(total / 20));
-    if usable < needed { Err(Obstacle::NoSpace { needed, usable }) } else { Ok(()) }
+    if usable < needed {
+        return Err(Obstacle::NoSpace { needed, usable });
+    }
+    Ok(())
 }
 
 /// The queue for work on so many bytes. Work waits only for other work of about its size, and an internal topic only for its like.

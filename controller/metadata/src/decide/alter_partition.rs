@@ -82,7 +82,8 @@ fn alter(
             return Err(ResponseError::InvalidRequest);
         }
         // A change record raises an epoch only by one.
-        let (leader_epoch, partition_epoch) = (log_epoch + 1, partition.partition_epoch + 1);
+        let leader_epoch = log_epoch + 1;
+        let partition_epoch = partition.partition_epoch + 1;
         let raised = PartitionRegistration { leader_epoch, partition_epoch, ..PartitionRegistration::clone(partition) };
         records.push(Record::Partition(raised.to_record(topic_id, wanted.partition_index)));
         return Ok(raised);

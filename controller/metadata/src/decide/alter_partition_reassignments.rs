@@ -49,7 +49,8 @@ fn reassign(
     records: &mut Vec<Record>,
 ) -> Result<(), ApiError> {
     let unknown = |message| ApiError::new(ResponseError::UnknownTopicOrPartition, message);
-    let (image, index) = (context.image, wanted.partition_index);
+    let image = context.image;
+    let index = wanted.partition_index;
     let topic = image.topics.by_name(name);
     let topic = topic.ok_or_else(|| unknown(format!("Unable to find a topic named {}.", abbreviated(name))))?;
     let partition = topic.partitions.get(&index);
@@ -81,7 +82,8 @@ fn reassign(
             }
             change.election = Election::Unclean;
         }
-        (change.target, change.target_isr) = (target, isr);
+        change.target = target;
+        change.target_isr = isr;
     }
 
     if let Some(mut record) = change.build() {

@@ -76,17 +76,21 @@ fn assign(
     let partition = topic.partitions.get(&index).ok_or(ResponseError::UnknownTopicOrPartition)?;
     let position = partition.replicas.iter().position(|replica| *replica == broker.id);
     let position = position.ok_or(ResponseError::NotLeaderOrFollower)?;
+
     let mut assigned = PartitionRegistration::clone(partition);
     match assigned.directories.get_mut(position) {
         Some(known) if *known != directory => *known = directory,
         _ => return Ok(None),
     }
+
     let is_online = broker.has_online_directory(directory);
     let elected = if is_online && partition.has_leader() {
         None
     } else {
-        elect(context, topic, index, &assigned, (!is_online).then_some(broker.id))
+        let lost = if is_online { None } else { Some(broker.id) };
+        elect(context, topic, index, &assigned, lost)
     };
+
     let mut record = elected.unwrap_or_else(|| PartitionChangeRecord::new(topic_id, index));
     record.directories.get_or_insert(assigned.directories);
     Ok(Some(record))
@@ -135,7 +139,10 @@ fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogRep
 
 /// Records what a broker knows against its replica. An incomplete leader gives way to a complete replica.
 fn on_integrity(context: &Context<'_>, broker: i32, report: &IntegrityReport) -> Option<PartitionChangeRecord> {
-    let topic = context.image.topics.by_id(report.topic_id).filter(|_| context.image.features.records_integrity())?;
+    if !context.image.features.records_integrity() {
+        return None;
+    }
+    let topic = context.image.topics.by_id(report.topic_id)?;
     let partition = topic.partitions.get(&report.partition_id).filter(|it| it.replicas.contains(&broker))?;
 
     let mut integrity = partition.integrity.clone();
@@ -144,8 +151,12 @@ fn on_integrity(context: &Context<'_>, broker: i32, report: &IntegrityReport) ->
         integrity.loss_epoch = Some(partition.leader_epoch + 1);
         integrity.pass_over(&without(&partition.replicas, &[&partition.isr[..], &[broker]].concat()));
     }
+
     integrity.incomplete.retain(|id| *id != broker);
-    integrity.incomplete.extend((!report.is_complete).then_some(broker));
+    if !report.is_complete {
+        integrity.incomplete.push(broker);
+    }
     integrity.incomplete.sort_unstable();
+
     leadership::elect(context, topic, report.partition_id, partition, |change, _| change.integrity = Some(integrity))
 }

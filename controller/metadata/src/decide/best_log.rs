@@ -19,8 +19,15 @@ use crate::partition_change::Fallback;
 use super::Context;
 use super::leadership::is_directory_online;
 
-/// Orders logs, the best last: whether it contains the last leader's log, its last epoch, its end, whether it has lost nothing.
-type Rank = (bool, Option<LeaderEpoch>, Offset, bool);
+/// Orders logs, the best last. The fields are compared in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// Whether the log contains the last leader's log. It is true for all logs if that log is unknown.
+    contains_committed: bool,
+    last_epoch: Option<LeaderEpoch>,
+    end_offset: Offset,
+    has_no_loss: bool,
+}
 
 /// The replicas of a partition without a leader, the preferred one first.
 pub(super) struct Candidates<'a> {
@@ -100,38 +107,36 @@ impl<'a> Candidates<'a> {
             return Self { replicas: Vec::new(), last_leader: None, all_can_report: true, is_settled: false };
         }
 
-        // An added replica is also remembered if it has left the ISR long ago.
-        let had_all_committed = |id: i32| {
-            partition.last_known_leader() == Some(id)
-                || (partition.counts_on(id) && !partition.adding_replicas.contains(&id))
-        };
-        let candidate = |id: &i32| Candidate {
-            id: *id,
-            report: context.log_reports.get(image, topic_id, index, *id),
-            is_active: is_active(*id),
-            is_starting: context.log_reports.is_starting(*id),
-            is_directory_online: is_directory_online(image, partition, *id),
-            had_all_committed: had_all_committed(*id),
-            may_have_all_committed: partition.counts_on(*id),
-            is_newcomer: image.features.remembers_replicas() && partition.is_newcomer(*id),
-            is_complete: !partition.integrity.incomplete.contains(id),
-        };
         // A broker that Kafka left out of sync may be gone for good, so no election waits for its report.
-        let is_awaited = |id: &&i32| {
-            partition.counts_on(**id) || !image.brokers.get(**id).is_some_and(|it| image.is_left_by_kafka(it))
-        };
-        let replicas: Vec<Candidate<'a>> = partition.replicas.iter().filter(is_awaited).map(candidate).collect();
+        let is_awaited = |id: &i32| partition.counts_on(*id) || !is_left_by_kafka(image, *id);
+        let mut replicas = Vec::new();
+        for id in partition.replicas.iter().copied().filter(is_awaited) {
+            // An added replica is also remembered if it has left the ISR long ago.
+            let had_all_committed = partition.last_known_leader() == Some(id)
+                || (partition.counts_on(id) && !partition.adding_replicas.contains(&id));
+            replicas.push(Candidate {
+                id,
+                report: context.log_reports.get(image, topic_id, index, id),
+                is_active: is_active(id),
+                is_starting: context.log_reports.is_starting(id),
+                is_directory_online: is_directory_online(image, partition, id),
+                had_all_committed,
+                may_have_all_committed: partition.counts_on(id),
+                is_newcomer: image.features.remembers_replicas() && partition.is_newcomer(id),
+                is_complete: !partition.integrity.incomplete.contains(&id),
+            });
+        }
 
         // The partition's epoch has grown with the loss of its leader.
         let last_leader =
             partition.last_known_leader().filter(|id| !has_older_copy(&replicas, *id, partition.leader_epoch - 1));
 
         // Milena cannot vouch for what a log has acknowledged under Kafka.
-        let is_settled = |replica: &Candidate<'_>| {
-            context.log_reports.is_settled(image, topic_id, index, replica.id)
-                && !image.brokers.get(replica.id).is_some_and(|it| image.is_left_by_kafka(it))
+        let is_replica_settled = |replica: &Candidate<'_>| {
+            context.log_reports.is_settled(image, topic_id, index, replica.id) && !is_left_by_kafka(image, replica.id)
         };
-        let is_settled = image.features.elects_by_witnesses() && replicas.iter().all(is_settled);
+        let is_settled = image.features.elects_by_witnesses() && replicas.iter().all(is_replica_settled);
+
         Self { replicas, last_leader, all_can_report: all_can_report(image, partition), is_settled }
     }
 
@@ -249,12 +254,14 @@ impl<'a> Candidates<'a> {
 
     /// The best choice among the replicas that can lead now.
     fn best_available(&self) -> Option<i32> {
-        let order = |replica: &&Candidate<'_>| {
+        let available = self.replicas.iter().filter(|replica| replica.may_lead());
+
+        // `max_by_key` returns the last of equal replicas, so the reversed order prefers the first.
+        let best = available.rev().max_by_key(|replica| {
             let is_silent_last_leader = replica.report.is_none() && Some(replica.id) == self.last_leader;
             (!replica.has_lost_all(), is_silent_last_leader, self.rank(replica), replica.is_complete)
-        };
-        // `max_by_key` returns the last of equal replicas, so the reversed order prefers the first.
-        self.replicas.iter().rev().filter(|replica| replica.may_lead()).max_by_key(order).map(|replica| replica.id)
+        });
+        best.map(|replica| replica.id)
     }
 
     /// The last leader had all committed records. A log that diverges from its log has none beyond that point, even if it
@@ -263,7 +270,12 @@ impl<'a> Candidates<'a> {
         let LogReport { tail, loss, .. } = replica.report?;
         let of_last_leader = self.last_leader().and_then(|leader| leader.report);
         let contains_committed = of_last_leader.is_none_or(|report| tail.contains(&report.tail));
-        Some((contains_committed, tail.last_epoch(), tail.end_offset(), loss.is_none()))
+        Some(Rank {
+            contains_committed,
+            last_epoch: tail.last_epoch(),
+            end_offset: tail.end_offset(),
+            has_no_loss: loss.is_none(),
+        })
     }
 
     /// The last known leader, unless it has lost records, or the metadata that names it may be older than the logs.
@@ -273,6 +285,11 @@ impl<'a> Candidates<'a> {
         }
         self.replicas.iter().find(|replica| Some(replica.id) == self.last_leader && replica.loss().is_none())
     }
+}
+
+/// Whether Apache Kafka made the registration of this broker before the cluster was adopted.
+fn is_left_by_kafka(image: &MetadataImage, id: i32) -> bool {
+    image.brokers.get(id).is_some_and(|broker| image.is_left_by_kafka(broker))
 }
 
 /// Whether the reports show that `leader` has returned with an older copy of the log with which it led in `leader_epoch`.

@@ -55,7 +55,11 @@ pub(super) fn decide(context: &Context<'_>, request: &ChangeTier) -> Decision {
 
 /// `None` if the change is refused, or changes nothing.
 fn records(image: &MetadataImage, request: &ChangeTier) -> Option<Vec<Record>> {
-    current_registration(image, request.broker_id, request.broker_epoch).filter(|_| image.features.allows_tiering())?;
+    current_registration(image, request.broker_id, request.broker_epoch)?;
+    if !image.features.allows_tiering() {
+        return None;
+    }
+
     let TierRecord { topic_id, partition_id, tier: wanted } = request.wanted;
     let present = image.tiers.get(topic_id, partition_id);
     let continues = present.is_on() && present.version == request.based_on && wanted.version > present.version;

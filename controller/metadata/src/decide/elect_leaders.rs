@@ -21,25 +21,32 @@ use super::topic_name::abbreviated;
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, version: i16, request: &ElectLeadersRequest) -> Decision {
-    let election = match request.election_type {
-        _ if version == 0 => Ok(Election::Preferred),
-        0 => Ok(Election::Preferred),
-        1 => Ok(Election::Unclean),
-        unknown => Err(ApiError::new(ResponseError::InvalidRequest, format!("Unknown election type {unknown}"))),
-    };
-    let election = match election {
-        Ok(_) if request.timeout_ms <= 0 => Err(ApiError::without_message(ResponseError::RequestTimedOut)),
-        other => other,
+    let mut records = Vec::new();
+    let (error_code, results) = match requested_election(version, request) {
+        Ok(election) => (0, elect_all(context, request, election, &mut records)),
+        // Version 0 has no top-level error code.
+        Err(error) if version == 0 => (0, refuse_all(request, &error)),
+        Err(error) => (error.code, refuse_all(request, &error)),
     };
 
-    let mut records = Vec::new();
-    let (error_code, results) = match election {
-        // Version 0 has no top-level error code.
-        Err(error) => (if version == 0 { 0 } else { error.code }, refuse_all(request, &error)),
-        Ok(election) => (0, elect_all(context, request, election, &mut records)),
-    };
     let response = ElectLeadersResponse::default().with_error_code(error_code).with_replica_election_results(results);
     Decision { records, response: Response::ElectLeaders(response) }
+}
+
+/// Returns the type of election, or the error for the whole request.
+fn requested_election(version: i16, request: &ElectLeadersRequest) -> Result<Election, ApiError> {
+    let election = match request.election_type {
+        _ if version == 0 => Election::Preferred,
+        0 => Election::Preferred,
+        1 => Election::Unclean,
+        unknown => {
+            return Err(ApiError::new(ResponseError::InvalidRequest, format!("Unknown election type {unknown}")));
+        }
+    };
+    if request.timeout_ms <= 0 {
+        return Err(ApiError::without_message(ResponseError::RequestTimedOut));
+    }
+    Ok(election)
 }
 
 /// The regular election for partitions without a leader whose topics have `unclean.leader.election.enable`.

@@ -54,12 +54,13 @@ pub(super) fn partition_changes_where(
     let returns = matches!(event, BrokerEvent::Returns(_));
     let is_active =
         |replica: i32| if event.brokers().contains(&replica) { returns } else { image.brokers.is_active(replica) };
+
     let mut records = Vec::new();
     for topic in image.topics.iter() {
         // As in Kafka, the return of any broker is an occasion for unclean elections.
-        let is_for_all = returns && unclean_leader_election_enabled(context, topic);
+        let concerns_all_partitions = returns && unclean_leader_election_enabled(context, topic);
         let mut concerned: Vec<(i32, &PartitionRegistration)> = match event.brokers() {
-            [id] if !is_for_all => topic.partitions_on(*id).collect(),
+            [id] if !concerns_all_partitions => topic.partitions_on(*id).collect(),
             _ => topic.partitions.iter().map(|(index, partition)| (*index, &**partition)).collect(),
         };
         concerned.retain(|(_, partition)| event.concerns(partition) && also(partition));
@@ -71,10 +72,10 @@ pub(super) fn partition_changes_where(
         let unclean_allowed = unclean_leader_election_enabled(context, topic);
         for (partition_id, partition) in concerned {
             let acceptable = |replica: i32| is_active(replica) && is_directory_online(image, partition, replica);
-            let elr_enabled = image.features.elr_enabled();
             let mut change =
                 PartitionChange::new(partition, topic.id, partition_id, &acceptable, min_isr, &image.features);
             change.fallback = Candidates::of(context, (topic.id, partition_id), partition, &is_active).fallback();
+
             if unclean_allowed {
                 change.election = Election::Unclean;
             }
@@ -83,10 +84,11 @@ pub(super) fn partition_changes_where(
             }
             // Without eligible leader replicas, only the reports of logs end an empty ISR.
             if let BrokerEvent::StoppedUncleanly(id) = event
-                && (elr_enabled || (partition.replicas.len() > 1 && all_can_report(image, partition)))
+                && (image.features.elr_enabled() || (partition.replicas.len() > 1 && all_can_report(image, partition)))
             {
                 change.unclean_shutdown_replica = Some(id);
             }
+
             records.extend(change.build().map(Record::PartitionChange));
         }
     }
@@ -107,6 +109,7 @@ pub(super) fn elect(
     let mut change = PartitionChange::new(partition, topic.id, index, &acceptable, min_isr, &image.features);
     let candidates = Candidates::of(context, (topic.id, index), partition, &|id| image.brokers.is_active(id));
     change.fallback = candidates.fallback();
+
     adjust(&mut change, &candidates);
     change.build()
 }

@@ -97,7 +97,7 @@ impl PartitionRegistration {
 
     /// The replica that has led last, while the partition has no leader.
     pub fn last_known_leader(&self) -> Option<i32> {
-        self.last_known_elr.first().copied().filter(|_| !self.has_leader())
+        if self.has_leader() { None } else { self.last_known_elr.first().copied() }
     }
 
     /// Whether an election counts on the records of this replica: it is in sync, eligible, or remembered.
