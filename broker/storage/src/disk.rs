@@ -1,6 +1,6 @@
 //! `trait Disk`: the only way to files, so that a test can put a disk beneath that forgets, tears and fails.
 //!
-//! [`OsDisk`] is the real one (it alone, with its lock and `platform`, names `std::fs` and rustix), [`SimDisk`] lives in memory. What is promised: bytes written are readable at
+//! [`OsDisk`] is the real one (it alone, with its lock and `platform`, names `std::fs` and rustix), `SimDisk` (feature `sim-disk`) lives in memory. What is promised: bytes written are readable at
 //! once; they survive a process that dies; only `sync_data` (bytes, length) and `sync_dir` (names) make them survive a power cut. A failed sync must
 //! never be tried again: the kernel may have dropped the pages and marked them clean.
 
@@ -9,6 +9,7 @@ mod os_lock;
 #[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "disk/linux/mod.rs")]
 #[cfg_attr(any(not(target_os = "linux"), feature = "portable"), path = "disk/portable.rs")]
 mod platform;
+#[cfg(feature = "sim-disk")]
 mod sim;
 mod waiting;
 
@@ -24,6 +25,7 @@ use milena_protocol::types::Timestamp;
 pub use os::OsDisk;
 pub(crate) use platform::PageCache;
 pub use platform::{make_resident, read_resident};
+#[cfg(feature = "sim-disk")]
 pub use sim::{Crash, Fault, SimDisk};
 pub(crate) use waiting::may_wait;
 pub use waiting::without_waiting;

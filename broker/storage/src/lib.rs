@@ -42,7 +42,9 @@ mod view;
 
 pub use append_origin::AppendOrigin;
 pub use descriptors::Descriptors;
-pub use disk::{Disk, DiskFile, OsDisk, SimDisk};
+#[cfg(feature = "sim-disk")]
+pub use disk::SimDisk;
+pub use disk::{Disk, DiskFile, OsDisk};
 pub use error::{AppendError, ReadError, StorageError};
 pub use log::{ActiveProducer, AppendInfo, Log, LogPosition, Prepared, Replacement, Replicated, ScheduledDeletion};
 pub use log::{Expiry, ExpiryStep, SyncedExpiry};
