@@ -24,7 +24,7 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
             "node/replica/src/tiering/manifests.rs",
         ],
     ),
-    ("Healed", &["storage/src/log/repair.rs"]),
+    ("Repaired", &["storage/src/log/repair.rs"]),
     ("TornTail", &["storage/src/recovery/cut.rs", "storage/src/segment.rs"]),
     ("Command", &["src/cli/storage/aside.rs"]),
     ("Tiered", &["node/replica/src/replica/partition/tiered.rs", "storage/src/log/tiered.rs"]),

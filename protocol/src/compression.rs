@@ -285,8 +285,8 @@ fn read_bounded(
     let result = loop {
         if filled == output.len() {
             // One byte above the bound tells "exactly full" from "too large".
-            let room = filled + OUTPUT_STEP_BYTES.max(filled);
-            output.resize(room.min(max_output.saturating_add(1)), 0);
+            let new_len = filled + OUTPUT_STEP_BYTES.max(filled);
+            output.resize(new_len.min(max_output.saturating_add(1)), 0);
         }
         match source.read(output.get_mut(filled..).unwrap_or_default()) {
             Ok(0) => break Ok(()),
@@ -376,9 +376,9 @@ fn snappy(input: &[u8]) -> Result<Vec<u8>, CompressionError> {
     for block in input.chunks(XERIAL_BLOCK_BYTES) {
         let length_at = output.len();
         output.resize(length_at + 4 + snap::raw::max_compress_len(block.len()), 0);
-        let (_, room) = output.split_at_mut(length_at + 4);
+        let (_, free) = output.split_at_mut(length_at + 4);
         let length = encoder
-            .compress(block, room)
+            .compress(block, free)
             .map_err(|error| CompressionError::Encoder { codec: Codec::Snappy, reason: error.to_string() })?;
         output[length_at..length_at + 4].copy_from_slice(&(length as i32).to_be_bytes());
         output.truncate(length_at + 4 + length);

@@ -238,9 +238,9 @@ struct Index {
     responses: Box<[Option<usize>]>,
 }
 
-fn by_key(index: &'static Index, places: &[Option<usize>], api_key: i16) -> Option<&'static Message> {
-    let place = (*places.get(usize::try_from(api_key).ok()?)?)?;
-    index.messages.get(place)
+fn by_key(index: &'static Index, positions: &[Option<usize>], api_key: i16) -> Option<&'static Message> {
+    let position = (*positions.get(usize::try_from(api_key).ok()?)?)?;
+    index.messages.get(position)
 }
 
 fn index() -> &'static Index {
@@ -252,12 +252,12 @@ fn index() -> &'static Index {
             .enumerate()
             .map(|(index, text)| parse_message(text, index))
             .collect();
-        let places = |kind: Kind| -> Box<[Option<usize>]> {
+        let positions = |kind: Kind| -> Box<[Option<usize>]> {
             let of_kind = || messages.iter().filter(|message| message.kind == kind);
             let keys = of_kind().filter_map(|message| message.key).max().map_or(0, |key| key + 1);
             (0..keys).map(|key| of_kind().find(|message| message.key == Some(key)).map(|found| found.index)).collect()
         };
-        Index { requests: places(Kind::Request), responses: places(Kind::Response), messages }
+        Index { requests: positions(Kind::Request), responses: positions(Kind::Response), messages }
     })
 }
 

@@ -220,18 +220,22 @@ impl FetchResponse {
 
     /// The bytes of the records that are in memory.
     fn bytes_in_memory(&self) -> usize {
-        let chunks = self.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|row| &row.records);
+        let chunks = self.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.records);
         chunks.filter(|chunk| matches!(chunk, Chunk::Bytes(_))).map(Chunk::len).sum()
     }
 
     /// Room for the frame without the records, rather too much than too little.
-    fn room(&self) -> usize {
+    fn capacity_without_records(&self) -> usize {
         let topics: usize = self
             .responses
             .iter()
             .map(|topic| {
-                let aborted: usize =
-                    topic.partitions.iter().filter_map(|row| row.aborted_transactions.as_ref()).map(Vec::len).sum();
+                let aborted: usize = topic
+                    .partitions
+                    .iter()
+                    .filter_map(|partition| partition.aborted_transactions.as_ref())
+                    .map(Vec::len)
+                    .sum();
                 TOPIC_BYTES
                     + topic.topic.len()
                     + topic.partitions.len() * PARTITION_BYTES
@@ -255,7 +259,7 @@ struct Encoder {
 impl Encoder {
     fn new(version: i16, response: &FetchResponse) -> Encoder {
         let copied = Some(response.bytes_in_memory()).filter(|bytes| *bytes <= COPIED_BYTES_MAX);
-        let head = Vec::with_capacity(response.room() + copied.unwrap_or(0));
+        let head = Vec::with_capacity(response.capacity_without_records() + copied.unwrap_or(0));
         Encoder { version, head, copies_records: copied.is_some(), records: Vec::new(), record_bytes: 0 }
     }
 

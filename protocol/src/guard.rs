@@ -254,8 +254,8 @@ fn compiled(message: &'static Message, version: i16) -> Option<&'static Program>
         let slots = |message: &Message| message.versions.iter().map(|_| OnceLock::new()).collect();
         definitions::messages().iter().map(slots).collect()
     });
-    let place = usize::try_from(version - message.versions.first).ok()?;
-    let program = programs.get(message.index)?.get(place)?;
+    let version_index = usize::try_from(version - message.versions.first).ok()?;
+    let program = programs.get(message.index)?.get(version_index)?;
     Some(program.get_or_init(|| Program::compile(message, version)))
 }
 

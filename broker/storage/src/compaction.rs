@@ -32,10 +32,10 @@ use crate::disk::PIECE_BYTES;
 use crate::error::{CorruptFile, DiskError, ReadError};
 use crate::log_config::LogConfig;
 use crate::scan::{BatchScan, ScannedBatch};
-use crate::segment::{LOG, Place, Segment, SegmentSizes};
+use crate::segment::{LOG, LogLocation, Segment, SegmentSizes};
 use crate::transaction_index::AbortedTransaction;
 
-use ahead::Ahead;
+use ahead::Lookahead;
 use dirtiness::{Bounds, SegmentAge, dirtiness};
 use filter::{Filter, Scratch, Undecodable, control_kind, inner_messages, plain_records};
 use groups::group;
@@ -97,7 +97,7 @@ pub struct CleaningStats {
 /// What a cleaner needs of a log, taken under its append lock ([`crate::Log::cleanable`]).
 #[derive(Clone, Debug)]
 pub struct Cleanable {
-    pub(crate) place: Arc<Place>,
+    pub(crate) location: Arc<LogLocation>,
     /// Oldest first; the last one is active.
     pub(crate) segments: Arc<[Arc<Segment>]>,
     pub(crate) config: Arc<LogConfig>,
@@ -173,7 +173,7 @@ pub struct Cleaner {
     read_bytes: usize,
     secret: [u64; 2],
     scratch: Scratch,
-    ahead: Ahead,
+    ahead: Lookahead,
 }
 
 impl Cleaner {
@@ -184,7 +184,7 @@ impl Cleaner {
             read_bytes: read_bytes.max(READ_BYTES_MIN),
             secret,
             scratch: Scratch::default(),
-            ahead: Ahead::default(),
+            ahead: Lookahead::default(),
         }
     }
 
@@ -245,7 +245,7 @@ impl Cleaner {
         pace: &mut Pace<'_>,
     ) -> Result<(), CleaningError> {
         let mut transactions = Transactions::default();
-        transactions.announce(aborted_transactions(log, start, end)?);
+        transactions.add_aborted(aborted_transactions(log, start, end)?);
         let dirty = log.segments_between(start, end);
         let record_bytes_max = log.config.record_bytes_max();
         for (index, segment) in dirty.iter().enumerate() {
@@ -289,18 +289,18 @@ fn read_batch_keys(
     keys: &mut KeyMap,
     transactions: &mut Transactions,
     scratch: &mut Scratch,
-    ahead: &mut Ahead,
+    ahead: &mut Lookahead,
 ) -> Result<bool, Undecodable> {
     let header = &scanned.header;
-    let put = |keys: &mut KeyMap, ahead: &mut Ahead, offset: Offset, key: &[u8]| {
+    let put = |keys: &mut KeyMap, ahead: &mut Lookahead, offset: Offset, key: &[u8]| {
         if offset < start {
             return true;
         }
-        let has_room = !keys.is_full_for(offset);
-        if has_room {
+        let has_capacity = !keys.is_full_for(offset);
+        if has_capacity {
             keys.put(ahead.hash(keys, offset, key), offset);
         }
-        has_room
+        has_capacity
     };
     match &scanned.batch {
         Some(batch) if header.attributes.is_control() => {
@@ -308,7 +308,7 @@ fn read_batch_keys(
         }
         Some(batch) => {
             if !transactions.on_data(header) {
-                let (_alone, plain) = plain_records(batch, record_bytes_max, &mut scratch.plain)?;
+                let (_large_batch_guard, plain) = plain_records(batch, record_bytes_max, &mut scratch.plain)?;
                 let mut rest = records(plain, header.records_count);
                 loop {
                     ahead.before_record(keys, header, &rest);
@@ -345,7 +345,7 @@ pub(crate) fn each_record(
     let (header, mut scratch) = (&scanned.header, Vec::new());
     let mut read = || -> Result<(), Undecodable> {
         if let Some(batch) = &scanned.batch {
-            let (_alone, plain) = plain_records(batch, usize::MAX, &mut scratch)?;
+            let (_large_batch_guard, plain) = plain_records(batch, usize::MAX, &mut scratch)?;
             for record in records(plain, header.records_count) {
                 let record = record?;
                 visit(header.base_offset + i64::from(record.offset_delta), record.key, record.value);
@@ -403,7 +403,7 @@ impl Round<'_> {
     ) -> Result<Option<CleanedSegment>, CleaningError> {
         let Some(replaced) = self.groups.pop_front() else { return Ok(None) };
         let Some(first) = replaced.first() else { return Ok(None) };
-        let segment = Arc::new(Segment::create_cleaned(&self.log.place, first.base_offset(), self.now)?);
+        let segment = Arc::new(Segment::create_cleaned(&self.log.location, first.base_offset(), self.now)?);
         let cleaned = self.clean(&replaced, &segment, last_records, pace);
         if cleaned.is_err() {
             // What stays is removed by the next cleaning of this log or at the next start.
@@ -432,7 +432,7 @@ impl Round<'_> {
         };
         for source in sources {
             let end = self.log.end_of(source);
-            self.transactions.announce(aborted_transactions(&self.log, source.base_offset(), end)?);
+            self.transactions.add_aborted(aborted_transactions(&self.log, source.base_offset(), end)?);
             let filter = Filter {
                 keys: &self.keys,
                 last_records,

@@ -21,7 +21,7 @@ use crate::log_file::LogFile;
 /// Memory for the copies of the newest batches of all logs.
 const ALL_COPIES_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A thread that holds a slot for longer than this probably waits for the device.
-const SLOT_PATIENCE: Duration = Duration::from_micros(100);
+const SLOT_LOCK_TIMEOUT: Duration = Duration::from_micros(100);
 
 /// Bounds the open files and the cached index files of all logs of a process.
 #[derive(Debug)]
@@ -134,7 +134,7 @@ impl<T: Clone> Pool<T> {
 
     /// The value in `slot`, or the one that `load` makes together with its weight.
     pub(crate) fn get<E>(&self, slot: &Arc<Slot<T>>, load: impl FnOnce() -> Result<(T, usize), E>) -> Result<T, E> {
-        let guard = if may_wait() { Some(slot.value.lock()) } else { slot.value.try_lock_for(SLOT_PATIENCE) };
+        let guard = if may_wait() { Some(slot.value.lock()) } else { slot.value.try_lock_for(SLOT_LOCK_TIMEOUT) };
         let Some(mut guard) = guard else { return load().map(|(value, _)| value) };
         if let Some(value) = guard.as_ref() {
             slot.used.store(true, Ordering::Relaxed);
@@ -157,9 +157,9 @@ impl<T: Clone> Pool<T> {
         }
 
         // Each entry is looked at no more than three times: for its second chance, to spare it, and to empty it.
-        let mut looks = (held.queue.len() + held.spared.len()) * 3;
-        while held.weight > self.weight_max && looks > 0 {
-            looks -= 1;
+        let mut visits_left = (held.queue.len() + held.spared.len()) * 3;
+        while held.weight > self.weight_max && visits_left > 0 {
+            visits_left -= 1;
             let may_spare = held.spared.len() <= self.weight_max / 2 && !held.queue.is_empty();
             let oldest = if may_spare { held.queue.pop_front() } else { held.spared.pop_front() };
             let Some((candidate, weight)) = oldest else { break };

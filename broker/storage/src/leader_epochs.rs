@@ -152,9 +152,9 @@ mod tests {
     #[test]
     fn answers_epoch_ends_as_kip_101_says() {
         let epochs = epochs(&[(2, 5), (4, 10), (7, 30)]);
-        let check = |asked, expected: Option<(LeaderEpoch, Offset)>| {
-            let answer = epochs.end_offset_for(asked, 40).map(|end| (end.leader_epoch, end.end_offset));
-            assert_eq!(answer, expected, "epoch {asked}");
+        let check = |requested, expected: Option<(LeaderEpoch, Offset)>| {
+            let result = epochs.end_offset_for(requested, 40).map(|end| (end.leader_epoch, end.end_offset));
+            assert_eq!(result, expected, "epoch {requested}");
         };
         check(-1, None);
         check(1, Some((1, 5)));

@@ -49,7 +49,7 @@ use crate::open_log::{OpenLog, RecoveryReport};
 use crate::producer_state::ProducerState;
 use crate::recovery;
 use crate::removal::Reason;
-use crate::segment::{Place, SNAPSHOT, Segment};
+use crate::segment::{LogLocation, SNAPSHOT, Segment};
 use crate::snapshot;
 use crate::sync::UnsyncedFiles;
 use crate::view::{LogReader, View};
@@ -104,7 +104,7 @@ pub struct Log {
     config: Arc<LogConfig>,
     producer_id_expiration_ms: i64,
     last_markers: LastMarkers,
-    place: Arc<Place>,
+    location: Arc<LogLocation>,
     /// Oldest first, never empty; the last one is active.
     segments: Arc<[Arc<Segment>]>,
     reader: Arc<LogReader>,
@@ -153,8 +153,8 @@ impl Log {
     /// [`StorageError`]: `Corrupt` if bytes that were promised to be safe are bad, `InconsistentTopicId` if the directory is another topic's.
     pub fn open(open: OpenLog) -> Result<(Log, RecoveryReport), StorageError> {
         let bounded = BoundedDisk { disk: Arc::clone(&open.disk), descriptors: Arc::clone(&open.descriptors) };
-        let place = Arc::new(Place::new(bounded, &open.dir));
-        let loaded = recovery::load(&open, &place)?;
+        let location = Arc::new(LogLocation::new(bounded, &open.dir));
+        let loaded = recovery::load(&open, &location)?;
         let segments: Arc<[Arc<Segment>]> = loaded.segments.into();
         let leader_epochs = Arc::new(loaded.leader_epochs);
 
@@ -193,7 +193,7 @@ impl Log {
             config: open.config,
             producer_id_expiration_ms: open.producer_id_expiration_ms,
             last_markers: LastMarkers::default(),
-            place,
+            location,
             closed_unsynced: segments.last().map_or(0, |active| active.base_offset()),
             segments,
             reader: Arc::new(LogReader::new(view)),
@@ -233,7 +233,7 @@ impl Log {
             log.note_small_files_unsynced();
         }
         if loaded.leader_epochs_changed {
-            log.write_leader_epochs_when_there_is_room()?;
+            log.write_leader_epochs_unless_full()?;
         }
         log.is_oldest_name_unsynced = log.unsynced.has_names();
         if loaded.report.has_unlisted_holes {
@@ -254,7 +254,7 @@ impl Log {
     /// Shows readers the present state. If that breaks an invariant, they keep the last sound one and the log goes offline.
     fn publish(&mut self) {
         // Every change of the log end comes by here, so no later check or snapshot sees the producers of a mirror's source.
-        self.producers.reach(self.log_end_offset);
+        self.producers.advance_to(self.log_end_offset);
         let active_bytes = self.active().size();
         let first_unstable = self.producers.first_unstable_offset().map(|offset| offset.max(self.log_start_offset));
         if self.broken_invariant.is_none() {
@@ -317,7 +317,7 @@ impl Log {
     /// Those of the disk.
     pub fn roll(&mut self, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
-        self.roll_active(now).map_err(|error| self.broken_unless_full(error).into())
+        self.roll_active(now).map_err(|error| self.go_offline_unless_full(error).into())
     }
 
     fn roll_active(&mut self, now: Timestamp) -> Result<(), DiskError> {
@@ -335,7 +335,7 @@ impl Log {
             // A lack of file descriptors is not a failed sync, so the log stays online.
             closing
                 .sync(false)
-                .map_err(|error| if error.is_out_of_descriptors() { error } else { self.broken(error) })?;
+                .map_err(|error| if error.is_out_of_descriptors() { error } else { self.go_offline(error) })?;
         } else {
             self.closed_unsynced = self.log_end_offset;
         }
@@ -347,7 +347,7 @@ impl Log {
     /// Makes the names of all segments durable.
     fn sync_names(&mut self) -> Result<(), DiskError> {
         if self.unsynced.has_names() {
-            self.sync_dir().map_err(|error| self.broken(error))?;
+            self.sync_dir().map_err(|error| self.go_offline(error))?;
         }
         self.is_oldest_name_unsynced = false;
         Ok(())
@@ -356,9 +356,9 @@ impl Log {
     /// Begins the next segment; the log ends at its base offset from now on.
     fn begin_segment(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), DiskError> {
         // If this fails, the log is offline and `publish` shows readers nothing new.
-        _ = self.uphold(self.check_roll(base_offset));
+        _ = self.enforce(self.check_roll(base_offset));
 
-        let next = Arc::new(Segment::create(&self.place, base_offset, now)?);
+        let next = Arc::new(Segment::create(&self.location, base_offset, now)?);
         let closed = Arc::clone(self.active());
         self.unsynced.add_segment(&closed);
         self.segments = self.segments.iter().map(Arc::clone).chain([next]).collect();
@@ -369,10 +369,10 @@ impl Log {
 
     /// Removes a snapshot at once: no reader uses it, and a later log of the same name may write another.
     fn remove_snapshot(&mut self, offset: Offset) -> Result<(), DiskError> {
-        let path = self.place.path(offset, SNAPSHOT);
+        let path = self.location.path(offset, SNAPSHOT);
         self.snapshots.remove(&offset);
         self.unsynced.forget_path(&path);
-        ScheduledDeletion::at_once(vec![path], Reason::NoRecords).execute(self.place.disk())
+        ScheduledDeletion::at_once(vec![path], Reason::NoRecords).execute(self.location.disk())
     }
 
     /// Producer state at the log end, if it is not on disk already.
@@ -380,9 +380,9 @@ impl Log {
         if self.snapshots.contains(&self.log_end_offset) {
             return Ok(());
         }
-        let path = self.place.path(self.log_end_offset, SNAPSHOT);
+        let path = self.location.path(self.log_end_offset, SNAPSHOT);
         let write = || {
-            let file = self.place.disk().open(&path, Open::Create)?;
+            let file = self.location.disk().open(&path, Open::Create)?;
             file.truncate(0)?;
             file.write_all_at(&snapshot::encode(&self.producers), 0)
         };
@@ -393,12 +393,12 @@ impl Log {
     }
 
     fn note_small_files_unsynced(&mut self) {
-        let dir = self.place.dir();
+        let dir = self.location.dir();
         if self.topic_id.is_some() {
             self.unsynced.add_path(dir.join(PARTITION_METADATA));
         }
         for &offset in &self.snapshots {
-            self.unsynced.add_path(self.place.path(offset, SNAPSHOT));
+            self.unsynced.add_path(self.location.path(offset, SNAPSHOT));
         }
         self.unsynced.add_name();
     }
@@ -411,13 +411,13 @@ impl Log {
         }
     }
 
-    fn broken(&mut self, error: DiskError) -> DiskError {
+    fn go_offline(&mut self, error: DiskError) -> DiskError {
         self.is_offline = true;
         error
     }
 
-    fn broken_unless_full(&mut self, error: DiskError) -> DiskError {
-        if error.is_full() { error } else { self.broken(error) }
+    fn go_offline_unless_full(&mut self, error: DiskError) -> DiskError {
+        if error.is_full() { error } else { self.go_offline(error) }
     }
 
     /// The reader of this log, shared by everybody who reads.
@@ -427,7 +427,7 @@ impl Log {
 
     /// The partition directory.
     pub fn dir(&self) -> PathBuf {
-        self.place.dir().to_path_buf()
+        self.location.dir().to_path_buf()
     }
 
     pub fn topic_partition(&self) -> &TopicPartition {
@@ -492,7 +492,7 @@ impl Log {
     /// New configuration; acts from the next append, retention or cleaning on.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         if config.mirror != self.config.mirror {
-            self.producers.expect_stop(config.mirror.stop_offset(), self.log_end_offset);
+            self.producers.set_stop_offset(config.mirror.stop_offset(), self.log_end_offset);
         }
         if config.flush_messages > 1 {
             // A failure takes the log offline.

@@ -167,8 +167,8 @@ impl LogDir {
         for kind in OffsetCheckpoint::ALL {
             let bytes = dir.read(kind.file_name())?.unwrap_or_default();
             let entries = checkpoint::decode_offsets(&bytes).unwrap_or_else(|reason| {
-                let damage = dir.corrupt(kind.file_name(), reason);
-                dir.corrupt_checkpoints.push((kind, damage));
+                let corruption = dir.corrupt(kind.file_name(), reason);
+                dir.corrupt_checkpoints.push((kind, corruption));
                 BTreeMap::new()
             });
             dir.checkpoints.get_mut().insert(kind, entries);
@@ -195,11 +195,11 @@ impl LogDir {
 
     /// The checkpoints that could not be understood when it was opened: they count as empty.
     pub fn corrupt_checkpoints(&self) -> impl Iterator<Item = &CorruptFile> {
-        self.corrupt_checkpoints.iter().map(|(_, damage)| damage)
+        self.corrupt_checkpoints.iter().map(|(_, corruption)| corruption)
     }
 
-    fn is_damaged(&self, checkpoint: OffsetCheckpoint) -> bool {
-        self.corrupt_checkpoints.iter().any(|(damaged, _)| *damaged == checkpoint)
+    fn is_corrupt(&self, checkpoint: OffsetCheckpoint) -> bool {
+        self.corrupt_checkpoints.iter().any(|(corrupt, _)| *corrupt == checkpoint)
     }
 
     /// The disk it lies on.
@@ -289,7 +289,7 @@ impl LogDir {
         // Where nobody knows any more which logs were compacted, all may have been.
         let first_dirty_offset = self
             .checkpointed(OffsetCheckpoint::Cleaner, &topic_partition)
-            .or_else(|| self.is_damaged(OffsetCheckpoint::Cleaner).then_some(0));
+            .or_else(|| self.is_corrupt(OffsetCheckpoint::Cleaner).then_some(0));
         let opened = self.open_one(load, recovery_point, log_start_offset, first_dirty_offset)?;
         for entries in self.checkpoints.lock().values_mut() {
             entries.remove(&topic_partition);
@@ -490,10 +490,10 @@ mod tests {
         drop(open(&disk).unwrap());
         for checkpoint in OffsetCheckpoint::ALL {
             let path = Path::new("/data").join(checkpoint.file_name());
-            for (bytes, is_damaged) in [(&b""[..], false), (b"0\n3\n", true), (b"\xff\x00", true), (b"0\n0\n", false)] {
+            for (bytes, is_corrupt) in [(&b""[..], false), (b"0\n3\n", true), (b"\xff\x00", true), (b"0\n0\n", false)] {
                 disk.set_bytes(&path, bytes);
                 let dir = open(&disk).unwrap();
-                assert_eq!(dir.corrupt_checkpoints().count(), usize::from(is_damaged), "{checkpoint:?} {bytes:?}");
+                assert_eq!(dir.corrupt_checkpoints().count(), usize::from(is_corrupt), "{checkpoint:?} {bytes:?}");
                 assert_eq!(dir.checkpointed(checkpoint, &TopicPartition::new("t", 0)), None);
                 drop(dir);
             }

@@ -18,21 +18,25 @@ use parking_lot::Mutex;
 
 use crate::disk::{DiskFile, PageCache, may_wait};
 
-pub(crate) use verified::Verified;
+pub(crate) use verified::VerifiedRanges;
 
 #[derive(Debug)]
 pub(crate) struct LogFile {
     file: Arc<dyn DiskFile>,
     /// Belongs to the segment, and outlives the descriptor.
-    verified: Arc<Mutex<Verified>>,
+    verified: Arc<Mutex<VerifiedRanges>>,
     /// Asked when the file is opened, because on a network volume the question may block.
     page_cache: Option<PageCache>,
-    /// See [`Place::is_local`](crate::segment::Place::is_local).
+    /// See [`LogLocation::is_local`](crate::segment::Place::is_local).
     is_local: Arc<AtomicBool>,
 }
 
 impl LogFile {
-    pub(crate) fn new(file: Arc<dyn DiskFile>, verified: &Arc<Mutex<Verified>>, is_local: &Arc<AtomicBool>) -> LogFile {
+    pub(crate) fn new(
+        file: Arc<dyn DiskFile>,
+        verified: &Arc<Mutex<VerifiedRanges>>,
+        is_local: &Arc<AtomicBool>,
+    ) -> LogFile {
         let page_cache = file.descriptor().map(PageCache::of);
         LogFile { file, verified: Arc::clone(verified), page_cache, is_local: Arc::clone(is_local) }
     }

@@ -74,13 +74,13 @@ impl ProducerState {
     }
 
     /// This is the state at `offset` of a log whose mirror has this stop offset. A later state has no producer of the source.
-    pub(crate) fn expect_stop(&mut self, stop_offset: Option<Offset>, offset: Offset) {
+    pub(crate) fn set_stop_offset(&mut self, stop_offset: Option<Offset>, offset: Offset) {
         self.stop_offset = stop_offset.filter(|stop_offset| offset <= *stop_offset);
-        self.reach(offset);
+        self.advance_to(offset);
     }
 
     /// The log has come to `offset`. Forgets the source's producers if that is the first time at or after the stop offset.
-    pub(crate) fn reach(&mut self, offset: Offset) {
+    pub(crate) fn advance_to(&mut self, offset: Offset) {
         if self.stop_offset.take_if(|stop_offset| offset >= *stop_offset).is_some() {
             // Only an unclean election leaves a transaction open here. Without its producer no marker could end it.
             self.producers.retain(|_, entry| entry.current_txn_first_offset.is_some());

@@ -32,7 +32,7 @@ const OWN_FROM: &str = "own-from-";
 const KEPT_BECAUSE: &str = "kept-because.tmp";
 const REASON_BYTES_MAX: u64 = 4096;
 const SUFFIX: &str = ".aside.log";
-const DAMAGED: &str = ".damaged";
+const CORRUPT_BYTES_SUFFIX: &str = ".damaged";
 /// With the other parts, a name stays within 255 bytes.
 const TOPIC_BYTES_MAX: usize = 190;
 /// A name that no file of a partition has.
@@ -63,7 +63,7 @@ pub fn list(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Quarantined>, DiskErr
     for entry in disk.read_dir(log_dir).map_err(DiskError::new("list", log_dir))? {
         let path = log_dir.join(&entry.name);
         let of_batches = entry.name.strip_suffix(SUFFIX);
-        if let Some(name) = of_batches.or(entry.name.strip_suffix(DAMAGED)).filter(|_| !entry.is_dir) {
+        if let Some(name) = of_batches.or(entry.name.strip_suffix(CORRUPT_BYTES_SUFFIX)).filter(|_| !entry.is_dir) {
             let between = name.split_once('.').and_then(|(_, rest)| rest.rsplit_once('.'));
             let partition = between.and_then(|(name, _)| parse_dir_name(name)).map(|(partition, _)| partition);
             let segments = of_batches.map(|_| path.clone()).into_iter().collect();
@@ -118,16 +118,16 @@ pub(crate) enum Content {
 }
 
 /// Where the batches that one cut takes from a log go.
-pub(crate) struct Shelf<'a> {
+pub(crate) struct Quarantine<'a> {
     /// The directory of the partition.
     pub(crate) dir: &'a Path,
     pub(crate) partition: &'a TopicPartition,
     pub(crate) now: Timestamp,
 }
 
-impl Shelf<'_> {
+impl Quarantine<'_> {
     /// Takes the `.log` of a segment, durably. A rename needs no room.
-    pub(crate) fn take(&self, segment: &Segment) -> Result<(), DiskError> {
+    pub(crate) fn move_segment(&self, segment: &Segment) -> Result<(), DiskError> {
         let path = segment.path(LOG);
         // A rename replaces a file, and an earlier cut may have come at the same time.
         let mut time = self.now;
@@ -143,7 +143,7 @@ impl Shelf<'_> {
         }
     }
 
-    /// Whether [`Shelf::take`] needs no copy. Linux refuses a rename between two mounts before it looks for the file.
+    /// Whether [`Quarantine::move_segment`] needs no copy. Linux refuses a rename between two mounts before it looks for the file.
     pub(crate) fn can_rename(&self, segment: &Segment) -> bool {
         let (from, to) = (self.dir.join(MISSING), self.log_dir().join(MISSING));
         !segment.disk().rename(&from, &to).is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices)
@@ -162,10 +162,10 @@ impl Shelf<'_> {
         ranges: &[Range<u64>],
         content: Content,
     ) -> Result<(), DiskError> {
-        let suffix = if content == Content::Batches { SUFFIX } else { DAMAGED };
+        let suffix = if content == Content::Batches { SUFFIX } else { CORRUPT_BYTES_SUFFIX };
         let (disk, path) = (segment.disk(), self.path(segment, self.now, suffix));
         let copy = || {
-            check_room(disk, self.log_dir(), ranges.iter().map(|range| range.end - range.start).sum())?;
+            check_space(disk, self.log_dir(), ranges.iter().map(|range| range.end - range.start).sum())?;
             let to = disk.open(&path, Open::Create)?;
             let len = to.len()?;
             let copied = ranges.iter().try_for_each(|range| append_range(from, range.clone(), &*to));
@@ -200,7 +200,7 @@ impl Shelf<'_> {
 pub(crate) fn copy_prefix(segment: &Segment, bytes: u64) -> Result<(), DiskError> {
     let (disk, from, path) = (segment.disk(), segment.log_file()?, segment.path(PREFIX));
     let copy = || {
-        check_room(disk, path.parent().unwrap_or(&path), bytes)?;
+        check_space(disk, path.parent().unwrap_or(&path), bytes)?;
         let to = disk.open(&path, Open::Create)?;
         removal::shorten(&*to, 0, Reason::SpareCopy)?;
         append_range(&*from, 0..bytes, &*to)?;
@@ -216,7 +216,7 @@ pub(crate) fn remove_prefix(segment: &Segment) -> Result<(), DiskError> {
 }
 
 /// A copy that cannot fit would take the last room from producers.
-fn check_room(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<()> {
+fn check_space(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<()> {
     if disk.space(dir).is_ok_and(|space| space.usable_bytes < bytes) {
         return Err(io::ErrorKind::StorageFull.into());
     }

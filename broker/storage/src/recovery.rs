@@ -32,11 +32,11 @@ use crate::producer_state::ProducerState;
 use crate::removal::{self, Reason};
 use crate::replay::{apply, replay, walk_headers};
 use crate::segment::{
-    INDEX, LOG, Place, SNAPSHOT, Segment, SegmentFiles, TIME_INDEX, TRANSACTION_INDEX, WIDE_GAP, parse_offset,
+    INDEX, LOG, LogLocation, SNAPSHOT, Segment, SegmentFiles, TIME_INDEX, TRANSACTION_INDEX, WIDE_GAP, parse_offset,
 };
 use crate::transaction_index::AbortedTransaction;
 
-use fits::epochs_fit;
+use fits::epochs_match_log;
 use snapshots::snapshot_name;
 
 /// The state of a log as found on disk.
@@ -64,11 +64,11 @@ pub(crate) struct Loaded {
     pub(crate) report: RecoveryReport,
 }
 
-pub(crate) fn load(open: &OpenLog, place: &Arc<Place>) -> Result<Loaded, StorageError> {
+pub(crate) fn load(open: &OpenLog, location: &Arc<LogLocation>) -> Result<Loaded, StorageError> {
     let report = RecoveryReport::default();
     let mut loader = Loader {
         open,
-        place,
+        location,
         report,
         vanished: Vec::new(),
         names_changed: false,
@@ -96,7 +96,7 @@ pub(crate) fn is_hole_at(segments: &[Arc<Segment>], offset: Offset) -> Result<bo
 
 struct Loader<'a> {
     open: &'a OpenLog,
-    place: &'a Arc<Place>,
+    location: &'a Arc<LogLocation>,
     report: RecoveryReport,
     vanished: Vec<Offset>,
     names_changed: bool,
@@ -108,11 +108,11 @@ struct Loader<'a> {
 impl Loader<'_> {
     fn create_dir(&mut self) -> Result<(), DiskError> {
         let dir = &self.open.dir;
-        match self.place.disk().metadata(dir) {
+        match self.location.disk().metadata(dir) {
             Ok(_) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.names_changed = true;
-                self.place.disk().create_dir_all(dir).map_err(DiskError::new("create", dir))
+                self.location.disk().create_dir_all(dir).map_err(DiskError::new("create", dir))
             }
             Err(error) => Err(DiskError::new("inspect", dir)(error)),
         }
@@ -120,7 +120,7 @@ impl Loader<'_> {
 
     fn list(&self) -> Result<Vec<DirEntry>, DiskError> {
         let dir = &self.open.dir;
-        self.place.disk().read_dir(dir).map_err(DiskError::new("list", dir))
+        self.location.disk().read_dir(dir).map_err(DiskError::new("list", dir))
     }
 
     /// Removes a file that holds no batches.
@@ -131,14 +131,14 @@ impl Loader<'_> {
     fn remove_for(&mut self, name: &str, reason: Reason) -> Result<(), DiskError> {
         self.names_changed = true;
         let path = self.open.dir.join(name);
-        removal::remove_file(self.place.disk(), &path, reason).map_err(DiskError::new("remove", &path))
+        removal::remove_file(self.location.disk(), &path, reason).map_err(DiskError::new("remove", &path))
     }
 
     fn topic_id(&mut self, listing: &[DirEntry]) -> Result<(), StorageError> {
         let Some(expected) = self.open.topic_id else { return Ok(()) };
         let path = self.open.dir.join(PARTITION_METADATA);
         if listing.iter().any(|entry| entry.name == PARTITION_METADATA) {
-            let bytes = self.place.disk().read(&path).map_err(DiskError::new("read", &path))?;
+            let bytes = self.location.disk().read(&path).map_err(DiskError::new("read", &path))?;
             match checkpoint::decode_partition_metadata(&bytes) {
                 Ok(found) if found == expected => return Ok(()),
                 Ok(found) => return Err(InconsistentTopicId { expected, found }.into()),
@@ -148,7 +148,7 @@ impl Loader<'_> {
         }
         (self.names_changed, self.has_written_topic_id) = (true, true);
         let bytes = checkpoint::encode_partition_metadata(expected);
-        self.place.disk().replace_unsynced(&path, &bytes).map_err(DiskError::new("write", &path))?;
+        self.location.disk().replace_unsynced(&path, &bytes).map_err(DiskError::new("write", &path))?;
         Ok(())
     }
 
@@ -194,7 +194,7 @@ impl Loader<'_> {
     fn has_vanished(&self, base_offset: Offset, files: &BTreeMap<Offset, SegmentFiles>) -> bool {
         let neighbours = files.range(..base_offset).next_back().into_iter().chain(files.range(base_offset..).next());
         let existing =
-            |(base, files): (&Offset, _)| Arc::new(Segment::existing(self.place, *base, files, self.open.now));
+            |(base, files): (&Offset, _)| Arc::new(Segment::existing(self.location, *base, files, self.open.now));
         self.open.may_have_holes()
             && base_offset > self.open.log_start_offset
             && is_hole_at(&neighbours.map(existing).collect::<Vec<_>>(), base_offset).unwrap_or(true)
@@ -219,8 +219,10 @@ impl Loader<'_> {
         listing: &[DirEntry],
     ) -> Result<Loaded, StorageError> {
         let open = self.open;
-        let mut segments: Vec<Arc<Segment>> =
-            files.iter().map(|(&base, files)| Arc::new(Segment::existing(self.place, base, files, open.now))).collect();
+        let mut segments: Vec<Arc<Segment>> = files
+            .iter()
+            .map(|(&base, files)| Arc::new(Segment::existing(self.location, base, files, open.now)))
+            .collect();
         let first_unflushed = if open.clean_shutdown {
             segments.len()
         } else {
@@ -237,8 +239,8 @@ impl Loader<'_> {
             None => open.log_start_offset.max(0),
             Some(last) if first_unflushed == segments.len() => {
                 let end = self.clean_end(last)?;
-                if !epochs_fit(&leader_epochs, &segments, open.log_start_offset, end)?
-                    && let Some(epochs) = unless_damaged(epochs_of(&segments))?
+                if !epochs_match_log(&leader_epochs, &segments, open.log_start_offset, end)?
+                    && let Some(epochs) = unless_corrupt(epochs_of(&segments))?
                 {
                     leader_epochs = epochs;
                     leader_epochs_changed = true;
@@ -266,7 +268,7 @@ impl Loader<'_> {
             // are set aside, because the checkpoint may be that of another log with this name.
             self.drop_snapshots(&mut snapshots, -1)?;
             producers = ProducerState::default();
-            producers.expect_stop(open.config.mirror.stop_offset(), open.log_start_offset);
+            producers.set_stop_offset(open.config.mirror.stop_offset(), open.log_start_offset);
             while let Some(segment) = segments.pop() {
                 self.cut_segment(&segment)?;
             }
@@ -276,7 +278,7 @@ impl Loader<'_> {
         }
         if segments.is_empty() {
             self.names_changed = true;
-            segments.push(Arc::new(Segment::create(self.place, log_end_offset, open.now)?));
+            segments.push(Arc::new(Segment::create(self.location, log_end_offset, open.now)?));
         }
 
         let first_base = segments.first().map_or(0, |segment| segment.base_offset());
@@ -302,7 +304,7 @@ impl Loader<'_> {
         }
 
         if open.first_dirty_offset.is_none() && open.config.cleanup_policy.compact {
-            self.report.has_unlisted_holes |= unless_damaged(has_hole(&segments))? == Some(true);
+            self.report.has_unlisted_holes |= unless_corrupt(has_hole(&segments))? == Some(true);
         }
         check_recovered(&leader_epochs, &snapshots, log_end_offset)?;
 
@@ -336,7 +338,7 @@ impl Loader<'_> {
         let known = segments.get(..first_unflushed).unwrap_or_default();
         let path = self.open.dir.join(LEADER_EPOCH_CHECKPOINT);
         if listing.iter().any(|entry| entry.name == LEADER_EPOCH_CHECKPOINT) {
-            let bytes = self.place.disk().read(&path).map_err(DiskError::new("read", &path))?;
+            let bytes = self.location.disk().read(&path).map_err(DiskError::new("read", &path))?;
             if let Ok(mut epochs) = checkpoint::decode_epochs(&bytes)
                 && !bytes.is_empty()
             {
@@ -345,10 +347,10 @@ impl Loader<'_> {
                 // the epoch at its end: the controller compares that epoch in an election.
                 let is_empty = segments.iter().all(|segment| segment.size() == 0);
                 let changed = epochs.truncate_from_end(unflushed.base_offset().saturating_add(is_empty.into()));
-                if epochs_fit(&epochs, known, self.open.log_start_offset, unflushed.base_offset())? {
+                if epochs_match_log(&epochs, known, self.open.log_start_offset, unflushed.base_offset())? {
                     return Ok((epochs, changed));
                 }
-                let of_the_log = unless_damaged(epochs_of(known))?;
+                let of_the_log = unless_corrupt(epochs_of(known))?;
                 return Ok((of_the_log.unwrap_or(epochs), true));
             }
         }
@@ -478,7 +480,7 @@ impl Loader<'_> {
 
     /// A full disk is no reason to leave the log closed: the next start goes back to an older snapshot.
     fn snapshot_tail(&mut self, tail: &mut Tail<'_>, offset: Offset) -> Result<(), DiskError> {
-        tail.producers.reach(offset);
+        tail.producers.advance_to(offset);
         match self.write_snapshot(tail.producers, offset) {
             Ok(()) => _ = tail.snapshots.insert(offset),
             Err(error) if error.is_full() => {
@@ -502,7 +504,7 @@ impl Loader<'_> {
 
     fn sync_dir(&self) -> Result<(), DiskError> {
         let dir = &self.open.dir;
-        self.place.disk().sync_dir(dir).map_err(DiskError::new("sync", dir))
+        self.location.disk().sync_dir(dir).map_err(DiskError::new("sync", dir))
     }
 }
 
@@ -553,7 +555,7 @@ fn has_hole(segments: &[Arc<Segment>]) -> Result<bool, ReadError> {
 }
 
 /// Returns `None` for damage in flushed segments. The log still opens, and a read of that place gets the error.
-fn unless_damaged<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError> {
+fn unless_corrupt<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError> {
     match read {
         Err(ReadError::Corrupt(_) | ReadError::Undecodable(_)) => Ok(None),
         read => read.map(Some),

@@ -26,7 +26,7 @@ pub enum Reason {
     /// The leader or the committed tier has other records at their offsets, or has given these up.
     Replication,
     /// A mended segment has their sound batches, and their other bytes lie aside.
-    Healed,
+    Repaired,
     /// A crash or a failed write has torn them.
     TornTail,
     /// The operator has named them in a command.

@@ -32,7 +32,7 @@ use markers::{Markers, Restored};
 use runs::{Run, sound_runs};
 pub(crate) use runs::{next_candidate, sound_ranges};
 
-const DAMAGED: &str = ".damaged";
+const CORRUPT_BYTES_SUFFIX: &str = ".damaged";
 /// A start removes a file with this suffix.
 const UNFINISHED: &str = ".log.tmp";
 /// The offsets of a segment fit into 31 bits after its base offset.
@@ -103,8 +103,8 @@ impl CorruptLog {
         };
         let segments = bases.iter().enumerate().map(inspect).collect::<Result<Vec<_>, _>>()?;
 
-        let is_damaged = segments.iter().any(|segment| !segment.losses.is_empty());
-        let restored = if is_damaged { self.restore_markers(&listing, &segments)? } else { Restored::default() };
+        let is_corrupt = segments.iter().any(|segment| !segment.losses.is_empty());
+        let restored = if is_corrupt { self.restore_markers(&listing, &segments)? } else { Restored::default() };
         let mut leader_epochs = LeaderEpochs::default();
         if listing.iter().any(|entry| entry.name == LEADER_EPOCH_CHECKPOINT) {
             let bytes = self.read(&self.dir.join(LEADER_EPOCH_CHECKPOINT))?;
@@ -208,7 +208,7 @@ impl Repair {
         let path = |suffix| self.log.path(segment.base_offset, suffix);
         let old = disk.open(&path(LOG), Open::Read)?;
         let new = disk.open(&path(UNFINISHED), Open::Create)?;
-        let removed = disk.open(&path(DAMAGED), Open::Create)?;
+        let removed = disk.open(&path(CORRUPT_BYTES_SUFFIX), Open::Create)?;
 
         new.truncate(0)?;
         let mut position = 0;
@@ -216,8 +216,8 @@ impl Repair {
             append_range(&*old, position..loss.bytes.start, &*new)?;
             append_range(&*old, loss.bytes.clone(), &*removed)?;
             if !loss.stays_hole {
-                let filling = filling(&loss.offsets, &self.restored.markers, &self.leader_epochs);
-                new.write_all_at(&filling, new.len()?)?;
+                let replacement = replacement_batches(&loss.offsets, &self.restored.markers, &self.leader_epochs);
+                new.write_all_at(&replacement, new.len()?)?;
             }
             position = loss.bytes.end;
         }
@@ -242,10 +242,10 @@ impl Repair {
 
 /// One batch without records in the place of lost offsets. They must be fewer than 2^31.
 pub fn empty_batch(offsets: Range<Offset>, leader_epoch: LeaderEpoch) -> BytesMut {
-    placed(BatchBuilder::new().build().expect("an uncompressed batch needs no encoder"), offsets, leader_epoch)
+    with_offsets(BatchBuilder::new().build().expect("an uncompressed batch needs no encoder"), offsets, leader_epoch)
 }
 
-fn placed(mut batch: BytesMut, offsets: Range<Offset>, leader_epoch: LeaderEpoch) -> BytesMut {
+fn with_offsets(mut batch: BytesMut, offsets: Range<Offset>, leader_epoch: LeaderEpoch) -> BytesMut {
     let header = BatchHeader {
         base_offset: offsets.start,
         last_offset_delta: (offsets.end - offsets.start - 1) as i32,
@@ -258,13 +258,17 @@ fn placed(mut batch: BytesMut, offsets: Range<Offset>, leader_epoch: LeaderEpoch
 }
 
 /// The batches for lost offsets: the restored markers, and between them an empty batch for each leader epoch.
-fn filling(offsets: &Range<Offset>, markers: &BTreeMap<Offset, BytesMut>, leader_epochs: &LeaderEpochs) -> Vec<u8> {
+fn replacement_batches(
+    offsets: &Range<Offset>,
+    markers: &BTreeMap<Offset, BytesMut>,
+    leader_epochs: &LeaderEpochs,
+) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut base_offset = offsets.start;
     while base_offset < offsets.end {
         let leader_epoch = leader_epochs.epoch_for_offset(base_offset).unwrap_or(NO_LEADER_EPOCH);
         let (batch, end) = if let Some(marker) = markers.get(&base_offset) {
-            (placed(marker.clone(), base_offset..base_offset + 1, leader_epoch), base_offset + 1)
+            (with_offsets(marker.clone(), base_offset..base_offset + 1, leader_epoch), base_offset + 1)
         } else {
             let next_marker = markers.range(base_offset..).map(|(offset, _)| *offset).next();
             let mut epoch_starts = leader_epochs.entries().iter().map(|entry| entry.start_offset);

@@ -105,7 +105,7 @@ pub(crate) fn apply(
     header: &BatchHeader,
     marker: Option<EndTxn>,
 ) -> Option<AbortedTransaction> {
-    producers.reach(header.base_offset);
+    producers.advance_to(header.base_offset);
     if !header.has_producer_id() {
         return None;
     }

@@ -27,7 +27,7 @@ use crate::descriptors::{BoundedDisk, Slot};
 use crate::disk::{Disk, DiskFile, Open, may_wait, try_set_modified};
 use crate::error::{DiskError, ReadError};
 use crate::log_config::LogConfig;
-use crate::log_file::{LogFile, Verified};
+use crate::log_file::{LogFile, VerifiedRanges};
 use crate::offset_index::{self, OffsetIndexEntry};
 use crate::removal::{self, Reason};
 use crate::renaming;
@@ -67,7 +67,7 @@ pub(crate) struct SegmentSizes {
 
 /// Where a partition's files are. Shared by all of its segments, because deletions and moves rename the directory under them.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct LogLocation {
     pub(crate) bounded: BoundedDisk,
     /// Never held while the disk works.
     dir: RwLock<Arc<Path>>,
@@ -78,9 +78,9 @@ pub(crate) struct Place {
     pub(crate) new_transaction_indexes: AtomicU64,
 }
 
-impl Place {
-    pub(crate) fn new(bounded: BoundedDisk, dir: &Path) -> Place {
-        Place {
+impl LogLocation {
+    pub(crate) fn new(bounded: BoundedDisk, dir: &Path) -> LogLocation {
+        LogLocation {
             bounded,
             dir: RwLock::new(Arc::from(dir)),
             renaming: Mutex::default(),
@@ -123,7 +123,7 @@ impl Place {
 #[derive(Debug)]
 pub(crate) struct Segment {
     base_offset: Offset,
-    place: Arc<Place>,
+    location: Arc<LogLocation>,
     log: Arc<Slot<Arc<LogFile>>>,
     offset_index: Arc<Slot<Arc<[u8]>>>,
     time_index: Arc<Slot<Arc<[u8]>>>,
@@ -132,11 +132,11 @@ pub(crate) struct Segment {
     /// Held while the files get other names, and while one of them is opened by its name.
     stage: RwLock<Stage>,
     /// Held while the time index is cut to what fits the log. Locked before `state`.
-    fitting_times: Mutex<()>,
+    time_index_truncation: Mutex<()>,
     /// Never held while the disk works: the threads that serve connections lock it.
     state: Mutex<State>,
     /// Locked after `state`.
-    verified: Arc<Mutex<Verified>>,
+    verified: Arc<Mutex<VerifiedRanges>>,
     /// Held during each sync and write-back, and locked first. It is reentrant, because a test's disk acts in the middle of a sync.
     has_failed_sync: ReentrantMutex<Cell<bool>>,
 }
@@ -184,7 +184,12 @@ pub(crate) struct SegmentFiles {
 
 impl Segment {
     /// A segment that is on disk already. Nothing is read.
-    pub(crate) fn existing(place: &Arc<Place>, base_offset: Offset, files: &SegmentFiles, now: Timestamp) -> Segment {
+    pub(crate) fn existing(
+        location: &Arc<LogLocation>,
+        base_offset: Offset,
+        files: &SegmentFiles,
+        now: Timestamp,
+    ) -> Segment {
         let state = State {
             size: files.log_bytes,
             written_back: files.log_bytes,
@@ -196,14 +201,14 @@ impl Segment {
         };
         Segment {
             base_offset,
-            place: Arc::clone(place),
+            location: Arc::clone(location),
             log: Arc::default(),
             offset_index: Arc::default(),
             time_index: Arc::default(),
             transaction_index: Arc::default(),
             copies: Arc::default(),
             stage: RwLock::new(Stage::Live),
-            fitting_times: Mutex::default(),
+            time_index_truncation: Mutex::default(),
             state: Mutex::new(state),
             verified: Arc::default(),
             has_failed_sync: ReentrantMutex::default(),
@@ -212,14 +217,19 @@ impl Segment {
 
     /// A new segment with its three empty files; what a crash left under their names is emptied. If it cannot be made, nothing of it stays: the
     /// segment before it goes on, and an empty one after it would say that the log ends there.
-    pub(crate) fn create(place: &Arc<Place>, base_offset: Offset, now: Timestamp) -> Result<Segment, DiskError> {
-        if let Err(error) = create_files(place, base_offset) {
-            for path in [INDEX, TIME_INDEX, LOG].map(|suffix| place.path(base_offset, suffix)) {
-                removal::remove_file(place.disk(), &path, Reason::Decided).map_err(DiskError::new("remove", &path))?;
+    pub(crate) fn create(
+        location: &Arc<LogLocation>,
+        base_offset: Offset,
+        now: Timestamp,
+    ) -> Result<Segment, DiskError> {
+        if let Err(error) = create_files(location, base_offset) {
+            for path in [INDEX, TIME_INDEX, LOG].map(|suffix| location.path(base_offset, suffix)) {
+                removal::remove_file(location.disk(), &path, Reason::Decided)
+                    .map_err(DiskError::new("remove", &path))?;
             }
             return Err(error);
         }
-        let segment = Segment::existing(place, base_offset, &SegmentFiles::default(), now);
+        let segment = Segment::existing(location, base_offset, &SegmentFiles::default(), now);
         {
             let mut state = segment.state.lock();
             state.times = Some(NO_TIMES);
@@ -232,12 +242,12 @@ impl Segment {
         self.base_offset
     }
 
-    pub(crate) fn place(&self) -> &Arc<Place> {
-        &self.place
+    pub(crate) fn location(&self) -> &Arc<LogLocation> {
+        &self.location
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {
-        self.place.disk()
+        self.location.disk()
     }
 
     /// Bytes of the .log.
@@ -253,10 +263,10 @@ impl Segment {
 
     /// The same with its own type.
     pub(crate) fn open_log(&self) -> Result<Arc<LogFile>, DiskError> {
-        self.place.bounded.descriptors.files().get(&self.log, || {
-            let (path, file) = self.reach(LOG, |path| self.place.disk().open(path, Open::Write));
+        self.location.bounded.descriptors.files().get(&self.log, || {
+            let (path, file) = self.with_path(LOG, |path| self.location.disk().open(path, Open::Write));
             let file = file.map_err(DiskError::new("open", &path))?;
-            Ok((Arc::new(LogFile::new(file, &self.verified, &self.place.is_local)), 1))
+            Ok((Arc::new(LogFile::new(file, &self.verified, &self.location.is_local)), 1))
         })
     }
 
@@ -377,7 +387,7 @@ impl Segment {
     /// When the .log file was last changed.
     pub(crate) fn last_modified(&self) -> Result<Timestamp, DiskError> {
         let path = self.path(LOG);
-        let metadata = self.place.disk().metadata(&path).map_err(DiskError::new("inspect", &path))?;
+        let metadata = self.location.disk().metadata(&path).map_err(DiskError::new("inspect", &path))?;
         Ok(metadata.modified)
     }
 
@@ -416,7 +426,7 @@ impl Segment {
     pub(crate) fn set_transaction_index(&self, exists: bool) {
         let mut state = self.state.lock();
         if exists && !state.has_transaction_index {
-            self.place.new_transaction_indexes.fetch_add(1, Ordering::SeqCst);
+            self.location.new_transaction_indexes.fetch_add(1, Ordering::SeqCst);
         }
         state.has_transaction_index = exists;
         state.transaction_index_version += 1;
@@ -477,7 +487,7 @@ impl Segment {
             time_index_bytes: Some((time_entries * time_index::ENTRY_BYTES) as u64),
             has_transaction_index: self.has_transaction_index(),
         };
-        Ok(Segment::existing(&self.place, self.base_offset, &files, now))
+        Ok(Segment::existing(&self.location, self.base_offset, &files, now))
     }
 
     /// Cuts the entries from `offset` on out of the index files. Returns how many the offset index and the time index keep.
@@ -506,11 +516,11 @@ pub(crate) fn parse_offset(digits: &str) -> Option<Offset> {
     (digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok()).flatten()
 }
 
-fn create_files(place: &Place, base_offset: Offset) -> Result<(), DiskError> {
+fn create_files(location: &LogLocation, base_offset: Offset) -> Result<(), DiskError> {
     for suffix in [LOG, INDEX, TIME_INDEX] {
-        let path = place.path(base_offset, suffix);
+        let path = location.path(base_offset, suffix);
         let empty = || {
-            let file = place.disk().open(&path, Open::Create)?;
+            let file = location.disk().open(&path, Open::Create)?;
             if file.is_empty()? { Ok(()) } else { removal::shorten(&*file, 0, Reason::Decided) }
         };
         empty().map_err(DiskError::new("create", &path))?;

@@ -13,7 +13,7 @@ use milena_protocol::types::Offset;
 
 use crate::disk::{Disk, Open};
 use crate::error::DiskError;
-use crate::segment::{Place, Segment};
+use crate::segment::{LogLocation, Segment};
 
 /// Files that a log has written and not synced, apart from the appends to its active segment.
 #[derive(Debug, Default)]
@@ -98,13 +98,13 @@ impl UnsyncedFiles {
 
     pub(crate) fn handle(
         &self,
-        place: &Arc<Place>,
+        location: &Arc<LogLocation>,
         active: Option<&Arc<Segment>>,
         up_to: Offset,
         truncations: u64,
     ) -> SyncHandle {
         SyncHandle {
-            place: Arc::clone(place),
+            location: Arc::clone(location),
             active: active.map(Arc::clone),
             write_back: None,
             covered: Covered {
@@ -146,7 +146,7 @@ struct Covered {
 /// A sync that can run outside the append lock. See [`crate::Log::sync_handle`].
 #[derive(Debug)]
 pub struct SyncHandle {
-    place: Arc<Place>,
+    location: Arc<LogLocation>,
     active: Option<Arc<Segment>>,
     /// A segment that gets one write-back, and no sync.
     write_back: Option<Arc<Segment>>,
@@ -184,12 +184,12 @@ impl SyncHandle {
         if let Some(active) = &self.active {
             unless_gone(active.sync(false))?;
         }
-        let disk = self.place.disk();
+        let disk = self.location.disk();
         for path in &self.covered.paths {
             sync_file(disk, path)?;
         }
         if self.sync_names {
-            let dir = self.place.dir();
+            let dir = self.location.dir();
             unless_gone(disk.sync_dir(&dir).map_err(DiskError::new("sync", &dir)))?;
             if let Some(parent) = dir.parent() {
                 disk.sync_dir(parent).map_err(DiskError::new("sync", parent))?;

@@ -138,7 +138,7 @@ pub struct Validated {
     pub log_append_time: Timestamp,
 }
 
-/// Check one partition's records and make them ready to be appended at `first_offset`: [`prepare`], then [`place`].
+/// Check one partition's records and make them ready to be appended at `first_offset`: [`prepare`], then [`assign_offset_and_epoch`].
 ///
 /// # Errors
 /// [`ValidationError`]; `records` may then have been changed and must not be used.
@@ -151,7 +151,7 @@ pub fn validate(
     now: Timestamp,
 ) -> Result<Validated, ValidationError> {
     let mut validated = prepare(records, config, origin, now)?;
-    place(records, &mut validated, first_offset, leader_epoch);
+    assign_offset_and_epoch(records, &mut validated, first_offset, leader_epoch);
     Ok(validated)
 }
 
@@ -245,7 +245,7 @@ pub fn prepare(
         records.truncate(size);
         set_timestamps(records, &walked, config.timestamp_type, now);
     }
-    ready(records, is_rebuilt, config, now)
+    finish_validation(records, is_rebuilt, config, now)
 }
 
 /// A message set of magic 0 or 1 is always rebuilt.
@@ -256,10 +256,10 @@ fn prepare_message_set(
 ) -> Result<Validated, ValidationError> {
     *records = message_set::convert(records, config, now)?;
     check_message_size(records.len(), config)?;
-    ready(records, true, config, now)
+    finish_validation(records, true, config, now)
 }
 
-fn ready(
+fn finish_validation(
     records: &[u8],
     rebuilt: bool,
     config: &ValidateConfig<'_>,
@@ -275,7 +275,12 @@ fn ready(
 }
 
 /// Writes offset and leader epoch into a prepared batch. Its checksum stays valid.
-pub fn place(records: &mut BytesMut, validated: &mut Validated, first_offset: Offset, leader_epoch: LeaderEpoch) {
+pub fn assign_offset_and_epoch(
+    records: &mut BytesMut,
+    validated: &mut Validated,
+    first_offset: Offset,
+    leader_epoch: LeaderEpoch,
+) {
     record_batch::set_base_offset(records, first_offset);
     record_batch::set_leader_epoch(records, leader_epoch);
     validated.header.base_offset = first_offset;
@@ -439,7 +444,7 @@ fn with_scratch<T>(
     }
     drop(scratch);
     if bytes_max > DECOMPRESSED_BYTES_AT_ONCE && matches!(result, Err(ValidationError::DecompressedTooLarge { .. })) {
-        let _alone = LARGE_BATCH.lock();
+        let _large_batch_guard = LARGE_BATCH.lock();
         return decompress(bytes_max, &mut Vec::new());
     }
     result

@@ -272,7 +272,7 @@ impl LogReader {
         upper_bound_exclusive: Offset,
         min_one_batch: bool,
     ) -> Result<ReadPlan, ReadError> {
-        self.on_view(|view| view.read(start, max_bytes, upper_bound_exclusive, min_one_batch))
+        self.with_view(|view| view.read(start, max_bytes, upper_bound_exclusive, min_one_batch))
     }
 
     /// As [`LogReader::read`], with the aborted transactions that concern the planned bytes, in the order of their markers. Both are of the same
@@ -287,7 +287,7 @@ impl LogReader {
         upper_bound_exclusive: Offset,
         min_one_batch: bool,
     ) -> Result<(ReadPlan, Vec<AbortedTransaction>), ReadError> {
-        self.on_view(|view| {
+        self.with_view(|view| {
             let plan = view.read(start, max_bytes, upper_bound_exclusive, min_one_batch)?;
             let Some(RangeCheck { segment, to, end_offset, .. }) = &plan.check else { return Ok((plan, Vec::new())) };
 
@@ -300,7 +300,7 @@ impl LogReader {
         })
     }
 
-    fn on_view<T>(&self, read: impl Fn(&View) -> Result<T, ReadError>) -> Result<T, ReadError> {
+    fn with_view<T>(&self, read: impl Fn(&View) -> Result<T, ReadError>) -> Result<T, ReadError> {
         let view = self.view();
         let result = read(&view);
         if matches!(result, Err(ReadError::Disk(_) | ReadError::Corrupt(_))) {
@@ -349,7 +349,7 @@ impl LogReader {
         start: Offset,
         upper_bound_exclusive: Offset,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        self.on_view(|view| aborted_in(self.segments_with_aborts(view, start), start, upper_bound_exclusive))
+        self.with_view(|view| aborted_in(self.segments_with_aborts(view, start), start, upper_bound_exclusive))
     }
 
     /// The largest epoch not above `leader_epoch` and where it ends; `None` for an epoch this log has not heard of yet.
@@ -384,7 +384,7 @@ impl LogReader {
     /// # Errors
     /// Those of the disk.
     pub fn end_of_batches_below(&self, offset: Offset) -> Result<Offset, ReadError> {
-        self.on_view(|view| {
+        self.with_view(|view| {
             let (mut low, mut high) = (view.log_start_offset, offset);
             // Mostly there is no gap, and the first look shows that.
             let mut middle = high - 1;
@@ -406,7 +406,7 @@ impl LogReader {
     /// # Errors
     /// Those of the disk.
     pub fn first_unexpired_timestamp(&self, expired_before: Timestamp) -> Result<Option<Timestamp>, ReadError> {
-        self.on_view(|view| {
+        self.with_view(|view| {
             for segment in view.segments.iter().filter(|segment| segment.size() > 0) {
                 let timestamp = segment.retention_timestamp()?;
                 if timestamp >= expired_before {
@@ -433,7 +433,7 @@ impl LogReader {
 
     fn batch_below(&self, offset: Offset) -> Result<Option<Bytes>, ReadError> {
         let end = self.end_of_batches_below(offset)?;
-        self.on_view(|view| {
+        self.with_view(|view| {
             let index = view.segment_of(end - 1);
             let Some(segment) = view.segments.get(index).filter(|_| end > view.log_start_offset) else {
                 return Ok(None);

@@ -165,8 +165,8 @@ fn a_misnamed_segment_opens_whole_in_a_log_that_is_not_compacted() {
         }
     }
 
-    let damaged = Opener { recovery_point: 2, ..Opener::sim(&misnamed(&[1, 1 << 31], &[])) };
-    assert_eq!(offsets(&damaged.open()), [1]);
+    let corrupt = Opener { recovery_point: 2, ..Opener::sim(&misnamed(&[1, 1 << 31], &[])) };
+    assert_eq!(offsets(&corrupt.open()), [1]);
 }
 
 #[test]
@@ -357,7 +357,7 @@ fn on_a_full_disk_retention_deletes_the_closed_segments_first() {
     disk.fail_after(0, Fault::Full);
     assert!(log.run_retention(Timestamp::MAX, 60).unwrap().is_some());
     assert_eq!(log.log_start_offset(), 40);
-    disk.heal();
+    disk.clear_faults();
     log.run_retention(Timestamp::MAX, 60).unwrap();
     assert_eq!(log.log_start_offset(), 60);
 }
@@ -377,7 +377,7 @@ fn retention_that_cannot_remove_a_segment_leaves_no_hole() {
             break;
         }
 
-        disk.heal();
+        disk.clear_faults();
         disk.crash(Crash::Process);
         let log = Opener { clean_shutdown: false, ..opener }.open();
         let start = log.log_start_offset();
@@ -413,7 +413,7 @@ fn a_log_is_emptied_on_a_disk_that_takes_only_empty_files() {
         disk.fail_after(0, Fault::FullOfData);
         empty(&mut log).unwrap();
         assert_eq!((log.log_start_offset(), log.reader().size_in_bytes()), (61, 0));
-        disk.heal();
+        disk.clear_faults();
         assert_eq!(append(&mut log, &["next"]).first_offset, 61);
     }
 }

@@ -306,7 +306,7 @@ fn a_disk_that_refuses_while_a_log_is_cleaned_loses_nothing() {
             let (disk, mut model, mut log) = written();
             disk.fail_after(at, fault);
             let result = clean_with(&mut log, &disk, model.now, limits);
-            disk.heal();
+            disk.clear_faults();
             // A sync that finds no room has failed for good, as any other.
             let is_full =
                 fault == Fault::FullOnce && result.as_ref().is_err_and(|error| !error.contains("cannot sync"));

@@ -147,7 +147,7 @@ impl Scenario {
 
     /// After a crash and a start on a sound disk: everything kept is there (`synced`: what a finished sync covered), and a retry is no second record.
     fn check_after(&self, crash: Crash, context: &str) {
-        self.disk.heal();
+        self.disk.clear_faults();
         self.disk.crash(crash);
         // The recovery point's checkpoint may be as old as it likes: the offset of the last sync is the newest it can say.
         for recovery_point in [0, self.synced] {
@@ -189,20 +189,22 @@ fn a_full_disk_refuses_without_harm_and_goes_on_when_there_is_room() {
         let disk = SimDisk::new(at);
         let mut scenario = Scenario::start(&disk);
         disk.fail_after(at, Fault::Full);
-        let (mut refused, mut room_at) = (0, None);
+        let (mut refused, mut space_returns_at) = (0, None);
         for step in 0..STEPS + 20 {
-            if refused > 0 && room_at.is_none_or(|room_at| step < room_at) {
-                room_at.get_or_insert(step + 12);
+            if refused > 0 && space_returns_at.is_none_or(|space_returns_at| step < space_returns_at) {
+                space_returns_at.get_or_insert(step + 12);
             }
-            if room_at == Some(step) {
-                disk.heal();
+            if space_returns_at == Some(step) {
+                disk.clear_faults();
             }
-            let context = format!("full at {at}, step {step}, room at {room_at:?}");
+            let context = format!("full at {at}, step {step}, room at {space_returns_at:?}");
             let outcome = scenario.step(step);
             assert!(!scenario.log.is_offline(), "{context}: a full disk is not a broken one");
             match outcome {
                 Outcome::Done => {}
-                Outcome::Full if room_at.is_none_or(|room_at| step < room_at) => refused += 1,
+                Outcome::Full if space_returns_at.is_none_or(|space_returns_at| step < space_returns_at) => {
+                    refused += 1;
+                }
                 other => panic!("{context}: {other:?}"),
             }
             scenario.check(&context);
@@ -249,7 +251,7 @@ fn a_truncation_on_a_full_disk_waits_for_room() {
         assert!(matches!(truncate(&mut scenario.log, offset), Err(StorageError::Disk(error)) if error.is_full()));
         assert!(!scenario.log.is_offline());
         scenario.check("refused");
-        disk.heal();
+        disk.clear_faults();
         truncate(&mut scenario.log, offset).unwrap();
         assert!(scenario.log.log_end_offset() <= offset);
     }
@@ -280,7 +282,7 @@ fn a_log_opens_on_a_full_disk() {
         assert_eq!(end, scenario.acknowledged.len() as Offset, "{context}");
         assert_eq!(values(&scenario.log), scenario.expected(start, end), "{context}");
         // What is appended when there is room is found by the next start, too.
-        disk.heal();
+        disk.clear_faults();
         for step in 0..20 {
             assert_eq!(scenario.step(step), Outcome::Done, "{context}");
         }

@@ -218,7 +218,7 @@ fn a_full_disk_cuts_the_partial_batch_and_takes_bytes_again_when_there_is_room()
         assert!(matches!(refused, Err(AppendError::DiskFull(_))), "{refused:?}");
         assert_eq!(disk.bytes(Path::new("/data/topic-0/00000000000000000000.log")).unwrap().len(), 69);
     }
-    disk.heal();
+    disk.clear_faults();
     assert!(!log.is_offline());
     assert_eq!(append(&mut log, &["b"]).first_offset, 1);
     disk.fail_after(0, Fault::Full);
@@ -226,7 +226,7 @@ fn a_full_disk_cuts_the_partial_batch_and_takes_bytes_again_when_there_is_room()
         matches!(append_batch(&mut log, batch(NOW, &["c"])), Err(AppendError::DiskFull(_))),
         "the roll finds no room"
     );
-    disk.heal();
+    disk.clear_faults();
     assert_eq!(append(&mut log, &["c"]).first_offset, 2);
     assert_eq!(values(&log), owned(&[(0, "a"), (1, "b"), (2, "c")]));
     drop(log);

@@ -72,9 +72,9 @@ fn wrong_checksums_and_offsets_and_a_full_disk_leave_the_log_as_it_is() {
     let disk = SimDisk::new(1);
     let mut log = copied(&disk);
     let one = |offset| at(offset, batch(NOW, &["a", "b"]));
-    let mut damaged = one(4);
-    damaged[65] ^= 1;
-    for records in [damaged, one(3), one(-9), one(Offset::MAX), one(Offset::MAX - 1), [one(6), one(4)].concat()] {
+    let mut corrupt = one(4);
+    corrupt[65] ^= 1;
+    for records in [corrupt, one(3), one(-9), one(Offset::MAX), one(Offset::MAX - 1), [one(6), one(4)].concat()] {
         assert!(copy(&mut log, 0, records).is_err());
     }
     let mut records = one(9);
@@ -83,7 +83,7 @@ fn wrong_checksums_and_offsets_and_a_full_disk_leave_the_log_as_it_is() {
 
     disk.fail_after(0, Fault::Full);
     assert!(matches!(copy(&mut log, 0, one(4)), Err(AppendError::DiskFull(_))));
-    disk.heal();
+    disk.clear_faults();
     assert_eq!((values(&log).len(), copy(&mut log, 0, one(4)).unwrap()), (4, 6));
 }
 

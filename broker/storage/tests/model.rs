@@ -161,9 +161,9 @@ proptest! {
     fn any_bytes_in_any_file_never_panic(
         which in any::<prop::sample::Index>(),
         content in prop_oneof![
-            proptest::collection::vec(any::<u8>(), 0..300).prop_map(Damage::Replace),
-            (any::<prop::sample::Index>(), any::<u8>()).prop_map(|(at, byte)| Damage::Flip(at, byte)),
-            any::<prop::sample::Index>().prop_map(Damage::Cut),
+            proptest::collection::vec(any::<u8>(), 0..300).prop_map(Corruption::Replace),
+            (any::<prop::sample::Index>(), any::<u8>()).prop_map(|(at, byte)| Corruption::Flip(at, byte)),
+            any::<prop::sample::Index>().prop_map(Corruption::Cut),
         ],
         is_clean: bool,
         recovery_point in 0i64..20,
@@ -180,7 +180,7 @@ proptest! {
         drop(log);
         let files: Vec<(PathBuf, Vec<u8>)> = disk.files().into_iter().collect();
         let (path, bytes) = which.get(&files);
-        disk.set_bytes(path, &content.damaged(bytes));
+        disk.set_bytes(path, &content.apply(bytes));
         opener.clean_shutdown = is_clean;
         opener.recovery_point = recovery_point;
         let Ok((mut log, _)) = opener.try_open() else { return Ok(()) };
@@ -202,25 +202,25 @@ proptest! {
 }
 
 #[derive(Clone, Debug)]
-enum Damage {
+enum Corruption {
     Replace(Vec<u8>),
     Flip(prop::sample::Index, u8),
     Cut(prop::sample::Index),
 }
 
-impl Damage {
-    fn damaged(&self, bytes: &[u8]) -> Vec<u8> {
-        let mut damaged = bytes.to_vec();
+impl Corruption {
+    fn apply(&self, bytes: &[u8]) -> Vec<u8> {
+        let mut corrupted = bytes.to_vec();
         match self {
-            Damage::Replace(content) => damaged.clone_from(content),
-            Damage::Flip(at, byte) if !damaged.is_empty() => {
-                let index = at.index(damaged.len());
-                damaged[index] ^= byte;
+            Corruption::Replace(content) => corrupted.clone_from(content),
+            Corruption::Flip(at, byte) if !corrupted.is_empty() => {
+                let index = at.index(corrupted.len());
+                corrupted[index] ^= byte;
             }
-            Damage::Flip(..) => {}
-            Damage::Cut(at) => damaged.truncate(at.index(bytes.len() + 1)),
+            Corruption::Flip(..) => {}
+            Corruption::Cut(at) => corrupted.truncate(at.index(bytes.len() + 1)),
         }
-        damaged
+        corrupted
     }
 }
 

@@ -296,7 +296,7 @@ fn a_failing_disk_ends_the_move_and_not_the_log() {
         disk.fail_after(at, fault);
         let context = format!("{fault:?} at {at}");
         let ended = copy(&mut broker);
-        disk.heal();
+        disk.clear_faults();
         // The next start may need the copy of a log that went offline.
         if let Some(future) = broker.future.take().filter(|_| !broker.log.is_offline()) {
             _ = future.replica().discard();

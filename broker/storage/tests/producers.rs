@@ -167,7 +167,7 @@ fn a_full_disk_at_an_abort_marker_leaves_no_trace() {
         assert!(matches!(result, Err(AppendError::DiskFull(_))), "{after}: {result:?}");
         assert_eq!(aborted(&log), []);
         assert!(log.has_ongoing_transaction(1, 0));
-        disk.heal();
+        disk.clear_faults();
         end_transaction(&mut log, 1, TransactionResult::Abort);
         assert_eq!(aborted(&log), [(1, 0, 1, 2)]);
     }
@@ -184,11 +184,11 @@ fn a_full_disk_at_any_marker_keeps_the_earlier_aborts() {
         append_batch(&mut log, transactional(2, 0, "open")).unwrap();
 
         let marker = EndTransactionMarker { result, coordinator_epoch: 1 }.batch(2, 0, NOW);
-        for room in 0..marker.len() {
-            disk.limit_free_space(Some(room));
+        for free_bytes in 0..marker.len() {
+            disk.limit_free_space(Some(free_bytes));
             let refused = log.append_as_leader(marker.clone(), 0, AppendOrigin::Coordinator, NOW);
-            assert!(matches!(refused, Err(AppendError::DiskFull(_))), "{result:?}, {room}: {refused:?}");
-            assert_eq!(aborted(&log), [(1, 0, 1, 2)], "{result:?}, {room}");
+            assert!(matches!(refused, Err(AppendError::DiskFull(_))), "{result:?}, {free_bytes}: {refused:?}");
+            assert_eq!(aborted(&log), [(1, 0, 1, 2)], "{result:?}, {free_bytes}");
         }
     }
 }

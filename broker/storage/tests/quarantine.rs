@@ -29,8 +29,8 @@ fn change(disk: &SimDisk, offset: i64, change: impl FnOnce(&mut Vec<u8>)) {
     disk.set_bytes(path.as_ref(), &bytes);
 }
 
-fn offsets_aside(disk: &SimDisk) -> Vec<i64> {
-    let files = list(disk, Path::new("/data")).unwrap().into_iter().flat_map(|aside| aside.segments);
+fn quarantined_offsets(disk: &SimDisk) -> Vec<i64> {
+    let files = list(disk, Path::new("/data")).unwrap().into_iter().flat_map(|quarantined| quarantined.segments);
     files.flat_map(|file| values_in(&disk.read(&file).unwrap())).map(|(offset, _)| offset).collect()
 }
 
@@ -40,7 +40,7 @@ fn sound_batches_after_the_damage_lie_aside() {
     let opener = killed(&disk);
     change(&disk, 2, |bytes| bytes[65] ^= 1);
     assert_eq!(opener.open().log_end_offset(), 2);
-    assert_eq!(offsets_aside(&disk), [3, 4, 5]);
+    assert_eq!(quarantined_offsets(&disk), [3, 4, 5]);
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_full_disk_keeps_whole_segments_and_opens_the_log() {
     disk.fail_after(0, Fault::FullOfData);
     let (log, report) = opener.try_open().unwrap();
     assert_eq!((log.log_end_offset(), report.discarded_bytes), (2, 69));
-    assert_eq!(offsets_aside(&disk), [4, 5]);
+    assert_eq!(quarantined_offsets(&disk), [4, 5]);
 }
 
 /// A follower copies the gaps of a compacted log. They do not show that a hole is harmless: a power cut may have taken the end of a segment.
@@ -71,7 +71,7 @@ fn a_crashed_log_with_gaps_ends_at_its_first_hole() {
     change(&disk, 0, |bytes| _ = bytes.drain(..69));
     change(&disk, 2, |bytes| bytes.truncate(69));
     assert_eq!(values(&opener.open()).iter().map(|(offset, _)| *offset).collect::<Vec<_>>(), [1, 2]);
-    assert_eq!(offsets_aside(&disk), [4, 5]);
+    assert_eq!(quarantined_offsets(&disk), [4, 5]);
 }
 
 /// The checkpoint was that of the log which an older `-stray` directory had replaced.
@@ -79,7 +79,7 @@ fn a_crashed_log_with_gaps_ends_at_its_first_hole() {
 fn segments_below_the_checkpointed_start_lie_aside() {
     let disk = SimDisk::new(1);
     let log = Opener { log_start_offset: 25, ..killed(&disk) }.open();
-    assert_eq!((log.log_start_offset(), offsets_aside(&disk)), (25, vec![0, 1, 2, 3, 4, 5]));
+    assert_eq!((log.log_start_offset(), quarantined_offsets(&disk)), (25, vec![0, 1, 2, 3, 4, 5]));
 }
 
 /// Not a power cut: the simulated disk can then keep half of a rename between two directories, and a journal cannot.
@@ -90,13 +90,13 @@ fn a_truncation_that_keeps_loses_no_record_to_a_kill() {
         let opener = killed(&disk);
         let mut log = opener.open();
         disk.fail_after(after, Fault::Stop);
-        let is_cut = log.truncate_keeping(offset, NOW, Reason::Replication).is_ok();
+        let is_cut = log.truncate_and_quarantine(offset, NOW, Reason::Replication).is_ok();
         disk.crash(Crash::Process);
 
         let mut offsets: Vec<i64> = values(&opener.open()).iter().map(|(offset, _)| *offset).collect();
         assert!(!is_cut || offsets.len() == offset as usize, "{offset}, {after}: {offsets:?}");
         assert!(is_cut || after < 39, "the faults reach every step");
-        offsets.extend(offsets_aside(&disk));
+        offsets.extend(quarantined_offsets(&disk));
         assert!((0..6).all(|offset| offsets.contains(&offset)), "{offset}, {after}: {offsets:?}");
     }
 }
@@ -110,16 +110,16 @@ fn a_kill_while_the_start_is_raised_loses_no_record() {
             let opener = killed(&disk);
             let mut log = opener.open();
             disk.fail_after(after, Fault::Stop);
-            let is_done = log.start_keeping(offset, NOW, Reason::Replication).is_ok();
+            let is_done = log.raise_start_and_quarantine(offset, NOW, Reason::Replication).is_ok();
             if is_done {
                 assert_eq!(offsets(&log), (offset..6).collect::<Vec<_>>());
-                assert_eq!(offsets_aside(&disk).into_iter().collect::<BTreeSet<_>>(), (0..offset).collect());
+                assert_eq!(quarantined_offsets(&disk).into_iter().collect::<BTreeSet<_>>(), (0..offset).collect());
             }
             disk.crash(Crash::Process);
 
             let log = opener.open();
-            let (aside, kept) = (offsets_aside(&disk), offsets(&log));
-            assert_eq!(aside.iter().chain(&kept).copied().collect::<BTreeSet<_>>(), (0..6).collect(), "{after}");
+            let (quarantined, kept) = (quarantined_offsets(&disk), offsets(&log));
+            assert_eq!(quarantined.iter().chain(&kept).copied().collect::<BTreeSet<_>>(), (0..6).collect(), "{after}");
             assert!(log.log_start_offset() <= offset && log.log_end_offset() == 6, "{offset}, {after}");
             if is_done {
                 assert_eq!(log.reader().lost_from(), None, "{offset}");
@@ -135,12 +135,12 @@ fn a_raised_start_keeps_the_whole_batch_in_which_it_lies_and_waits_for_room() {
     let mut log = Opener::sim(&disk).open();
     (0..3).for_each(|_| _ = append(&mut log, &["a", "b"]));
     disk.limit_free_space(Some(60));
-    log.start_keeping(3, NOW, Reason::Replication).unwrap_err();
-    assert_eq!((offsets(&log).len(), offsets_aside(&disk), log.is_offline()), (6, vec![], false));
+    log.raise_start_and_quarantine(3, NOW, Reason::Replication).unwrap_err();
+    assert_eq!((offsets(&log).len(), quarantined_offsets(&disk), log.is_offline()), (6, vec![], false));
 
     disk.limit_free_space(None);
-    log.start_keeping(3, NOW, Reason::Replication).unwrap();
-    assert_eq!((offsets(&log), offsets_aside(&disk)), (vec![3, 4, 5], vec![0, 1, 2, 3]));
+    log.raise_start_and_quarantine(3, NOW, Reason::Replication).unwrap();
+    assert_eq!((offsets(&log), quarantined_offsets(&disk)), (vec![3, 4, 5], vec![0, 1, 2, 3]));
 }
 
 /// A follower with paused retention does this for each DeleteRecords.
@@ -150,9 +150,9 @@ fn a_start_that_is_raised_in_steps_copies_each_batch_once() {
     let mut log = Opener::sim(&disk).open();
     (0..4).for_each(|_| _ = append(&mut log, &["a"]));
     for offset in 1..=3 {
-        log.start_keeping(offset, NOW + offset, Reason::Replication).unwrap();
+        log.raise_start_and_quarantine(offset, NOW + offset, Reason::Replication).unwrap();
     }
-    assert_eq!((offsets(&log), offsets_aside(&disk)), (vec![3], vec![0, 1, 2]));
+    assert_eq!((offsets(&log), quarantined_offsets(&disk)), (vec![3], vec![0, 1, 2]));
 }
 
 #[test]
@@ -160,29 +160,29 @@ fn a_truncation_that_keeps_waits_for_room() {
     let disk = SimDisk::new(1);
     let mut log = killed(&disk).open();
     disk.limit_free_space(Some(60));
-    log.truncate_keeping(1, NOW, Reason::Replication).unwrap_err();
-    assert_eq!((values(&log).len(), offsets_aside(&disk)), (6, vec![]));
+    log.truncate_and_quarantine(1, NOW, Reason::Replication).unwrap_err();
+    assert_eq!((values(&log).len(), quarantined_offsets(&disk)), (6, vec![]));
     disk.limit_free_space(None);
-    log.truncate_keeping(1, NOW, Reason::Replication).unwrap();
-    assert_eq!((values(&log).len(), offsets_aside(&disk)), (1, vec![1, 2, 3, 4, 5]));
+    log.truncate_and_quarantine(1, NOW, Reason::Replication).unwrap();
+    assert_eq!((values(&log).len(), quarantined_offsets(&disk)), (1, vec![1, 2, 3, 4, 5]));
 }
 
 #[test]
 fn a_truncation_below_the_first_segment_empties_the_log() {
-    for (keeps, aside) in [(false, vec![]), (true, vec![2, 3, 4, 5])] {
+    for (keeps, quarantined) in [(false, vec![]), (true, vec![2, 3, 4, 5])] {
         let disk = SimDisk::new(1);
         let mut log = killed(&disk).open();
         log.run_retention(Timestamp::MAX, 2).unwrap();
-        let truncate = if keeps { Log::truncate_keeping } else { Log::truncate_to };
+        let truncate = if keeps { Log::truncate_and_quarantine } else { Log::truncate_to };
 
         assert!(truncate(&mut log, 1, NOW, Reason::Replication).unwrap());
-        assert_eq!((log.log_start_offset(), log.log_end_offset(), offsets_aside(&disk)), (1, 1, aside));
+        assert_eq!((log.log_start_offset(), log.log_end_offset(), quarantined_offsets(&disk)), (1, 1, quarantined));
         assert_eq!(append(&mut log, &["next"]).first_offset, 1);
     }
 }
 
 /// Room for the first three batches of a segment of [`long_segments`], but not for its last five.
-const ROOM: usize = 300;
+const FREE_BYTES: usize = 300;
 
 /// A synced log of one idempotent producer, with ten indexed batches in each of the segments 0, 10 and 20.
 fn long_segments(disk: &SimDisk) -> (Opener, Log) {
@@ -211,14 +211,17 @@ fn without_room_for_the_tail_the_whole_segment_is_renamed() {
     for offset in [0, 2, 10, 12, 22] {
         let disk = SimDisk::new(1);
         let (opener, mut log) = long_segments(&disk);
-        disk.limit_free_space(Some(ROOM));
-        log.truncate_keeping(offset, NOW, Reason::Replication).unwrap();
-        let aside = (offset / 10 * 10..30).collect::<Vec<_>>();
-        assert_eq!((offsets(&log), offsets_aside(&disk)), ((0..offset).collect::<Vec<_>>(), aside.clone()));
+        disk.limit_free_space(Some(FREE_BYTES));
+        log.truncate_and_quarantine(offset, NOW, Reason::Replication).unwrap();
+        let quarantined = (offset / 10 * 10..30).collect::<Vec<_>>();
+        assert_eq!((offsets(&log), quarantined_offsets(&disk)), ((0..offset).collect::<Vec<_>>(), quarantined.clone()));
 
         // The next batch goes to the log, not to the renamed file.
         let appended = append_batch(&mut log, idempotent(9, 0, offset as i32, &["new"])).unwrap();
-        assert_eq!((appended.first_offset, appended.duplicate, offsets_aside(&disk)), (offset, false, aside));
+        assert_eq!(
+            (appended.first_offset, appended.duplicate, quarantined_offsets(&disk)),
+            (offset, false, quarantined)
+        );
         disk.limit_free_space(None);
         log.close(NOW).unwrap();
         let log = Opener { clean_shutdown: true, ..opener }.open();
@@ -230,12 +233,12 @@ fn without_room_for_the_tail_the_whole_segment_is_renamed() {
 #[test]
 fn without_room_for_either_part_the_log_stays_whole() {
     // The second leaves room for the prefix, but none for the leader epochs beside it.
-    for (offset, room) in [(15, ROOM), (12, 2 * 69)] {
+    for (offset, free_bytes) in [(15, FREE_BYTES), (12, 2 * 69)] {
         let disk = SimDisk::new(1);
         let (_, mut log) = long_segments(&disk);
-        disk.limit_free_space(Some(room));
-        log.truncate_keeping(offset, NOW, Reason::Replication).unwrap_err();
-        assert_eq!((offsets(&log), offsets_aside(&disk)), ((0..30).collect::<Vec<_>>(), vec![]));
+        disk.limit_free_space(Some(free_bytes));
+        log.truncate_and_quarantine(offset, NOW, Reason::Replication).unwrap_err();
+        assert_eq!((offsets(&log), quarantined_offsets(&disk)), ((0..30).collect::<Vec<_>>(), vec![]));
         assert!(!log.is_offline() && !has_temporary_file(&disk));
     }
 }
@@ -250,10 +253,10 @@ fn no_fault_while_a_segment_is_renamed_takes_a_record() {
             let (opener, mut log) = long_segments(&disk);
             let opener = Opener { recovery_point: offset, ..opener };
             log.prepare_truncation(offset).unwrap();
-            disk.limit_free_space(Some(ROOM));
+            disk.limit_free_space(Some(FREE_BYTES));
             let fault_at = disk.operations() + after;
             disk.fail_after(after, fault);
-            let is_cut = log.truncate_keeping(offset, NOW, Reason::Replication).is_ok();
+            let is_cut = log.truncate_and_quarantine(offset, NOW, Reason::Replication).is_ok();
             let case = format!("cut at {offset}, {fault:?} after {after}");
             if !is_cut && !log.is_offline() {
                 assert_eq!(offsets(&log), (0..30).collect::<Vec<_>>(), "{case}");
@@ -270,11 +273,11 @@ fn no_fault_while_a_segment_is_renamed_takes_a_record() {
                 assert!(!has_temporary_file(&disk), "{case}");
 
                 disk.limit_free_space(None);
-                log.truncate_keeping(offset, NOW, Reason::Replication).unwrap();
+                log.truncate_and_quarantine(offset, NOW, Reason::Replication).unwrap();
                 assert_eq!(offsets(&log), (0..offset).collect::<Vec<_>>(), "{case}");
                 // The simulated disk can keep half of an unsynced rename between two directories. A journal cannot.
                 if is_cut || crash == Crash::Process {
-                    assert!((offset..30).all(|offset| is_aside(&disk, offset)), "{case}");
+                    assert!((offset..30).all(|offset| is_quarantined(&disk, offset)), "{case}");
                 }
             }
             if disk.operations() <= fault_at {
@@ -286,11 +289,11 @@ fn no_fault_while_a_segment_is_renamed_takes_a_record() {
 }
 
 /// Whether a file that lies aside has the batch, which is the only one with this sequence.
-fn is_aside(disk: &SimDisk, offset: i64) -> bool {
+fn is_quarantined(disk: &SimDisk, offset: i64) -> bool {
     let batch = idempotent(9, 0, offset as i32, &["x"]);
     // The offset and the leader epoch come before the checksum.
     let batch = &batch[16..];
-    let mut files = list(disk, Path::new("/data")).unwrap().into_iter().flat_map(|aside| aside.segments);
+    let mut files = list(disk, Path::new("/data")).unwrap().into_iter().flat_map(|quarantined| quarantined.segments);
     files.any(|file| disk.read(&file).unwrap().windows(batch.len()).any(|bytes| bytes == batch))
 }
 
@@ -298,9 +301,9 @@ fn is_aside(disk: &SimDisk, offset: i64) -> bool {
 fn a_renamed_segment_replaces_nothing_that_lies_aside() {
     let disk = SimDisk::new(1);
     let (_, mut log) = long_segments(&disk);
-    log.truncate_keeping(25, NOW, Reason::Replication).unwrap();
-    log.truncate_keeping(19, NOW, Reason::Replication).unwrap();
-    assert!((19..30).all(|offset| is_aside(&disk, offset)));
+    log.truncate_and_quarantine(25, NOW, Reason::Replication).unwrap();
+    log.truncate_and_quarantine(19, NOW, Reason::Replication).unwrap();
+    assert!((19..30).all(|offset| is_quarantined(&disk, offset)));
 }
 
 /// Closing it needed room for its indexes, so nothing was uploaded and the disk stayed full.
@@ -329,7 +332,7 @@ fn the_producers_of_a_segment_that_a_full_disk_closed_outlive_it() {
         log.apply_local_retention(NOW + 10, 1, 1).unwrap();
         log.run_retention(NOW + 10, 1).unwrap().unwrap().execute(&disk).unwrap();
 
-        disk.heal();
+        disk.clear_faults();
         if is_appended_to {
             append(&mut log, &["a"]);
         } else {

@@ -76,7 +76,7 @@ fn segments(disk: &SimDisk, dir: &Path) -> BTreeMap<OsString, Vec<u8>> {
     files.map(|(path, bytes)| (path.file_name().unwrap().to_owned(), bytes)).collect()
 }
 
-fn damage(log: &Log) -> Vec<milena_storage::scrub::Corruption> {
+fn corruptions(log: &Log) -> Vec<milena_storage::scrub::Corruption> {
     let offsets = log.log_start_offset()..log.log_end_offset();
     let question = Question { offsets, method: Method::Batches, secret: [3, 4] };
     log.reader().digest(&question, 1, &mut |_| true).unwrap().corruptions
@@ -145,7 +145,7 @@ impl Case {
         assert_eq!(directories(&dir, PartitionDirKind::Current), [Path::new(HOME)], "{context}");
         let (mut log, _) = dir.load_one(load()).unwrap_or_else(|error| panic!("{context}: {error}"));
         log.on_high_watermark(log.log_end_offset());
-        assert_eq!(damage(&log), [], "{context}");
+        assert_eq!(corruptions(&log), [], "{context}");
 
         let strays = directories(&dir, PartitionDirKind::Stray);
         if let [stray] = &*strays {
@@ -233,17 +233,17 @@ fn a_failing_disk_ends_the_rebuild_or_takes_the_log_offline() {
 #[test]
 fn a_full_disk_during_the_copy_leaves_the_old_log_and_frees_the_space() {
     let case = Case::new();
-    for room in (0..bytes_of(&case.source).len()).step_by(331) {
+    for free_bytes in (0..bytes_of(&case.source).len()).step_by(331) {
         let (disk, dir, mut log) = case.open();
-        disk.limit_free_space(Some(room));
+        disk.limit_free_space(Some(free_bytes));
         case.rebuild(&dir, &mut log, Old::Open).unwrap_err();
-        assert_eq!(dir.partitions().unwrap().len(), 1, "{room}");
-        assert!(!log.is_offline() && bytes_of(&log) == case.old_bytes, "{room}");
+        assert_eq!(dir.partitions().unwrap().len(), 1, "{free_bytes}");
+        assert!(!log.is_offline() && bytes_of(&log) == case.old_bytes, "{free_bytes}");
 
         disk.limit_free_space(None);
         case.rebuild(&dir, &mut log, Old::Open).unwrap();
         disk.crash(Crash::Power(1));
-        assert!(case.check(&disk, &format!("{room}")));
+        assert!(case.check(&disk, &format!("{free_bytes}")));
     }
 }
 
@@ -372,7 +372,7 @@ fn a_salvage_keeps_all_sound_batches_and_all_old_bytes() {
             others.map(|it| (it.base_offset, it.crc)).collect::<Vec<_>>()
         };
         assert_eq!(sound(&bytes_of(&log)), sound(&case.old_bytes), "segment {index}");
-        assert_eq!((damage(&log), log.log_end_offset()), (vec![], end), "segment {index}");
+        assert_eq!((corruptions(&log), log.log_end_offset()), (vec![], end), "segment {index}");
         assert!(segments(&disk, &stray) == old_segments);
     }
 }
@@ -391,10 +391,10 @@ fn a_salvage_names_the_offsets_of_a_vanished_segment_and_ends_the_finding() {
     assert_eq!(lost, [vanished]);
     copy.sync(10, 0, NOW).unwrap();
     log.replace_by(copy, REASON).unwrap();
-    assert_eq!((log.reader().before_vanished(), damage(&log)), (vec![], vec![]));
+    assert_eq!((log.reader().before_vanished(), corruptions(&log)), (vec![], vec![]));
     disk.crash(Crash::Power(1));
     let (log, _) = start(&disk).unwrap().load_one(load()).unwrap();
-    assert_eq!((log.reader().before_vanished(), damage(&log), log.log_end_offset()), (vec![], vec![], end));
+    assert_eq!((log.reader().before_vanished(), corruptions(&log), log.log_end_offset()), (vec![], vec![], end));
 }
 
 /// A copy lacked the epoch whose only batch was an expired marker. A returning replica then truncated that committed marker, and its

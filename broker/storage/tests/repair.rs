@@ -237,16 +237,16 @@ fn the_holes_of_a_compacted_log_are_no_damage() {
 #[test]
 fn a_power_cut_at_any_step_of_a_repair_loses_nothing_more() {
     let written = write("d1 p p d1 a1 d1 p c1 p");
-    let damaged = written.without(&written.batches[2..6]);
+    let corrupt = written.without(&written.batches[2..6]);
     let lost = written.batches[2].2.base_offset..written.batches[6].2.base_offset;
     for after in 0.. {
         let mut is_done = false;
         for seed in 0..4 {
-            let disk = damaged.fork();
+            let disk = corrupt.fork();
             disk.fail_after(after, Fault::Stop);
             is_done = written.inspect(&disk).apply().is_ok();
             disk.crash(Crash::Power(seed));
-            disk.heal();
+            disk.clear_faults();
             written.check(&disk, lost.clone(), &format!("after {after}, seed {seed}"));
         }
         if is_done {

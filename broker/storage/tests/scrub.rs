@@ -96,9 +96,9 @@ impl Replica {
     }
 
     /// Mends all that a check finds, and returns whether it could.
-    fn heal(&mut self, source: &Replica) -> bool {
-        let damage = self.digest(Method::Batches).corruptions;
-        damage.iter().all(|damage| self.repair(Aim::Corruption(damage.base_offset), source).unwrap())
+    fn repair_all(&mut self, source: &Replica) -> bool {
+        let corruptions = self.digest(Method::Batches).corruptions;
+        corruptions.iter().all(|corruption| self.repair(Aim::Corruption(corruption.base_offset), source).unwrap())
     }
 
     /// Reads a log that a start refuses.
@@ -119,7 +119,7 @@ impl Replica {
     }
 
     /// Mends a log that a start refuses, and opens it.
-    fn mend_refused(&mut self, aim: Aim, source: &Replica) {
+    fn repair_refused(&mut self, aim: Aim, source: &Replica) {
         build(&self.read_refused(), aim, &self.opener, source).unwrap().unwrap().leave_for_start().unwrap();
         self.log = self.opener.open();
     }
@@ -144,7 +144,7 @@ impl Replica {
     }
 
     fn quarantined_bytes(&self) -> u64 {
-        quarantine::list(&self.disk, Path::new("/data")).unwrap().iter().map(|aside| aside.bytes).sum()
+        quarantine::list(&self.disk, Path::new("/data")).unwrap().iter().map(|entry| entry.bytes).sum()
     }
 }
 
@@ -210,7 +210,7 @@ fn pair(seed: u64, is_compacted: bool) -> (Replica, Replica, StdRng) {
 }
 
 /// Flips a bit, zeroes a block, cuts a file or removes one.
-fn damage(replica: &Replica, random: &mut StdRng) {
+fn corrupt(replica: &Replica, random: &mut StdRng) {
     let kind = random.random_range(0..6);
     let files =
         replica.files(if kind == 5 { ["index", "timeindex", "txnindex"][random.random_range(0..3)] } else { "log" });
@@ -222,8 +222,8 @@ fn damage(replica: &Replica, random: &mut StdRng) {
             bytes.iter_mut().skip(random.random_range(0..1_000)).take(512).for_each(|it| *it = 0);
         }),
         _ => replica.change(path, |bytes| {
-            let place = random.random_range(0..bytes.len());
-            bytes[place] ^= 1 << random.random_range(0..8);
+            let position = random.random_range(0..bytes.len());
+            bytes[position] ^= 1 << random.random_range(0..8);
         }),
     }
 }
@@ -255,19 +255,19 @@ fn a_batch_whose_offset_is_partly_zeroed_is_copied_again() {
     for end in (1..4).flat_map(|index| [index * size + 7, index * size + 8]) {
         let mut replica = Replica::of(&bytes, 4 * size as i32, false, 0..0);
         replica.change(&replica.files("log")[0], |bytes| bytes[..end].fill(0));
-        assert!(replica.heal(&source), "{end} zeros");
+        assert!(replica.repair_all(&source), "{end} zeros");
         assert!(replica.bytes() == bytes, "{end} zeros");
     }
 }
 
 #[test]
 fn every_damage_is_healed_or_shows_as_a_difference() {
-    let mut healed = 0;
+    let mut repaired = 0;
     for seed in 0..4 * SEEDS {
         let (mut replica, source, mut random) = pair(seed, false);
-        (0..random.random_range(1..3)).for_each(|_| damage(&replica, &mut random));
-        healed += usize::from(!replica.digest(Method::Batches).corruptions.is_empty());
-        assert!(replica.heal(&source), "seed {seed}");
+        (0..random.random_range(1..3)).for_each(|_| corrupt(&replica, &mut random));
+        repaired += usize::from(!replica.digest(Method::Batches).corruptions.is_empty());
+        assert!(replica.repair_all(&source), "seed {seed}");
         assert_eq!(replica.digest(Method::Batches).corruptions, [], "seed {seed}");
 
         // No checksum covers a leader epoch.
@@ -282,7 +282,7 @@ fn every_damage_is_healed_or_shows_as_a_difference() {
         assert_eq!(replica.digest(Method::Batches).corruptions, [], "seed {seed}");
         assert_eq!(committed_entries(&replica.log, 500), committed_entries(&source.log, 500), "seed {seed}");
     }
-    assert!(healed as u64 > 3 * SEEDS, "{healed}");
+    assert!(repaired as u64 > 3 * SEEDS, "{repaired}");
 }
 
 /// A repair copied an old value from a replica that had lost its tombstone, and the deleted key came back.
@@ -304,7 +304,7 @@ fn a_compacted_log_mends_its_indexes_without_a_source() {
         // A position, a timestamp or a producer. A wrong last offset would look like a segment that has lost its end.
         replica.change(&path, |bytes| bytes[7] ^= 1 << random.random_range(0..8));
         assert_ne!(replica.live_keys().corruptions, [], "seed {seed}");
-        assert!(replica.heal(&Replica::new(1_000, true)), "seed {seed}");
+        assert!(replica.repair_all(&Replica::new(1_000, true)), "seed {seed}");
 
         assert_eq!(replica.live_keys().corruptions, [], "seed {seed}");
         replica.reopen(Crash::Process);
@@ -325,7 +325,7 @@ fn two_replicas_with_damage_in_neighbouring_batches_mend_each_other() {
         one.change(&one.files("log")[0], |bytes| bytes[10 * size + first] ^= 4);
         other.change(&other.files("log")[0], |bytes| bytes[11 * size + second] ^= 4);
 
-        assert!(one.heal(&other) && other.heal(&one), "{first} {second}");
+        assert!(one.repair_all(&other) && other.repair_all(&one), "{first} {second}");
         assert!(one.bytes() == bytes && other.bytes() == bytes);
         assert_eq!((one.quarantined_bytes(), other.quarantined_bytes()), (size as u64, size as u64));
     }
@@ -338,7 +338,7 @@ fn damage_without_a_good_copy_changes_nothing() {
         replica.change(&replica.files("log")[0], |bytes| bytes[65] ^= 1);
     }
     let before = one.disk.files();
-    assert!(!one.heal(&other));
+    assert!(!one.repair_all(&other));
     assert!(one.disk.files() == before);
 }
 
@@ -350,7 +350,7 @@ fn a_replica_with_another_history_is_no_source() {
         other.log.append_as_leader(batch(NOW, &["lost"]), 2, AppendOrigin::Client, NOW).unwrap();
     }
     replica.change(&replica.files("log")[0], |bytes| bytes[65] ^= 1);
-    assert!(!replica.heal(&other));
+    assert!(!replica.repair_all(&other));
 }
 
 #[test]
@@ -366,7 +366,7 @@ fn a_batch_inside_a_value_does_not_enter_the_log() {
 
     let mut replica = Replica::of(&source.bytes(), 1 << 20, false, 0..0);
     replica.change(&replica.files("log")[0], |bytes| bytes[batch(NOW, &["first"]).len() + 8] ^= 1);
-    assert!(replica.heal(&source));
+    assert!(replica.repair_all(&source));
     assert!(replica.bytes() == source.bytes());
 }
 
@@ -380,7 +380,7 @@ fn a_hole_is_filled_with_its_aborted_transactions() {
         for offset in replica.digest(Method::Batches).gaps {
             assert!(replica.repair(Aim::Gaps(offset), &source).unwrap(), "seed {seed}");
         }
-        assert!(replica.heal(&source), "seed {seed}");
+        assert!(replica.repair_all(&source), "seed {seed}");
 
         assert_eq!(replica.digest(Method::Batches).corruptions, [], "seed {seed}");
         assert!(replica.bytes() == source.bytes(), "seed {seed}");
@@ -406,7 +406,7 @@ fn a_crash_at_any_step_of_a_mending_loses_nothing() {
         replica.disk.fail_after(operation, Fault::Stop);
         let is_done = replica.repair(Aim::Corruption(0), &source).is_ok();
         replica.reopen(Crash::Power(operation));
-        assert!(replica.heal(&source), "operation {operation}");
+        assert!(replica.repair_all(&source), "operation {operation}");
         assert!(replica.bytes() == source.bytes(), "operation {operation}");
         assert_eq!(committed_entries(&replica.log, 500), committed_entries(&source.log, 500), "operation {operation}");
         if is_done {
@@ -426,7 +426,7 @@ fn a_log_that_a_start_refuses_is_mended_for_the_next_one() {
     replica.opener.recovery_point = end;
     replica.disk.crash(Crash::Process);
 
-    replica.mend_refused(Aim::Refused(end - 1, end), &source);
+    replica.repair_refused(Aim::Refused(end - 1, end), &source);
     assert!(replica.bytes() == source.bytes());
 }
 
@@ -440,8 +440,8 @@ fn a_refused_log_gets_back_the_segment_before_its_last_one() {
     replica.disk.crash(Crash::Process);
 
     let digest = replica.read_refused().digest(&question(end, Method::Batches), 1_000, &mut |_| true).unwrap();
-    let [damage] = &digest.corruptions[..] else { panic!("{:?}", digest.corruptions) };
-    replica.mend_refused(Aim::Refused(damage.base_offset, replica.opener.recovery_point), &source);
+    let [corruption] = &digest.corruptions[..] else { panic!("{:?}", digest.corruptions) };
+    replica.repair_refused(Aim::Refused(corruption.base_offset, replica.opener.recovery_point), &source);
     assert!(replica.log.log_end_offset() >= replica.opener.recovery_point);
     assert!(source.bytes().starts_with(&replica.bytes()));
 }
@@ -453,9 +453,9 @@ fn an_error_at_any_step_of_a_mending_loses_nothing() {
         replica.change(&replica.files("log")[0], |bytes| bytes[65] ^= 1);
         replica.disk.fail_after(operation, Fault::Broken);
         let is_done = replica.repair(Aim::Corruption(0), &source).is_ok();
-        replica.disk.heal();
+        replica.disk.clear_faults();
         replica.reopen(Crash::Process);
-        assert!(replica.heal(&source), "operation {operation}");
+        assert!(replica.repair_all(&source), "operation {operation}");
         assert!(replica.bytes() == source.bytes(), "operation {operation}");
         if is_done && operation > 60 {
             return;

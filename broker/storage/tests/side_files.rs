@@ -15,7 +15,7 @@ const PRODUCER: i64 = 5;
 const BATCHES: i32 = 40;
 
 #[derive(Clone, Copy, Debug)]
-enum Damage {
+enum Corruption {
     Deleted,
     Emptied,
     CutInHalf,
@@ -25,8 +25,14 @@ enum Damage {
     Swapped,
 }
 
-const ALL: [Damage; 6] =
-    [Damage::Deleted, Damage::Emptied, Damage::CutInHalf, Damage::CutInsideAnEntry, Damage::Garbage, Damage::Swapped];
+const ALL: [Corruption; 6] = [
+    Corruption::Deleted,
+    Corruption::Emptied,
+    Corruption::CutInHalf,
+    Corruption::CutInsideAnEntry,
+    Corruption::Garbage,
+    Corruption::Swapped,
+];
 
 fn config() -> LogConfig {
     LogConfig { segment_bytes: 1500, index_interval_bytes: 150, ..LogConfig::default() }
@@ -67,15 +73,15 @@ fn value(sequence: i32) -> String {
     format!("{sequence:060}")
 }
 
-fn damage(disk: &SimDisk, path: &Path, damage: Damage, other: &[u8]) {
+fn corrupt(disk: &SimDisk, path: &Path, corruption: Corruption, other: &[u8]) {
     let mut bytes = disk.bytes(path).unwrap();
-    match damage {
-        Damage::Deleted => return disk.remove_file(path).unwrap(),
-        Damage::Emptied => bytes.clear(),
-        Damage::CutInHalf => bytes.truncate(bytes.len() / 2),
-        Damage::CutInsideAnEntry => bytes.truncate(bytes.len().saturating_sub(3)),
-        Damage::Garbage => bytes.iter_mut().for_each(|byte| *byte = byte.wrapping_mul(31).wrapping_add(7)),
-        Damage::Swapped => bytes = other.to_vec(),
+    match corruption {
+        Corruption::Deleted => return disk.remove_file(path).unwrap(),
+        Corruption::Emptied => bytes.clear(),
+        Corruption::CutInHalf => bytes.truncate(bytes.len() / 2),
+        Corruption::CutInsideAnEntry => bytes.truncate(bytes.len().saturating_sub(3)),
+        Corruption::Garbage => bytes.iter_mut().for_each(|byte| *byte = byte.wrapping_mul(31).wrapping_add(7)),
+        Corruption::Swapped => bytes = other.to_vec(),
     }
     disk.set_bytes(path, &bytes);
 }
@@ -111,17 +117,17 @@ fn check(disk: &SimDisk, is_clean: bool, context: &str) {
     assert_eq!(next.unwrap().first_offset, i64::from(BATCHES), "{context}");
 }
 
-fn every_file(suffix: &str, damages: &[Damage]) {
+fn every_file(suffix: &str, corruptions: &[Corruption]) {
     for is_clean in [true, false] {
         let original = written(is_clean);
         let files: Vec<_> =
             original.files().into_iter().filter(|(path, _)| path.to_string_lossy().ends_with(suffix)).collect();
         assert!(!files.is_empty(), "no {suffix}");
         for (index, (path, _)) in files.iter().enumerate() {
-            for kind in damages {
+            for kind in corruptions {
                 let disk = original.fork();
                 let other = &files[(index + 1) % files.len()].1;
-                damage(&disk, path, *kind, other);
+                corrupt(&disk, path, *kind, other);
                 let context = format!("{} {kind:?}, clean stop: {is_clean}", path.display());
                 check(&disk, is_clean, &context);
             }
@@ -151,7 +157,7 @@ fn time_indexes_do_not_decide_what_is_there() {
 
 #[test]
 fn leader_epochs_are_read_from_the_log_where_their_file_cannot_be_read_or_is_of_another_log() {
-    every_file("leader-epoch-checkpoint", &[Damage::Deleted, Damage::Emptied, Damage::Garbage]);
+    every_file("leader-epoch-checkpoint", &[Corruption::Deleted, Corruption::Emptied, Corruption::Garbage]);
     let half = (BATCHES / 2).to_string();
     let written = |entries: &str| format!("0\n{}\n{entries}", entries.lines().count());
     let others =

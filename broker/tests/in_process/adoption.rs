@@ -158,7 +158,7 @@ fn is_kafkas(disk: &SimDisk) -> bool {
 /// Cuts the power after a fault, and checks what a Kafka would find.
 fn restart(seed: u64) -> impl Fn(&SimDisk) + Sync {
     move |disk| {
-        disk.heal();
+        disk.clear_faults();
         disk.crash(Crash::Power(seed));
         is_kafkas(disk);
     }

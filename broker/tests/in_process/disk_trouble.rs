@@ -328,8 +328,8 @@ fn a_full_disk_refuses_producers_and_recovers_by_itself() {
     assert_eq!((code, bytes > 0), (0, true));
     assert_eq!(client.log_dirs(), [0], "a full disk is not a broken one");
     assert_eq!(client.metadata("t", 0), (0, 1, vec![]));
-    disks.logs.heal();
-    disks.metadata.heal();
+    disks.logs.clear_faults();
+    disks.metadata.clear_faults();
     assert_eq!(client.produce("t", 0, b"second"), (0, 1));
     broker.stop();
 
@@ -350,7 +350,7 @@ fn a_log_that_lacked_room_is_created_while_the_metadata_keeps_changing() {
     client.create_topic("t", 1, &[]);
     assert_ne!(client.produce("t", 0, b"refused").0, 0);
 
-    disks.logs.heal();
+    disks.logs.clear_faults();
     let mut cleaner_backoff_ms = 15_000;
     until_equal(&(0, 0), || {
         cleaner_backoff_ms += 1;

@@ -547,7 +547,7 @@ mod tests {
         disk.fail_after(0, Fault::Full);
         let full = start(2, &disk);
         assert_eq!(full.tell().await, None);
-        disk.heal();
+        disk.clear_faults();
         assert!(full.tell().await.is_some(), "when there is room again");
         assert_eq!(open(3, &disk).unwrap().tell().await, None, "an observer");
     }

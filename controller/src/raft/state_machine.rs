@@ -376,7 +376,7 @@ mod tests {
         disk.fail_after(0, Fault::Full);
         let built = state_machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
         assert_eq!(built.meta.last_log_id, None);
-        disk.heal();
+        disk.clear_faults();
         let built = state_machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
         assert_eq!(built.meta.last_log_id.map(|id| id.index), Some(5));
     }
@@ -395,7 +395,7 @@ mod tests {
         disk.fail_after(0, Fault::Full);
         assert!(!store.receive(&sent).await);
         assert_eq!(disk.files().len(), 0, "no part of it takes the room that there is");
-        disk.heal();
+        disk.clear_faults();
         assert!(store.receive(&sent).await);
         assert_eq!(open().read().await.unwrap(), None, "it is not installed yet");
 

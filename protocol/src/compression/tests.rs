@@ -34,12 +34,12 @@ fn output_stops_at_the_bound() {
 #[test]
 fn a_scratch_buffer_is_used_again() {
     let mut scratch = Vec::with_capacity(1 << 20);
-    let room = scratch.as_ptr();
+    let allocation = scratch.as_ptr();
     for codec in Codec::ALL {
         let input = sample(10_000);
         let compressed = compress(codec, Level::DEFAULT, &input).unwrap();
         decompress_into(codec, &compressed, 1 << 19, &mut scratch).unwrap();
-        assert_eq!((scratch.as_ptr(), &scratch), (room, &input), "{codec:?}");
+        assert_eq!((scratch.as_ptr(), &scratch), (allocation, &input), "{codec:?}");
     }
 }
 
@@ -163,10 +163,10 @@ proptest! {
 
     #[test]
     fn damaged_streams_are_decompressed_or_refused(
-        codec in any_codec(), size in 0_usize..100_000, damage: Vec<(prop::sample::Index, u8)>, bound in 0_usize..200_000,
+        codec in any_codec(), size in 0_usize..100_000, corruption: Vec<(prop::sample::Index, u8)>, bound in 0_usize..200_000,
     ) {
         let mut compressed = compress(codec, Level::DEFAULT, &sample(size)).unwrap();
-        for (at, value) in damage {
+        for (at, value) in corruption {
             if !compressed.is_empty() {
                 let at = at.index(compressed.len());
                 compressed[at] = value;

@@ -64,14 +64,14 @@ fn any_response() -> impl Strategy<Value = FetchResponse> {
 fn as_theirs(response: &FetchResponse, version: i16) -> TheirResponse {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let flexible = version >= 12;
-    let partition = |row: &PartitionResponse| {
+    let partition = |partition_response: &PartitionResponse| {
         let mut partition = theirs::PartitionData::default()
-            .with_partition_index(row.partition_index)
-            .with_error_code(row.error_code)
-            .with_high_watermark(row.high_watermark)
-            .with_last_stable_offset(row.last_stable_offset)
-            .with_log_start_offset(row.log_start_offset)
-            .with_aborted_transactions(row.aborted_transactions.as_ref().map(|aborted| {
+            .with_partition_index(partition_response.partition_index)
+            .with_error_code(partition_response.error_code)
+            .with_high_watermark(partition_response.high_watermark)
+            .with_last_stable_offset(partition_response.last_stable_offset)
+            .with_log_start_offset(partition_response.log_start_offset)
+            .with_aborted_transactions(partition_response.aborted_transactions.as_ref().map(|aborted| {
                 let transaction = |aborted: &AbortedTransaction| {
                     theirs::AbortedTransaction::default()
                         .with_producer_id(aborted.producer_id.into())
@@ -79,21 +79,21 @@ fn as_theirs(response: &FetchResponse, version: i16) -> TheirResponse {
                 };
                 aborted.iter().map(transaction).collect()
             }))
-            .with_records(Some(Bytes::from(concatenated(&row.records))));
+            .with_records(Some(Bytes::from(concatenated(&partition_response.records))));
         if version >= 11 {
-            partition = partition.with_preferred_read_replica(row.preferred_read_replica.into());
+            partition = partition.with_preferred_read_replica(partition_response.preferred_read_replica.into());
         }
-        if let Some(tag) = row.diverging_epoch.filter(|_| flexible) {
+        if let Some(tag) = partition_response.diverging_epoch.filter(|_| flexible) {
             let tag = theirs::EpochEndOffset::default().with_epoch(tag.epoch).with_end_offset(tag.end_offset);
             partition = partition.with_diverging_epoch(tag);
         }
-        if let Some(tag) = row.current_leader.filter(|_| flexible) {
+        if let Some(tag) = partition_response.current_leader.filter(|_| flexible) {
             let tag = theirs::LeaderIdAndEpoch::default()
                 .with_leader_id(tag.leader_id.into())
                 .with_leader_epoch(tag.leader_epoch);
             partition = partition.with_current_leader(tag);
         }
-        if let Some(tag) = row.snapshot_id.filter(|_| flexible) {
+        if let Some(tag) = partition_response.snapshot_id.filter(|_| flexible) {
             let tag = theirs::SnapshotId::default().with_epoch(tag.epoch).with_end_offset(tag.end_offset);
             partition = partition.with_snapshot_id(tag);
         }
@@ -128,9 +128,10 @@ fn as_theirs(response: &FetchResponse, version: i16) -> TheirResponse {
 #[test]
 fn a_small_answer_is_one_chunk_and_large_records_are_not_copied() {
     for (bytes, chunks) in [(COPIED_BYTES_MAX, 1), (COPIED_BYTES_MAX + 1, 3)] {
-        let row =
+        let partition_response =
             PartitionResponse { records: vec![Bytes::from(vec![7; bytes]).into()], ..PartitionResponse::new(0, 0) };
-        let topic = TopicResponse { topic: Arc::default(), topic_id: Uuid::nil(), partitions: vec![row] };
+        let topic =
+            TopicResponse { topic: Arc::default(), topic_id: Uuid::nil(), partitions: vec![partition_response] };
         let frame = FetchResponse { responses: vec![topic], ..FetchResponse::default() }.encode_frame(18, 1);
         assert_eq!(frame.len(), chunks);
         let frame = concatenated(&frame);
@@ -172,16 +173,16 @@ fn records_are_passed_on_between_runs_of_header_bytes() {
     let file = |position, len| {
         Chunk::File(crate::file_range::FileRange { source: Arc::new(Memory((0..100).collect())), position, len })
     };
-    let row = |records| PartitionResponse { records, ..PartitionResponse::new(0, 0) };
+    let partition_response = |records| PartitionResponse { records, ..PartitionResponse::new(0, 0) };
     let response = FetchResponse {
         responses: vec![TopicResponse {
             topic: "t".into(),
             topic_id: Uuid::from_u128(7),
             partitions: vec![
-                row(vec![file(10, 5), file(20, 3)]),
-                row(vec![]),
-                row(vec![file(0, 0)]),
-                row(vec![file(30, 1)]),
+                partition_response(vec![file(10, 5), file(20, 3)]),
+                partition_response(vec![]),
+                partition_response(vec![file(0, 0)]),
+                partition_response(vec![file(30, 1)]),
             ],
         }],
         ..FetchResponse::default()
@@ -193,12 +194,12 @@ fn records_are_passed_on_between_runs_of_header_bytes() {
 
 #[test]
 fn the_old_versions_are_what_kafka_wrote() {
-    let row = PartitionResponse {
+    let partition_response = PartitionResponse {
         high_watermark: 99,
         records: vec![Chunk::Bytes(Bytes::from_static(b"not looked at here"))],
         ..PartitionResponse::new(3, 0)
     };
-    let topic = TopicResponse { topic: "syslog".into(), topic_id: Uuid::nil(), partitions: vec![row] };
+    let topic = TopicResponse { topic: "syslog".into(), topic_id: Uuid::nil(), partitions: vec![partition_response] };
     let response = FetchResponse { throttle_time_ms: 9, responses: vec![topic], ..FetchResponse::default() };
     for version in 0..=4 {
         let golden = old_golden(&format!("FetchResponse-{version}"));
@@ -208,14 +209,18 @@ fn the_old_versions_are_what_kafka_wrote() {
 
 #[test]
 fn the_versions_below_the_crates_floor_have_their_old_fields() {
-    let row = PartitionResponse {
+    let partition_response = PartitionResponse {
         high_watermark: 9,
         records: vec![Chunk::Bytes(Bytes::from_static(b"xyz"))],
         ..PartitionResponse::new(1, 0)
     };
     let response = FetchResponse {
         throttle_time_ms: 5,
-        responses: vec![TopicResponse { topic: "t".into(), topic_id: Uuid::nil(), partitions: vec![row] }],
+        responses: vec![TopicResponse {
+            topic: "t".into(),
+            topic_id: Uuid::nil(),
+            partitions: vec![partition_response],
+        }],
         ..FetchResponse::default()
     };
     let body =
@@ -249,11 +254,11 @@ proptest! {
     }
 
     #[test]
-    fn the_room_made_is_enough(response in any_response(), version in 4_i16..=18) {
-        let room = response.room();
+    fn the_reserved_capacity_is_enough(response in any_response(), version in 4_i16..=18) {
+        let capacity = response.capacity_without_records();
         let records: usize =
             response.responses.iter().flat_map(|topic| &topic.partitions).map(PartitionResponse::record_bytes).sum();
         let all: usize = response.encode(version).iter().map(Chunk::len).sum();
-        prop_assert!(all - records <= room, "{} > {}", all - records, room);
+        prop_assert!(all - records <= capacity, "{} > {}", all - records, capacity);
     }
 }

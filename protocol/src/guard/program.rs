@@ -114,7 +114,7 @@ impl Compiler {
     }
 
     fn tags(&mut self, fields: &[Field]) -> u32 {
-        let place = self.open();
+        let step_index = self.open();
         let mut known = Vec::new();
         for field in fields {
             let Some((tag, _)) = field.tag else { continue };
@@ -128,7 +128,7 @@ impl Compiler {
         let known_from = self.known_tags.len() as u32;
         self.known_tags.extend(known);
         let known_to = self.known_tags.len() as u32;
-        self.steps[place] = Step::Tags { known_from, known_to, end: self.fence() as u32 };
+        self.steps[step_index] = Step::Tags { known_from, known_to, end: self.fence() as u32 };
         1
     }
 
@@ -145,9 +145,9 @@ impl Compiler {
             (Type::Bytes | Type::Records, false) => self.push(Step::Bytes(null), 4),
             (Type::Bytes | Type::Records, true) => self.push(Step::CompactBytes(null), 1),
             (Type::Struct, _) if null == Null::Allowed => {
-                let place = self.open();
+                let step_index = self.open();
                 self.fields(&field.fields);
-                self.steps[place] = Step::NullableStruct { end: self.fence() as u32 };
+                self.steps[step_index] = Step::NullableStruct { end: self.fence() as u32 };
                 1
             }
             (Type::Struct, _) => self.fields(&field.fields),
@@ -156,7 +156,7 @@ impl Compiler {
     }
 
     fn array(&mut self, field: &Field, null: Null, compact: bool) -> u32 {
-        let place = self.open();
+        let step_index = self.open();
         let wire = match (field.kind, compact) {
             (Type::Struct, _) => self.fields(&field.fields),
             (Type::String, false) => self.push(Step::String(Null::Refused), 2),
@@ -170,10 +170,10 @@ impl Compiler {
             "array elements must take at least one byte, or the message size could not limit their count: {}",
             field.name
         );
-        self.steps[place] = Step::Array(Array {
+        self.steps[step_index] = Step::Array(Array {
             null,
             compact,
-            fixed: matches!(self.steps[place + 1..], [Step::Skip(_)]),
+            fixed: matches!(self.steps[step_index + 1..], [Step::Skip(_)]),
             element_wire: wire,
             element_memory: element_memory(field),
             end: self.fence() as u32,

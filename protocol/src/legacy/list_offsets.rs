@@ -11,7 +11,7 @@ use crate::types::{Offset, Timestamp};
 use crate::wire::{self, WireError};
 
 /// Bytes of a partition in a request.
-const ASKED_BYTES: usize = 16;
+const REQUEST_PARTITION_BYTES: usize = 16;
 /// Bytes of a topic with the shortest name and no partition.
 const TOPIC_BYTES_MIN: usize = 6;
 
@@ -72,7 +72,7 @@ pub fn decode_request(body: &mut Bytes) -> Result<Request, MessageError> {
     let replica_id = wire::get_i32(body)?;
     let topics = get_array(body, TOPIC_BYTES_MIN, |body| {
         let name = get_string(body)?;
-        let partitions = get_array(body, ASKED_BYTES, |body| {
+        let partitions = get_array(body, REQUEST_PARTITION_BYTES, |body| {
             let (index, timestamp) = (wire::get_i32(body)?, wire::get_i64(body)?);
             Ok(RequestPartition { index, timestamp, max_num_offsets: wire::get_i32(body)? })
         })?;
@@ -88,11 +88,11 @@ pub fn encode_response(buffer: &mut BytesMut, topics: &[ResponseTopic]) {
         buffer.put_i16(topic.name.len() as i16);
         buffer.put_slice(topic.name.as_bytes());
         buffer.put_i32(topic.partitions.len() as i32);
-        for row in &topic.partitions {
-            buffer.put_i32(row.index);
-            buffer.put_i16(row.error_code);
-            buffer.put_i32(row.old_style_offsets.len() as i32);
-            row.old_style_offsets.iter().for_each(|offset| buffer.put_i64(*offset));
+        for partition in &topic.partitions {
+            buffer.put_i32(partition.index);
+            buffer.put_i16(partition.error_code);
+            buffer.put_i32(partition.old_style_offsets.len() as i32);
+            partition.old_style_offsets.iter().for_each(|offset| buffer.put_i64(*offset));
         }
     }
 }
@@ -130,19 +130,19 @@ mod tests {
         let mut body = Bytes::from(old_golden("list-offsets-ListOffsetsRequest-0"));
         let request = decode_request(&mut body).unwrap();
         assert!(body.is_empty());
-        let asked = RequestPartition { index: 2, timestamp: -1, max_num_offsets: 10 };
-        let topic = RequestTopic { name: StrBytes::from_static_str("t"), partitions: vec![asked] };
+        let requested = RequestPartition { index: 2, timestamp: -1, max_num_offsets: 10 };
+        let topic = RequestTopic { name: StrBytes::from_static_str("t"), partitions: vec![requested] };
         assert_eq!(request, Request { replica_id: -1, topics: vec![topic] });
     }
 
     #[test]
     fn writes_the_response_that_kafka_writes() {
-        let rows = vec![
+        let responses = vec![
             ResponsePartition { index: 2, error_code: 0, old_style_offsets: vec![77, 5, 0] },
             ResponsePartition { index: 3, error_code: 6, old_style_offsets: Vec::new() },
         ];
         let mut body = BytesMut::new();
-        encode_response(&mut body, &[ResponseTopic { name: StrBytes::from_static_str("t"), partitions: rows }]);
+        encode_response(&mut body, &[ResponseTopic { name: StrBytes::from_static_str("t"), partitions: responses }]);
         assert_eq!(body, old_golden("list-offsets-ListOffsetsResponse-0"));
     }
 
@@ -169,9 +169,9 @@ mod tests {
         ) {
             let topics: Vec<ResponseTopic> = topics
                 .into_iter()
-                .map(|(name, rows)| ResponseTopic {
+                .map(|(name, responses)| ResponseTopic {
                     name: StrBytes::from_string(name),
-                    partitions: rows
+                    partitions: responses
                         .into_iter()
                         .map(|(index, error_code, old_style_offsets)| ResponsePartition {
                             index, error_code, old_style_offsets,

@@ -82,8 +82,8 @@ fn raise(
     let decoded = guard::measure(api_key, version, body)?.decoded_bytes;
     let limit = guard::decoded_limit(body.len());
     let mut raised = BytesMut::with_capacity(body.len().min(limit));
-    let (floor, most) = (message.current_versions.first, limit.saturating_sub(decoded));
-    let rewritten = transcode::rewrite(message, version, floor, body, &mut raised, most, collected);
+    let (floor, bytes_max) = (message.current_versions.first, limit.saturating_sub(decoded));
+    let rewritten = transcode::rewrite(message, version, floor, body, &mut raised, bytes_max, collected);
     rewritten.map_err(|error| match error {
         LegacyError::TooLarge { .. } => LegacyError::TooLarge { limit },
         other => other,

@@ -22,14 +22,14 @@ pub(super) struct Collected {
     pub(super) values: Vec<i64>,
 }
 
-/// Writes `body`, which is `message` in version `from`, as version `to`; refused if that takes more than `most` bytes.
+/// Writes `body`, which is `message` in version `from`, as version `to`; refused if that takes more than `bytes_max` bytes.
 pub(super) fn rewrite(
     message: &Message,
     from: i16,
     to: i16,
     body: &[u8],
     target: &mut BytesMut,
-    most: usize,
+    bytes_max: usize,
     collected: Option<&mut Collected>,
 ) -> Result<(), LegacyError> {
     for version in [from, to] {
@@ -42,7 +42,7 @@ pub(super) fn rewrite(
         from: Side { version: from, flexible: message.is_flexible(from) },
         to: Side { version: to, flexible: message.is_flexible(to) },
         rest: body,
-        most: begin.saturating_add(most),
+        bytes_max: begin.saturating_add(bytes_max),
         target,
         collected,
     };
@@ -71,7 +71,7 @@ struct Rewrite<'a> {
     rest: &'a [u8],
     target: &'a mut BytesMut,
     /// The length that the target may reach.
-    most: usize,
+    bytes_max: usize,
     collected: Option<&'a mut Collected>,
 }
 
@@ -88,8 +88,8 @@ impl<'a> Rewrite<'a> {
                 (false, true) => self.put_default(field)?,
                 (false, false) => {}
             }
-            if self.target.len() > self.most {
-                return Err(LegacyError::TooLarge { limit: self.most });
+            if self.target.len() > self.bytes_max {
+                return Err(LegacyError::TooLarge { limit: self.bytes_max });
             }
         }
         if self.from.flexible {
@@ -197,8 +197,8 @@ impl<'a> Rewrite<'a> {
     }
 
     fn put(&mut self, value: &[u8]) -> Result<(), LegacyError> {
-        if self.target.len() + value.len() > self.most {
-            return Err(LegacyError::TooLarge { limit: self.most });
+        if self.target.len() + value.len() > self.bytes_max {
+            return Err(LegacyError::TooLarge { limit: self.bytes_max });
         }
         self.target.put_slice(value);
         Ok(())

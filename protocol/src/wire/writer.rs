@@ -125,8 +125,8 @@ impl<'a> Writer<'a> {
         self.length(values.len());
         let start = self.bytes.len();
         self.bytes.put_bytes(0, size_of_val(values));
-        for (place, value) in self.bytes[start..].as_chunks_mut::<4>().0.iter_mut().zip(values) {
-            *place = value.to_be_bytes();
+        for (slot, value) in self.bytes[start..].as_chunks_mut::<4>().0.iter_mut().zip(values) {
+            *slot = value.to_be_bytes();
         }
     }
 

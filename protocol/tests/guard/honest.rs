@@ -110,9 +110,9 @@ fn an_answer_with_20_000_topics() {
                 .with_isr_nodes(brokers.clone());
             MetadataResponseTopic::default().with_name(Some(name(number))).with_partitions(vec![partition])
         };
-        let answer = MetadataResponse::default().with_topics((0..20_000).map(topic).collect());
+        let response = MetadataResponse::default().with_topics((0..20_000).map(topic).collect());
         let mut body = BytesMut::new();
-        answer.encode(&mut body, version).unwrap();
+        response.encode(&mut body, version).unwrap();
         guard::check_response(3, version, &body).unwrap_or_else(|error| panic!("v{version}: {error}"));
     }
 }

@@ -222,10 +222,10 @@ proptest! {
         for codec in codecs::all() {
             for version in codec.versions() {
                 let mut body = sample::message(codec.message(), version, seed).bytes;
-                for (place, byte) in &changes {
+                for (position, byte) in &changes {
                     if !body.is_empty() {
-                        let place = place.index(body.len());
-                        body[place] = *byte;
+                        let position = position.index(body.len());
+                        body[position] = *byte;
                     }
                 }
                 accepted_bodies_decode_within_their_bound(&codec, version, &body, "changed bytes");

@@ -14,22 +14,22 @@ const RECORDS_AHEAD: usize = 256;
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
-pub(super) struct Ahead {
+pub(super) struct Lookahead {
     /// By offset, ascending.
-    known: Vec<(Offset, KeyHash)>,
+    hashes: Vec<(Offset, KeyHash)>,
     next: usize,
 }
 
-impl Ahead {
+impl Lookahead {
     /// Before a batch is read: look into it and those after it, as far as they are in memory and need no decompression.
     pub(super) fn before_batch(&mut self, keys: &KeyMap, bytes: &[u8]) {
-        if self.next < self.known.len() {
+        if self.next < self.hashes.len() {
             return;
         }
         let plain =
             |header: &BatchHeader| !header.attributes.is_control() && header.attributes.codec() == Ok(Codec::None);
         let following = batches(bytes).map_while(Result::ok).filter(|batch| plain(batch.header()));
-        self.look(
+        self.prefetch(
             keys,
             following
                 .flat_map(|batch| keyed(batch.header(), records(batch.record_bytes(), batch.header().records_count))),
@@ -39,22 +39,22 @@ impl Ahead {
     /// Before a record of a batch is read: `rest` begins with it.
     #[inline]
     pub(super) fn before_record(&mut self, keys: &KeyMap, header: &BatchHeader, rest: &Records<'_>) {
-        if self.next >= self.known.len() {
-            self.look(keys, keyed(header, rest.clone()));
+        if self.next >= self.hashes.len() {
+            self.prefetch(keys, keyed(header, rest.clone()));
         }
     }
 
-    fn look<'a>(&mut self, keys: &KeyMap, following: impl Iterator<Item = (Offset, &'a [u8])>) {
-        self.known.clear();
+    fn prefetch<'a>(&mut self, keys: &KeyMap, following: impl Iterator<Item = (Offset, &'a [u8])>) {
+        self.hashes.clear();
         self.next = 0;
-        self.known.extend(following.take(RECORDS_AHEAD).map(|(offset, key)| (offset, keys.hash(key))));
-        keys.warm(self.known.iter().map(|(_, hash)| *hash));
+        self.hashes.extend(following.take(RECORDS_AHEAD).map(|(offset, key)| (offset, keys.hash(key))));
+        keys.prefetch(self.hashes.iter().map(|(_, hash)| *hash));
     }
 
     /// The hash of the key at `offset`; offsets come in order.
     #[inline]
     pub(super) fn hash(&mut self, keys: &KeyMap, offset: Offset, key: &[u8]) -> KeyHash {
-        while let Some((known, hash)) = self.known.get(self.next)
+        while let Some((known, hash)) = self.hashes.get(self.next)
             && *known <= offset
         {
             self.next += 1;
@@ -67,7 +67,7 @@ impl Ahead {
 
     /// Other records come: what was foreseen is not to be believed.
     pub(super) fn forget(&mut self) {
-        self.known.clear();
+        self.hashes.clear();
         self.next = 0;
     }
 }

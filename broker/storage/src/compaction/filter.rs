@@ -21,7 +21,7 @@ use milena_protocol::types::{LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, P
 use parking_lot::{Mutex, MutexGuard};
 
 use super::CleaningStats;
-use super::ahead::Ahead;
+use super::ahead::Lookahead;
 use super::key_map::{KeyHash, KeyMap};
 use super::transactions::Transactions;
 use crate::validate::{DECOMPRESSED_BYTES_AT_ONCE, RecordTooLarge};
@@ -94,7 +94,7 @@ struct Verdict {
     /// The header that stays even if no record does.
     kept_header: Option<BatchHeader>,
     /// It is a marker of a transaction of which nothing else is left.
-    is_marker_of_nothing: bool,
+    is_marker_without_records: bool,
 }
 
 /// Held while a cleaner's thread decompresses a large batch. Producers and readers have a lock of their own: they would wait
@@ -102,28 +102,28 @@ struct Verdict {
 static LARGE_BATCH: Mutex<()> = Mutex::new(());
 
 /// Held while the records of a large batch take memory.
-type Alone = Option<MutexGuard<'static, ()>>;
+type LargeBatchGuard = Option<MutexGuard<'static, ()>>;
 
 /// A batch's records, decompressed into `scratch` if need be.
 pub(super) fn plain_records<'b>(
     batch: &BatchView<'b>,
     record_bytes_max: usize,
     scratch: &'b mut Vec<u8>,
-) -> Result<(Alone, &'b [u8]), Undecodable> {
+) -> Result<(LargeBatchGuard, &'b [u8]), Undecodable> {
     let codec = batch.header().attributes.codec().map_err(Undecodable::Codec)?;
     if codec == Codec::None {
         return Ok((None, batch.record_bytes()));
     }
-    let mut alone = None;
+    let mut large_batch_guard = None;
     match decompress_into(codec, batch.record_bytes(), DECOMPRESSED_BYTES_AT_ONCE, scratch) {
         Err(CompressionError::TooLarge { .. }) => {
-            alone = Some(LARGE_BATCH.lock());
+            large_batch_guard = Some(LARGE_BATCH.lock());
             decompress_into(codec, batch.record_bytes(), DECOMPRESSED_BYTES_MAX, scratch)?;
         }
         decompressed => decompressed?,
     }
     RecordTooLarge::check_records(scratch, batch.header().records_count, record_bytes_max)?;
-    Ok((alone, scratch))
+    Ok((large_batch_guard, scratch))
 }
 
 /// As [`plain_records`] for a message of format 0 or 1.
@@ -152,7 +152,7 @@ impl Filter<'_> {
         transactions: &mut Transactions,
         stats: &mut CleaningStats,
         scratch: &mut Scratch,
-        ahead: &mut Ahead,
+        ahead: &mut Lookahead,
         output: &mut Vec<u8>,
     ) -> Result<(), Undecodable> {
         let header = batch.header();
@@ -166,7 +166,7 @@ impl Filter<'_> {
             return Ok(());
         }
         let Scratch { plain, keeps } = scratch;
-        let (_alone, plain) = plain_records(batch, self.record_bytes_max, plain)?;
+        let (_large_batch_guard, plain) = plain_records(batch, self.record_bytes_max, plain)?;
         keeps.clear();
         let mut kept = 0;
         let mut has_tombstones = false;
@@ -192,7 +192,7 @@ impl Filter<'_> {
             return Ok(());
         }
         let known_horizon = header.delete_horizon_ms();
-        let needs_horizon = (has_tombstones || verdict.is_marker_of_nothing) && known_horizon.is_none();
+        let needs_horizon = (has_tombstones || verdict.is_marker_without_records) && known_horizon.is_none();
         if kept == header.records_count && !needs_horizon {
             output.extend_from_slice(batch.bytes());
             return Ok(());
@@ -287,7 +287,7 @@ impl Filter<'_> {
             // A replica that copies this log learns its leader epochs only from the batches.
             begins_epoch.then(|| without_transaction(header))
         };
-        Verdict { discards_records, kept_header, is_marker_of_nothing: is_settled && is_control }
+        Verdict { discards_records, kept_header, is_marker_without_records: is_settled && is_control }
     }
 
     fn keeps(
@@ -297,7 +297,7 @@ impl Filter<'_> {
         key: Option<&[u8]>,
         has_value: bool,
         stats: &mut CleaningStats,
-        ahead: &mut Ahead,
+        ahead: &mut Lookahead,
     ) -> bool {
         if header.attributes.is_control() || offset > self.keys.latest_offset() {
             return true;

@@ -4,7 +4,7 @@
 //! two that are. The number of keys that count as full is Kafka's, whose entries take 24 bytes; these take 16, so that the table is never crowded and a search ends
 //! after a step or two. It begins small and grows. Source: `SkimpyOffsetMap` (MD5).
 //!
-//! Nearly every look at a large table waits for memory. [`KeyMap::warm`] looks at many places at once, which waits hardly longer than one look, before they are needed.
+//! Nearly every look at a large table waits for memory. [`KeyMap::prefetch`] looks at many places at once, which waits hardly longer than one look, before they are needed.
 
 use milena_protocol::types::Offset;
 use siphasher::sip128::SipHasher13;
@@ -13,7 +13,7 @@ use siphasher::sip128::SipHasher13;
 const KAFKA_ENTRY_BYTES: usize = 24;
 /// A table that grows is there twice for a moment: five quarters of its 16 bytes an entry.
 const ENTRY_BYTES: usize = 20;
-const PLACES_MIN: usize = 1 << 12;
+const SLOTS_MIN: usize = 1 << 12;
 /// A table has four times the places of the one before.
 const GROWTH: usize = 4;
 /// Offsets are kept as distances from the first one; 0 is a free place.
@@ -49,7 +49,7 @@ pub(super) struct KeyMap {
     secret: [u64; 2],
     /// Two words each: 64 bits of the hash; 32 more and the distance.
     entries: Vec<[u64; 2]>,
-    places_max: usize,
+    slots_max: usize,
     keys: usize,
     keys_max: usize,
     first_offset: Offset,
@@ -62,9 +62,9 @@ impl KeyMap {
         let keys_max = limits.keys_max();
         let offsets = usize::try_from(end_offset.saturating_sub(first_offset)).unwrap_or(0);
         let needed = offsets.saturating_mul(2).max(16);
-        let places_max = (limits.bytes / ENTRY_BYTES).max(keys_max + 1).min(needed);
-        let entries = vec![[0; 2]; places_max.min(PLACES_MIN)];
-        KeyMap { secret, entries, places_max, keys: 0, keys_max, first_offset, latest_offset: -1 }
+        let slots_max = (limits.bytes / ENTRY_BYTES).max(keys_max + 1).min(needed);
+        let entries = vec![[0; 2]; slots_max.min(SLOTS_MIN)];
+        KeyMap { secret, entries, slots_max, keys: 0, keys_max, first_offset, latest_offset: -1 }
     }
 
     pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
@@ -80,14 +80,14 @@ impl KeyMap {
     /// The last record of a key stands at `offset`, for now. Not for a full map.
     pub(super) fn put(&mut self, hash: KeyHash, offset: Offset) {
         let distance = (offset - self.first_offset + 1) as u64 & 0xffff_ffff;
-        let place = self.place_of(hash);
-        let entry = &mut self.entries[place];
+        let slot = self.slot_of(hash);
+        let entry = &mut self.entries[slot];
         let is_new = entry[1] == 0;
         *entry = [hash.high, (hash.low & 0xffff_ffff_0000_0000) | distance];
         self.latest_offset = offset;
         if is_new {
             self.keys += 1;
-            if self.keys * 2 > self.entries.len() && self.entries.len() < self.places_max {
+            if self.keys * 2 > self.entries.len() && self.entries.len() < self.slots_max {
                 self.grow();
             }
         }
@@ -95,41 +95,41 @@ impl KeyMap {
 
     #[cold]
     fn grow(&mut self) {
-        let places = (self.entries.len() * GROWTH).min(self.places_max);
-        let smaller = std::mem::replace(&mut self.entries, vec![[0; 2]; places]);
+        let slots = (self.entries.len() * GROWTH).min(self.slots_max);
+        let smaller = std::mem::replace(&mut self.entries, vec![[0; 2]; slots]);
         for [high, low] in smaller.into_iter().filter(|[_, low]| *low != 0) {
-            let place = self.place_of(KeyHash { high, low });
-            self.entries[place] = [high, low];
+            let slot = self.slot_of(KeyHash { high, low });
+            self.entries[slot] = [high, low];
         }
     }
 
     /// Bring the places of these keys near.
-    pub(super) fn warm(&self, hashes: impl Iterator<Item = KeyHash>) {
-        let seen = hashes.fold(0, |seen, hash| seen ^ self.entries[self.home_of(hash)][1]);
+    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
+        let seen = hashes.fold(0, |seen, hash| seen ^ self.entries[self.first_slot_of(hash)][1]);
         std::hint::black_box(seen);
     }
 
     /// The last offset of a key, if the map has it.
     pub(super) fn get(&self, hash: KeyHash) -> Option<Offset> {
-        let [_, word] = *self.entries.get(self.place_of(hash))?;
+        let [_, word] = *self.entries.get(self.slot_of(hash))?;
         (word != 0).then(|| self.first_offset + (word & 0xffff_ffff) as i64 - 1)
     }
 
     /// Where the search for a key begins.
-    fn home_of(&self, hash: KeyHash) -> usize {
+    fn first_slot_of(&self, hash: KeyHash) -> usize {
         ((u128::from(hash.high) * self.entries.len() as u128) >> 64) as usize
     }
 
     /// Where the key is, or would be. There is always a free place.
-    fn place_of(&self, hash: KeyHash) -> usize {
-        let places = self.entries.len();
-        let mut place = self.home_of(hash);
+    fn slot_of(&self, hash: KeyHash) -> usize {
+        let slots = self.entries.len();
+        let mut slot = self.first_slot_of(hash);
         loop {
-            let [high, word] = self.entries[place];
+            let [high, word] = self.entries[slot];
             if word == 0 || (high == hash.high && (word ^ hash.low) >> 32 == 0) {
-                return place;
+                return slot;
             }
-            place = if place + 1 == places { 0 } else { place + 1 };
+            slot = if slot + 1 == slots { 0 } else { slot + 1 };
         }
     }
 

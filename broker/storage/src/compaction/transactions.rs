@@ -26,7 +26,7 @@ pub(super) struct Transactions {
 
 impl Transactions {
     /// What the `.txnindex` files say of the batches to come.
-    pub(super) fn announce(&mut self, aborted: impl IntoIterator<Item = AbortedTransaction>) {
+    pub(super) fn add_aborted(&mut self, aborted: impl IntoIterator<Item = AbortedTransaction>) {
         self.ahead.extend(aborted.into_iter().map(|aborted| ((aborted.first_offset, aborted.producer_id), aborted)));
     }
 
@@ -45,8 +45,8 @@ impl Transactions {
         if !header.attributes.is_transactional() {
             return false;
         }
-        if let Some((_, is_met)) = self.aborted.get_mut(&header.producer_id) {
-            *is_met = true;
+        if let Some((_, has_batch)) = self.aborted.get_mut(&header.producer_id) {
+            *has_batch = true;
             return true;
         }
         self.committed.insert(header.producer_id);

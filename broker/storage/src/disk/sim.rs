@@ -47,20 +47,20 @@ pub enum Fault {
 }
 
 /// Runs during a sync.
-type Meanwhile = Box<dyn FnOnce() + Send>;
+type SyncHook = Box<dyn FnOnce() + Send>;
 
 /// A disk in memory. Clones share it.
 #[derive(Clone)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
-    during_syncs: Arc<Mutex<VecDeque<Meanwhile>>>,
+    during_syncs: Arc<Mutex<VecDeque<SyncHook>>>,
 }
 
 #[derive(Clone)]
 struct State {
     nodes: Vec<Node>,
     /// Grows with each crash: older handles and locks are dead.
-    life: u64,
+    generation: u64,
     locks: BTreeMap<usize, u64>,
     /// Operations that change something, so far.
     operations: u64,
@@ -99,7 +99,7 @@ impl SimDisk {
         let root = Node::Dir { names: BTreeMap::new(), synced: BTreeMap::new() };
         let state = State {
             nodes: vec![root],
-            life: 0,
+            generation: 0,
             locks: BTreeMap::new(),
             operations: 0,
             faults: Vec::new(),
@@ -142,9 +142,9 @@ impl SimDisk {
         SimDisk { state: Arc::new(Mutex::new(self.state.lock().clone())), during_syncs: Arc::default() }
     }
 
-    /// Runs `meanwhile` during the next sync of a file's bytes; after a second call, also during the sync after that.
-    pub fn during_next_sync(&self, meanwhile: impl FnOnce() + Send + 'static) {
-        self.during_syncs.lock().push_back(Box::new(meanwhile));
+    /// Runs `hook` during the next sync of a file's bytes; after a second call, also during the sync after that.
+    pub fn during_next_sync(&self, hook: impl FnOnce() + Send + 'static) {
+        self.during_syncs.lock().push_back(Box::new(hook));
     }
 
     /// How many operations have changed something.
@@ -188,7 +188,7 @@ impl SimDisk {
     }
 
     /// No fault any more.
-    pub fn heal(&self) {
+    pub fn clear_faults(&self) {
         let mut state = self.state.lock();
         state.faults.clear();
         state.failing_read = None;
@@ -197,7 +197,7 @@ impl SimDisk {
     /// Stop the machine and start it again.
     pub fn crash(&self, crash: Crash) {
         let mut state = self.state.lock();
-        state.life += 1;
+        state.generation += 1;
         state.locks.clear();
         state.faults.clear();
         state.failing_read = None;
@@ -422,7 +422,7 @@ impl Disk for SimDisk {
             }
             Err(error) => return Err(error),
         };
-        Ok(Arc::new(SimFile { disk: self.clone(), index, life: state.life }))
+        Ok(Arc::new(SimFile { disk: self.clone(), index, generation: state.generation }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -514,12 +514,12 @@ impl Disk for SimDisk {
         let file = self.open(path, Open::Create)?;
         drop(file);
         let mut state = self.state.lock();
-        let (index, life) = (state.find(path)?, state.life);
-        if state.locks.get(&index) == Some(&life) {
+        let (index, generation) = (state.find(path)?, state.generation);
+        if state.locks.get(&index) == Some(&generation) {
             return Err(io::Error::from(io::ErrorKind::WouldBlock));
         }
-        state.locks.insert(index, life);
-        Ok(Box::new(SimLock { disk: self.clone(), index, life }))
+        state.locks.insert(index, generation);
+        Ok(Box::new(SimLock { disk: self.clone(), index, generation }))
     }
 
     fn space(&self, _path: &Path) -> io::Result<Space> {
@@ -531,7 +531,7 @@ impl Disk for SimDisk {
 struct SimLock {
     disk: SimDisk,
     index: usize,
-    life: u64,
+    generation: u64,
 }
 
 impl DiskLock for SimLock {}
@@ -539,7 +539,7 @@ impl DiskLock for SimLock {}
 impl Drop for SimLock {
     fn drop(&mut self) {
         let mut state = self.disk.state.lock();
-        if state.locks.get(&self.index) == Some(&self.life) {
+        if state.locks.get(&self.index) == Some(&self.generation) {
             state.locks.remove(&self.index);
         }
     }

@@ -140,13 +140,13 @@ impl Log {
         kind: Verification,
         now: Timestamp,
     ) -> Result<Option<VerificationGuard>, ProducerStateError> {
-        self.forget_source();
+        self.forget_source_producers();
         self.producers.begin_verification(writer, kind, self.log_end_offset, now)
     }
 
     /// After an unclean election, a leader's log may end below the stop offset of its mirror. It takes this cluster's producers all the same.
-    fn forget_source(&mut self) {
-        self.producers.reach(Offset::MAX);
+    fn forget_source_producers(&mut self) {
+        self.producers.advance_to(Offset::MAX);
     }
 
     /// Whether an append of these batches is expected to wait for a sync: of the topic id, or before a roll. It needs no disk.
@@ -201,8 +201,8 @@ impl Log {
             return Err(AppendError::Offline);
         }
 
-        self.forget_source();
-        validate::place(&mut records, &mut validated, self.log_end_offset, leader_epoch);
+        self.forget_source_producers();
+        validate::assign_offset_and_epoch(&mut records, &mut validated, self.log_end_offset, leader_epoch);
         let header = validated.header;
         let marker = BatchView::parse(&records).ok().and_then(|batch| end_txn_of(&batch));
 
@@ -274,7 +274,7 @@ impl Log {
         let max_timestamp = headers.iter().map(|header| header.max_timestamp).max().unwrap_or(NO_TIMESTAMP);
         self.roll_if_needed(records.len(), max_timestamp, last.last_offset(), now)?;
         if i32::try_from(last.last_offset().saturating_sub(self.log_end_offset)).is_err() {
-            self.jump_to(first.base_offset, now)?;
+            self.roll_after_gap(first.base_offset, now)?;
         }
 
         self.write(records, now)?;
@@ -291,12 +291,12 @@ impl Log {
 
     /// Begins a segment after a gap that is too wide for one (KAFKA-4451). Recovery accepts such a gap, so the records before it
     /// must be on stable storage: a power cut that took them would not be noticed.
-    fn jump_to(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), AppendError> {
-        let synced = self.sync_handle().sync().map_err(|error| self.broken(error))?;
+    fn roll_after_gap(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), AppendError> {
+        let synced = self.sync_handle().sync().map_err(|error| self.go_offline(error))?;
         self.on_synced(&synced, now);
         // Nor would the loss of the new segment be noticed, once another one follows it.
         let begun = self.begin_segment(base_offset, now).and_then(|()| self.sync_names());
-        begun.and_then(|()| self.write_snapshot()).map_err(|error| self.refused(error))
+        begun.and_then(|()| self.write_snapshot()).map_err(|error| self.append_error(error))
     }
 
     fn nothing_appended(&self) -> AppendInfo {
@@ -337,7 +337,7 @@ impl Log {
         match self.producers.check_data(header, origin) {
             Err(ProducerStateError::OutOfOrderSequence(_)) if !self.is_history_complete => {
                 self.complete_history().map_err(|error| match error {
-                    ReadError::Disk(error) => self.refused(error),
+                    ReadError::Disk(error) => self.append_error(error),
                     ReadError::Corrupt(error) | ReadError::Undecodable(error) => AppendError::Corrupt(error),
                     ReadError::OffsetOutOfRange(_) => AppendError::Offline,
                 })?;
@@ -350,12 +350,12 @@ impl Log {
     /// Syncs `partition.metadata` before the first records. If a power cut kept only those, a new topic of this name would get them.
     #[cold]
     fn sync_topic_id(&mut self) -> Result<(), AppendError> {
-        let (disk, dir) = (self.place.disk(), self.place.dir().to_path_buf());
+        let (disk, dir) = (self.location.disk(), self.location.dir().to_path_buf());
         let synced = sync_file(disk, &dir.join(PARTITION_METADATA));
         let synced = synced.and_then(|()| disk.sync_dir(&dir).map_err(DiskError::new("sync", &dir)));
-        synced.map_err(
-            |error| if error.is_out_of_descriptors() { self.refused(error) } else { self.broken(error).into() },
-        )?;
+        synced.map_err(|error| {
+            if error.is_out_of_descriptors() { self.append_error(error) } else { self.go_offline(error).into() }
+        })?;
         self.is_topic_id_unsynced = false;
         self.is_oldest_name_unsynced = false;
         Ok(())
@@ -372,7 +372,7 @@ impl Log {
         if !has_markers {
             active.append(records, self.config.index_interval_bytes, now).map_err(|error| {
                 // Without a descriptor nothing was written, and there is nothing to cut off.
-                if error.is_out_of_descriptors() { self.refused(error) } else { self.failed_append(error) }
+                if error.is_out_of_descriptors() { self.append_error(error) } else { self.undo_failed_append(error) }
             })?;
             for batch in batches(records).flatten() {
                 replay::apply(&mut self.producers, batch.header(), None);
@@ -382,16 +382,16 @@ impl Log {
 
         let aborted = self.aborted_in(records);
         let had_transaction_index = active.has_transaction_index();
-        let before = active.append_aborted_transactions(&aborted).map_err(|error| self.failed_append(error))?;
+        let before = active.append_aborted_transactions(&aborted).map_err(|error| self.undo_failed_append(error))?;
         if !had_transaction_index && active.has_transaction_index() {
             self.unsynced.add_name();
         }
         if let Err(error) = active.append(records, self.config.index_interval_bytes, now) {
             // An abort without its marker could hide committed records. The next start makes the index again.
             if before.is_some_and(|len| active.cut_transaction_index(len).is_err()) {
-                return Err(self.broken(error).into());
+                return Err(self.go_offline(error).into());
             }
-            return Err(self.failed_append(error));
+            return Err(self.undo_failed_append(error));
         }
 
         for batch in batches(records).flatten() {
@@ -414,7 +414,7 @@ impl Log {
     }
 
     /// Cut off what a failed write left. The log goes offline if that fails, or if the disk has another problem than being full.
-    fn failed_append(&mut self, error: DiskError) -> AppendError {
+    fn undo_failed_append(&mut self, error: DiskError) -> AppendError {
         let is_cut = self.active().cut_partial_append().is_ok();
         if error.is_full() && is_cut {
             return AppendError::DiskFull(error);
@@ -465,7 +465,7 @@ impl Log {
     ) -> Result<(), AppendError> {
         let rolls = self.should_roll(bytes, max_timestamp, last_offset, now);
         let done = rolls.and_then(|rolls| if rolls { self.roll_active(now) } else { self.write_missing_snapshot() });
-        done.map_err(|error| self.refused(error))
+        done.map_err(|error| self.append_error(error))
     }
 
     fn should_roll(
@@ -480,8 +480,8 @@ impl Log {
     }
 
     /// The error of an append that wrote nothing. A later append may succeed if room or descriptors were missing; any other error takes the log offline.
-    fn refused(&mut self, error: DiskError) -> AppendError {
-        if error.is_full() { AppendError::DiskFull(error) } else { self.broken(error).into() }
+    fn append_error(&mut self, error: DiskError) -> AppendError {
+        if error.is_full() { AppendError::DiskFull(error) } else { self.go_offline(error).into() }
     }
 
     /// How much earlier than `segment.ms` the active segment rolls, at most `segment.jitter.ms`: constant for a segment, different between partitions.

@@ -36,7 +36,7 @@ impl Log {
         // From the first compaction on, a start takes every hole for its work. So no power cut may leave another one.
         let may_tear = self.recovery_point < self.closed_unsynced.min(self.log_end_offset);
         Cleanable {
-            place: Arc::clone(&self.place),
+            location: Arc::clone(&self.location),
             segments: Arc::clone(&self.segments),
             config: Arc::clone(&self.config),
             first_dirty_offset: self.first_dirty_offset,
@@ -86,7 +86,7 @@ impl Log {
             _ = cleaned.segment.remove_cleaned();
             return Ok(Replacement::Outdated);
         };
-        self.uphold(check_swap(cleaned))?;
+        self.enforce(check_swap(cleaned))?;
 
         self.save_history_up_to(cleaned.replaced.last().map_or(0, |segment| segment.base_offset()));
         self.reader.publish(|view| view.keys_end = view.keys_end.max(cleaned.keys_end));
@@ -105,9 +105,9 @@ impl Log {
             if error.is_full() && Segment::remove_all_cleaned(new).is_ok() {
                 return Err(error.into());
             }
-            return Err(self.broken(error).into());
+            return Err(self.go_offline(error).into());
         }
-        let paths = self.exchange(new, old, reason).map_err(|error| self.broken(error))?;
+        let paths = self.exchange(new, old, reason).map_err(|error| self.go_offline(error))?;
         let (before, after) = (self.segments.iter().take(first), self.segments.iter().skip(first + old.len()));
         self.segments = before.chain(new).chain(after).map(Arc::clone).collect();
         for old in old {
@@ -120,7 +120,7 @@ impl Log {
         for base_offset in old.iter().skip(1).map(|old| old.base_offset()) {
             if Some(base_offset) != newest && self.snapshots.contains(&base_offset) {
                 match self.remove_snapshot(base_offset) {
-                    Err(error) if !error.is_full() => return Err(self.broken(error).into()),
+                    Err(error) if !error.is_full() => return Err(self.go_offline(error).into()),
                     // The next start removes what stays.
                     _ => {}
                 }
@@ -152,7 +152,7 @@ impl Log {
                     return Err(error);
                 }
                 // Make room by removing the old files. Only readers need them, and readers find the new segment.
-                ScheduledDeletion::at_once(std::mem::take(&mut paths), reason).execute(self.place.disk())?;
+                ScheduledDeletion::at_once(std::mem::take(&mut paths), reason).execute(self.location.disk())?;
                 new.advance_to(Stage::Live)?;
             }
             self.sync_dir()?;

@@ -122,7 +122,7 @@ impl Log {
             // This broker may have led an epoch without records. The leader's log does not have that epoch.
             if Arc::make_mut(&mut self.leader_epochs).truncate_from_end(self.log_end_offset) {
                 self.publish();
-                self.write_leader_epochs_when_there_is_room()?;
+                self.write_leader_epochs_unless_full()?;
             }
             return Ok(false);
         }
@@ -130,12 +130,12 @@ impl Log {
             self.truncate_fully_and_start_at(offset, now, reason)?;
             return Ok(true);
         }
-        self.check_room_for_cut()?;
-        self.cutting(|log| log.cut(offset, now, reason)).map(|()| true)
+        self.check_space_for_truncation()?;
+        self.run_truncation(|log| log.cut(offset, now, reason)).map(|()| true)
     }
 
     /// Runs a truncation. Readers can tell that it ran, and an error takes the log offline.
-    pub(super) fn cutting(
+    pub(super) fn run_truncation(
         &mut self,
         cut: impl FnOnce(&mut Self) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
@@ -149,9 +149,9 @@ impl Log {
 
     /// Writes the files for which a truncation needs room. A full disk then refuses the truncation while the log is intact; an
     /// error in the middle of it takes the log offline.
-    pub(super) fn check_room_for_cut(&mut self) -> Result<(), DiskError> {
+    pub(super) fn check_space_for_truncation(&mut self) -> Result<(), DiskError> {
         let written = self.active().write_indexes().and_then(|()| self.write_leader_epochs());
-        written.map_err(|error| self.broken_unless_full(error))
+        written.map_err(|error| self.go_offline_unless_full(error))
     }
 
     pub(super) fn cut(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), StorageError> {
@@ -191,14 +191,14 @@ impl Log {
     /// Remove a segment so that no power cut brings it back.
     pub(super) fn remove_segment(&self, segment: &Segment, reason: Reason) -> Result<(), DiskError> {
         let paths = segment.mark_deleted(reason)?;
-        ScheduledDeletion::at_once(paths, reason).execute(self.place.disk())?;
+        ScheduledDeletion::at_once(paths, reason).execute(self.location.disk())?;
         segment.close_file();
         self.sync_dir()
     }
 
     pub(super) fn sync_dir(&self) -> Result<(), DiskError> {
-        let dir = self.place.dir();
-        self.place.disk().sync_dir(&dir).map_err(DiskError::new("sync", &dir))
+        let dir = self.location.dir();
+        self.location.disk().sync_dir(&dir).map_err(DiskError::new("sync", &dir))
     }
 
     fn after_cut(&mut self) -> Result<(), StorageError> {
@@ -218,7 +218,7 @@ impl Log {
         if Arc::make_mut(&mut self.leader_epochs).truncate_from_end(end) {
             self.write_leader_epochs()?;
         }
-        self.uphold(self.check_truncated())?;
+        self.enforce(self.check_truncated())?;
         self.reload_producers()
     }
 
@@ -226,8 +226,8 @@ impl Log {
     pub(super) fn reload_producers(&mut self) -> Result<(), StorageError> {
         let (mut producers, mut taken_at) = (ProducerState::default(), 0);
         for &offset in self.snapshots.iter().rev() {
-            let path = self.place.path(offset, SNAPSHOT);
-            let bytes = match self.place.disk().read(&path) {
+            let path = self.location.path(offset, SNAPSHOT);
+            let bytes = match self.location.disk().read(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 read => read.map_err(DiskError::new("read", &path))?,
             };
@@ -240,7 +240,7 @@ impl Log {
 
         let (from, end) =
             (self.segments.first().map_or(0, |segment| segment.base_offset()).max(taken_at), self.log_end_offset);
-        producers.expect_stop(self.config.mirror.stop_offset(), taken_at);
+        producers.set_stop_offset(self.config.mirror.stop_offset(), taken_at);
         replay::replay(&self.segments, from, end, |header, marker| replay::apply(&mut producers, header, marker))?;
         // The replay takes every marker for unreplicated.
         producers.on_high_watermark(self.high_watermark.max(self.log_start_offset));
@@ -263,15 +263,15 @@ impl Log {
         reason: Reason,
     ) -> Result<(), StorageError> {
         self.check_online()?;
-        self.check_room_for_empty_file()?;
-        self.cutting(|log| log.restart_at(offset, None, now, reason))
+        self.check_space_for_empty_file()?;
+        self.run_truncation(|log| log.restart_at(offset, None, now, reason))
     }
 
     /// A log that starts anew needs only empty files, which most file systems create even when they are full.
-    pub(super) fn check_room_for_empty_file(&mut self) -> Result<(), DiskError> {
-        let (disk, path) = (self.place.disk(), self.place.path(self.log_end_offset, TEMPORARY));
+    pub(super) fn check_space_for_empty_file(&mut self) -> Result<(), DiskError> {
+        let (disk, path) = (self.location.disk(), self.location.path(self.log_end_offset, TEMPORARY));
         let created = disk.open(&path, Open::Create).and_then(|_| removal::remove_file(disk, &path, Reason::NoRecords));
-        created.map_err(DiskError::new("create", &path)).map_err(|error| self.broken_unless_full(error))
+        created.map_err(DiskError::new("create", &path)).map_err(|error| self.go_offline_unless_full(error))
     }
 
     /// `producers` is a synced file that becomes the snapshot at `offset`.
@@ -290,24 +290,24 @@ impl Log {
             self.remove_snapshot(snapshot)?;
         }
         // Without this file the log knows no epoch, also if there is no room for the new one.
-        ScheduledDeletion::at_once(vec![self.place.dir().join(LEADER_EPOCH_CHECKPOINT)], Reason::NoRecords)
-            .execute(self.place.disk())?;
+        ScheduledDeletion::at_once(vec![self.location.dir().join(LEADER_EPOCH_CHECKPOINT)], Reason::NoRecords)
+            .execute(self.location.disk())?;
 
         if let Some(producers) = producers {
             // The snapshot comes first: no crash leaves the new segment without it.
-            let path = self.place.path(offset, SNAPSHOT);
-            self.place.disk().rename(producers, &path).map_err(DiskError::new("rename", producers))?;
+            let path = self.location.path(offset, SNAPSHOT);
+            self.location.disk().rename(producers, &path).map_err(DiskError::new("rename", producers))?;
             self.sync_dir()?;
             self.snapshots.insert(offset);
         }
 
-        self.segments = Arc::from([Arc::new(Segment::create(&self.place, offset, now)?)]);
+        self.segments = Arc::from([Arc::new(Segment::create(&self.location, offset, now)?)]);
         (self.log_start_offset, self.lost_from) = (offset, None);
         self.log_end_offset = offset;
         self.recovery_point = self.recovery_point.min(offset);
 
         Arc::make_mut(&mut self.leader_epochs).clear();
-        self.write_leader_epochs_when_there_is_room()?;
+        self.write_leader_epochs_unless_full()?;
         self.sync_first_epoch()?;
         self.sync_dir()?;
         self.after_cut()
@@ -319,7 +319,7 @@ impl Log {
     /// # Errors
     /// Those of the disk.
     pub fn delete(&mut self, unique: Uuid, reason: Reason) -> Result<ScheduledDeletion, StorageError> {
-        let from = self.place.dir();
+        let from = self.location.dir();
         match self.rename_for_deletion(unique, reason) {
             // A longer name may need disk space, but a removal does not. Readers keep their open files.
             Err(error) if error.operation == "rename" && error.is_full() => {
@@ -335,21 +335,21 @@ impl Log {
     /// # Errors
     /// Those of the disk.
     pub fn rename_for_deletion(&mut self, unique: Uuid, reason: Reason) -> Result<ScheduledDeletion, DiskError> {
-        let from = self.place.dir();
+        let from = self.location.dir();
         let to = from.with_file_name(unique_dir_name(&self.topic_partition, unique, "delete"));
-        let renamed = self.place.rename_dir(&to);
+        let renamed = self.location.rename_dir(&to);
         self.is_offline = true;
         self.segments.iter().for_each(|segment| segment.close_file());
         renamed?;
         if let Some(parent) = from.parent() {
-            self.place.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))?;
+            self.location.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))?;
         }
         Ok(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths: vec![to], reason })
     }
 
     /// The topic's id goes last: what a crash leaves must not be taken for the log of a new topic of that name.
     fn remove_directory(&self, dir: &Path, reason: Reason) -> io::Result<()> {
-        let disk = self.place.disk();
+        let disk = self.location.disk();
         for entry in disk.read_dir(dir)?.iter().filter(|entry| entry.name != PARTITION_METADATA) {
             removal::remove_file(disk, &dir.join(&entry.name), reason)?;
         }

@@ -20,13 +20,13 @@ use crate::error::{DiskError, StorageError};
 use crate::log_config::LogConfig;
 use crate::removal::Reason;
 use crate::retention::{self, SegmentSummary};
-use crate::segment::{Place, Segment};
+use crate::segment::{LogLocation, Segment};
 use crate::sync::sync_file;
 
 /// A retention that has segments left to remove. Call [`Expiry::sync`] without the append lock, then [`Log::remove_expired`].
 #[derive(Debug)]
 pub struct Expiry {
-    place: Arc<Place>,
+    location: Arc<LogLocation>,
     /// The segments below this offset go.
     end: Offset,
     /// The log's oldest segment and its truncation count before the sync. If either changes, the sync proves nothing.
@@ -53,7 +53,7 @@ pub enum ExpiryStep {
 impl Expiry {
     /// Syncs what must be durable before the next segment goes.
     pub fn sync(mut self) -> SyncedExpiry {
-        let (disk, dir) = (self.place.disk(), self.place.dir().to_path_buf());
+        let (disk, dir) = (self.location.disk(), self.location.dir().to_path_buf());
         let files = self.unsynced.drain(..).try_for_each(|path| sync_file(disk, &path));
         let result = files.and_then(|()| disk.sync_dir(&dir).map_err(DiskError::new("sync", &dir)));
         SyncedExpiry(self, result)
@@ -98,20 +98,20 @@ impl Log {
             match self.roll_expired(now) {
                 // The closed segments make room for the next attempt.
                 Err(error) if error.is_full() && count > 1 && !self.is_offline => count -= 1,
-                rolled => rolled.map_err(|error| self.broken_unless_full(error))?,
+                rolled => rolled.map_err(|error| self.go_offline_unless_full(error))?,
             }
         }
         let Some([.., last_expired, first_kept]) = self.segments.get(..=count) else { return Ok(None) };
         let (last_base, end) = (last_expired.base_offset(), first_kept.base_offset());
 
         self.save_history_up_to(last_base);
-        self.uphold(self.check_retention(end, high_watermark))?;
+        self.enforce(self.check_retention(end, high_watermark))?;
         self.increment_log_start_offset(end, reason)?;
         self.check_online()?;
-        self.plan_sync_of_epochs().map_err(|error| self.broken(error))?;
+        self.plan_sync_of_epochs().map_err(|error| self.go_offline(error))?;
 
         Ok(Some(Expiry {
-            place: Arc::clone(&self.place),
+            location: Arc::clone(&self.location),
             end,
             oldest: Arc::clone(&self.segments[0]),
             truncations: self.truncations,
@@ -138,10 +138,10 @@ impl Log {
             Err(error) if error.is_out_of_descriptors() && !expiry.deletion.paths.is_empty() => {
                 return Ok(ExpiryStep::Done(expiry.deletion));
             }
-            Err(error) if error.is_out_of_descriptors() || !Arc::ptr_eq(&expiry.place, &self.place) => {
+            Err(error) if error.is_out_of_descriptors() || !Arc::ptr_eq(&expiry.location, &self.location) => {
                 return Err(error.into());
             }
-            Err(error) => return Err(self.broken(error).into()),
+            Err(error) => return Err(self.go_offline(error).into()),
         }
         if expiry.truncations != self.truncations || !Arc::ptr_eq(&expiry.oldest, &self.segments[0]) {
             return Ok(ExpiryStep::Done(expiry.deletion));
@@ -152,7 +152,7 @@ impl Log {
             Err(error) if error.is_full() && !expiry.deletion.paths.is_empty() => {
                 return Ok(ExpiryStep::Done(expiry.deletion));
             }
-            Err(error) => return Err(self.broken_unless_full(error).into()),
+            Err(error) => return Err(self.go_offline_unless_full(error).into()),
         }
         self.unsynced.forget_segment(&expiry.oldest);
         self.unsynced.add_name();
@@ -164,7 +164,7 @@ impl Log {
             return Ok(ExpiryStep::Next(expiry));
         }
         while let Some(&offset) = self.snapshots.first().filter(|offset| **offset < expiry.oldest.base_offset()) {
-            self.remove_snapshot(offset).map_err(|error| self.broken_unless_full(error))?;
+            self.remove_snapshot(offset).map_err(|error| self.go_offline_unless_full(error))?;
         }
         Ok(ExpiryStep::Done(expiry.deletion))
     }

@@ -27,7 +27,7 @@ use crate::error::{DiskError, ReadError};
 use crate::partition_dir::unique_dir_name;
 use crate::removal::{self, Reason};
 use crate::scan::BatchScan;
-use crate::segment::{LOG, Place, SNAPSHOT, Segment};
+use crate::segment::{LOG, LogLocation, SNAPSHOT, Segment};
 use crate::transaction_index;
 
 /// Lies in a copy until it has taken the log's place: a directory that has it holds nothing that is not elsewhere.
@@ -78,7 +78,7 @@ impl Movable {
 /// A copy as others than its copier see it.
 #[derive(Debug)]
 pub struct FutureReplica {
-    place: Arc<Place>,
+    location: Arc<LogLocation>,
     size_in_bytes: AtomicU64,
     log_end_offset: AtomicI64,
 }
@@ -99,10 +99,10 @@ impl FutureReplica {
     /// # Errors
     /// Those of the disk.
     pub fn discard(&self) -> Result<ScheduledDeletion, DiskError> {
-        let dir = self.place.dir();
+        let dir = self.location.dir();
         let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let deleted = dir.with_file_name(format!("{}-delete", name.strip_suffix("-future").unwrap_or(name)));
-        match self.place.rename_dir(&deleted) {
+        match self.location.rename_dir(&deleted) {
             Ok(()) => {}
             // The new name may need room, a removal does not.
             Err(error) if error.is_full() => {
@@ -111,7 +111,7 @@ impl FutureReplica {
             Err(error) => return Err(error),
         }
         if let Some(parent) = dir.parent() {
-            self.place.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))?;
+            self.location.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))?;
         }
         Ok(ScheduledDeletion::at_once(vec![deleted], Reason::SpareCopy))
     }
@@ -130,7 +130,7 @@ struct CopiedSegment {
 /// The copy of a log in another log dir.
 #[derive(Debug)]
 pub struct FutureLog {
-    pub(crate) place: Arc<Place>,
+    pub(crate) location: Arc<LogLocation>,
     pub(crate) unique: Uuid,
     segments: BTreeMap<Offset, CopiedSegment>,
     truncations: Option<u64>,
@@ -147,11 +147,11 @@ impl FutureLog {
         unique: Uuid,
     ) -> Result<FutureLog, DiskError> {
         let dir = log_dir.join(unique_dir_name(topic_partition, unique, "future"));
-        let place = Arc::new(Place::new(disk, &dir));
-        let disk = place.disk();
+        let location = Arc::new(LogLocation::new(disk, &dir));
+        let disk = location.disk();
         disk.create_dir_all(&dir).map_err(DiskError::new("create", &dir))?;
         for entry in disk.read_dir(&dir).map_err(DiskError::new("list", &dir))? {
-            remove(&place, &dir.join(entry.name))?;
+            remove(&location, &dir.join(entry.name))?;
         }
 
         let note = dir.join(UNFINISHED_MOVE);
@@ -164,8 +164,8 @@ impl FutureLog {
         disk.sync_dir(log_dir).map_err(DiskError::new("sync", log_dir))?;
 
         let (size_in_bytes, log_end_offset) = (AtomicU64::new(0), AtomicI64::new(0));
-        let replica = Arc::new(FutureReplica { place: Arc::clone(&place), size_in_bytes, log_end_offset });
-        Ok(FutureLog { place, unique, segments: BTreeMap::new(), truncations: None, replica })
+        let replica = Arc::new(FutureReplica { location: Arc::clone(&location), size_in_bytes, log_end_offset });
+        Ok(FutureLog { location, unique, segments: BTreeMap::new(), truncations: None, replica })
     }
 
     /// How others see it.
@@ -218,17 +218,17 @@ impl FutureLog {
 
     fn begin_segment(&self, source: &Arc<Segment>, now: Timestamp) -> Result<CopiedSegment, MoveError> {
         let base_offset = source.base_offset();
-        let copy = Arc::new(Segment::create(&self.place, base_offset, now).map_err(MoveError::Target)?);
+        let copy = Arc::new(Segment::create(&self.location, base_offset, now).map_err(MoveError::Target)?);
         let path = source.path(SNAPSHOT);
-        let snapshot = match self.place.disk().read(&path) {
+        let snapshot = match self.location.disk().read(&path) {
             Ok(bytes) => Some(bytes),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(MoveError::Source(DiskError::new("read", &path)(error).into())),
         };
         if let Some(bytes) = &snapshot {
-            let path = self.place.path(base_offset, SNAPSHOT);
+            let path = self.location.path(base_offset, SNAPSHOT);
             let write = || {
-                let file = self.place.disk().open(&path, Open::Create)?;
+                let file = self.location.disk().open(&path, Open::Create)?;
                 file.write_all_at(bytes, 0)?;
                 file.sync_data()
             };
@@ -243,8 +243,8 @@ impl FutureLog {
         for (base_offset, copied) in outdated.collect::<Vec<_>>() {
             self.replica.size_in_bytes.fetch_sub(copied.copy.size(), Ordering::Relaxed);
             ScheduledDeletion::at_once(copied.copy.mark_deleted(Reason::SpareCopy)?, Reason::SpareCopy)
-                .execute(self.place.disk())?;
-            remove(&self.place, &self.place.path(base_offset, SNAPSHOT))?;
+                .execute(self.location.disk())?;
+            remove(&self.location, &self.location.path(base_offset, SNAPSHOT))?;
         }
         Ok(())
     }
@@ -255,8 +255,8 @@ impl FutureLog {
             active.copy_transaction_index()?;
             active.copy.sync(false).map_err(MoveError::Target)?;
         }
-        let dir = self.place.dir();
-        self.place.disk().sync_dir(&dir).map_err(DiskError::new("sync", &dir)).map_err(MoveError::Target)
+        let dir = self.location.dir();
+        self.location.disk().sync_dir(&dir).map_err(DiskError::new("sync", &dir)).map_err(MoveError::Target)
     }
 
     /// Its segments and the offsets of its snapshots.
@@ -335,6 +335,6 @@ impl CopiedSegment {
     }
 }
 
-pub(super) fn remove(place: &Place, path: &Path) -> Result<(), DiskError> {
-    removal::remove_file(place.disk(), path, Reason::SpareCopy).map_err(DiskError::new("remove", path))
+pub(super) fn remove(location: &LogLocation, path: &Path) -> Result<(), DiskError> {
+    removal::remove_file(location.disk(), path, Reason::SpareCopy).map_err(DiskError::new("remove", path))
 }

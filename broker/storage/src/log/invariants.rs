@@ -9,7 +9,7 @@ use crate::error::StorageError;
 
 impl Log {
     /// Takes the log offline if a check has failed.
-    pub(super) fn uphold(&mut self, checked: Result<(), BrokenInvariant>) -> Result<(), StorageError> {
+    pub(super) fn enforce(&mut self, checked: Result<(), BrokenInvariant>) -> Result<(), StorageError> {
         let Err(broken) = checked else { return Ok(()) };
         self.is_offline = true;
         Err(self.broken_invariant.get_or_insert(broken).clone().into())

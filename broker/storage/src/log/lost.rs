@@ -27,7 +27,7 @@ impl Log {
         self.publish();
         self.check_online()?;
         if epochs_changed {
-            self.write_leader_epochs_when_there_is_room()?;
+            self.write_leader_epochs_unless_full()?;
         }
         Ok(())
     }
@@ -43,8 +43,8 @@ impl Log {
         self.reader.publish(|view| {
             view.vanished = Some(view.vanished.iter().flat_map(|it| it.iter().copied()).chain([base_offset]).collect());
         });
-        let path = self.place.path(base_offset, INDEX);
-        self.place.disk().open(&path, Open::Create).map_err(DiskError::new("create", &path))?;
+        let path = self.location.path(base_offset, INDEX);
+        self.location.disk().open(&path, Open::Create).map_err(DiskError::new("create", &path))?;
         Ok(self.sync_dir()?)
     }
 
@@ -67,8 +67,8 @@ impl Log {
         let (forgotten, kept): (Vec<Offset>, Vec<Offset>) = vanished.iter().partition(|base| is_forgotten(**base));
         // A log that starts anew may have a segment with that name.
         for base_offset in forgotten.into_iter().filter(|base| *base != self.active().base_offset()) {
-            for path in [INDEX, TIME_INDEX, TRANSACTION_INDEX].map(|suffix| self.place.path(base_offset, suffix)) {
-                removal::remove_file(self.place.disk(), &path, Reason::NoRecords)
+            for path in [INDEX, TIME_INDEX, TRANSACTION_INDEX].map(|suffix| self.location.path(base_offset, suffix)) {
+                removal::remove_file(self.location.disk(), &path, Reason::NoRecords)
                     .map_err(DiskError::new("remove", &path))?;
             }
         }

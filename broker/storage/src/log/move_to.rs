@@ -19,7 +19,7 @@ use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT};
 use crate::error::DiskError;
 use crate::partition_dir::unique_dir_name;
 use crate::removal::Reason;
-use crate::segment::Place;
+use crate::segment::LogLocation;
 use crate::sync::UnsyncedFiles;
 
 /// What became of a move.
@@ -70,20 +70,20 @@ impl Log {
         }
 
         future.catch_up(&log, now, &mut |_| true)?;
-        self.copy_leader_epochs(&future.place).map_err(MoveError::Target)?;
+        self.copy_leader_epochs(&future.location).map_err(MoveError::Target)?;
         future.complete()?;
 
         let deleted = self.exchange_directories(future)?;
         let (segments, snapshots) = future.parts();
         self.segments = segments;
         self.snapshots = snapshots.collect();
-        self.place = Arc::clone(&future.place);
+        self.location = Arc::clone(&future.location);
         self.is_marked_synced = false;
 
         // Everything was synced there. A sync or a cleaning that is under way is about the old files.
         self.unsynced = UnsyncedFiles::default();
         // If the note cannot be removed, it matters only while another copy of this log exists.
-        _ = self.place.disk().remove_file(&self.place.dir().join(UNFINISHED_MOVE));
+        _ = self.location.disk().remove_file(&self.location.dir().join(UNFINISHED_MOVE));
         self.unsynced.add_name();
         self.recovery_point = self.log_end_offset;
         self.leader_epochs_unwritten = false;
@@ -93,35 +93,35 @@ impl Log {
         Ok(Moved::Done(deleted))
     }
 
-    fn copy_leader_epochs(&self, place: &Place) -> Result<(), DiskError> {
-        let path = place.dir().join(LEADER_EPOCH_CHECKPOINT);
+    fn copy_leader_epochs(&self, location: &LogLocation) -> Result<(), DiskError> {
+        let path = location.dir().join(LEADER_EPOCH_CHECKPOINT);
         let bytes = checkpoint::encode_epochs(&self.leader_epochs);
-        place.disk().replace(&path, &bytes).map_err(DiskError::new("write", &path))
+        location.disk().replace(&path, &bytes).map_err(DiskError::new("write", &path))
     }
 
     fn exchange_directories(&mut self, future: &FutureLog) -> Result<ScheduledDeletion, MoveError> {
-        let (old, copy) = (self.place.dir(), future.place.dir());
+        let (old, copy) = (self.location.dir(), future.location.dir());
         // A power cut may have brought back the note of an earlier move. It would mark this log as an unfinished copy.
-        remove(&self.place, &old.join(UNFINISHED_MOVE))
+        remove(&self.location, &old.join(UNFINISHED_MOVE))
             .and_then(|()| self.sync_dir())
-            .map_err(|error| MoveError::Source(self.broken_unless_full(error).into()))?;
+            .map_err(|error| MoveError::Source(self.go_offline_unless_full(error).into()))?;
 
         let deleted = old.with_file_name(unique_dir_name(&self.topic_partition, future.unique, "delete"));
         let new = copy.with_file_name(self.topic_partition.to_string());
-        if let Err(error) = rename(&self.place, &deleted) {
+        if let Err(error) = rename(&self.location, &deleted) {
             // A full disk has changed nothing. After another error, the next start finds the old name or the new one.
-            self.is_offline = !error.is_full() || self.place.dir() != old;
+            self.is_offline = !error.is_full() || self.location.dir() != old;
             return Err(MoveError::Source(error.into()));
         }
 
-        if let Err(error) = rename(&future.place, &new) {
-            if *future.place.dir() == *new {
+        if let Err(error) = rename(&future.location, &new) {
+            if *future.location.dir() == *new {
                 // If a power cut undoes this rename, the note in the directory still marks it as a copy.
-                _ = rename(&future.place, &copy);
+                _ = rename(&future.location, &copy);
             }
-            return Err(match rename(&self.place, &old) {
+            return Err(match rename(&self.location, &old) {
                 Ok(()) => MoveError::Target(error),
-                Err(error) => MoveError::Source(self.broken(error).into()),
+                Err(error) => MoveError::Source(self.go_offline(error).into()),
             });
         }
 
@@ -134,8 +134,8 @@ impl Log {
 }
 
 /// Give a partition's directory another name for good.
-pub(super) fn rename(place: &Place, to: &Path) -> Result<(), DiskError> {
-    place.rename_dir(to)?;
+pub(super) fn rename(location: &LogLocation, to: &Path) -> Result<(), DiskError> {
+    location.rename_dir(to)?;
     let parent = to.parent().unwrap_or(Path::new("."));
-    place.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))
+    location.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))
 }

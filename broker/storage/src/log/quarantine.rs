@@ -15,7 +15,7 @@ use milena_protocol::types::{Offset, Timestamp};
 
 use super::Log;
 use crate::error::{DiskError, StorageError};
-use crate::quarantine::{self, Shelf};
+use crate::quarantine::{self, Quarantine};
 use crate::removal::Reason;
 use crate::segment::{LOG, PREFIX, SNAPSHOT, Segment};
 
@@ -31,34 +31,39 @@ impl Log {
     ///
     /// # Errors
     /// Those of the disk. If it has room for neither part of the segment that holds `offset`, the log stays as it is.
-    pub fn truncate_keeping(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<bool, StorageError> {
+    pub fn truncate_and_quarantine(
+        &mut self,
+        offset: Offset,
+        now: Timestamp,
+        reason: Reason,
+    ) -> Result<bool, StorageError> {
         if offset >= self.log_end_offset {
             return self.truncate_to(offset, now, reason);
         }
         self.check_online()?;
-        let (dir, partition) = (self.place.dir(), self.topic_partition.clone());
-        let shelf = Shelf { dir: &dir, partition: &partition, now };
+        let (dir, partition) = (self.location.dir(), self.topic_partition.clone());
+        let quarantine = Quarantine { dir: &dir, partition: &partition, now };
         let kept = self.segments.partition_point(|segment| segment.base_offset() <= offset);
         let mut copied = None;
         if let Some(holding) = self.segments[..kept].last().map(Arc::clone) {
-            self.check_room_for_cut()?;
+            self.check_space_for_truncation()?;
             if let Some(found) = holding.find(offset, holding.size())? {
-                copied = Some(self.copy_part(&shelf, &holding, found.position)?);
+                copied = Some(self.copy_part(&quarantine, &holding, found.position)?);
             }
         } else {
-            self.check_room_for_empty_file()?;
+            self.check_space_for_empty_file()?;
         }
 
-        self.cutting(|log| {
+        self.run_truncation(|log| {
             for segment in log.segments[kept..].iter().rev().filter(|segment| segment.size() > 0) {
-                shelf.take(segment)?;
+                quarantine.move_segment(segment)?;
                 log.sync_dir()?;
             }
             match copied {
                 _ if kept == 0 => log.restart_at(offset, None, now, reason),
                 None | Some(Copied::Tail) => log.cut(offset, now, reason),
                 Some(Copied::Prefix { bytes }) => {
-                    log.cut_with(offset, reason, |whole| replace_by_prefix(&shelf, &whole, offset, bytes))
+                    log.cut_with(offset, reason, |whole| replace_by_prefix(&quarantine, &whole, offset, bytes))
                 }
             }
         })?;
@@ -71,10 +76,15 @@ impl Log {
     ///
     /// # Errors
     /// Those of the disk. Without room for a part of the segment that holds `offset`, the log stays as it is.
-    pub fn start_keeping(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), StorageError> {
+    pub fn raise_start_and_quarantine(
+        &mut self,
+        offset: Offset,
+        now: Timestamp,
+        reason: Reason,
+    ) -> Result<(), StorageError> {
         self.check_online()?;
-        let (dir, partition) = (self.place.dir(), self.topic_partition.clone());
-        let shelf = Shelf { dir: &dir, partition: &partition, now };
+        let (dir, partition) = (self.location.dir(), self.topic_partition.clone());
+        let quarantine = Quarantine { dir: &dir, partition: &partition, now };
         let below = self.segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1);
         let holding = Arc::clone(&self.segments[below]);
 
@@ -85,17 +95,17 @@ impl Log {
         let first = holding.find(self.log_start_offset, holding.size())?;
         let start = first.map_or(holding.size(), |it| it.position);
         if start < end {
-            shelf
+            quarantine
                 .copy(&holding, std::slice::from_ref(&(start..end)))
-                .map_err(|error| self.broken_unless_full(error))?;
+                .map_err(|error| self.go_offline_unless_full(error))?;
         }
         self.save_history_up_to(holding.base_offset());
-        self.cutting(|log| {
-            log.unsynced.sync_path(log.place.disk(), &log.place.path(holding.base_offset(), SNAPSHOT))?;
+        self.run_truncation(|log| {
+            log.unsynced.sync_path(log.location.disk(), &log.location.path(holding.base_offset(), SNAPSHOT))?;
             log.sync_names()?;
             for segment in &log.segments[..below] {
                 if segment.size() > 0 {
-                    shelf.take(segment)?;
+                    quarantine.move_segment(segment)?;
                 }
                 log.unsynced.forget_segment(segment);
                 log.remove_segment(segment, reason)?;
@@ -107,21 +117,28 @@ impl Log {
     }
 
     /// Copies the bytes from `position` on or, without room for them, the bytes before it.
-    fn copy_part(&mut self, shelf: &Shelf<'_>, segment: &Segment, position: u64) -> Result<Copied, DiskError> {
-        match shelf.copy(segment, std::slice::from_ref(&(position..segment.size()))) {
+    fn copy_part(
+        &mut self,
+        quarantine: &Quarantine<'_>,
+        segment: &Segment,
+        position: u64,
+    ) -> Result<Copied, DiskError> {
+        match quarantine.copy(segment, std::slice::from_ref(&(position..segment.size()))) {
             Ok(()) => return Ok(Copied::Tail),
-            Err(error) if error.is_full() && shelf.can_rename(segment) => {}
-            Err(error) => return Err(self.broken_unless_full(error)),
+            Err(error) if error.is_full() && quarantine.can_rename(segment) => {}
+            Err(error) => return Err(self.go_offline_unless_full(error)),
         }
 
         // The rename frees nothing, so the truncation needs its room beside the copy.
-        let copied = quarantine::copy_prefix(segment, position).and_then(|()| self.check_room_for_cut());
+        let copied = quarantine::copy_prefix(segment, position).and_then(|()| self.check_space_for_truncation());
         if let Err(error) = copied {
             // A start would put a forgotten copy in the place of a segment that retention has removed.
-            quarantine::remove_prefix(segment).and_then(|()| self.sync_dir()).map_err(|error| self.broken(error))?;
-            return Err(self.broken_unless_full(error));
+            quarantine::remove_prefix(segment)
+                .and_then(|()| self.sync_dir())
+                .map_err(|error| self.go_offline(error))?;
+            return Err(self.go_offline_unless_full(error));
         }
-        self.sync_dir().map_err(|error| self.broken(error))?;
+        self.sync_dir().map_err(|error| self.go_offline(error))?;
         Ok(Copied::Prefix { bytes: position })
     }
 }
@@ -129,18 +146,18 @@ impl Log {
 /// Sets the whole segment aside, and returns the segment that its copied prefix becomes. After a crash between the two renames,
 /// the next start does the second one.
 fn replace_by_prefix(
-    shelf: &Shelf<'_>,
+    quarantine: &Quarantine<'_>,
     whole: &Segment,
     offset: Offset,
     bytes: u64,
 ) -> Result<Arc<Segment>, StorageError> {
-    let prefix = whole.prefix(offset, bytes, shelf.now)?;
+    let prefix = whole.prefix(offset, bytes, quarantine.now)?;
     whole.sync(false)?;
-    shelf.take(whole)?;
+    quarantine.move_segment(whole)?;
     whole.close_file();
 
     let (disk, copy) = (whole.disk(), whole.path(PREFIX));
     disk.rename(&copy, &whole.path(LOG)).map_err(DiskError::new("rename", &copy))?;
-    disk.sync_dir(shelf.dir).map_err(DiskError::new("sync", shelf.dir))?;
+    disk.sync_dir(quarantine.dir).map_err(DiskError::new("sync", quarantine.dir))?;
     Ok(Arc::new(prefix))
 }

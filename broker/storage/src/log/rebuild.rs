@@ -27,7 +27,7 @@ use crate::removal::{self, Reason};
 use crate::repair::CorruptLog;
 use crate::scan::headers;
 use crate::scrub::ScrubError;
-use crate::segment::Place;
+use crate::segment::LogLocation;
 use crate::view::LogReader;
 
 /// The copy. Dropping it removes its directory, unless the exchange has begun.
@@ -35,17 +35,17 @@ use crate::view::LogReader;
 pub struct Rebuild {
     log: Log,
     unique: Uuid,
-    spare: Spare,
+    cleanup: RemoveOnDrop,
 }
 
 /// Removes a directory that has nothing of its own.
 #[derive(Debug)]
-struct Spare(Option<Arc<Place>>);
+struct RemoveOnDrop(Option<Arc<LogLocation>>);
 
-impl Drop for Spare {
+impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
         // The next startup removes what stays.
-        _ = self.0.take().map(|place| removal::remove(place.disk(), &place.dir(), Reason::SpareCopy));
+        _ = self.0.take().map(|location| removal::remove(location.disk(), &location.dir(), Reason::SpareCopy));
     }
 }
 
@@ -55,13 +55,13 @@ impl Rebuild {
     /// # Errors
     /// Those of the disk.
     pub fn begin(open: OpenLog, unique: Uuid, start: Offset, producers: &[u8]) -> Result<Self, StorageError> {
-        let (open, spare) = create_dir(open, unique)?;
+        let (open, cleanup) = create_dir(open, unique)?;
         let now = open.now;
         let (mut log, _) = Log::open(open)?;
         if start > 0 {
             log.restart_with_producers(start, producers, now, Reason::SpareCopy)?;
         }
-        Ok(Self { log, unique, spare })
+        Ok(Self { log, unique, cleanup })
     }
 
     /// Makes a copy of the sound batches of a corrupt log, as [`crate::repair`] does. Also returns the offsets that it lacks.
@@ -76,7 +76,7 @@ impl Rebuild {
         pace: &mut Pace<'_>,
     ) -> Result<(Self, Vec<std::ops::Range<Offset>>), ScrubError> {
         let unfit = |error: StorageError| ScrubError::Unfit(error.to_string());
-        let (open, spare) = create_dir(OpenLog { log_start_offset: old.deleted_end(), ..open }, unique)?;
+        let (open, cleanup) = create_dir(OpenLog { log_start_offset: old.deleted_end(), ..open }, unique)?;
         old.copy_files(&open.dir, pace)?;
 
         let log =
@@ -84,7 +84,7 @@ impl Rebuild {
         let repair = log.inspect().map_err(unfit)?;
         repair.apply()?;
         let (log, _) = Log::open(open).map_err(unfit)?;
-        Ok((Self { log, unique, spare }, repair.losses().map(|loss| loss.offsets.clone()).collect()))
+        Ok((Self { log, unique, cleanup }, repair.losses().map(|loss| loss.offsets.clone()).collect()))
     }
 
     /// Its directory.
@@ -128,19 +128,19 @@ impl Rebuild {
     /// # Errors
     /// Those of the disk.
     pub fn replace_closed(mut self, reason: &str) -> Result<PathBuf, DiskError> {
-        let dir = self.log.place.dir().with_file_name(self.log.topic_partition.to_string());
-        self.exchange(&Place::new(self.log.place.bounded.clone(), &dir), reason)
+        let dir = self.log.location.dir().with_file_name(self.log.topic_partition.to_string());
+        self.exchange(&LogLocation::new(self.log.location.bounded.clone(), &dir), reason)
     }
 
-    fn exchange(&mut self, old: &Place, reason: &str) -> Result<PathBuf, DiskError> {
-        let (home, copy) = (old.dir(), &self.log.place);
+    fn exchange(&mut self, old: &LogLocation, reason: &str) -> Result<PathBuf, DiskError> {
+        let (home, copy) = (old.dir(), &self.log.location);
         let stray = home.with_file_name(unique_dir_name(&self.log.topic_partition, self.unique, "stray"));
         quarantine::note_reason(old.disk(), &home, reason)?;
 
         // From here on, a startup may make the copy the log.
-        let spare = self.spare.0.take();
+        let cleanup = self.cleanup.0.take();
         if let Err(error) = rename(old, &stray) {
-            self.spare.0 = spare.filter(|_| error.is_full() && old.dir() == home);
+            self.cleanup.0 = cleanup.filter(|_| error.is_full() && old.dir() == home);
             return Err(error);
         }
         rename(copy, &home)?;
@@ -168,7 +168,7 @@ impl Log {
     pub fn replace_by(&mut self, mut copy: Rebuild, reason: &str) -> Result<PathBuf, StorageError> {
         self.check_online()?;
         self.reader.note_cut();
-        let exchanged = copy.exchange(&self.place, reason);
+        let exchanged = copy.exchange(&self.location, reason);
         if exchanged.is_ok() {
             let (mut new, reader) = (copy.log, Arc::clone(&self.reader));
             let view = new.reader.view();
@@ -179,7 +179,7 @@ impl Log {
             std::mem::replace(self, new).segments.iter().for_each(|segment| segment.close_file());
             self.publish();
         } else {
-            self.is_offline |= copy.spare.0.is_none();
+            self.is_offline |= copy.cleanup.0.is_none();
         }
         self.reader.note_cut();
         Ok(exchanged?)
@@ -187,15 +187,15 @@ impl Log {
 }
 
 /// Creates the directory of the copy, and returns how to open it. Its note has the name of the log, which a long name would cut.
-fn create_dir(open: OpenLog, unique: Uuid) -> Result<(OpenLog, Spare), DiskError> {
+fn create_dir(open: OpenLog, unique: Uuid) -> Result<(OpenLog, RemoveOnDrop), DiskError> {
     let (disk, name) = (&open.disk, &open.topic_partition);
     let dir = open.dir.with_file_name(unique_dir_name(name, unique, "future"));
     let bounded = BoundedDisk { disk: Arc::clone(disk), descriptors: Arc::clone(&open.descriptors) };
-    let spare = Spare(Some(Arc::new(Place::new(bounded, &dir))));
+    let cleanup = RemoveOnDrop(Some(Arc::new(LogLocation::new(bounded, &dir))));
 
     disk.create_dir_all(&dir)
         .and_then(|()| disk.replace(&dir.join(UNFINISHED_MOVE), name.to_string().as_bytes()))
         .and_then(|()| disk.sync_dir(dir.parent().unwrap_or(Path::new("."))))
         .map_err(DiskError::new("create", &dir))?;
-    Ok((OpenLog { dir, recovery_point: 0, first_dirty_offset: Some(0), ..open }, spare))
+    Ok((OpenLog { dir, recovery_point: 0, first_dirty_offset: Some(0), ..open }, cleanup))
 }

@@ -25,7 +25,7 @@ impl Log {
         // A roll would take a missing file for a failure of the disk. An empty one is only damaged.
         if self.active().log_file().is_err_and(|error| error.source.kind() == io::ErrorKind::NotFound) {
             let path = self.active().path(LOG);
-            self.place.disk().open(&path, Open::Create).map_err(DiskError::new("create", &path))?;
+            self.location.disk().open(&path, Open::Create).map_err(DiskError::new("create", &path))?;
         }
         self.roll(now)
     }
@@ -56,7 +56,7 @@ impl Log {
         self.reader.note_cut();
         // After a failure these may be the only files of their records, so the mending must not be able to abandon them.
         let new = std::mem::take(&mut repair.new);
-        let replacement = self.swap_in(&new, first, repair.old(), Reason::Healed);
+        let replacement = self.swap_in(&new, first, repair.old(), Reason::Repaired);
         self.reader.note_cut();
         if replacement.is_ok() && is_head {
             self.log_start_offset = offsets.start;

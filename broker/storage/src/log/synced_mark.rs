@@ -37,9 +37,9 @@ impl Log {
         }
         // Even a failed attempt may leave the file.
         self.is_marked_synced = true;
-        let path = self.place.dir().join(SYNCED_MARK);
-        let created = self.place.disk().open(&path, Open::Create).map(drop).map_err(DiskError::new("create", &path));
-        created.and_then(|()| self.sync_dir()).map_err(|error| self.broken_unless_full(error).into())
+        let path = self.location.dir().join(SYNCED_MARK);
+        let created = self.location.disk().open(&path, Open::Create).map(drop).map_err(DiskError::new("create", &path));
+        created.and_then(|()| self.sync_dir()).map_err(|error| self.go_offline_unless_full(error).into())
     }
 
     /// The log goes offline if the mark may have stayed.
@@ -47,11 +47,11 @@ impl Log {
         if !std::mem::take(&mut self.is_marked_synced) {
             return Ok(());
         }
-        let path = self.place.dir().join(SYNCED_MARK);
-        let removed = match self.place.disk().remove_file(&path) {
+        let path = self.location.dir().join(SYNCED_MARK);
+        let removed = match self.location.disk().remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(DiskError::new("remove", &path)(error)),
             _ => self.sync_dir(),
         };
-        removed.map_err(|error| self.broken(error))
+        removed.map_err(|error| self.go_offline(error))
     }
 }

@@ -11,7 +11,7 @@ impl Log {
     /// What to sync. Take it under the append lock, run [`SyncHandle::sync`] outside, then [`Log::on_synced`] or [`Log::on_sync_failed`] under it.
     pub fn sync_handle(&self) -> SyncHandle {
         let active = (self.log_end_offset > self.recovery_point).then(|| self.active());
-        self.unsynced.handle(&self.place, active, self.log_end_offset, self.truncations)
+        self.unsynced.handle(&self.location, active, self.log_end_offset, self.truncations)
     }
 
     /// Whether a closed or recovered segment is not synced, or the active one has grown by a step of the write-back.
@@ -48,8 +48,8 @@ impl Log {
     /// Those of the disk.
     pub fn flush(&mut self, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
-        self.active().write_indexes().map_err(|error| self.broken_unless_full(error))?;
-        let synced = self.sync_handle().sync().map_err(|error| self.broken(error))?;
+        self.active().write_indexes().map_err(|error| self.go_offline_unless_full(error))?;
+        let synced = self.sync_handle().sync().map_err(|error| self.go_offline(error))?;
         self.on_synced(&synced, now);
         Ok(())
     }

@@ -27,7 +27,7 @@ impl Log {
         self.check_online()?;
         match self.write_missing_snapshot() {
             Err(error) if error.is_full() => {}
-            written => written.map_err(|error| self.broken(error))?,
+            written => written.map_err(|error| self.go_offline(error))?,
         }
         let (count, start) = self.locally_expired(now, high_watermark, tiered_end)?;
         if let Some(start) = start {
@@ -36,7 +36,7 @@ impl Log {
         if count == self.segments.len() && (self.active().base_offset()..self.log_end_offset).contains(&tiered_end) {
             match self.roll_expired(now) {
                 Err(error) if error.is_full() && !self.is_offline => {}
-                rolled => rolled.map_err(|error| self.broken(error))?,
+                rolled => rolled.map_err(|error| self.go_offline(error))?,
             }
         }
         Ok(())
@@ -87,13 +87,13 @@ impl Log {
         reason: Reason,
     ) -> Result<(), StorageError> {
         self.check_online()?;
-        let path = self.place.path(offset, TEMPORARY);
-        let written = self.place.disk().open(&path, Open::Create).and_then(|file| {
+        let path = self.location.path(offset, TEMPORARY);
+        let written = self.location.disk().open(&path, Open::Create).and_then(|file| {
             file.truncate(0)?;
             file.write_all_at(snapshot, 0)?;
             file.sync_data()
         });
-        written.map_err(DiskError::new("write", &path)).map_err(|error| self.broken_unless_full(error))?;
-        self.cutting(|log| log.restart_at(offset, Some(&path), now, reason))
+        written.map_err(DiskError::new("write", &path)).map_err(|error| self.go_offline_unless_full(error))?;
+        self.run_truncation(|log| log.restart_at(offset, Some(&path), now, reason))
     }
 }

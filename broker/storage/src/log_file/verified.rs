@@ -7,11 +7,11 @@ const RANGES_MAX: usize = 32;
 
 /// Half-open ranges, ascending, with gaps between them.
 #[derive(Debug, Default)]
-pub(crate) struct Verified {
+pub(crate) struct VerifiedRanges {
     ranges: Vec<(u64, u64)>,
 }
 
-impl Verified {
+impl VerifiedRanges {
     pub(crate) fn add(&mut self, from: u64, to: u64) {
         if from >= to {
             return;
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn ranges_that_meet_become_one() {
-        let mut verified = Verified::default();
+        let mut verified = VerifiedRanges::default();
         for (from, to) in [(10, 20), (30, 40), (0, 5), (20, 30), (5, 8)] {
             verified.add(from, to);
         }
@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn a_read_that_may_reach_the_device_forgets_what_follows() {
         let after = |from, to, first_missing_page| {
-            let mut verified = Verified { ranges: vec![(0, 20), (30, 40)] };
+            let mut verified = VerifiedRanges { ranges: vec![(0, 20), (30, 40)] };
             (verified.note_read(from, to, first_missing_page), verified.ranges)
         };
         assert_eq!(after(5, 20, None), (true, vec![(0, 20), (30, 40)]));
@@ -104,7 +104,7 @@ mod tests {
             from in 0u64..320,
             len in 0u64..20,
         ) {
-            let mut verified = Verified::default();
+            let mut verified = VerifiedRanges::default();
             let mut model = [false; 400];
             for (from, len, kind) in steps {
                 if kind == 0 {

@@ -7,7 +7,7 @@ use milena_protocol::record_batch::LOG_OVERHEAD;
 use super::Loader;
 use crate::error::DiskError;
 use crate::partition_dir::SYNCED_MARK;
-use crate::quarantine::Shelf;
+use crate::quarantine::Quarantine;
 use crate::removal::{self, Reason};
 use crate::repair::sound_ranges;
 use crate::segment::{INDEX, LOG, Segment, TIME_INDEX, TRANSACTION_INDEX};
@@ -27,7 +27,7 @@ impl Loader<'_> {
             self.note_corruption()?;
         }
         if bytes > 0 {
-            match self.shelf().copy(segment, &sound) {
+            match self.quarantine().copy(segment, &sound) {
                 Ok(()) => self.report.quarantined_bytes += bytes,
                 Err(error) if error.is_full() => self.report.discarded_bytes += bytes,
                 Err(error) => return Err(error),
@@ -50,7 +50,7 @@ impl Loader<'_> {
             for suffix in [INDEX, TIME_INDEX, TRANSACTION_INDEX] {
                 self.remove(&format!("{:020}{suffix}", segment.base_offset()))?;
             }
-            self.shelf().take(segment)?;
+            self.quarantine().move_segment(segment)?;
             self.report.quarantined_bytes += segment.size();
         }
         self.remove_segment(segment, Reason::TornTail)
@@ -60,14 +60,14 @@ impl Loader<'_> {
     fn note_corruption(&mut self) -> Result<(), DiskError> {
         self.report.was_corrupt = true;
         let path = self.open.dir.join(SYNCED_MARK);
-        if self.place.disk().exists(&path).map_err(DiskError::new("inspect", &path))? {
+        if self.location.disk().exists(&path).map_err(DiskError::new("inspect", &path))? {
             self.remove(SYNCED_MARK)?;
             self.sync_dir()?;
         }
         Ok(())
     }
 
-    fn shelf(&self) -> Shelf<'_> {
-        Shelf { dir: &self.open.dir, partition: &self.open.topic_partition, now: self.open.now }
+    fn quarantine(&self) -> Quarantine<'_> {
+        Quarantine { dir: &self.open.dir, partition: &self.open.topic_partition, now: self.open.now }
     }
 }

@@ -19,7 +19,7 @@ const PRODUCERS_LOOKED_UP: usize = 64;
 
 /// Whether every epoch begins where the log says, right after the one before, and the newest is that of the last batch. A
 /// log start that was not checkpointed goes back in a crash: then the epochs below it are missing.
-pub(super) fn epochs_fit(
+pub(super) fn epochs_match_log(
     epochs: &LeaderEpochs,
     segments: &[Arc<Segment>],
     log_start_offset: Offset,
@@ -28,7 +28,7 @@ pub(super) fn epochs_fit(
     let first_base = segments.first().map_or(log_end_offset, |segment| segment.base_offset());
     for entry in epochs.entries().iter().filter(|entry| (first_base..log_end_offset).contains(&entry.start_offset)) {
         let start = entry.start_offset;
-        if let Some(first) = header_at(segments, start)?.filter(tells_an_epoch) {
+        if let Some(first) = header_at(segments, start)?.filter(has_leader_epoch) {
             let is_hole = first.base_offset > start;
             if first.leader_epoch < entry.leader_epoch || (!is_hole && first.leader_epoch > entry.leader_epoch) {
                 return Ok(false);
@@ -36,7 +36,7 @@ pub(super) fn epochs_fit(
         }
 
         if start > log_start_offset.max(first_base)
-            && let Some(last) = header_at(segments, start - 1)?.filter(tells_an_epoch)
+            && let Some(last) = header_at(segments, start - 1)?.filter(has_leader_epoch)
             && last.base_offset < start
             && epochs.epoch_for_offset(start - 1) != Some(last.leader_epoch)
         {
@@ -44,18 +44,18 @@ pub(super) fn epochs_fit(
         }
     }
 
-    let last = header_at(segments, log_end_offset - 1)?.filter(tells_an_epoch);
+    let last = header_at(segments, log_end_offset - 1)?.filter(has_leader_epoch);
     Ok(last.is_none_or(|last| epochs.epoch_for_offset(last.base_offset) == Some(last.leader_epoch)))
 }
 
 /// Messages of magic 0 and 1 have no leader epoch.
-fn tells_an_epoch(header: &BatchHeader) -> bool {
+fn has_leader_epoch(header: &BatchHeader) -> bool {
     header.leader_epoch != NO_LEADER_EPOCH
 }
 
 /// Whether a snapshot of producer state at `offset` knows the producer of the batch before it, and the log the batches that it names. A producer that has not
 /// written since `expired_before` may be forgotten, and so may those of a mirror's source from its `stop_offset` on.
-pub(super) fn producers_fit(
+pub(super) fn producers_match_log(
     producers: &[(ProducerId, ProducerStateEntry)],
     segments: &[Arc<Segment>],
     offset: Offset,

@@ -26,7 +26,7 @@ impl Loader<'_> {
     /// Finishes deletions, removes incomplete files, and completes a compaction that reached `.swap`. Returns the listing.
     pub(super) fn finish_interrupted_work(&mut self) -> Result<Vec<DirEntry>, StorageError> {
         let mut listing = self.list()?;
-        if self.finish_set_aside(&listing)? {
+        if self.finish_quarantine(&listing)? {
             listing = self.list()?;
         }
 
@@ -64,13 +64,13 @@ impl Loader<'_> {
     }
 
     /// Puts the prefix of a segment in its place, if a truncation has set the segment aside. Returns whether it did.
-    fn finish_set_aside(&mut self, listing: &[DirEntry]) -> Result<bool, DiskError> {
+    fn finish_quarantine(&mut self, listing: &[DirEntry]) -> Result<bool, DiskError> {
         let mut is_changed = false;
         for (entry, base) in listing.iter().filter_map(|entry| Some((entry, entry.name.strip_suffix(PREFIX)?))) {
             let log = format!("{base}{LOG}");
             if listing.iter().all(|entry| entry.name != log) {
                 let (from, to) = (self.open.dir.join(&entry.name), self.open.dir.join(log));
-                self.place.disk().rename(&from, &to).map_err(DiskError::new("rename", &from))?;
+                self.location.disk().rename(&from, &to).map_err(DiskError::new("rename", &from))?;
                 self.sync_dir()?;
                 (self.names_changed, is_changed) = (true, true);
             }
@@ -84,7 +84,7 @@ impl Loader<'_> {
             let Some(base) = base_offset_of(name) else { continue };
             let path = self.open.dir.join(name);
             let open = || {
-                let file = self.place.disk().open(&path, Open::Read)?;
+                let file = self.location.disk().open(&path, Open::Read)?;
                 let len = file.len()?;
                 Ok((file, len))
             };
@@ -121,7 +121,7 @@ impl Loader<'_> {
         for name in swaps {
             let (from, to) = (self.open.dir.join(name), self.open.dir.join(name.strip_suffix(SWAP).unwrap_or(name)));
             self.names_changed = true;
-            self.place.disk().rename(&from, &to).map_err(DiskError::new("rename", &from))?;
+            self.location.disk().rename(&from, &to).map_err(DiskError::new("rename", &from))?;
             // The next start would remove an index that has its name while its .log has not.
             self.sync_dir()?;
         }

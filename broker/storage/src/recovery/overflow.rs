@@ -28,7 +28,7 @@ impl Loader<'_> {
                 continue;
             }
 
-            let segment = Segment::existing(self.place, base_offset, files, self.open.now);
+            let segment = Segment::existing(self.location, base_offset, files, self.open.now);
             let is_gap_expected = next_base.is_some() || self.open.may_have_holes();
             match true_base_offset(
                 &segment,
@@ -60,19 +60,19 @@ impl Loader<'_> {
 
     /// A crash leaves the .log under one of its names, and a `.txnindex` beside it.
     fn rename_segment(&mut self, segment: &Segment, base_offset: Offset) -> Result<(), DiskError> {
-        let disk = self.place.disk();
+        let disk = self.location.disk();
         if segment.has_transaction_index() {
-            let path = self.place.path(base_offset, TRANSACTION_INDEX);
+            let path = self.location.path(base_offset, TRANSACTION_INDEX);
             disk.replace(&path, &segment.transaction_index_bytes()?).map_err(DiskError::new("write", &path))?;
         }
-        let (from, to) = (segment.path(LOG), self.place.path(base_offset, LOG));
+        let (from, to) = (segment.path(LOG), self.location.path(base_offset, LOG));
         disk.rename(&from, &to).map_err(DiskError::new("rename", &from))?;
         self.sync_dir()?;
 
         for suffix in [INDEX, TIME_INDEX, TRANSACTION_INDEX] {
             self.remove(&format!("{:020}{suffix}", segment.base_offset()))?;
         }
-        Segment::create(self.place, segment.base_offset(), self.open.now)?;
+        Segment::create(self.location, segment.base_offset(), self.open.now)?;
         self.sync_dir()
     }
 }

@@ -77,7 +77,7 @@ impl Loader<'_> {
         // It must be on stable storage before `.index`, or the next start would not search again.
         if !aborts.is_empty() {
             let path = segment.path(TRANSACTION_INDEX);
-            self.place.disk().replace(&path, &aborts).map_err(DiskError::new("write", &path))?;
+            self.location.disk().replace(&path, &aborts).map_err(DiskError::new("write", &path))?;
             self.sync_dir()?;
             segment.set_transaction_index(true);
         }
@@ -112,7 +112,7 @@ impl Loader<'_> {
     /// Overwrites the file before it shortens it, which needs no new space on a full disk.
     pub(super) fn write_whole(&self, path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
         let write = || {
-            let file = self.place.disk().open(path, Open::Create)?;
+            let file = self.location.disk().open(path, Open::Create)?;
             file.write_all_at(bytes, 0)?;
             file.truncate(bytes.len() as u64)
         };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use milena_protocol::types::Offset;
 
 use super::Loader;
-use super::fits::producers_fit;
+use super::fits::producers_match_log;
 use crate::error::{DiskError, StorageError};
 use crate::producer_state::ProducerState;
 use crate::segment::{SNAPSHOT, Segment};
@@ -17,7 +17,7 @@ use crate::snapshot;
 impl Loader<'_> {
     pub(super) fn write_snapshot(&mut self, producers: &ProducerState, offset: Offset) -> Result<(), DiskError> {
         self.names_changed = true;
-        self.write_whole(&self.place.path(offset, SNAPSHOT), &snapshot::encode(producers))
+        self.write_whole(&self.location.path(offset, SNAPSHOT), &snapshot::encode(producers))
     }
 
     /// Remove the snapshots above `offset`.
@@ -48,15 +48,15 @@ impl Loader<'_> {
         let expired_before = self.open.now.saturating_sub(self.open.producer_id_expiration_ms);
         let stop_offset = self.open.config.mirror.stop_offset();
         let taken_at = |mut producers: ProducerState, offset: Offset| {
-            producers.expect_stop(stop_offset, offset);
+            producers.set_stop_offset(stop_offset, offset);
             (producers, offset)
         };
 
         while let Some(&newest) = snapshots.range(..=offset).next_back() {
-            let path = self.place.path(newest, SNAPSHOT);
-            let bytes = self.place.disk().read(&path).map_err(DiskError::new("read", &path))?;
+            let path = self.location.path(newest, SNAPSHOT);
+            let bytes = self.location.disk().read(&path).map_err(DiskError::new("read", &path))?;
             if let Ok(entries) = snapshot::decode(&bytes)
-                && producers_fit(&entries, segments, newest, expired_before, stop_offset)?
+                && producers_match_log(&entries, segments, newest, expired_before, stop_offset)?
             {
                 return Ok(taken_at(ProducerState::from_snapshot(entries), newest));
             }

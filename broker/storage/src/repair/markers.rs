@@ -87,7 +87,7 @@ impl Markers {
 
     pub(super) fn finish(mut self) -> Restored {
         self.apply_facts_up_to(Offset::MAX);
-        let undecided = self.open.iter().copied().filter(|id| self.place_of_commit(*id, Offset::MAX).is_some());
+        let undecided = self.open.iter().copied().filter(|id| self.commit_offset(*id, Offset::MAX).is_some());
         Restored { undecided: undecided.collect(), markers: self.written }
     }
 
@@ -116,14 +116,14 @@ impl Markers {
     /// The producer has no open transaction just before `offset`.
     fn commit_before(&mut self, producer_id: ProducerId, offset: Offset) {
         if self.open.remove(&producer_id)
-            && let Some(place) = self.place_of_commit(producer_id, offset)
+            && let Some(marker_offset) = self.commit_offset(producer_id, offset)
         {
-            self.write(producer_id, TransactionResult::Commit, place);
+            self.write(producer_id, TransactionResult::Commit, marker_offset);
         }
     }
 
     /// The first free lost offset between the producer's last batch and `before`.
-    fn place_of_commit(&self, producer_id: ProducerId, before: Offset) -> Option<Offset> {
+    fn commit_offset(&self, producer_id: ProducerId, before: Offset) -> Option<Offset> {
         let after = self.last_batches.get(&producer_id)?.next_offset();
         let mut offsets = self.lost.iter().flat_map(|lost| lost.start.max(after)..lost.end.min(before));
         offsets.find(|offset| !self.aborts.contains(offset) && !self.written.contains_key(offset))

@@ -9,7 +9,7 @@ use milena_protocol::types::Offset;
 use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT};
 use crate::descriptors::BoundedDisk;
 use crate::error::DiskError;
-use crate::segment::{LOG, Place, Segment, SegmentFiles, TRANSACTION_INDEX, parse_offset};
+use crate::segment::{LOG, LogLocation, Segment, SegmentFiles, TRANSACTION_INDEX, parse_offset};
 use crate::view::{LogReader, View};
 
 /// What the files of a log do not tell.
@@ -31,8 +31,8 @@ pub struct ClosedLog {
 
 impl ClosedLog {
     pub(crate) fn read(&self, bounded: BoundedDisk) -> Result<LogReader, DiskError> {
-        let place = Arc::new(Place::new(bounded, &self.dir));
-        let listing = place.disk().read_dir(&self.dir).map_err(DiskError::new("list", &self.dir))?;
+        let location = Arc::new(LogLocation::new(bounded, &self.dir));
+        let listing = location.disk().read_dir(&self.dir).map_err(DiskError::new("list", &self.dir))?;
         let with_suffix = |suffix| {
             listing.iter().filter_map(move |entry| Some((parse_offset(entry.name.strip_suffix(suffix)?)?, entry.len)))
         };
@@ -43,14 +43,14 @@ impl ClosedLog {
                 has_transaction_index: aborts.contains_key(&base_offset),
                 ..SegmentFiles::default()
             };
-            Arc::new(Segment::existing(&place, base_offset, &files, 0))
+            Arc::new(Segment::existing(&location, base_offset, &files, 0))
         };
         let segments: Arc<[Arc<Segment>]> = with_suffix(LOG).map(segment).collect();
         let (Some(first), Some(last)) = (segments.first(), segments.last()) else {
             return Err(DiskError::new("find a segment in", &self.dir)(std::io::ErrorKind::NotFound.into()));
         };
 
-        let epochs = place.disk().read(&self.dir.join(LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
+        let epochs = location.disk().read(&self.dir.join(LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
         Ok(LogReader::new(View {
             active_bytes: last.size(),
             size_in_bytes: segments.iter().map(|segment| segment.size()).sum(),

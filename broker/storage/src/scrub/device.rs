@@ -21,16 +21,16 @@ const EIO: i32 = 5;
 
 /// The open .log of a segment.
 #[derive(Clone, Debug)]
-pub(super) struct Opened {
+pub(super) struct OpenedFile {
     /// `None` if no bytes are left.
     file: Option<Arc<dyn DiskFile>>,
     /// Whether the file has lost its name. An open descriptor may still reach its bytes.
     pub(super) is_missing: bool,
 }
 
-impl Opened {
-    pub(super) fn new(segment: &Segment, is_active: bool) -> Result<Opened, DiskError> {
-        let (path, direct) = segment.reach(LOG, |path| segment.disk().open(path, Open::Direct));
+impl OpenedFile {
+    pub(super) fn new(segment: &Segment, is_active: bool) -> Result<OpenedFile, DiskError> {
+        let (path, direct) = segment.with_path(LOG, |path| segment.disk().open(path, Open::Direct));
         let (file, is_missing) = match direct {
             // A direct read would make appends wait for the device.
             Ok(_) if is_active && segment.written().is_some() => (Some(segment.log_file()?), false),
@@ -39,7 +39,7 @@ impl Opened {
             Err(error) if error.kind() == io::ErrorKind::NotFound => (segment.log_file().ok(), true),
             Err(error) => return Err(DiskError::new("open", &path)(error)),
         };
-        Ok(Opened { file, is_missing })
+        Ok(OpenedFile { file, is_missing })
     }
 
     /// A reader of its first `size` bytes, for any position.

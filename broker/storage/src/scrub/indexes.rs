@@ -138,7 +138,7 @@ impl IndexCheck {
 
 /// The bytes of a small file of a segment; none if it is missing.
 pub(super) fn read(segment: &Segment, suffix: &str) -> Result<Vec<u8>, DiskError> {
-    match segment.reach(suffix, |path| segment.disk().read(path)) {
+    match segment.with_path(suffix, |path| segment.disk().read(path)) {
         (_, Err(error)) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         (path, read) => read.map_err(DiskError::new("read", &path)),
     }

@@ -16,7 +16,7 @@ use milena_protocol::types::Offset;
 use crate::disk::{DiskFile, Open};
 use crate::error::DiskError;
 use crate::removal::{self, Reason};
-use crate::segment::{Place, TEMPORARY};
+use crate::segment::{LogLocation, TEMPORARY};
 use crate::view::LogReader;
 
 const ENTRY_BYTES: usize = 24;
@@ -31,7 +31,7 @@ type Entry = (u64, Offset, u64);
 /// The keys of one digest.
 #[derive(Debug)]
 pub struct KeyTable {
-    place: Arc<Place>,
+    location: Arc<LogLocation>,
     name: String,
     keys_max: usize,
     newest: HashMap<u64, (Offset, u64)>,
@@ -44,8 +44,9 @@ pub struct KeyTable {
 impl KeyTable {
     /// An empty table for one digest of this log, with at most `keys_max` keys in memory. `unique` is random.
     pub fn new(reader: &LogReader, keys_max: usize, unique: u64) -> Self {
-        let (place, name) = (Arc::clone(reader.view().segments[0].place()), format!("keys-{unique:x}{TEMPORARY}"));
-        Self { place, name, keys_max: keys_max.max(1), newest: HashMap::new(), file: None, runs: Vec::new() }
+        let (location, name) =
+            (Arc::clone(reader.view().segments[0].location()), format!("keys-{unique:x}{TEMPORARY}"));
+        Self { location, name, keys_max: keys_max.max(1), newest: HashMap::new(), file: None, runs: Vec::new() }
     }
 
     /// No record of these keys is live, because another log has [listed](super::Method::Keys) later ones with the same secret.
@@ -100,7 +101,7 @@ impl KeyTable {
     }
 
     fn path(&self) -> PathBuf {
-        self.place.dir().join(&self.name)
+        self.location.dir().join(&self.name)
     }
 
     fn write_run(&mut self) -> Result<(), DiskError> {
@@ -119,8 +120,8 @@ impl KeyTable {
     }
 
     fn append(&mut self, bytes: &[u8], position: u64) -> io::Result<()> {
-        let (disk, path) = (self.place.disk(), self.path());
-        if disk.space(&self.place.dir()).is_ok_and(|space| space.usable_bytes < bytes.len() as u64 + RESERVE_BYTES) {
+        let (disk, path) = (self.location.disk(), self.path());
+        if disk.space(&self.location.dir()).is_ok_and(|space| space.usable_bytes < bytes.len() as u64 + RESERVE_BYTES) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         if self.file.is_none() {

@@ -85,7 +85,7 @@ impl LiveKeys {
         // The walk reports a `.txnindex` that cannot be read.
         let aborted = walk.view.aborted_transactions(start, end).or_else(|error| {
             walk.run(&self.offsets, pace, &mut |_| Ok(()))?;
-            if walk.has_found_damage() { Ok(Vec::new()) } else { Err(ScrubError::from(error)) }
+            if walk.has_found_corruption() { Ok(Vec::new()) } else { Err(ScrubError::from(error)) }
         })?;
         Ok(aborted.iter().map(|it| ((it.producer_id, it.last_offset), it.first_offset)).collect())
     }

@@ -26,7 +26,7 @@ use crate::compaction::Pace;
 use crate::disk::{DiskFile as _, PIECE_BYTES};
 use crate::error::DiskError;
 use crate::log_config::LogConfig;
-use crate::quarantine::{Content, Shelf};
+use crate::quarantine::{Content, Quarantine};
 use crate::repair::empty_batch;
 use crate::scan::headers;
 use crate::segment::{Segment, SegmentFiles, WIDE_GAP};
@@ -89,7 +89,7 @@ pub struct SegmentRepair {
     unwritten: Vec<u8>,
     /// The end of the batches so far.
     next_offset: Offset,
-    mended: RepairSummary,
+    summary: RepairSummary,
     /// Below this offset the new segments may lack batches, because their records are deleted.
     deleted_end: Offset,
     pub(crate) cuts: Cuts,
@@ -116,7 +116,7 @@ impl SegmentRepair {
                 return Err(ScrubError::Changed);
             }
             // A segment without files stands for the lost ones.
-            let lost = Segment::existing(view.segments[0].place(), start, &SegmentFiles::default(), now);
+            let lost = Segment::existing(view.segments[0].location(), start, &SegmentFiles::default(), now);
             view.segments = std::iter::once(Arc::new(lost)).chain(view.segments.iter().cloned()).collect();
             view.log_start_offset = start;
         }
@@ -145,7 +145,7 @@ impl SegmentRepair {
             steps,
             unwritten: Vec::new(),
             next_offset: offsets.start,
-            mended: RepairSummary { offsets, ..RepairSummary::default() },
+            summary: RepairSummary { offsets, ..RepairSummary::default() },
             cuts,
             new: Vec::new(),
             aborts: Aborts::default(),
@@ -154,7 +154,7 @@ impl SegmentRepair {
 
     /// What it has done so far.
     pub fn summary(&self) -> &RepairSummary {
-        &self.mended
+        &self.summary
     }
 
     /// Whether the log lacks batches that it should have. Otherwise the segment is only written again, with new indexes.
@@ -228,7 +228,11 @@ impl SegmentRepair {
             && (first.base_offset..first.next_offset()).contains(&self.next_offset)
         {
             self.next_offset = first.base_offset;
-            self.new.push(Arc::new(Segment::create_cleaned(self.survey.segment.place(), first.base_offset, self.now)?));
+            self.new.push(Arc::new(Segment::create_cleaned(
+                self.survey.segment.location(),
+                first.base_offset,
+                self.now,
+            )?));
         }
         let is_within =
             |header: &BatchHeader| header.base_offset >= self.next_offset && header.next_offset() <= piece.end_offset;
@@ -244,7 +248,7 @@ impl SegmentRepair {
         if headers.is_empty() {
             self.deleted_end = self.deleted_end.max(piece.end_offset);
         }
-        self.mended.copied_bytes += piece.batches.len() as u64;
+        self.summary.copied_bytes += piece.batches.len() as u64;
         self.add(&piece.batches)
     }
 
@@ -277,12 +281,12 @@ impl SegmentRepair {
     fn last_new(&mut self) -> Result<Arc<Segment>, DiskError> {
         match self.new.last() {
             Some(last) => Ok(Arc::clone(last)),
-            None => self.begin_segment(self.mended.offsets.start),
+            None => self.begin_segment(self.summary.offsets.start),
         }
     }
 
     fn begin_segment(&mut self, base_offset: Offset) -> Result<Arc<Segment>, DiskError> {
-        let segment = Arc::new(Segment::create_cleaned(self.survey.segment.place(), base_offset, self.now)?);
+        let segment = Arc::new(Segment::create_cleaned(self.survey.segment.location(), base_offset, self.now)?);
         self.new.push(Arc::clone(&segment));
         Ok(segment)
     }
@@ -300,7 +304,7 @@ impl SegmentRepair {
     /// [`ScrubError`].
     pub fn finish(&mut self, reader: &LogReader, partition: &TopicPartition) -> Result<(), ScrubError> {
         // The source lacks these offsets too. A hole after the segment would count as damage.
-        let (last, rest) = (self.replaced.end - 1, self.next_offset..self.mended.offsets.end);
+        let (last, rest) = (self.replaced.end - 1, self.next_offset..self.summary.offsets.end);
         let may_be_torn = matches!(self.aim, Aim::Refused(_, recovery_point) if recovery_point < rest.end);
         if !rest.is_empty() && !may_be_torn && !self.view.may_end_early(last) && !self.view.is_active(last) {
             let epoch = self.view.leader_epochs.epoch_for_offset(rest.start).unwrap_or(NO_LEADER_EPOCH);
@@ -308,7 +312,7 @@ impl SegmentRepair {
         }
         self.write()?;
 
-        self.aborts = Aborts::find(reader, &self.new, &self.mended.offsets, self.deleted_end)?;
+        self.aborts = Aborts::find(reader, &self.new, &self.summary.offsets, self.deleted_end)?;
         let modified = self.view.segments[last].last_modified().unwrap_or(self.now);
         for segment in &self.new {
             segment.seal()?;
@@ -319,8 +323,8 @@ impl SegmentRepair {
             return Err(ScrubError::Changed);
         }
 
-        let dir = self.survey.segment.place().dir();
-        let shelf = Shelf { dir: &dir, partition, now: self.now };
+        let dir = self.survey.segment.location().dir();
+        let quarantine = Quarantine { dir: &dir, partition, now: self.now };
         for index in self.replaced.clone() {
             let old = Survey::new(&self.view, index)?;
             let len = old.file.len().map_err(old.failure())?;
@@ -333,8 +337,8 @@ impl SegmentRepair {
             };
             let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
             if bytes > 0 {
-                shelf.copy_from(&old.segment, &old.file, &ranges, content)?;
-                self.mended.quarantined_bytes += bytes;
+                quarantine.copy_from(&old.segment, &old.file, &ranges, content)?;
+                self.summary.quarantined_bytes += bytes;
             }
         }
         Ok(())

@@ -144,7 +144,7 @@ impl LogReader {
     /// Copies the files of the log into `dir`. Bytes that the device cannot read become zeros, and a missing segment leaves only an index.
     pub(crate) fn copy_files(&self, dir: &Path, pace: &mut Pace<'_>) -> Result<(), ScrubError> {
         let view = self.view();
-        let (disk, home) = (view.segments[0].disk(), view.segments[0].place().dir());
+        let (disk, home) = (view.segments[0].disk(), view.segments[0].location().dir());
         let listing = disk.read_dir(&home).map_err(DiskError::new("list", &home))?;
         let suffixes = [TIME_INDEX, TRANSACTION_INDEX, SNAPSHOT, LEADER_EPOCH_CHECKPOINT];
         // Recovery can do without any of these.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use milena_protocol::types::Offset;
 
-use super::device::{DeviceFile, Opened};
+use super::device::{DeviceFile, OpenedFile};
 use super::error::ScrubError;
 use super::indexes::Indexes;
 use crate::compaction::Pace;
@@ -55,7 +55,7 @@ impl Survey {
     pub(super) fn new(view: &View, index: usize) -> Result<Survey, DiskError> {
         let (segment, size) = (Arc::clone(&view.segments[index]), view.limit(index));
         Ok(Survey {
-            file: Opened::new(&segment, view.is_active(index))?.reader(size),
+            file: OpenedFile::new(&segment, view.is_active(index))?.reader(size),
             size,
             offsets: segment.base_offset()..view.end_of(index).min(segment.base_offset().saturating_add(1 << 31)),
             indexes: Indexes::read(&segment)?,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use milena_protocol::types::{Offset, ProducerId};
 use serde::{Deserialize, Serialize};
 
-use super::device::Opened;
+use super::device::OpenedFile;
 use super::error::ScrubError;
 use super::indexes::IndexCheck;
 use super::transactions::OpenTransactions;
@@ -44,7 +44,7 @@ pub(super) struct Walk<'a> {
     reader: &'a LogReader,
     cuts: Cuts,
     pub(super) view: View,
-    pinned: BTreeMap<usize, Opened>,
+    pinned: BTreeMap<usize, OpenedFile>,
     /// By the number of the segment.
     corruptions: BTreeMap<usize, String>,
     /// The first offset that a segment lacks between two batches, or before its first one.
@@ -79,7 +79,7 @@ impl<'a> Walk<'a> {
     /// Opens the files of the oldest segments now. The cleaner replaces those first.
     pub(super) fn pin(&mut self, offsets: &Range<Offset>) -> Result<(), ScrubError> {
         for index in self.segments_of(offsets).take(PINNED_MAX) {
-            self.pinned.insert(index, Opened::new(&self.view.segments[index], self.view.is_active(index))?);
+            self.pinned.insert(index, OpenedFile::new(&self.view.segments[index], self.view.is_active(index))?);
         }
         Ok(())
     }
@@ -101,8 +101,8 @@ impl<'a> Walk<'a> {
         let mut transactions = Transactions { open, last_markers: BTreeMap::new() };
         for index in self.segments_of(offsets) {
             match self.check_segment(index, offsets, &mut transactions, pace, visit) {
-                Err(ScrubError::Read(ReadError::Corrupt(corruptions))) => {
-                    self.corruptions.insert(index, corruptions.to_string());
+                Err(ScrubError::Read(ReadError::Corrupt(corruption))) => {
+                    self.corruptions.insert(index, corruption.to_string());
                     // The markers after the damage were not met.
                     transactions.open.open.clear();
                 }
@@ -128,10 +128,11 @@ impl<'a> Walk<'a> {
             position,
             reason: reason.to_owned(),
         };
-        let corruptions = |suffix, position, reason: &str| ScrubError::Read(corrupt(suffix, position, reason).into());
-        let opened = self.pinned.get(&index).cloned().map_or_else(|| Opened::new(&segment, is_active), Ok)?;
+        let corruption_error =
+            |suffix, position, reason: &str| ScrubError::Read(corrupt(suffix, position, reason).into());
+        let opened = self.pinned.get(&index).cloned().map_or_else(|| OpenedFile::new(&segment, is_active), Ok)?;
         if opened.is_missing {
-            return Err(corruptions(LOG, 0, "the file is missing"));
+            return Err(corruption_error(LOG, 0, "the file is missing"));
         }
 
         // The indexes of a segment that has left the log may be gone.
@@ -144,7 +145,7 @@ impl<'a> Walk<'a> {
         while let Some(scanned) = scan.next().map_err(|error: ScanError| error.at(&segment.path(LOG)))? {
             let (position, header) = (scanned.position, &scanned.header);
             if header.base_offset < next_offset || header.last_offset() >= end_offset {
-                return Err(corruptions(LOG, position, "the batch has unexpected offsets"));
+                return Err(corruption_error(LOG, position, "the batch has unexpected offsets"));
             }
             if !pace(scanned.bytes.len()) {
                 return Err(ScrubError::Stopped);
@@ -176,15 +177,15 @@ impl<'a> Walk<'a> {
         if !is_active && next_offset.max(self.view.log_start_offset) < end_offset && !self.view.may_end_early(index) {
             let reason =
                 format!("the segment ends before offset {next_offset}, but the next segment begins at {end_offset}");
-            return Err(corruptions(LOG, size, &reason));
+            return Err(corruption_error(LOG, size, &reason));
         }
         match indexes.and_then(|indexes| indexes.finish(next_offset)) {
-            Some(suffix) => Err(corruptions(suffix, 0, "the index does not match the batches of its segment")),
+            Some(suffix) => Err(corruption_error(suffix, 0, "the index does not match the batches of its segment")),
             None => Ok(()),
         }
     }
 
-    pub(super) fn has_found_damage(&self) -> bool {
+    pub(super) fn has_found_corruption(&self) -> bool {
         !self.corruptions.is_empty()
     }
 

@@ -163,12 +163,12 @@ impl Segment {
             let weight = bytes.len().max(CACHED_BYTES_MIN);
             Ok((bytes.into(), weight))
         };
-        self.place.bounded.descriptors.indexes().get(slot, load).map(IndexFile::Cached).or_else(|other| other)
+        self.location.bounded.descriptors.indexes().get(slot, load).map(IndexFile::Cached).or_else(|other| other)
     }
 
     fn open_index(&self, suffix: &str) -> Result<IndexFile, DiskError> {
-        let (path, opened) = self.reach(suffix, |path| {
-            let file = self.place.disk().open(path, Open::Read)?;
+        let (path, opened) = self.with_path(suffix, |path| {
+            let file = self.location.disk().open(path, Open::Read)?;
             Ok((file.len()? as usize, file))
         });
         match opened {

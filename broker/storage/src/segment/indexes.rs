@@ -46,7 +46,7 @@ impl Segment {
             return Ok(());
         }
         let path = self.path(suffix);
-        let write = || self.place.disk().open(&path, Open::Create)?.write_all_at(bytes, position as u64);
+        let write = || self.location.disk().open(&path, Open::Create)?.write_all_at(bytes, position as u64);
         write().map_err(DiskError::new("write", &path))
     }
 
@@ -81,7 +81,7 @@ impl Segment {
         let path = self.path(TRANSACTION_INDEX);
         let entries: Vec<u8> = aborted.iter().flat_map(AbortedTransaction::encode).collect();
         let append = || {
-            let file = self.place.disk().open(&path, Open::Create)?;
+            let file = self.location.disk().open(&path, Open::Create)?;
             let entry_bytes = transaction_index::ENTRY_BYTES as u64;
             // A torn entry of an earlier life is written over.
             let len = file.len()? / entry_bytes * entry_bytes;
@@ -104,7 +104,7 @@ impl Segment {
 
     pub(super) fn cut(&self, suffix: &str, len: u64) -> Result<(), DiskError> {
         let path = self.path(suffix);
-        let cut = || self.place.disk().open(&path, Open::Create)?.truncate(len);
+        let cut = || self.location.disk().open(&path, Open::Create)?.truncate(len);
         cut().map_err(DiskError::new("truncate", &path))
     }
 }

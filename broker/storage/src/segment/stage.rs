@@ -16,7 +16,7 @@ use std::sync::Arc;
 use milena_protocol::types::{Offset, Timestamp};
 
 use super::{
-    CLEANED, DELETED, INDEX, LOG, NO_TIMES, Place, SWAP, Segment, SegmentFiles, SegmentSizes, TIME_INDEX,
+    CLEANED, DELETED, INDEX, LOG, LogLocation, NO_TIMES, SWAP, Segment, SegmentFiles, SegmentSizes, TIME_INDEX,
     TRANSACTION_INDEX,
 };
 use crate::disk::{Open, may_wait};
@@ -54,42 +54,42 @@ impl Segment {
     }
 
     fn path_at(&self, stage: Stage, suffix: &str) -> PathBuf {
-        let mut path = self.place.path(self.base_offset, suffix);
+        let mut path = self.location.path(self.base_offset, suffix);
         path.as_mut_os_string().push(stage.suffix());
         path
     }
 
     /// Do something with one of its files by its name, which does not change meanwhile.
-    pub(crate) fn reach<T>(&self, suffix: &str, how: impl Fn(&Path) -> io::Result<T>) -> (PathBuf, io::Result<T>) {
+    pub(crate) fn with_path<T>(&self, suffix: &str, how: impl Fn(&Path) -> io::Result<T>) -> (PathBuf, io::Result<T>) {
         let stage = if may_wait() { Some(self.stage.read()) } else { self.stage.try_read() };
-        let Some(stage) = stage.filter(|_| may_wait() || self.place.is_local()) else {
+        let Some(stage) = stage.filter(|_| may_wait() || self.location.is_local()) else {
             return (self.path(suffix), Err(io::ErrorKind::WouldBlock.into()));
         };
-        let reach = || {
+        let attempt = || {
             let path = self.path_at(*stage, suffix);
-            let reached = how(&path);
-            (path, reached)
+            let result = how(&path);
+            (path, result)
         };
-        match reach() {
+        match attempt() {
             // A topic deletion may have renamed the directory between the two.
-            (_, Err(error)) if error.kind() == io::ErrorKind::NotFound => reach(),
-            reached => reached,
+            (_, Err(error)) if error.kind() == io::ErrorKind::NotFound => attempt(),
+            result => result,
         }
     }
 
     /// A new segment beside the log, under names that the next start removes.
     pub(crate) fn create_cleaned(
-        place: &Arc<Place>,
+        location: &Arc<LogLocation>,
         base_offset: Offset,
         now: Timestamp,
     ) -> Result<Segment, DiskError> {
-        let segment = Segment::existing(place, base_offset, &SegmentFiles::default(), now);
+        let segment = Segment::existing(location, base_offset, &SegmentFiles::default(), now);
         *segment.stage.write() = Stage::Cleaned;
         // An earlier one that was given up may have left files.
         segment.remove_cleaned()?;
         for suffix in [LOG, INDEX, TIME_INDEX] {
             let path = segment.path(suffix);
-            place.disk().open(&path, Open::Create).map_err(DiskError::new("create", &path))?;
+            location.disk().open(&path, Open::Create).map_err(DiskError::new("create", &path))?;
         }
         segment.state.lock().times = Some(NO_TIMES);
         Ok(segment)
@@ -98,8 +98,8 @@ impl Segment {
     /// Remove a segment that is not to become part of the log, under whichever name its files are: the .log first, for without it a start forgets the others.
     pub(crate) fn remove_cleaned(&self) -> Result<(), DiskError> {
         for (suffix, stage) in SUFFIXES.iter().flat_map(|suffix| [SWAP, CLEANED].map(|stage| (suffix, stage))) {
-            let path = self.place.path(self.base_offset, &format!("{suffix}{stage}"));
-            removal::remove_file(self.place.disk(), &path, Reason::SpareCopy)
+            let path = self.location.path(self.base_offset, &format!("{suffix}{stage}"));
+            removal::remove_file(self.location.disk(), &path, Reason::SpareCopy)
                 .map_err(DiskError::new("remove", &path))?;
         }
         self.log.clear();
@@ -139,8 +139,8 @@ impl Segment {
 
     /// Makes the names in its directory survive a power cut.
     pub(crate) fn sync_dir(&self) -> Result<(), DiskError> {
-        let dir = self.place.dir();
-        self.place.disk().sync_dir(&dir).map_err(DiskError::new("sync", &dir))
+        let dir = self.location.dir();
+        self.location.disk().sync_dir(&dir).map_err(DiskError::new("sync", &dir))
     }
 
     /// Bytes of its files, for compaction's grouping.
@@ -164,7 +164,7 @@ impl Segment {
                 self.sync_dir()?;
             }
             let (from, to) = (self.path_at(*stage, suffix), self.path_at(next, suffix));
-            match self.place.disk().rename(&from, &to) {
+            match self.location.disk().rename(&from, &to) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(DiskError::new("rename", &from)(error));
                 }
@@ -182,11 +182,11 @@ impl Segment {
         let mut stage = self.stage.write();
         for suffix in SUFFIXES {
             let (from, to) = (self.path_at(Stage::Live, suffix), self.path_at(Stage::Deleted, suffix));
-            match self.place.disk().rename(&from, &to).map_err(DiskError::new("rename", &from)) {
+            match self.location.disk().rename(&from, &to).map_err(DiskError::new("rename", &from)) {
                 Ok(()) => renamed.push(to),
                 Err(error) if error.source.kind() == io::ErrorKind::NotFound => {}
                 // A longer name may need room in the directory. A removal does not, and makes some; who reads has the file open.
-                Err(error) if error.is_full() && removal::remove_file(self.place.disk(), &from, reason).is_ok() => {}
+                Err(error) if error.is_full() && removal::remove_file(self.location.disk(), &from, reason).is_ok() => {}
                 Err(error) if suffix != LOG && error.is_full() => {}
                 Err(error) => return Err(error),
             }
@@ -207,8 +207,9 @@ mod tests {
     fn segment() -> Segment {
         let (disk, dir) = (SimDisk::new(1), Path::new("/data/topic-0"));
         disk.create_dir_all(dir).unwrap();
-        let place = Place::new(BoundedDisk { disk: Arc::new(disk), descriptors: Descriptors::new(10, 1 << 20) }, dir);
-        Segment::create(&Arc::new(place), 0, 0).unwrap()
+        let location =
+            LogLocation::new(BoundedDisk { disk: Arc::new(disk), descriptors: Descriptors::new(10, 1 << 20) }, dir);
+        Segment::create(&Arc::new(location), 0, 0).unwrap()
     }
 
     fn try_to_open(segment: &Segment) -> Result<(), io::ErrorKind> {
@@ -219,15 +220,15 @@ mod tests {
     fn a_thread_that_may_not_wait_opens_files_only_on_a_local_file_system() {
         let segment = segment();
         assert_eq!(try_to_open(&segment), Err(io::ErrorKind::WouldBlock));
-        segment.place.is_local.store(true, Ordering::Relaxed);
+        segment.location.is_local.store(true, Ordering::Relaxed);
         assert_eq!(try_to_open(&segment), Ok(()));
     }
 
     #[test]
     fn a_thread_that_may_not_wait_does_not_wait_for_a_rename() {
         let segment = segment();
-        segment.place.is_local.store(true, Ordering::Relaxed);
-        let _renames = (segment.stage.write(), segment.place.renaming.lock());
+        segment.location.is_local.store(true, Ordering::Relaxed);
+        let _renames = (segment.stage.write(), segment.location.renaming.lock());
         assert_eq!(try_to_open(&segment), Err(io::ErrorKind::WouldBlock));
     }
 }

@@ -64,7 +64,7 @@ impl Segment {
         for suffix in indexes.iter().copied().chain(is_changed.then_some(TRANSACTION_INDEX)) {
             let path = self.path(suffix);
             let how = if suffix == TRANSACTION_INDEX { Open::Create } else { Open::Write };
-            match self.place.disk().open(&path, how) {
+            match self.location.disk().open(&path, how) {
                 Ok(file) => file.sync_data().map_err(DiskError::new("sync", &path))?,
                 // A start on a full disk left the entries in memory. The next start would trust an empty file.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && how == Open::Write => {}

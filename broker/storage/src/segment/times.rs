@@ -50,7 +50,7 @@ impl Segment {
         self.walk_for_largest(walk_from, size, &mut times.largest)?;
 
         // Another thread may have read the times while the lock was free.
-        let _fitting = self.fitting_times.lock();
+        let _truncation = self.time_index_truncation.lock();
         let mut state = self.state.lock();
         if let Some(known) = state.times {
             return Ok(known);

@@ -36,7 +36,7 @@ impl Segment {
     /// These bytes from memory, if they are there. The next appends are copied for this reader.
     pub(crate) fn copy_of(&self, position: u64, len: usize) -> Option<Bytes> {
         let new = || Ok::<_, Infallible>((Arc::default(), COPIES_BYTES_MAX));
-        let Ok(copies) = self.place.bounded.descriptors.copies().get(&self.copies, new);
+        let Ok(copies) = self.location.bounded.descriptors.copies().get(&self.copies, new);
         copies.lock().read(position, len)
     }
 

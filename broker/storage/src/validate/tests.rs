@@ -288,7 +288,7 @@ fn a_prepared_batch_can_be_placed_anywhere() {
     let mut records = batch(Codec::Gzip, &["one", "two"]);
     let mut validated = prepare(&mut records, &config(&topic_partition), AppendOrigin::Client, NOW).unwrap();
     for offset in [0, 5, i64::MAX - 1] {
-        place(&mut records, &mut validated, offset, LEADER_EPOCH);
+        assign_offset_and_epoch(&mut records, &mut validated, offset, LEADER_EPOCH);
         let view = BatchView::parse(&records).unwrap();
         assert!(view.crc_is_valid());
         assert_eq!((view.header(), view.header().base_offset), (&validated.header, offset));
@@ -309,12 +309,12 @@ proptest! {
     fn damaged_batches_with_a_right_checksum_are_judged(
         codec in prop::sample::select(Codec::ALL.to_vec()),
         target in prop::sample::select(Codec::ALL.to_vec()),
-        damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
+        corruption in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
         coordinator: bool,
     ) {
         let topic_partition = t0();
         let mut records = batch(codec, &["one", "two", "three"]);
-        for (at, value) in damage {
+        for (at, value) in corruption {
             // Neither size nor format: those are judged before.
             let at = 17 + at.index(records.len() - 17);
             records[at] = value;

@@ -129,7 +129,7 @@ mod tests {
         fn the_short_way_accepts_good_batches_and_no_others(
             records in prop::collection::vec((-2_i64..12, any::<bool>()), 1..5),
             (compacted, before_ms, after_ms) in (any::<bool>(), 0_i64..8, 0_i64..8),
-            damage in prop::option::of((any::<prop::sample::Index>(), any::<u8>())),
+            corruption in prop::option::of((any::<prop::sample::Index>(), any::<u8>())),
         ) {
             let mut batch = BatchBuilder::new();
             for (timestamp, has_key) in &records {
@@ -138,8 +138,8 @@ mod tests {
             let batch = batch.build().unwrap();
             let view = BatchView::parse(&batch).unwrap();
             let mut bytes = view.record_bytes().to_vec();
-            if let Some((place, byte)) = damage {
-                *place.get_mut(&mut bytes) = byte;
+            if let Some((position, byte)) = corruption {
+                *position.get_mut(&mut bytes) = byte;
             }
             let name = TopicPartition::new("topic", 0);
             let config = ValidateConfig {
@@ -151,7 +151,7 @@ mod tests {
 
             let surveyed = survey(&bytes, view.header().records_count);
             let short = surveyed.and_then(|surveyed| walk_good_batch(surveyed, view.header(), &config, 5));
-            if short.is_some() || (damage.is_none() && records.iter().all(|(timestamp, _)| *timestamp >= 0)) {
+            if short.is_some() || (corruption.is_none() && records.iter().all(|(timestamp, _)| *timestamp >= 0)) {
                 prop_assert_eq!(short, walk_each_record(&bytes, view.header(), &config, 5).ok());
             }
         }

@@ -28,7 +28,7 @@ pub struct RangeCheck {
     /// Where the next batch begins.
     next_position: u64,
     /// Whether a gap lies before the last batch.
-    has_jumped: bool,
+    follows_gap: bool,
     /// First offset of the next segment, or the log end.
     pub(super) end_offset: Offset,
 }
@@ -50,7 +50,7 @@ impl RangeCheck {
             to,
             next_offset: start,
             next_position: from,
-            has_jumped: false,
+            follows_gap: false,
             end_offset,
         }
     }
@@ -93,22 +93,22 @@ impl RangeCheck {
     /// Whether a batch may stand where it does. Call it for each batch in order, and then [`RangeCheck::ends_in_place`].
     pub fn follows(&mut self, header: &BatchHeader) -> bool {
         let lowest = if self.next_position == self.from { header.last_offset() } else { header.base_offset };
-        self.has_jumped = header.base_offset > self.next_offset;
+        self.follows_gap = header.base_offset > self.next_offset;
         self.advance(lowest, header.next_offset(), header.size_in_bytes())
             && header.base_offset >= self.segment.base_offset()
     }
 
     /// The same for a message of magic 0 or 1, which knows only the last offset in it.
     pub fn follows_message(&mut self, last_offset: Offset, size: usize) -> bool {
-        self.has_jumped = false;
+        self.follows_gap = false;
         self.advance(last_offset, last_offset.saturating_add(1), size)
     }
 
     fn advance(&mut self, lowest: Offset, next_offset: Offset, size: usize) -> bool {
-        let is_in_place = lowest >= self.next_offset && next_offset <= self.end_offset;
+        let is_in_order = lowest >= self.next_offset && next_offset <= self.end_offset;
         self.next_offset = next_offset;
         self.next_position += size as u64;
-        is_in_place
+        is_in_order
     }
 
     /// Whether the last batch leaves room for the one after the range. Reads its header if a gap makes that doubtful.
@@ -116,7 +116,7 @@ impl RangeCheck {
     /// # Errors
     /// Those of the disk.
     pub fn ends_in_place(&self) -> Result<bool, ReadError> {
-        let next = if self.has_jumped { self.segment.header_at(self.next_position)? } else { None };
+        let next = if self.follows_gap { self.segment.header_at(self.next_position)? } else { None };
         Ok(next.is_none_or(|next| next.base_offset >= self.next_offset))
     }
 

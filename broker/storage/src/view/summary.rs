@@ -74,7 +74,7 @@ impl LogReader {
 
     fn summary_of(&self, view: &View) -> Arc<Summary> {
         let first = view.segment_of(view.log_start_offset);
-        let new_transaction_indexes = view.segments[first].place().new_transaction_indexes.load(Ordering::SeqCst);
+        let new_transaction_indexes = view.segments[first].location().new_transaction_indexes.load(Ordering::SeqCst);
         let fits = |summary: &&Arc<Summary>| {
             std::ptr::addr_eq(summary.segments.as_ptr(), Arc::as_ptr(&view.segments))
                 && (summary.first, summary.new_transaction_indexes) == (first, new_transaction_indexes)

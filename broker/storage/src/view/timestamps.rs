@@ -134,7 +134,7 @@ fn first_record(
         if !wanted(&header) {
             continue;
         }
-        let _place = LOOK_UPS[NEXT_LOOK_UP.fetch_add(1, Ordering::Relaxed) % LOOK_UPS.len()].lock();
+        let _permit = LOOK_UPS[NEXT_LOOK_UP.fetch_add(1, Ordering::Relaxed) % LOOK_UPS.len()].lock();
         let corrupt = |reason: String| CorruptFile { path: segment.path(LOG), position, reason };
         let bytes = read_batch(segment, &*file, position, &header)?;
         if let Some(found) = first_in_batch(&bytes, &header, &matches, corrupt)? {
@@ -154,7 +154,7 @@ pub fn first_record_in(
     timestamp: Timestamp,
     start: Offset,
 ) -> Result<Option<TimestampOffset>, ReadError> {
-    let _place = LOOK_UPS[NEXT_LOOK_UP.fetch_add(1, Ordering::Relaxed) % LOOK_UPS.len()].lock();
+    let _permit = LOOK_UPS[NEXT_LOOK_UP.fetch_add(1, Ordering::Relaxed) % LOOK_UPS.len()].lock();
     let matches = |found: &TimestampOffset| found.timestamp >= timestamp && found.offset >= start;
     let mut position = 0;
     for header in headers(bytes) {
@@ -191,10 +191,10 @@ fn first_in_batch(
         return Err(corrupt("the batch has a wrong checksum".to_owned()).into());
     }
     let codec = header.attributes.codec().map_err(|id| undecodable(format!("unknown codec {id}")))?;
-    let (_alone, decompressed) = match decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_AT_ONCE) {
+    let (_large_batch_guard, decompressed) = match decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_AT_ONCE) {
         Err(CompressionError::TooLarge { .. }) => {
-            let alone = LARGE_BATCH.lock();
-            (Some(alone), decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_MAX))
+            let large_batch_guard = LARGE_BATCH.lock();
+            (Some(large_batch_guard), decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_MAX))
         }
         decompressed => (None, decompressed),
     };
@@ -222,11 +222,11 @@ fn first_in_message(
 ) -> Result<Option<TimestampOffset>, MessageSetError> {
     let message = MessageView::parse(bytes).map_err(MessageSetError::Frame)?;
     message.check_crc()?;
-    let (_alone, mut large);
+    let (_large_batch_guard, mut large);
     let mut small = Vec::new();
     let records = match message.records(DECOMPRESSED_BYTES_AT_ONCE, &mut small) {
         Err(MessageSetError::DecompressedTooLarge { .. }) => {
-            _alone = LARGE_BATCH.lock();
+            _large_batch_guard = LARGE_BATCH.lock();
             large = Vec::new();
             message.records(DECOMPRESSED_BYTES_MAX, &mut large)?
         }

@@ -115,7 +115,7 @@ impl LogReader {
     /// # Errors
     /// Those of the disk.
     pub fn segments_from(&self, start: Offset) -> Result<Vec<(SegmentSummary, Timestamp)>, ReadError> {
-        self.on_view(|view| {
+        self.with_view(|view| {
             let first = view.segment_of(start);
             let describe = |(index, segment): (usize, &Arc<Segment>)| {
                 let skipped = if start > segment.base_offset() { view.position_in(index, start)? } else { 0 };
@@ -139,7 +139,7 @@ impl LogReader {
     /// # Errors
     /// Those of the disk.
     pub fn header_from(&self, offset: Offset) -> Result<Option<BatchHeader>, ReadError> {
-        self.on_view(|view| view.first_header_from(offset))
+        self.with_view(|view| view.first_header_from(offset))
     }
 
     /// The bytes of the `.snapshot` at `offset`, where a segment begins. An older one and the batches replace a missing one.
@@ -161,9 +161,9 @@ impl LogReader {
                 break;
             }
         }
-        producers.expect_stop(view.stop_offset, from);
+        producers.set_stop_offset(view.stop_offset, from);
         replay::replay(&view.segments, from, offset, |header, marker| replay::apply(&mut producers, header, marker))?;
-        producers.reach(offset);
+        producers.advance_to(offset);
         Ok(snapshot::encode(&producers))
     }
 }

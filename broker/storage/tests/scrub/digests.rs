@@ -155,11 +155,12 @@ fn a_real_disk_is_read_past_the_page_cache_at_any_length() {
     let value = "x".repeat(300_001);
     (0..8).for_each(|_| _ = append(&mut log, &[&value]));
     log.roll(NOW).unwrap();
-    let damage = |log: &Log| log.reader().digest(&question(8, Method::Batches), 1, &mut |_| true).unwrap().corruptions;
-    assert_eq!(damage(&log), []);
+    let corruptions =
+        |log: &Log| log.reader().digest(&question(8, Method::Batches), 1, &mut |_| true).unwrap().corruptions;
+    assert_eq!(corruptions(&log), []);
 
     let file =
         OsDisk.open(&dir.path().join("topic-0/00000000000000000000.log"), milena_storage::disk::Open::Write).unwrap();
     file.write_all_at(b"y", 2_400_000).unwrap();
-    assert!(damage(&log)[0].reason.contains("wrong checksum"));
+    assert!(corruptions(&log)[0].reason.contains("wrong checksum"));
 }

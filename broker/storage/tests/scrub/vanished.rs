@@ -22,8 +22,8 @@ fn lose_second_segment(replica: &mut Replica, extensions: &[&str]) -> Offset {
 fn findings(replica: &Replica) -> [Vec<Offset>; 2] {
     let offsets = replica.log.log_start_offset()..replica.log.log_end_offset();
     let question = Question { offsets, ..question(0, Method::Batches) };
-    let damage = replica.log.reader().digest(&question, 1, &mut |_| true).unwrap().corruptions;
-    [replica.log.reader().before_vanished(), damage.iter().map(|it| it.base_offset).collect()]
+    let corruptions = replica.log.reader().digest(&question, 1, &mut |_| true).unwrap().corruptions;
+    [replica.log.reader().before_vanished(), corruptions.iter().map(|it| it.base_offset).collect()]
 }
 
 /// The startup removed the indexes without a warning, and groups lacked their offsets.
@@ -169,7 +169,7 @@ fn no_fault_during_retention_looks_like_a_vanished_segment() {
 
 #[test]
 fn no_fault_during_a_truncation_looks_like_a_vanished_segment() {
-    for truncate in [Log::truncate_to, Log::truncate_keeping] {
+    for truncate in [Log::truncate_to, Log::truncate_and_quarantine] {
         check_no_false_finding(Some(13), |replica| {
             replica.log.prepare_truncation(13).is_ok()
                 && truncate(&mut replica.log, 13, NOW, Reason::Replication).is_ok()

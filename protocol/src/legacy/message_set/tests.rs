@@ -134,18 +134,18 @@ proptest! {
     }
 
     #[test]
-    fn damaged_sets_are_walked_over(
+    fn corrupt_sets_are_walked_over(
         magic in any_magic(),
         codec in any_old_codec(),
         records in prop::collection::vec(any_owned(), 1..5),
-        damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
+        corruption in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut builder = MessageSetBuilder::new(magic).compression(codec);
         for ((timestamp, key, value), offset) in records.iter().zip(0..) {
             builder.append(offset, *timestamp, key.as_deref(), value.as_deref());
         }
         let mut set = builder.build().unwrap();
-        for (at, byte) in damage {
+        for (at, byte) in corruption {
             let at = at.index(set.len());
             set[at] = byte;
         }

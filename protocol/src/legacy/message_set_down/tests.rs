@@ -195,11 +195,11 @@ proptest! {
     #[test]
     fn damaged_batches_are_converted_or_refused(
         codec in any_codec(),
-        damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
+        corruption in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         first_offset in 0..5_i64,
     ) {
         let mut bytes = [batch(codec, 0, &["one", "two"]), marker(2), batch(codec, 3, &["three"])].concat();
-        for (at, byte) in damage {
+        for (at, byte) in corruption {
             let at = at.index(bytes.len());
             bytes[at] = byte;
         }

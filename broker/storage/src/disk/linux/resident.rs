@@ -80,8 +80,8 @@ pub fn read_resident(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position: u6
         other => other.first_missing(descriptor, position, len).is_none(),
     };
     match read_without_waiting(descriptor, buffer, position) {
-        Err(error) if is_refusal(error) && is_in_memory() => pread(descriptor, buffer, position).unwrap_or(0),
-        answer => answer.unwrap_or(0),
+        Err(error) if is_unsupported(error) && is_in_memory() => pread(descriptor, buffer, position).unwrap_or(0),
+        result => result.unwrap_or(0),
     }
 }
 
@@ -100,7 +100,7 @@ pub fn make_resident(descriptor: BorrowedFd<'_>, mut position: u64, len: usize) 
 }
 
 /// Whether the call or its flag is not available. A seccomp filter answers EPERM.
-fn is_refusal(error: Errno) -> bool {
+fn is_unsupported(error: Errno) -> bool {
     matches!(error, Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM)
 }
 
@@ -123,9 +123,9 @@ fn has_all_pages(descriptor: BorrowedFd<'_>, position: u64, len: usize) -> bool 
     // `struct cachestat_range`, and `struct cachestat`, whose first field counts the cached pages.
     let (range, mut counts) = ([offset, length as u64], [0_u64; 5]);
     // SAFETY: the descriptor is open, and the two arrays have the layouts of the structures that the call reads and writes.
-    let answer =
+    let result =
         unsafe { libc::syscall(SYS_CACHESTAT, descriptor.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0) };
-    answer == 0 && counts[0] == length.div_ceil(page) as u64
+    result == 0 && counts[0] == length.div_ceil(page) as u64
 }
 
 #[expect(unsafe_code, reason = "the standard library does not tell the page size")]
@@ -143,8 +143,8 @@ fn first_missing_of_mapping(descriptor: BorrowedFd<'_>, position: u64, len: usiz
     };
     let mut pages = vec![0_u8; length.div_ceil(page)];
     // SAFETY: the range is the mapping, which is never read, and there is one byte for each of its pages.
-    let answer = unsafe { libc::mincore(mapping.as_mut_ptr().cast(), length, pages.as_mut_ptr()) };
-    let missing = if answer == 0 { pages.iter().position(|state| state & 1 == 0) } else { Some(0) };
+    let result = unsafe { libc::mincore(mapping.as_mut_ptr().cast(), length, pages.as_mut_ptr()) };
+    let missing = if result == 0 { pages.iter().position(|state| state & 1 == 0) } else { Some(0) };
     missing.map(|index| offset + (index * page) as u64)
 }
 
@@ -198,15 +198,15 @@ mod tests {
         let is_mapped = first_missing_of_mapping(file.as_fd(), 5_000, 1).is_none();
         match read_without_waiting(file.as_fd(), &mut [0], 5_000) {
             Err(Errno::AGAIN) => assert!(!is_mapped),
-            Err(error) => assert!(is_refusal(error), "{error}"),
+            Err(error) => assert!(is_unsupported(error), "{error}"),
             // Also where nothing was mapped: the call begins to read ahead, and a fast device may have answered by then.
             read => assert_eq!(read, Ok(1)),
         }
     }
 
-    /// Runs `ask` on a thread on which a system call fails. `None` if the system has no seccomp filters, as under an emulator.
+    /// Runs `query` on a thread on which a system call fails. `None` if the system has no seccomp filters, as under an emulator.
     #[expect(unsafe_code, reason = "rustix cannot install a filter")]
-    fn refusing<T: Send>(call: libc::c_long, error: Errno, ask: impl FnOnce() -> T + Send) -> Option<T> {
+    fn refusing<T: Send>(call: libc::c_long, error: Errno, query: impl FnOnce() -> T + Send) -> Option<T> {
         let step = |code: u32, k: u32, jf: u8| libc::sock_filter { code: code as u16, jt: 0, jf, k };
         let mut steps = [
             step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
@@ -221,7 +221,7 @@ mod tests {
                 libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1_usize, 0_usize, 0_usize, 0_usize) == 0
                     && libc::prctl(libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER as usize, &raw const program) == 0
             };
-            is_installed.then(ask)
+            is_installed.then(query)
         };
         std::thread::scope(|scope| scope.spawn(filtered).join().unwrap())
     }
@@ -259,10 +259,10 @@ mod tests {
         let ranges = [(1, 2 * page - 1), (1, 2 * page), (hole + 1, 1), (rest - 1, 2), (rest, 2 * page)];
         let expected = [None, Some(hole), Some(hole), Some(rest - page as u64), None];
 
-        let ask = || ranges.map(|(position, len)| PageCache::Counted.first_missing(file.as_fd(), position, len));
-        assert_eq!(ask(), expected);
+        let query = || ranges.map(|(position, len)| PageCache::Counted.first_missing(file.as_fd(), position, len));
+        assert_eq!(query(), expected);
         for error in [Errno::NOSYS, Errno::PERM, Errno::OPNOTSUPP] {
-            let found = refusing(SYS_CACHESTAT, error, ask);
+            let found = refusing(SYS_CACHESTAT, error, query);
             assert!(found.is_none_or(|found| found == expected), "{error}: {found:?}");
         }
     }

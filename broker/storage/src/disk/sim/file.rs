@@ -14,13 +14,13 @@ use super::{DiskFile, Fault, Node, SimDisk, State, stopped};
 pub(super) struct SimFile {
     pub(super) disk: SimDisk,
     pub(super) index: usize,
-    pub(super) life: u64,
+    pub(super) generation: u64,
 }
 
 impl SimFile {
     fn with<T>(&self, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.disk.state.lock();
-        if state.life != self.life || state.stopped {
+        if state.generation != self.generation || state.stopped {
             return Err(stopped());
         }
         act(&mut state)
@@ -84,9 +84,9 @@ impl DiskFile for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let meanwhile = self.disk.during_syncs.lock().pop_front();
-        if let Some(meanwhile) = meanwhile {
-            meanwhile();
+        let hook = self.disk.during_syncs.lock().pop_front();
+        if let Some(hook) = hook {
+            hook();
         }
         self.with(|state| {
             state.change_whole()?;

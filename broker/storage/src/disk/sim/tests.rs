@@ -60,7 +60,7 @@ fn faults_come_when_told_to() {
     disk.fail_after(0, Fault::Full);
     assert_eq!(file.write_all_at(b"abc", 0).unwrap_err().kind(), io::ErrorKind::StorageFull);
     assert!(file.write_all_at(b"abc", 0).is_err());
-    disk.heal();
+    disk.clear_faults();
     file.write_all_at(b"abc", 0).unwrap();
     disk.fail_after(0, Fault::Stop);
     assert!(file.sync_data().is_err());

@@ -15,7 +15,7 @@ use crate::error::{DiskError, ReadError};
 use crate::producer_state::EndTxn;
 use crate::replay::{end_txn_of, replay};
 use crate::scan::BatchScan;
-use crate::scrub::device::Opened;
+use crate::scrub::device::OpenedFile;
 use crate::scrub::indexes;
 use crate::scrub::transactions::OpenTransactions;
 use crate::segment::{LOG, SNAPSHOT, Segment, TRANSACTION_INDEX};
@@ -137,7 +137,7 @@ fn verified_replay(
     mut visit: impl FnMut(&BatchHeader, Option<EndTxn>),
 ) -> Result<(), ReadError> {
     let size = segment.size();
-    let file = Opened::new(segment, true)?.reader(size);
+    let file = OpenedFile::new(segment, true)?.reader(size);
     let mut scan = BatchScan::new(&file, size);
     while let Some(scanned) = scan.next().map_err(|error| error.at(&segment.path(LOG)))? {
         if scanned.header.base_offset < end {

@@ -153,20 +153,20 @@ proptest! {
     }
 
     #[test]
-    fn damaged_message_sets_are_judged(
+    fn corrupt_message_sets_are_judged(
         magic in prop::sample::select(vec![Magic::V0, Magic::V1]),
         codec in prop::sample::select(CODECS.to_vec()),
         target in prop::sample::select(Codec::ALL.to_vec()),
-        damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
-        mends_crc: bool,
+        corruption in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
+        recomputes_crc: bool,
     ) {
         let topic_partition = t0();
         let mut records = set(magic, codec, &["one", "two", "three"]);
-        for (at, value) in damage {
+        for (at, value) in corruption {
             let at = at.index(records.len());
             records[at] = value;
         }
-        if mends_crc && let Ok(message) = MessageView::parse(&records) {
+        if recomputes_crc && let Ok(message) = MessageView::parse(&records) {
             let crc = message.computed_crc();
             records[12..16].copy_from_slice(&crc.to_be_bytes());
         }

@@ -239,7 +239,7 @@ impl Partition {
     ) -> Result<(), PartitionError> {
         let quarantine = |log: &mut Log| -> Result<(), PartitionError> {
             self.check_copying(leader_epoch)?;
-            Ok(log.start_keeping(end, now, reason)?)
+            Ok(log.raise_start_and_quarantine(end, now, reason)?)
         };
         self.with_log(quarantine).await?;
         self.directory().note_aside();

@@ -88,7 +88,9 @@ impl Partition {
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let start = log.log_start_offset().min(offset);
-        self.cut(log, start, write_checkpoints, |log| log.truncate_keeping(start, now, Reason::Replication).map(drop))?;
+        self.cut(log, start, write_checkpoints, |log| {
+            log.truncate_and_quarantine(start, now, Reason::Replication).map(drop)
+        })?;
         self.directory().note_aside();
         tracing::warn!(
             target: "kafka.log.LogManager",

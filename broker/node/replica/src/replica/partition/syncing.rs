@@ -117,10 +117,10 @@ impl Partition {
             });
         }
 
-        self.truncate_keeping(log, offset, now, write_checkpoints)
+        self.truncate_and_quarantine(log, offset, now, write_checkpoints)
     }
 
-    fn truncate_keeping(
+    fn truncate_and_quarantine(
         &self,
         log: &mut Log,
         offset: Offset,
@@ -129,7 +129,7 @@ impl Partition {
     ) -> Result<(), StorageError> {
         let end = log.log_end_offset();
         self.cut(log, offset, write_checkpoints, |log| {
-            log.truncate_keeping(offset, now, Reason::Replication).map(drop)
+            log.truncate_and_quarantine(offset, now, Reason::Replication).map(drop)
         })?;
         self.note_quarantined(offset..end);
         Ok(())
@@ -162,13 +162,13 @@ impl Partition {
         let below = log.log_start_offset()..offset;
         let lost = self.registration().map_or(0..0, |it| common(&it.integrity.lost, &below));
         if !lost.is_empty() {
-            log.start_keeping(lost.end, self.host.now(), Reason::Replication)?;
+            log.raise_start_and_quarantine(lost.end, self.host.now(), Reason::Replication)?;
             self.note_quarantined(lost);
         }
 
         let start = log.log_start_offset();
         if self.doubts_leaders_start(log) && start < offset {
-            log.start_keeping(offset, self.host.now(), Reason::Replication)?;
+            log.raise_start_and_quarantine(offset, self.host.now(), Reason::Replication)?;
             self.directory().note_aside();
             tracing::warn!(
                 target: "kafka.log.LogManager",
@@ -195,7 +195,7 @@ impl Partition {
         };
         let is_kept = self.doubts_leaders_start(log) || self.registration().is_some_and(may_be_last_copy);
         if !own.is_empty() && is_kept {
-            self.truncate_keeping(log, own.start, now, &write_checkpoints)?;
+            self.truncate_and_quarantine(log, own.start, now, &write_checkpoints)?;
         }
         let from = offset.min(log.log_start_offset());
         self.cut(log, from, write_checkpoints, |log| log.truncate_fully_and_start_at(offset, now, Reason::Replication))
