@@ -34,7 +34,8 @@ impl LastMarkers {
 
     /// Notes a marker that has been written.
     pub(crate) fn apply(&mut self, header: &BatchHeader, marker: &EndTxn, number: i64) {
-        let (transaction, batch) = ((marker.coordinator_epoch, number), BatchMetadata::of(header));
+        let transaction = (marker.coordinator_epoch, number);
+        let batch = BatchMetadata::of(header);
         self.0.insert(header.producer_id, LastMarker { leader_epoch: header.leader_epoch, transaction, batch });
     }
 

@@ -51,7 +51,7 @@ use crate::recovery;
 use crate::removal::Reason;
 use crate::segment::{LogLocation, SNAPSHOT, Segment};
 use crate::snapshot;
-use crate::sync::UnsyncedFiles;
+use crate::sync::{Synced, UnsyncedFiles};
 use crate::view::{LogReader, View};
 
 pub use append::{AppendInfo, Prepared, Replicated};
@@ -159,11 +159,12 @@ impl Log {
         let leader_epochs = Arc::new(loaded.leader_epochs);
 
         // A crash may have come between a truncation and the cleaner's checkpoint. Later records are not compacted.
-        let is_in_log = |dirty: Offset| dirty <= loaded.log_end_offset;
-        let first_dirty_offset =
-            open.first_dirty_offset.map(|dirty| if is_in_log(dirty) { dirty } else { loaded.log_start_offset });
-        let first_dirty_offset =
-            first_dirty_offset.or(loaded.report.has_unlisted_holes.then_some(loaded.log_start_offset));
+        let first_dirty_offset = match open.first_dirty_offset {
+            Some(dirty) if dirty <= loaded.log_end_offset => Some(dirty),
+            Some(_) => Some(loaded.log_start_offset),
+            None if loaded.report.has_unlisted_holes => Some(loaded.log_start_offset),
+            None => None,
+        };
 
         // The cleaner reads only closed segments, and only decided transactions.
         let active_base = segments.last().map_or(0, |active| active.base_offset());
@@ -288,7 +289,9 @@ impl Log {
 
     /// The order of offsets that readers rely on.
     fn check_order(&self, first_unstable: Option<Offset>) -> Result<(), BrokenInvariant> {
-        let (start, stable, end) = (self.log_start_offset, self.stable_offset, self.log_end_offset);
+        let start = self.log_start_offset;
+        let stable = self.stable_offset;
+        let end = self.log_end_offset;
         invariant!(start <= end, "the log start offset {start} is above the log end offset {end}");
         invariant!(self.active().base_offset() <= end, "the active segment begins above the log end offset {end}");
         invariant!(self.recovery_point <= end, "the recovery point is above the log end offset {end}");
@@ -324,11 +327,13 @@ impl Log {
         if self.active().size() == 0 && self.active().base_offset() == self.log_end_offset {
             return Ok(());
         }
+
         // If a power cut took the oldest segment and left a later one, the log would seem to start there. A plain log that loses
         // a later segment has a hole, and recovery cuts it there.
         if self.is_oldest_name_unsynced || self.reader.is_compacted() {
             self.sync_names()?;
         }
+
         // If a power cut took the end of this segment and left the next one, the hole would pass for the work of compaction.
         if self.reader.is_compacted() && self.recovery_point < self.log_end_offset {
             let closing = Arc::clone(self.active());
@@ -339,6 +344,7 @@ impl Log {
         } else {
             self.closed_unsynced = self.log_end_offset;
         }
+
         self.active().seal()?;
         self.write_snapshot()?;
         self.begin_segment(self.log_end_offset, now)
@@ -559,23 +565,30 @@ impl Log {
     pub fn close(&mut self, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
         let active = Arc::clone(self.active());
-        let closed = active
-            .close_indexes()
-            .and_then(|written| {
-                if written {
-                    self.unsynced.add_segment(&active);
-                }
-                // An earlier snapshot at the stop offset has the source's producers, and Kafka would load them.
-                if self.config.mirror.stop_offset() == Some(self.log_end_offset) {
-                    self.snapshots.remove(&self.log_end_offset);
-                }
-                let newest = self.snapshots.last().copied().unwrap_or(0);
-                if self.log_end_offset > newest { self.write_snapshot() } else { Ok(()) }
-            })
-            .and_then(|()| if self.leader_epochs_unwritten { self.write_leader_epochs() } else { Ok(()) })
-            .and_then(|()| self.sync_handle().sync());
+        let synced = self.write_and_sync_for_close(&active);
         self.is_offline = true;
-        self.on_synced(&closed?, now);
+        self.on_synced(&synced?, now);
         Ok(())
+    }
+
+    fn write_and_sync_for_close(&mut self, active: &Arc<Segment>) -> Result<Synced, DiskError> {
+        let has_written_indexes = active.close_indexes()?;
+        if has_written_indexes {
+            self.unsynced.add_segment(active);
+        }
+
+        // An earlier snapshot at the stop offset has the source's producers, and Kafka would load them.
+        if self.config.mirror.stop_offset() == Some(self.log_end_offset) {
+            self.snapshots.remove(&self.log_end_offset);
+        }
+        let newest_snapshot = self.snapshots.last().copied().unwrap_or(0);
+        if self.log_end_offset > newest_snapshot {
+            self.write_snapshot()?;
+        }
+
+        if self.leader_epochs_unwritten {
+            self.write_leader_epochs()?;
+        }
+        self.sync_handle().sync()
     }
 }

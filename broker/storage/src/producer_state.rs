@@ -142,6 +142,7 @@ impl ProducerState {
         {
             return Ok(Checked::Duplicate(duplicate));
         }
+
         check_epoch(entry, header)?;
         let invalid_txn_state =
             InvalidTxnState { producer_id: header.producer_id, offset: header.base_offset, first_offset: None };
@@ -151,6 +152,7 @@ impl ProducerState {
         {
             return Err(invalid_txn_state.into());
         }
+
         if origin.is_client() {
             let sequence_max = self.verifications.sequence_max(header.producer_id, !entry.batches.is_empty());
             if sequence_max.is_some_and(|sequence_max| header.base_sequence > sequence_max) {
@@ -158,6 +160,7 @@ impl ProducerState {
             }
             check_sequence(entry, header)?;
         }
+
         if entry.current_txn_first_offset.is_some() && !header.attributes.is_transactional() {
             return Err(InvalidTxnState { first_offset: entry.current_txn_first_offset, ..invalid_txn_state }.into());
         }
@@ -205,7 +208,8 @@ impl ProducerState {
             entry.producer_epoch = header.producer_epoch;
         }
         entry.push(BatchMetadata::of(header));
-        (entry.last_timestamp, entry.idle_since) = (header.max_timestamp, None);
+        entry.last_timestamp = header.max_timestamp;
+        entry.idle_since = None;
         if header.attributes.is_transactional() && entry.current_txn_first_offset.is_none() {
             entry.current_txn_first_offset = Some(header.base_offset);
             self.ongoing.insert(header.base_offset, header.producer_id);
@@ -222,7 +226,8 @@ impl ProducerState {
             entry.producer_epoch = header.producer_epoch;
         }
         entry.coordinator_epoch = marker.coordinator_epoch;
-        (entry.last_timestamp, entry.idle_since) = (marker.timestamp, None);
+        entry.last_timestamp = marker.timestamp;
+        entry.idle_since = None;
         if let Some(first_offset) = entry.current_txn_first_offset.take() {
             self.ongoing.remove(&first_offset);
             self.unreplicated.insert(first_offset, header.base_offset);

@@ -101,7 +101,8 @@ pub fn note_own_from(disk: &dyn Disk, dir: &Path, offset: Offset) -> Result<(), 
 /// # Errors
 /// Those of the disk.
 pub fn note_reason(disk: &dyn Disk, dir: &Path, reason: &str) -> Result<(), DiskError> {
-    let (path, len) = (dir.join(KEPT_BECAUSE), reason.floor_char_boundary(REASON_BYTES_MAX as usize));
+    let path = dir.join(KEPT_BECAUSE);
+    let len = reason.floor_char_boundary(REASON_BYTES_MAX as usize);
     disk.replace(&path, &reason.as_bytes()[..len]).map_err(DiskError::new("write", &path))
 }
 
@@ -145,7 +146,8 @@ impl Quarantine<'_> {
 
     /// Whether [`Quarantine::move_segment`] needs no copy. Linux refuses a rename between two mounts before it looks for the file.
     pub(crate) fn can_rename(&self, segment: &Segment) -> bool {
-        let (from, to) = (self.dir.join(MISSING), self.log_dir().join(MISSING));
+        let from = self.dir.join(MISSING);
+        let to = self.log_dir().join(MISSING);
         !segment.disk().rename(&from, &to).is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices)
     }
 
@@ -163,7 +165,8 @@ impl Quarantine<'_> {
         content: Content,
     ) -> Result<(), DiskError> {
         let suffix = if content == Content::Batches { SUFFIX } else { CORRUPT_BYTES_SUFFIX };
-        let (disk, path) = (segment.disk(), self.path(segment, self.now, suffix));
+        let disk = segment.disk();
+        let path = self.path(segment, self.now, suffix);
         let copy = || {
             check_space(disk, self.log_dir(), ranges.iter().map(|range| range.end - range.start).sum())?;
             let to = disk.open(&path, Open::Create)?;
@@ -198,7 +201,9 @@ impl Quarantine<'_> {
 
 /// Copies the first `bytes` of a segment to its [`PREFIX`] file, and syncs them.
 pub(crate) fn copy_prefix(segment: &Segment, bytes: u64) -> Result<(), DiskError> {
-    let (disk, from, path) = (segment.disk(), segment.log_file()?, segment.path(PREFIX));
+    let disk = segment.disk();
+    let from = segment.log_file()?;
+    let path = segment.path(PREFIX);
     let copy = || {
         check_space(disk, path.parent().unwrap_or(&path), bytes)?;
         let to = disk.open(&path, Open::Create)?;

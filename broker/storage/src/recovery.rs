@@ -75,13 +75,16 @@ pub(crate) fn load(open: &OpenLog, location: &Arc<LogLocation>) -> Result<Loaded
         has_written_topic_id: false,
         lacks_snapshots: false,
     };
+
     loader.create_dir()?;
     let listing = loader.finish_interrupted_work()?;
-    loader.topic_id(&listing)?;
+    loader.check_or_write_topic_id(&listing)?;
+
     let (mut files, snapshots) = loader.files(&listing)?;
     if loader.rename_overflowing_segments(&files)? {
         files = loader.files(&loader.list()?)?.0;
     }
+
     loader.load(&files, snapshots, &listing)
 }
 
@@ -134,7 +137,7 @@ impl Loader<'_> {
         removal::remove_file(self.location.disk(), &path, reason).map_err(DiskError::new("remove", &path))
     }
 
-    fn topic_id(&mut self, listing: &[DirEntry]) -> Result<(), StorageError> {
+    fn check_or_write_topic_id(&mut self, listing: &[DirEntry]) -> Result<(), StorageError> {
         let Some(expected) = self.open.topic_id else { return Ok(()) };
         let path = self.open.dir.join(PARTITION_METADATA);
         if listing.iter().any(|entry| entry.name == PARTITION_METADATA) {
@@ -146,7 +149,9 @@ impl Loader<'_> {
                 Err(_) => {}
             }
         }
-        (self.names_changed, self.has_written_topic_id) = (true, true);
+
+        self.names_changed = true;
+        self.has_written_topic_id = true;
         let bytes = checkpoint::encode_partition_metadata(expected);
         self.location.disk().replace_unsynced(&path, &bytes).map_err(DiskError::new("write", &path))?;
         Ok(())
@@ -283,6 +288,7 @@ impl Loader<'_> {
 
         let first_base = segments.first().map_or(0, |segment| segment.base_offset());
         let log_start_offset = open.log_start_offset.max(first_base);
+
         // An epoch that began at the log end has no records yet; it stays, and the next one replaces it.
         leader_epochs_changed |= leader_epochs.truncate_from_end(log_end_offset.saturating_add(1));
         // The epochs of a tiered log may begin in the tier.
@@ -393,22 +399,10 @@ impl Loader<'_> {
         let mut end = first_base;
         let mut index = tail.first_unflushed;
         while let Some(segment) = tail.segments.get(index).map(Arc::clone) {
-            // A power cut can take the end of a segment and leave the name of the next one. Compaction leaves such holes on purpose. A segment that
-            // begins below the end is no part of this log: an offset would have two values.
-            let is_flushed = end < self.open.recovery_point;
-            let is_allowed = if is_flushed { self.open.may_have_holes() } else { self.open.may_have_unflushed_holes() };
-            let mut is_hole = (1..WIDE_GAP).contains(&(segment.base_offset() - end)) && !is_allowed;
-            if is_hole && let Some(before) = tail.segments.get(index - 1) {
-                is_hole = !self.was_renamed(before, &segment)?;
-            }
-            // No checkpoint knows this log, so none could say that it was compacted under an earlier policy. After a crash, gaps elsewhere in the log
-            // prove nothing: a power cut may have made this hole, and a replica that kept it would claim records that it lacks.
-            if is_hole && self.open.recovery_point == 0 && self.open.is_foreign {
-                (is_hole, self.report.has_unlisted_holes) = (false, true);
-            }
-
+            let is_hole = self.is_unexplained_hole(tail.segments, index, end)?;
+            // A segment that begins below the end is no part of this log: an offset would have two values.
             if is_hole || segment.base_offset() < end {
-                if is_flushed {
+                if end < self.open.recovery_point {
                     let reason = format!(
                         "the segment begins at offset {}, but offset {end} was expected",
                         segment.base_offset()
@@ -423,7 +417,9 @@ impl Loader<'_> {
                 self.snapshot_tail(tail, segment.base_offset())?;
             }
             index += 1;
-            if self.recover_segment(&segment, tail, &mut end)? {
+            let recovered = self.recover_segment(&segment, tail)?;
+            end = recovered.end_offset;
+            if recovered.was_truncated {
                 self.remove_segments_from(tail, index)?;
             }
         }
@@ -432,6 +428,31 @@ impl Loader<'_> {
             self.snapshot_tail(tail, end)?;
         }
         Ok(end)
+    }
+
+    /// Whether records are missing between `end` and the segment at `index`. A power cut can lose the end of a segment and
+    /// keep the next segment. Compaction leaves such holes on purpose.
+    fn is_unexplained_hole(&mut self, segments: &[Arc<Segment>], index: usize, end: Offset) -> Result<bool, DiskError> {
+        let segment = &segments[index];
+        let is_flushed = end < self.open.recovery_point;
+        let is_allowed = if is_flushed { self.open.may_have_holes() } else { self.open.may_have_unflushed_holes() };
+        if !(1..WIDE_GAP).contains(&(segment.base_offset() - end)) || is_allowed {
+            return Ok(false);
+        }
+
+        if let Some(before) = segments.get(index - 1)
+            && self.was_renamed(before, segment)?
+        {
+            return Ok(false);
+        }
+
+        // No checkpoint knows this log, so none could say that it was compacted under an earlier policy. After a crash, gaps elsewhere in the log
+        // prove nothing: a power cut may have made this hole, and a replica that kept it would claim records that it lacks.
+        if self.open.recovery_point == 0 && self.open.is_foreign {
+            self.report.has_unlisted_holes = true;
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     /// The log was cut before segment number `index`.
@@ -449,8 +470,7 @@ impl Loader<'_> {
         &mut self,
         segment: &Arc<Segment>,
         tail: &mut Tail<'_>,
-        end: &mut Offset,
-    ) -> Result<bool, StorageError> {
+    ) -> Result<RecoveredSegment, StorageError> {
         let mut aborted = Vec::new();
         let scanned = self.scan(segment, |header, marker| {
             *tail.leader_epochs_changed |= assign_newer(tail.leader_epochs, header);
@@ -462,10 +482,9 @@ impl Loader<'_> {
             return Err(CorruptFile { path: segment.path(LOG), position, reason }.into());
         }
 
-        *end = scanned.next_offset;
         let valid_bytes = scanned.recovered.valid_bytes;
-        let is_cut = valid_bytes < scanned.file_bytes;
-        if is_cut {
+        let was_truncated = valid_bytes < scanned.file_bytes;
+        if was_truncated {
             self.cut_tail(segment, valid_bytes..scanned.file_bytes)?;
         }
 
@@ -475,7 +494,7 @@ impl Loader<'_> {
             self.write_whole(&segment.path(TRANSACTION_INDEX), &entries)?;
             segment.set_transaction_index(true);
         }
-        Ok(is_cut)
+        Ok(RecoveredSegment { end_offset: scanned.next_offset, was_truncated })
     }
 
     /// A full disk is no reason to leave the log closed: the next start goes back to an older snapshot.
@@ -516,6 +535,14 @@ struct Tail<'a> {
     producers: &'a mut ProducerState,
     leader_epochs: &'a mut LeaderEpochs,
     leader_epochs_changed: &'a mut bool,
+}
+
+/// The result of recovering one unflushed segment.
+struct RecoveredSegment {
+    /// The offset after the last valid batch.
+    end_offset: Offset,
+    /// Whether bytes after that batch were removed.
+    was_truncated: bool,
 }
 
 /// Nothing that describes a recovered log may lie above its `end`.

@@ -299,6 +299,7 @@ impl Segment {
             file.write_all_at(piece, written).map_err(|error| DiskError::new("append to", &self.path(LOG))(error))?;
             written += piece.len() as u64;
         }
+
         let mut state = self.state.lock();
         self.log.set_unsynced(true);
         for header in headers(bytes) {
@@ -496,9 +497,11 @@ impl Segment {
         let (first, offsets) = self.offset_index_around(&|entry| entry.relative_offset < relative)?;
         let entries = (0..).map_while(|index| offset_index::entry(&offsets, index));
         let offset_entries = first + entries.take_while(|entry| entry.relative_offset < relative).count();
+
         let (first, times) = self.time_index_around(&|entry| entry.relative_offset < relative)?;
         let entries = (0..).map_while(|index| time_index::entry(&times, index));
         let time_entries = first + entries.take_while(|entry| entry.relative_offset < relative).count();
+
         // Indexes first: an index that is too short is only slow, one that is too long points at nothing.
         self.cut(INDEX, (offset_entries * offset_index::ENTRY_BYTES) as u64)?;
         self.cut(TIME_INDEX, (time_entries * time_index::ENTRY_BYTES) as u64)?;
@@ -556,6 +559,7 @@ impl State {
         if header.max_timestamp > times.largest.timestamp {
             times.largest = TimeIndexEntry { timestamp: header.max_timestamp, relative_offset };
         }
+
         if self.bytes_since_index_entry > index_interval_bytes.max(0) as u64 {
             self.pending_offsets.push(OffsetIndexEntry { relative_offset, position });
             if times.largest.timestamp > times.last_entry {
@@ -564,11 +568,13 @@ impl State {
             }
             self.bytes_since_index_entry = 0;
         }
+
         if self.size == 0 {
             self.first_timestamp = Some(header.max_timestamp);
         }
         let size = header.size_in_bytes();
-        let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+        let base_offset = header.base_offset;
+        let last_offset = header.last_offset();
         self.recent.push(RecentBatch { base_offset, last_offset, position, size: size as u32 });
         self.size += size as u64;
         self.bytes_since_index_entry += size as u64;

@@ -90,7 +90,9 @@ impl Fields<'_> {
         let producer_id = self.i64()?;
         let mut entry = ProducerStateEntry::default();
         entry.producer_epoch = self.i16()?;
-        let (last_sequence, last_offset, offset_delta) = (self.i32()?, self.i64()?, self.i32()?);
+        let last_sequence = self.i32()?;
+        let last_offset = self.i64()?;
+        let offset_delta = self.i32()?;
         entry.last_timestamp = self.i64()?;
         entry.coordinator_epoch = self.i32()?;
         entry.current_txn_first_offset = Some(self.i64()?).filter(|&offset| offset >= 0);

@@ -83,7 +83,8 @@ impl UnsyncedFiles {
         whole.covered.is_whole = false;
         whole.covered.segments.truncate(written_count);
         if written_count == 0 {
-            (whole.write_back, whole.sync_names) = (Some(Arc::clone(behind)), false);
+            whole.write_back = Some(Arc::clone(behind));
+            whole.sync_names = false;
             whole.covered = Covered { truncations: whole.covered.truncations, ..Covered::default() };
         } else {
             whole.covered.up_to = all().skip(written_count).map(|segment| segment.base_offset()).min().unwrap_or(0);

@@ -203,6 +203,7 @@ pub fn prepare(
         }
         view => view?,
     };
+
     let header = *view.header();
     let size = view.bytes().len();
     let from_client = origin.is_client();
@@ -210,16 +211,19 @@ pub fn prepare(
         return Err(ValidationError::BaseOffsetNotZero { base_offset: header.base_offset });
     }
     check_message_size(size, config)?;
+
     // The survey reports no error, so a wrong checksum comes before any fault of a record.
     let is_uncompressed = header.attributes.codec() == Ok(Codec::None);
     let (computed, surveyed) = if is_uncompressed { checksum_and_survey(&view) } else { (view.computed_crc(), None) };
     if computed != header.crc {
         return Err(ValidationError::WrongCrc { stored: header.crc, computed });
     }
+
     let source = header.attributes.codec().map_err(|id| ValidationError::UnknownCodec { id })?;
     if from_client {
         check_client_header(&header)?;
     }
+
     let (target, level) = config.compression.of(source);
     // A control batch is stored as its coordinator wrote it.
     let keeps_codec = source == target || (source == Codec::None && header.attributes.is_control());
@@ -236,6 +240,7 @@ pub fn prepare(
     } else {
         with_decompressed(source, &view, config, |plain| walk_then_rebuild(plain, survey(plain, header.records_count)))?
     };
+
     let is_rebuilt = rebuilt.is_some();
     if let Some(batch) = rebuilt {
         *records = batch;
@@ -298,7 +303,8 @@ pub fn check_replicated(records: &[u8]) -> Result<(Vec<BatchHeader>, usize), Val
     while let Some(view) = walk.next() {
         let header = match view {
             Ok(view) => {
-                let (stored, computed) = (view.header().crc, view.computed_crc());
+                let stored = view.header().crc;
+                let computed = view.computed_crc();
                 if computed != stored {
                     return Err(ValidationError::WrongCrc { stored, computed });
                 }
@@ -317,7 +323,8 @@ pub fn check_replicated(records: &[u8]) -> Result<(Vec<BatchHeader>, usize), Val
 
         // Such a batch would lower the log end.
         if header.last_offset_delta < 0 || header.last_offset() < header.base_offset {
-            let (offset, last_offset) = (header.last_offset(), header.base_offset);
+            let offset = header.last_offset();
+            let last_offset = header.base_offset;
             return Err(ValidationError::OffsetsOutOfOrder { offset, last_offset });
         }
         if let Some(last) = headers.last().map(BatchHeader::last_offset)

@@ -226,7 +226,8 @@ impl LogReader {
     /// The end of the segment in which `bytes` are reached, counted from the start of the segment that holds `offset`.
     pub fn end_after_bytes(&self, offset: Offset, bytes: u64) -> Offset {
         let view = self.view();
-        let (mut index, mut counted) = (view.segment_of(offset), 0);
+        let mut index = view.segment_of(offset);
+        let mut counted = 0;
         loop {
             counted += view.limit(index);
             if counted >= bytes || index + 1 == view.segments.len() {
@@ -324,7 +325,8 @@ impl LogReader {
         if start >= upper_bound {
             return Ok(0);
         }
-        let (first, last) = (view.segment_of(start), view.segment_of(upper_bound));
+        let first = view.segment_of(start);
+        let last = view.segment_of(upper_bound);
         let mut bytes = 0;
         for index in first..=last {
             let end = if index == last { view.position_in(index, upper_bound)? } else { view.limit(index) };
@@ -385,7 +387,8 @@ impl LogReader {
     /// Those of the disk.
     pub fn end_of_batches_below(&self, offset: Offset) -> Result<Offset, ReadError> {
         self.with_view(|view| {
-            let (mut low, mut high) = (view.log_start_offset, offset);
+            let mut low = view.log_start_offset;
+            let mut high = offset;
             // Mostly there is no gap, and the first look shows that.
             let mut middle = high - 1;
             while low < high {
@@ -434,11 +437,13 @@ impl LogReader {
     fn batch_below(&self, offset: Offset) -> Result<Option<Bytes>, ReadError> {
         let end = self.end_of_batches_below(offset)?;
         self.with_view(|view| {
-            let index = view.segment_of(end - 1);
-            let Some(segment) = view.segments.get(index).filter(|_| end > view.log_start_offset) else {
+            if end <= view.log_start_offset {
                 return Ok(None);
-            };
+            }
+            let index = view.segment_of(end - 1);
+            let Some(segment) = view.segments.get(index) else { return Ok(None) };
             let Some(found) = segment.find(end - 1, view.limit(index))? else { return Ok(None) };
+
             let file = segment.log_file()?;
             let mut scan = BatchScan::new(&*file, found.position + found.size).starting_at(found.position, 0);
             let batch = scan.next().map_err(|error| error.at(&segment.path(LOG)))?;
@@ -470,6 +475,7 @@ impl View {
         if start >= upper_bound {
             return Ok(ReadPlan::default());
         }
+
         for index in self.segment_of(start)..self.segments.len() {
             let Some(segment) = self.segments.get(index) else { break };
             let limit = self.limit(index);
@@ -482,17 +488,21 @@ impl View {
                 }
                 continue;
             };
+
             let first_batch_offset = first.base_offset;
             let end = self.position_in(index, upper_bound)?;
             let available = usize::try_from(end.saturating_sub(first.position)).unwrap_or(usize::MAX);
             let first_batch_bytes = first.size as usize;
-            let len = available.min(if min_one_batch { max_bytes.max(first_batch_bytes) } else { max_bytes });
+            let allowed = if min_one_batch { max_bytes.max(first_batch_bytes) } else { max_bytes };
+            let len = available.min(allowed);
             if len < first_batch_bytes {
                 let first_batch_bytes = first_batch_bytes.min(available);
                 return Ok(ReadPlan { range: None, check: None, first_batch_bytes, first_batch_offset });
             }
+
             let source = segment.open_log()?;
-            let (from, to) = (first.position, first.position + len as u64);
+            let from = first.position;
+            let to = first.position + len as u64;
             let check = RangeCheck::new(segment, &source, from, to, start, self.end_of(index));
             let range = FileRange { source, position: first.position, len };
             return Ok(ReadPlan { range: Some(range), check: Some(check), first_batch_bytes, first_batch_offset });

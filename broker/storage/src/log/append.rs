@@ -19,7 +19,7 @@ use crate::error::{AppendError, DiskError, ProducerStateError, ReadError, Unexpe
 use crate::log_config::{LogConfig, MirrorPhase};
 use crate::producer_state::{Checked, EndTxn};
 use crate::replay::{self, end_txn_of};
-use crate::segment::WIDE_GAP;
+use crate::segment::{Segment, WIDE_GAP};
 use crate::sync::sync_file;
 use crate::transaction_index::AbortedTransaction;
 use crate::validate::{self, ValidateConfig, Validated, ValidationError};
@@ -226,6 +226,7 @@ impl Log {
             self.last_markers.apply(&header, &marker, number);
         }
         self.note_appended([(leader_epoch, header.base_offset)], header.next_offset())?;
+
         Ok(AppendInfo {
             first_offset: header.base_offset,
             last_offset: header.last_offset(),
@@ -267,7 +268,8 @@ impl Log {
             return Ok(self.nothing_appended());
         };
         if first.base_offset < self.log_end_offset {
-            let (first_offset, log_end_offset) = (first.base_offset, self.log_end_offset);
+            let first_offset = first.base_offset;
+            let log_end_offset = self.log_end_offset;
             return Err(UnexpectedAppendOffset { first_offset, log_end_offset }.into());
         }
 
@@ -295,8 +297,10 @@ impl Log {
         let synced = self.sync_handle().sync().map_err(|error| self.go_offline(error))?;
         self.on_synced(&synced, now);
         // Nor would the loss of the new segment be noticed, once another one follows it.
-        let begun = self.begin_segment(base_offset, now).and_then(|()| self.sync_names());
-        begun.and_then(|()| self.write_snapshot()).map_err(|error| self.append_error(error))
+        self.begin_segment(base_offset, now)
+            .and_then(|()| self.sync_names())
+            .and_then(|()| self.write_snapshot())
+            .map_err(|error| self.append_error(error))
     }
 
     fn nothing_appended(&self) -> AppendInfo {
@@ -350,7 +354,8 @@ impl Log {
     /// Syncs `partition.metadata` before the first records. If a power cut kept only those, a new topic of this name would get them.
     #[cold]
     fn sync_topic_id(&mut self) -> Result<(), AppendError> {
-        let (disk, dir) = (self.location.disk(), self.location.dir().to_path_buf());
+        let disk = self.location.disk();
+        let dir = self.location.dir().to_path_buf();
         let synced = sync_file(disk, &dir.join(PARTITION_METADATA));
         let synced = synced.and_then(|()| disk.sync_dir(&dir).map_err(DiskError::new("sync", &dir)));
         synced.map_err(|error| {
@@ -361,7 +366,7 @@ impl Log {
         Ok(())
     }
 
-    /// Write all batches with one call. The `.txnindex` entries of transactions that they abort are written first, so that a crash cannot lose one.
+    /// Writes all batches with one call, and applies them to the producer state.
     fn write(&mut self, records: &[u8], now: Timestamp) -> Result<(), AppendError> {
         if self.is_topic_id_unsynced {
             self.sync_topic_id()?;
@@ -369,26 +374,38 @@ impl Log {
 
         let active = Arc::clone(self.active());
         let has_markers = batches(records).flatten().any(|batch| batch.header().attributes.is_control());
-        if !has_markers {
-            active.append(records, self.config.index_interval_bytes, now).map_err(|error| {
-                // Without a descriptor nothing was written, and there is nothing to cut off.
-                if error.is_out_of_descriptors() { self.append_error(error) } else { self.undo_failed_append(error) }
-            })?;
-            for batch in batches(records).flatten() {
-                replay::apply(&mut self.producers, batch.header(), None);
-            }
-            return Ok(());
+        if has_markers {
+            self.write_with_markers(&active, records, now)
+        } else {
+            self.write_without_markers(&active, records, now)
         }
+    }
 
+    fn write_without_markers(&mut self, active: &Segment, records: &[u8], now: Timestamp) -> Result<(), AppendError> {
+        active.append(records, self.config.index_interval_bytes, now).map_err(|error| {
+            // Without a descriptor nothing was written, and there is nothing to cut off.
+            if error.is_out_of_descriptors() { self.append_error(error) } else { self.undo_failed_append(error) }
+        })?;
+
+        for batch in batches(records).flatten() {
+            replay::apply(&mut self.producers, batch.header(), None);
+        }
+        Ok(())
+    }
+
+    /// Writes the `.txnindex` entries of the aborted transactions before the batches, so that a crash cannot lose one.
+    fn write_with_markers(&mut self, active: &Segment, records: &[u8], now: Timestamp) -> Result<(), AppendError> {
         let aborted = self.aborted_in(records);
         let had_transaction_index = active.has_transaction_index();
-        let before = active.append_aborted_transactions(&aborted).map_err(|error| self.undo_failed_append(error))?;
+        let index_len_before =
+            active.append_aborted_transactions(&aborted).map_err(|error| self.undo_failed_append(error))?;
         if !had_transaction_index && active.has_transaction_index() {
             self.unsynced.add_name();
         }
+
         if let Err(error) = active.append(records, self.config.index_interval_bytes, now) {
             // An abort without its marker could hide committed records. The next start makes the index again.
-            if before.is_some_and(|len| active.cut_transaction_index(len).is_err()) {
+            if index_len_before.is_some_and(|len| active.cut_transaction_index(len).is_err()) {
                 return Err(self.go_offline(error).into());
             }
             return Err(self.undo_failed_append(error));
@@ -443,6 +460,7 @@ impl Log {
             }
             end = base_offset.saturating_add(1);
         }
+
         self.log_end_offset = next_offset;
         self.publish();
         if self.broken_invariant.is_some() {
@@ -463,9 +481,12 @@ impl Log {
         last_offset: Offset,
         now: Timestamp,
     ) -> Result<(), AppendError> {
-        let rolls = self.should_roll(bytes, max_timestamp, last_offset, now);
-        let done = rolls.and_then(|rolls| if rolls { self.roll_active(now) } else { self.write_missing_snapshot() });
-        done.map_err(|error| self.append_error(error))
+        let result = match self.should_roll(bytes, max_timestamp, last_offset, now) {
+            Ok(true) => self.roll_active(now),
+            Ok(false) => self.write_missing_snapshot(),
+            Err(error) => Err(error),
+        };
+        result.map_err(|error| self.append_error(error))
     }
 
     fn should_roll(

@@ -108,7 +108,8 @@ impl Log {
             return Err(self.go_offline(error).into());
         }
         let paths = self.exchange(new, old, reason).map_err(|error| self.go_offline(error))?;
-        let (before, after) = (self.segments.iter().take(first), self.segments.iter().skip(first + old.len()));
+        let before = self.segments.iter().take(first);
+        let after = self.segments.iter().skip(first + old.len());
         self.segments = before.chain(new).chain(after).map(Arc::clone).collect();
         for old in old {
             self.unsynced.forget_segment(old);

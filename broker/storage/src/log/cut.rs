@@ -68,7 +68,8 @@ impl Log {
         self.check_online()?;
         let offset = if up_to == -1 { high_watermark } else { up_to };
         if offset < 0 || offset > high_watermark.min(self.log_end_offset) {
-            let (log_start_offset, log_end_offset) = (self.log_start_offset, high_watermark);
+            let log_start_offset = self.log_start_offset;
+            let log_end_offset = high_watermark;
             return Err(OffsetOutOfRange { offset, log_start_offset, log_end_offset }.into());
         }
         self.increment_log_start_offset(offset, reason)?;
@@ -126,12 +127,15 @@ impl Log {
             }
             return Ok(false);
         }
+
         if offset < self.segments.first().map_or(0, |segment| segment.base_offset()) {
             self.truncate_fully_and_start_at(offset, now, reason)?;
             return Ok(true);
         }
+
         self.check_space_for_truncation()?;
-        self.run_truncation(|log| log.cut(offset, now, reason)).map(|()| true)
+        self.run_truncation(|log| log.cut(offset, now, reason))?;
+        Ok(true)
     }
 
     /// Runs a truncation. Readers can tell that it ran, and an error takes the log offline.
@@ -224,7 +228,8 @@ impl Log {
 
     /// Makes the producer state anew from the newest snapshot and the batches after it. After an error it is as before.
     pub(super) fn reload_producers(&mut self) -> Result<(), StorageError> {
-        let (mut producers, mut taken_at) = (ProducerState::default(), 0);
+        let mut producers = ProducerState::default();
+        let mut taken_at = 0;
         for &offset in self.snapshots.iter().rev() {
             let path = self.location.path(offset, SNAPSHOT);
             let bytes = match self.location.disk().read(&path) {
@@ -238,15 +243,16 @@ impl Log {
             }
         }
 
-        let (from, end) =
-            (self.segments.first().map_or(0, |segment| segment.base_offset()).max(taken_at), self.log_end_offset);
+        let from = self.segments.first().map_or(0, |segment| segment.base_offset()).max(taken_at);
+        let end = self.log_end_offset;
         producers.set_stop_offset(self.config.mirror.stop_offset(), taken_at);
         replay::replay(&self.segments, from, end, |header, marker| replay::apply(&mut producers, header, marker))?;
         // The replay takes every marker for unreplicated.
         producers.on_high_watermark(self.high_watermark.max(self.log_start_offset));
 
         self.is_history_complete = producers.is_empty();
-        (self.producers, self.stable_offset) = (producers, 0);
+        self.producers = producers;
+        self.stable_offset = 0;
         self.publish();
         Ok(())
     }
@@ -269,7 +275,8 @@ impl Log {
 
     /// A log that starts anew needs only empty files, which most file systems create even when they are full.
     pub(super) fn check_space_for_empty_file(&mut self) -> Result<(), DiskError> {
-        let (disk, path) = (self.location.disk(), self.location.path(self.log_end_offset, TEMPORARY));
+        let disk = self.location.disk();
+        let path = self.location.path(self.log_end_offset, TEMPORARY);
         let created = disk.open(&path, Open::Create).and_then(|_| removal::remove_file(disk, &path, Reason::NoRecords));
         created.map_err(DiskError::new("create", &path)).map_err(|error| self.go_offline_unless_full(error))
     }
@@ -302,7 +309,8 @@ impl Log {
         }
 
         self.segments = Arc::from([Arc::new(Segment::create(&self.location, offset, now)?)]);
-        (self.log_start_offset, self.lost_from) = (offset, None);
+        self.log_start_offset = offset;
+        self.lost_from = None;
         self.log_end_offset = offset;
         self.recovery_point = self.recovery_point.min(offset);
 

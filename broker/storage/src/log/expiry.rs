@@ -53,7 +53,8 @@ pub enum ExpiryStep {
 impl Expiry {
     /// Syncs what must be durable before the next segment goes.
     pub fn sync(mut self) -> SyncedExpiry {
-        let (disk, dir) = (self.location.disk(), self.location.dir().to_path_buf());
+        let disk = self.location.disk();
+        let dir = self.location.dir().to_path_buf();
         let files = self.unsynced.drain(..).try_for_each(|path| sync_file(disk, &path));
         let result = files.and_then(|()| disk.sync_dir(&dir).map_err(DiskError::new("sync", &dir)));
         SyncedExpiry(self, result)
@@ -102,7 +103,8 @@ impl Log {
             }
         }
         let Some([.., last_expired, first_kept]) = self.segments.get(..=count) else { return Ok(None) };
-        let (last_base, end) = (last_expired.base_offset(), first_kept.base_offset());
+        let last_base = last_expired.base_offset();
+        let end = first_kept.base_offset();
 
         self.save_history_up_to(last_base);
         self.enforce(self.check_retention(end, high_watermark))?;

@@ -163,7 +163,8 @@ impl FutureLog {
         }
         disk.sync_dir(log_dir).map_err(DiskError::new("sync", log_dir))?;
 
-        let (size_in_bytes, log_end_offset) = (AtomicU64::new(0), AtomicI64::new(0));
+        let size_in_bytes = AtomicU64::new(0);
+        let log_end_offset = AtomicI64::new(0);
         let replica = Arc::new(FutureReplica { location: Arc::clone(&location), size_in_bytes, log_end_offset });
         Ok(FutureLog { location, unique, segments: BTreeMap::new(), truncations: None, replica })
     }
@@ -281,7 +282,8 @@ impl CopiedSegment {
 
         let file = self.source.log_file().map_err(|error| MoveError::Source(error.into()))?;
         let mut scan = BatchScan::new(&*file, limit).starting_at(self.copy.size(), COPY_BYTES);
-        let (mut batches, mut end_offset) = (Vec::new(), self.copy.base_offset());
+        let mut batches = Vec::new();
+        let mut end_offset = self.copy.base_offset();
         loop {
             let scanned = scan.next().map_err(|error| MoveError::Source(error.at(&self.source.path(LOG))))?;
             let is_end = scanned.is_none();

@@ -28,8 +28,8 @@ impl Log {
         let next = self.segments.partition_point(|segment| segment.base_offset() <= base_offset);
         let near_end = self.segments.get(next + 1).map_or(self.log_end_offset, |segment| segment.base_offset());
         let is_near = |entry: &ProducerStateEntry| {
-            let oldest = entry.batches().first().filter(|_| entry.batches().len() < BATCHES_RETAINED);
-            oldest.is_some_and(|batch| batch.first_sequence() != 0 && batch.last_offset < near_end)
+            let Some(oldest) = entry.batches().first() else { return false };
+            entry.batches().len() < BATCHES_RETAINED && oldest.first_sequence() != 0 && oldest.last_offset < near_end
         };
         let segments = self.history_segments();
         if segments.first().is_some_and(|first| first.base_offset() <= base_offset)
@@ -42,7 +42,8 @@ impl Log {
     }
 
     pub(super) fn complete_history(&mut self) -> Result<(), ReadError> {
-        let (segments, producers) = (self.history_segments(), &self.producers);
+        let segments = self.history_segments();
+        let producers = &self.producers;
         let first = segments.first().map_or(self.log_end_offset, |segment| segment.base_offset());
         // Below the stop offset of a mirror, the same id is another producer.
         let first = first.max(self.config.mirror.stop_offset().unwrap_or(0));

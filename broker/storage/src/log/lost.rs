@@ -21,7 +21,8 @@ impl Log {
     /// # Errors
     /// Those of the disk.
     pub fn give_up_below(&mut self, offset: Offset) -> Result<(), StorageError> {
-        let (start, offset) = (self.log_start_offset, offset.min(self.log_start_offset));
+        let start = self.log_start_offset;
+        let offset = offset.min(self.log_start_offset);
         self.lost_from = self.lost_from.map(|from| from.max(offset)).filter(|from| *from < start);
         let epochs_changed = Arc::make_mut(&mut self.leader_epochs).truncate_from_start(offset);
         self.publish();

@@ -22,7 +22,8 @@ impl<'a> Replicated<'a> {
         let mut headers = Replicated::new(records)?.headers;
         let mut position = 0;
         for header in &mut headers {
-            let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+            let base_offset = header.base_offset;
+            let last_offset = header.last_offset();
             if !(0..=last_offset).contains(&base_offset) || last_offset > MIRRORED_OFFSET_MAX {
                 return Err(ValidationError::OffsetRange { base_offset, last_offset });
             }
@@ -76,7 +77,8 @@ impl Log {
         now: Timestamp,
     ) -> Result<AppendInfo, AppendError> {
         let abort = EndTransactionMarker { result: TransactionResult::Abort, coordinator_epoch: 0 };
-        let (at, mut markers) = (self.log_end_offset, BytesMut::new());
+        let at = self.log_end_offset;
+        let mut markers = BytesMut::new();
         for (offset, (producer_id, producer_epoch, _)) in (at..).zip(self.open_transactions()) {
             let mut marker = abort.batch(producer_id, producer_epoch, now);
             record_batch::set_base_offset(&mut marker, offset);
@@ -92,13 +94,16 @@ impl Log {
     /// # Errors
     /// Those of the disk.
     pub fn last_aborts(&self) -> Result<(Offset, Offset), ReadError> {
-        let (end, mut window) = (self.log_end_offset, 64_i64);
+        let end = self.log_end_offset;
+        let mut window = 64_i64;
         loop {
-            let (mut first, mut markers) = (end, end);
+            let mut first = end;
+            let mut markers = end;
             let from = end.saturating_sub(window).max(self.log_start_offset());
             for aborted in self.reader().aborted_transactions(from, end)?.iter().rev() {
                 if aborted.last_offset + 1 == markers {
-                    (first, markers) = (first.min(aborted.first_offset), aborted.last_offset);
+                    first = first.min(aborted.first_offset);
+                    markers = aborted.last_offset;
                 }
             }
             if markers > from || from == self.log_start_offset() {

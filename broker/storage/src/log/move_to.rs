@@ -100,7 +100,8 @@ impl Log {
     }
 
     fn exchange_directories(&mut self, future: &FutureLog) -> Result<ScheduledDeletion, MoveError> {
-        let (old, copy) = (self.location.dir(), future.location.dir());
+        let old = self.location.dir();
+        let copy = future.location.dir();
         // A power cut may have brought back the note of an earlier move. It would mark this log as an unfinished copy.
         remove(&self.location, &old.join(UNFINISHED_MOVE))
             .and_then(|()| self.sync_dir())

@@ -41,9 +41,11 @@ impl Log {
             return self.truncate_to(offset, now, reason);
         }
         self.check_online()?;
-        let (dir, partition) = (self.location.dir(), self.topic_partition.clone());
+        let dir = self.location.dir();
+        let partition = self.topic_partition.clone();
         let quarantine = Quarantine { dir: &dir, partition: &partition, now };
         let kept = self.segments.partition_point(|segment| segment.base_offset() <= offset);
+
         let mut copied = None;
         if let Some(holding) = self.segments[..kept].last().map(Arc::clone) {
             self.check_space_for_truncation()?;
@@ -83,14 +85,19 @@ impl Log {
         reason: Reason,
     ) -> Result<(), StorageError> {
         self.check_online()?;
-        let (dir, partition) = (self.location.dir(), self.topic_partition.clone());
+        let dir = self.location.dir();
+        let partition = self.topic_partition.clone();
         let quarantine = Quarantine { dir: &dir, partition: &partition, now };
         let below = self.segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1);
         let holding = Arc::clone(&self.segments[below]);
 
         // A batch may have records on both sides.
         let found = holding.find(offset, holding.size())?;
-        let end = found.map_or(holding.size(), |it| it.position + if it.base_offset < offset { it.size } else { 0 });
+        let end = match found {
+            Some(batch) if batch.base_offset < offset => batch.position + batch.size,
+            Some(batch) => batch.position,
+            None => holding.size(),
+        };
         // The batches below the log start are deleted or quarantined already.
         let first = holding.find(self.log_start_offset, holding.size())?;
         let start = first.map_or(holding.size(), |it| it.position);
@@ -99,6 +106,7 @@ impl Log {
                 .copy(&holding, std::slice::from_ref(&(start..end)))
                 .map_err(|error| self.go_offline_unless_full(error))?;
         }
+
         self.save_history_up_to(holding.base_offset());
         self.run_truncation(|log| {
             log.unsynced.sync_path(log.location.disk(), &log.location.path(holding.base_offset(), SNAPSHOT))?;
@@ -156,7 +164,8 @@ fn replace_by_prefix(
     quarantine.move_segment(whole)?;
     whole.close_file();
 
-    let (disk, copy) = (whole.disk(), whole.path(PREFIX));
+    let disk = whole.disk();
+    let copy = whole.path(PREFIX);
     disk.rename(&copy, &whole.path(LOG)).map_err(DiskError::new("rename", &copy))?;
     disk.sync_dir(quarantine.dir).map_err(DiskError::new("sync", quarantine.dir))?;
     Ok(Arc::new(prefix))

@@ -133,7 +133,8 @@ impl Rebuild {
     }
 
     fn exchange(&mut self, old: &LogLocation, reason: &str) -> Result<PathBuf, DiskError> {
-        let (home, copy) = (old.dir(), &self.log.location);
+        let home = old.dir();
+        let copy = &self.log.location;
         let stray = home.with_file_name(unique_dir_name(&self.log.topic_partition, self.unique, "stray"));
         quarantine::note_reason(old.disk(), &home, reason)?;
 
@@ -170,11 +171,13 @@ impl Log {
         self.reader.note_cut();
         let exchanged = copy.exchange(&self.location, reason);
         if exchanged.is_ok() {
-            let (mut new, reader) = (copy.log, Arc::clone(&self.reader));
+            let mut new = copy.log;
+            let reader = Arc::clone(&self.reader);
             let view = new.reader.view();
             reader.publish(|old| *old = view);
             new.set_config(Arc::clone(&self.config));
-            (new.reader, new.truncations) = (reader, self.truncations + 1);
+            new.reader = reader;
+            new.truncations = self.truncations + 1;
             new.unsynced.add_name();
             std::mem::replace(self, new).segments.iter().for_each(|segment| segment.close_file());
             self.publish();
@@ -188,7 +191,8 @@ impl Log {
 
 /// Creates the directory of the copy, and returns how to open it. Its note has the name of the log, which a long name would cut.
 fn create_dir(open: OpenLog, unique: Uuid) -> Result<(OpenLog, RemoveOnDrop), DiskError> {
-    let (disk, name) = (&open.disk, &open.topic_partition);
+    let disk = &open.disk;
+    let name = &open.topic_partition;
     let dir = open.dir.with_file_name(unique_dir_name(name, unique, "future"));
     let bounded = BoundedDisk { disk: Arc::clone(disk), descriptors: Arc::clone(&open.descriptors) };
     let cleanup = RemoveOnDrop(Some(Arc::new(LogLocation::new(bounded, &dir))));

@@ -37,7 +37,8 @@ impl Log {
     /// Those of the disk. On a full one the segments stay as they were.
     pub fn repair(&mut self, repair: &mut SegmentRepair) -> Result<Replacement, StorageError> {
         let is_current = !self.is_offline && !self.reader.was_cut_since(repair.cuts);
-        let (offsets, is_head) = (repair.summary().offsets.clone(), repair.old().is_empty());
+        let offsets = repair.summary().offsets.clone();
+        let is_head = repair.old().is_empty();
         let is_lost = self.lost_from.is_some_and(|from| from <= offsets.start) && self.log_start_offset == offsets.end;
         let first = if is_head { is_lost.then_some(0) } else { self.position_of(repair.old()) };
         let Some(first) = first.filter(|_| is_current) else {

@@ -15,7 +15,8 @@ use crate::segment::{INDEX, LOG, Segment, TIME_INDEX, TRANSACTION_INDEX};
 impl Loader<'_> {
     /// Cuts a segment at `torn.start`. Without room for a copy, the batches after the damage go as a part of the torn tail.
     pub(super) fn cut_tail(&mut self, segment: &Segment, torn: Range<u64>) -> Result<(), DiskError> {
-        let (file, path) = (segment.log_file()?, segment.path(LOG));
+        let file = segment.log_file()?;
+        let path = segment.path(LOG);
         self.report.truncated_bytes += torn.end - torn.start;
         let sound = sound_ranges(&*file, torn.clone(), segment.base_offset()).map_err(DiskError::new("read", &path))?;
         let bytes: u64 = sound.iter().map(|range| range.end - range.start).sum();

@@ -69,10 +69,12 @@ impl Loader<'_> {
         for (entry, base) in listing.iter().filter_map(|entry| Some((entry, entry.name.strip_suffix(PREFIX)?))) {
             let log = format!("{base}{LOG}");
             if listing.iter().all(|entry| entry.name != log) {
-                let (from, to) = (self.open.dir.join(&entry.name), self.open.dir.join(log));
+                let from = self.open.dir.join(&entry.name);
+                let to = self.open.dir.join(log);
                 self.location.disk().rename(&from, &to).map_err(DiskError::new("rename", &from))?;
                 self.sync_dir()?;
-                (self.names_changed, is_changed) = (true, true);
+                self.names_changed = true;
+                is_changed = true;
             }
         }
         Ok(is_changed)
@@ -119,7 +121,8 @@ impl Loader<'_> {
         let mut swaps: Vec<&String> = swaps.iter().collect();
         swaps.sort_by_key(|name| (base_offset_of(name), !name.contains(LOG)));
         for name in swaps {
-            let (from, to) = (self.open.dir.join(name), self.open.dir.join(name.strip_suffix(SWAP).unwrap_or(name)));
+            let from = self.open.dir.join(name);
+            let to = self.open.dir.join(name.strip_suffix(SWAP).unwrap_or(name));
             self.names_changed = true;
             self.location.disk().rename(&from, &to).map_err(DiskError::new("rename", &from))?;
             // The next start would remove an index that has its name while its .log has not.

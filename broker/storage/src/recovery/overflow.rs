@@ -65,7 +65,8 @@ impl Loader<'_> {
             let path = self.location.path(base_offset, TRANSACTION_INDEX);
             disk.replace(&path, &segment.transaction_index_bytes()?).map_err(DiskError::new("write", &path))?;
         }
-        let (from, to) = (segment.path(LOG), self.location.path(base_offset, LOG));
+        let from = segment.path(LOG);
+        let to = self.location.path(base_offset, LOG);
         disk.rename(&from, &to).map_err(DiskError::new("rename", &from))?;
         self.sync_dir()?;
 
@@ -88,7 +89,9 @@ fn true_base_offset(segment: &Segment, end_max: Offset, confirmed: Offset) -> Re
         return Ok(None);
     }
 
-    let (mut end, mut is_ordered, mut overflowing) = (first.base_offset, true, 0);
+    let mut end = first.base_offset;
+    let mut is_ordered = true;
+    let mut overflowing = 0;
     walk_headers(segment, 0, |_, header| {
         is_ordered &= header.base_offset >= end;
         end = header.next_offset();

@@ -31,7 +31,9 @@ impl Loader<'_> {
         files: &BTreeMap<Offset, SegmentFiles>,
         snapshots: &mut BTreeSet<Offset>,
     ) -> Result<Vec<Arc<Segment>>, StorageError> {
-        let (mut rebuilt, mut producers, mut known_up_to) = (Vec::new(), ProducerState::default(), 0);
+        let mut rebuilt = Vec::new();
+        let mut producers = ProducerState::default();
+        let mut known_up_to = 0;
         for (index, (segment, files)) in segments.iter().zip(files.values()).enumerate() {
             if has_sound_indexes(files) {
                 continue;
@@ -42,10 +44,12 @@ impl Loader<'_> {
                 continue;
             }
 
-            let (earlier, base_offset) = (segments.get(..index).unwrap_or_default(), segment.base_offset());
+            let earlier = segments.get(..index).unwrap_or_default();
+            let base_offset = segment.base_offset();
             let (state, from) = self.newest_snapshot(snapshots, base_offset, earlier)?;
             if from > known_up_to {
-                (producers, known_up_to) = (state, from);
+                producers = state;
+                known_up_to = from;
             }
             replay(earlier, known_up_to, base_offset, |header, marker| apply(&mut producers, header, marker))?;
             known_up_to = self.rebuild_with_aborts(segment, Some(&mut producers))?;
@@ -64,7 +68,8 @@ impl Loader<'_> {
         segment: &Arc<Segment>,
         mut producers: Option<&mut ProducerState>,
     ) -> Result<Offset, StorageError> {
-        let (mut end, mut aborts) = (segment.base_offset(), Vec::new());
+        let mut end = segment.base_offset();
+        let mut aborts = Vec::new();
         let scanned = self.scan(segment, |header, marker| {
             end = header.next_offset();
             let aborted = producers.as_mut().and_then(|producers| apply(producers, header, marker));

@@ -29,7 +29,8 @@ impl<'a> ChunkScan<'a> {
 
     /// The next batch; `None` at the end of the range, or if the batch does not fit.
     pub(crate) fn next(&mut self) -> Result<Option<ScannedBatch<'_>>, ScanError> {
-        let (start, bytes_max) = (self.verified, self.bytes_max);
+        let start = self.verified;
+        let bytes_max = self.bytes_max;
         let position = self.range.start + start as u64;
         let fits = |size: usize| start == 0 || start + size <= bytes_max;
         if position >= self.range.end || !fits(BATCH_HEADER_BYTES) {

@@ -78,15 +78,18 @@ impl Segment {
         let last =
             offset_index::valid_entries(&bytes).checked_sub(1).and_then(|last| offset_index::entry(&bytes, last));
         let start = last.map_or(0, |entry| u64::from(entry.position));
+
         let file = self.log_file()?;
         let mut scan = HeaderScan::new(&*file, start, self.size());
         let mut end = None;
         let corrupt =
             |position, reason: &str| CorruptFile { path: self.path(LOG), position, reason: reason.to_owned() };
         while let Some((position, header)) = scan.next().map_err(|error| error.at(&self.path(LOG)))? {
-            let expected =
-                last.filter(|_| end.is_none()).map(|entry| self.base_offset + i64::from(entry.relative_offset));
-            if expected.is_some_and(|expected| expected != header.last_offset()) {
+            let is_first_batch = end.is_none();
+            if is_first_batch
+                && let Some(entry) = last
+                && self.base_offset + i64::from(entry.relative_offset) != header.last_offset()
+            {
                 return Err(corrupt(position, "the batch does not match its index entry").into());
             }
             if header.base_offset < end.unwrap_or(self.base_offset) {

@@ -55,7 +55,8 @@ impl IndexFile {
         if let Self::Cached(bytes) = self {
             return Ok((0, Arc::clone(bytes)));
         }
-        let (mut low, mut high) = (0, self.len() / entry_bytes);
+        let mut low = 0;
+        let mut high = self.len() / entry_bytes;
         while high - low > PAGE_ENTRIES {
             let middle = low.midpoint(high);
             if is_before(&self.read(middle * entry_bytes..(middle + 1) * entry_bytes)?) {

@@ -163,7 +163,8 @@ impl Segment {
             if keeps_order && suffix == TRANSACTION_INDEX {
                 self.sync_dir()?;
             }
-            let (from, to) = (self.path_at(*stage, suffix), self.path_at(next, suffix));
+            let from = self.path_at(*stage, suffix);
+            let to = self.path_at(next, suffix);
             match self.location.disk().rename(&from, &to) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(DiskError::new("rename", &from)(error));
@@ -181,7 +182,8 @@ impl Segment {
         let mut renamed = Vec::new();
         let mut stage = self.stage.write();
         for suffix in SUFFIXES {
-            let (from, to) = (self.path_at(Stage::Live, suffix), self.path_at(Stage::Deleted, suffix));
+            let from = self.path_at(Stage::Live, suffix);
+            let to = self.path_at(Stage::Deleted, suffix);
             match self.location.disk().rename(&from, &to).map_err(DiskError::new("rename", &from)) {
                 Ok(()) => renamed.push(to),
                 Err(error) if error.source.kind() == io::ErrorKind::NotFound => {}

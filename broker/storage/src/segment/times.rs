@@ -36,7 +36,9 @@ impl Segment {
             }
         };
 
-        let (mut times, mut entries, mut walk_from) = (NO_TIMES, 0, 0);
+        let mut times = NO_TIMES;
+        let mut entries = 0;
+        let mut walk_from = 0;
         if entries_written > 0 {
             let (first, bytes) = self.time_index_around(&|_| true)?;
             let count = time_index::valid_entries(&bytes);
@@ -44,7 +46,8 @@ impl Segment {
                 && let Some(position) = self.batch_of(entry)?
             {
                 times = Times { largest: entry, last_entry: entry.timestamp };
-                (entries, walk_from) = (first + count, position);
+                entries = first + count;
+                walk_from = position;
             }
         }
         self.walk_for_largest(walk_from, size, &mut times.largest)?;

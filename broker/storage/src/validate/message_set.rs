@@ -30,11 +30,13 @@ pub(super) fn convert(set: &[u8], config: &ValidateConfig<'_>, now: Timestamp) -
             TimestampType::LogAppendTime => builder.log_append_time(now),
         }
     };
+
     if set.source == Codec::None {
         let mut builder = builder();
         convert_plain(&set, target, config, now, &mut builder)?;
         return builder.build().map_err(ValidationError::Recompression);
     }
+
     let wrapper = set.first();
     if wrapper.bytes().len() < set.bytes.len() {
         return Err(ValidationError::MoreThanOneWrapper);
@@ -91,6 +93,7 @@ fn analyze<'a>(set: &'a [u8], config: &ValidateConfig<'_>) -> Result<Analyzed<'a
         }
         position += size;
     }
+
     analyzed.bytes = set.get(..position).unwrap_or_default();
     if analyzed.bytes.is_empty() { Err(ValidationError::NoBatch) } else { Ok(analyzed) }
 }
@@ -133,6 +136,7 @@ fn convert_plain(
             message.value().map_err(message_set)?;
         }
     }
+
     for message in messages() {
         if message.magic() != first {
             return Err(ValidationError::MixedMagic { magic: message.magic(), first });
@@ -147,6 +151,7 @@ fn convert_plain(
     if set.has_batch {
         return Err(ValidationError::MixedMagic { magic: 2, first });
     }
+
     if !fills_at_once {
         for message in messages() {
             append(builder, message.records(0, &mut Vec::new()).map_err(message_set)?)?;
@@ -217,7 +222,8 @@ fn append(builder: &mut BatchBuilder, records: MessageRecords<'_>) -> Result<(),
         if timestamp < NO_TIMESTAMP {
             return Err(ValidationError::NegativeTimestamp { timestamp });
         }
-        let (key, value) = (message.key().map_err(message_set)?, message.value().map_err(message_set)?);
+        let key = message.key().map_err(message_set)?;
+        let value = message.value().map_err(message_set)?;
         builder.append(timestamp, key, value, []);
     }
     Ok(())

@@ -37,7 +37,8 @@ impl LogReader {
         view: &'a View,
         start: Offset,
     ) -> impl Iterator<Item = &'a Arc<Segment>> + use<'a> {
-        let (mut from, active) = (view.segment_of(start), view.segments.len() - 1);
+        let mut from = view.segment_of(start);
+        let active = view.segments.len() - 1;
         let has_aborts = |index: &usize| view.segments[*index].has_transaction_index();
         // A reader at the end of the log needs no summary.
         let summary = (from < active).then(|| self.summary_of(view));

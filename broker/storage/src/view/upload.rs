@@ -40,7 +40,8 @@ impl ClosedSegment {
     /// # Errors
     /// Those of the disk; `Corrupt` for a wrong checksum, and for offsets that do not belong here.
     pub fn read(&mut self, bytes_max: usize, buffer: Vec<u8>) -> Result<Vec<u8>, ReadError> {
-        let (file, path) = (self.segment.log_file()?, self.segment.path(LOG));
+        let file = self.segment.log_file()?;
+        let path = self.segment.path(LOG);
         let mut scan = ChunkScan::new(&*file, self.position..self.size, bytes_max, buffer);
         while let Some(batch) = scan.next().map_err(|error| error.at(&path))? {
             if batch.header.base_offset < self.next_offset || batch.header.last_offset() >= self.end_offset {
@@ -82,12 +83,14 @@ impl LogReader {
         view.check_in_range(start)?;
         let pairs = view.segments.iter().zip(view.segments.iter().skip(1));
         for (index, (segment, next)) in pairs.enumerate().skip(view.segment_of(start)) {
-            let (size, end_offset) = (segment.size(), next.base_offset());
+            let size = segment.size();
+            let end_offset = next.base_offset();
             if end_offset > bound {
                 break;
             }
             if let Some(first) = segment.find(start, size)? {
-                let (next_offset, timestamp) = (segment.base_offset(), segment.retention_timestamp()?);
+                let next_offset = segment.base_offset();
+                let timestamp = segment.retention_timestamp()?;
                 let segment = Arc::clone(segment);
                 return Ok(Some(ClosedSegment {
                     segment,
@@ -148,7 +151,8 @@ impl LogReader {
     /// Those of the disk.
     pub fn producers_at(&self, offset: Offset) -> Result<Vec<u8>, ReadError> {
         let view = self.view();
-        let (mut producers, mut from) = (ProducerState::default(), 0);
+        let mut producers = ProducerState::default();
+        let mut from = 0;
         for segment in view.segments.iter().take(view.segment_of(offset) + 1).rev() {
             from = segment.base_offset();
             let path = segment.path(SNAPSHOT);
