@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::{
     changes::{Changes, Published},
     config::{ControllerConfig, VoterAddress},
-    joining::participation::PartError,
+    joining::participation::ParticipationError,
     kafka::Observer,
     log::segments::MetadataLogError,
     membership::{
@@ -24,7 +24,7 @@ use crate::{
     },
     node::NodeId,
     past::{history::CONTRADICTED, starts::OLDER_COPY},
-    peers::message::{Answer as PeerAnswer, Request as PeerRequest},
+    peers::message::{Request as PeerRequest, Response as PeerResponse},
     raft::OpenError,
     statistics::Statistics,
     submit::{SubmitError, Submitted},
@@ -86,9 +86,13 @@ impl From<OpenError> for StartError {
             OpenError::Log(error) => Self::Log(error),
             OpenError::KafkaMetadata(dir) => Self::KafkaMetadata { dir },
             OpenError::OlderCopy => Self::OlderCopy,
-            OpenError::Part(PartError::NotAMember { member, members }) => Self::NotAMember { member, members },
-            OpenError::Part(
-                error @ (PartError::Stranger { .. } | PartError::Unformatted { .. } | PartError::SetAside),
+            OpenError::Participation(ParticipationError::NotAMember { member, members }) => {
+                Self::NotAMember { member, members }
+            }
+            OpenError::Participation(
+                error @ (ParticipationError::ForeignCluster { .. }
+                | ParticipationError::Unformatted { .. }
+                | ParticipationError::Quarantined),
             ) => Self::Raft(error.to_string()),
             OpenError::Raft(reason) => Self::Raft(reason),
         }
@@ -185,7 +189,7 @@ impl Controller {
     /// Waits until this node has been kept out of the quorum for [`ControllerConfig::registration_timeout`], and returns the reason. Cancel-safe.
     pub async fn refused(&self) -> String {
         match &self.back_end {
-            BackEnd::Own(member) => member.peers.refusals.lasting().await,
+            BackEnd::Own(member) => member.peers.refusals.wait_for_timeout().await,
             BackEnd::Kafka(observer) => observer.failed().await,
         }
     }
@@ -234,14 +238,14 @@ impl Controller {
     /// As [`Controller::submit`], but this node may lack the records when the answer comes.
     pub async fn call<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
         let Call { operation, reply, sender } = call.into();
-        let answered = async {
+        let outcome = async {
             match &self.back_end {
                 BackEnd::Own(member) => member.call(operation, deadline).await,
                 BackEnd::Kafka(observer) => observer.call(operation, sender).await,
             }
         };
         // A timer of the caller's runtime: a controller that hangs must not take its callers along.
-        let submitted = tokio::time::timeout_at(deadline, answered).await.unwrap_or(Err(SubmitError::TimedOut))?;
+        let submitted = tokio::time::timeout_at(deadline, outcome).await.unwrap_or(Err(SubmitError::TimedOut))?;
 
         // The response may come from another node.
         let Some(response) = reply(submitted.response) else {
@@ -267,7 +271,7 @@ impl Controller {
         let described = async {
             match &self.back_end {
                 BackEnd::Own(member) => match member.call_leader(PeerRequest::DescribeQuorum, deadline).await {
-                    Ok(PeerAnswer::Quorum(quorum)) => Some(quorum),
+                    Ok(PeerResponse::Quorum(quorum)) => Some(quorum),
                     _ => None,
                 },
                 BackEnd::Kafka(observer) => observer.describe_quorum().await,
@@ -288,7 +292,7 @@ impl Controller {
     ) -> Result<(), ChangeVoterError> {
         let changed = match &self.back_end {
             BackEnd::Own(member) => match member.call_leader(PeerRequest::ChangeVoter(request), deadline).await? {
-                PeerAnswer::VoterChanged(changed) => changed,
+                PeerResponse::VoterChanged(changed) => changed,
                 _ => return Err(SubmitError::OutcomeUnknown.into()),
             },
             BackEnd::Kafka(observer) => {

@@ -13,45 +13,45 @@ use crate::{
     node::NodeId,
     peers::{
         self, Peers,
-        answering::Answering,
+        answering::RequestHandler,
         link::LinkError,
-        message::{Answer, Request},
+        message::{Request, Response},
         pool::Pool,
     },
-    raft::{RaftNode, answers::Answers},
+    raft::{RaftNode, answers::RaftHandler},
     submit::SubmitError,
 };
 
 /// Between two questions who leads.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The leader answers in time; only its silence is noticed here.
 const GRACE: Duration = Duration::from_secs(1);
 /// Before this controller asks for its own vote once more.
-const TRY_AGAIN: Duration = Duration::from_secs(1);
-const OWN_REQUEST: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Asks the leader of the quorum, which may be this node.
 #[derive(Clone)]
 pub(crate) struct Leader {
     pub(crate) node: RaftNode,
-    pub(crate) answers: Arc<Answers>,
+    pub(crate) handler: Arc<RaftHandler>,
     pub(crate) pool: Arc<Pool>,
 }
 
 impl Leader {
     /// Waits for a leader and its answer, at most until `deadline`.
-    pub(crate) async fn call(&self, request: &Request, deadline: Instant) -> Result<Answer, SubmitError> {
+    pub(crate) async fn call(&self, request: &Request, deadline: Instant) -> Result<Response, SubmitError> {
         loop {
             let leader = self.node.watch().leader();
-            let left = deadline.saturating_duration_since(Instant::now());
-            let answer = match leader {
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            let response = match leader {
                 Some(leader) if leader == self.node.member() => {
-                    Some(self.answers.answer(request.clone(), Instant::now()).await)
+                    Some(self.handler.handle(request.clone(), Instant::now()).await)
                 }
                 Some(leader) => tokio::select! {
                     biased;
-                    called = self.pool.call(leader, request, left + GRACE) => match called {
-                        Ok(answer) => Some(answer),
+                    called = self.pool.call(leader, request, time_left + GRACE) => match called {
+                        Ok(response) => Some(response),
                         Err(LinkError::NotSent(_)) => None,
                         Err(LinkError::Broken(_)) if matches!(request, Request::DescribeQuorum) => None,
                         Err(LinkError::Broken(_)) => return Err(SubmitError::OutcomeUnknown),
@@ -60,11 +60,13 @@ impl Leader {
                 },
                 None => None,
             };
-            let is_of_follower = |answer: &Answer| matches!(answer, Answer::Quorum(quorum) if quorum.leader.map(|it| it.id) != leader.map(|it| it.id));
-            match answer.filter(|answer| !is_of_follower(answer)) {
-                None | Some(Answer::NotLeader { .. }) if left > ASK_AGAIN => sleep(ASK_AGAIN).await,
-                None | Some(Answer::NotLeader { .. }) => return Err(SubmitError::NotController { leader }),
-                Some(answer) => return Ok(answer),
+            let is_from_follower = |response: &Response| matches!(response, Response::Quorum(quorum) if quorum.leader.map(|it| it.id) != leader.map(|it| it.id));
+            match response.filter(|response| !is_from_follower(response)) {
+                None | Some(Response::NotLeader { .. }) if time_left > LEADER_POLL_INTERVAL => {
+                    sleep(LEADER_POLL_INTERVAL).await;
+                }
+                None | Some(Response::NotLeader { .. }) => return Err(SubmitError::NotController { leader }),
+                Some(response) => return Ok(response),
             }
         }
     }
@@ -82,31 +84,31 @@ impl Leader {
             }
             let change = VoterChange::Update { endpoints: peers.endpoints.clone(), kraft_versions: (STATIC, DYNAMIC) };
             let request = Request::ChangeVoter(VoterRequest { cluster_id: None, voter: peers.me, change });
-            match self.call(&request, Instant::now() + OWN_REQUEST).await {
+            match self.call(&request, Instant::now() + REQUEST_TIMEOUT).await {
                 // Leaders of earlier releases refuse it.
-                Ok(Answer::VoterChanged(_)) => told = epoch,
-                _ => sleep(TRY_AGAIN).await,
+                Ok(Response::VoterChanged(_)) => told = epoch,
+                _ => sleep(RETRY_DELAY).await,
             }
         }
     }
 
     /// Keeps a dynamic quorum right about this controller after a start: where it listens if it votes, and that it wants to vote if `joins_by_itself`.
     /// Whoever is removed later stays removed.
-    pub(crate) async fn settle(&self, peers: &Arc<Peers>, joins_by_itself: bool) {
+    pub(crate) async fn reconcile_own_voter(&self, peers: &Arc<Peers>, joins_by_itself: bool) {
         peers::find(peers).await;
         loop {
-            let described = self.call(&Request::DescribeQuorum, Instant::now() + OWN_REQUEST).await;
-            let Ok(Answer::Quorum(quorum)) = described else {
-                sleep(TRY_AGAIN).await;
+            let described = self.call(&Request::DescribeQuorum, Instant::now() + REQUEST_TIMEOUT).await;
+            let Ok(Response::Quorum(quorum)) = described else {
+                sleep(RETRY_DELAY).await;
                 continue;
             };
             let Some(request) = next_request(&quorum, peers.me, &peers.endpoints, joins_by_itself) else { return };
             let removes_old_disk = request.change == VoterChange::Remove;
-            match self.call(&Request::ChangeVoter(request), Instant::now() + OWN_REQUEST).await {
-                Ok(Answer::VoterChanged(Ok(()))) if removes_old_disk => continue,
+            match self.call(&Request::ChangeVoter(request), Instant::now() + REQUEST_TIMEOUT).await {
+                Ok(Response::VoterChanged(Ok(()))) if removes_old_disk => continue,
                 // Do not read the voters again: an operator may have removed this voter already, and it must not rejoin.
-                Ok(Answer::VoterChanged(Ok(()))) => return,
-                Ok(Answer::VoterChanged(Err(refusal))) => {
+                Ok(Response::VoterChanged(Ok(()))) => return,
+                Ok(Response::VoterChanged(Err(refusal))) => {
                     tracing::info!(
                         "The metadata quorum rejected this controller's request to become a voter or to \
                         update its endpoints: {refusal}"
@@ -114,7 +116,7 @@ impl Leader {
                 }
                 _ => {}
             }
-            sleep(TRY_AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -158,7 +160,7 @@ mod tests {
     const ME: NodeId = NodeId { id: 2, directory_id: Uuid::from_u128(102) };
 
     /// What node 2 asks of a quorum with this voter.
-    fn asks(voter: NodeId, endpoints: &str, joins_by_itself: bool) -> Option<(NodeId, VoterChange)> {
+    fn request_for(voter: NodeId, endpoints: &str, joins_by_itself: bool) -> Option<(NodeId, VoterChange)> {
         let voter = QuorumReplica {
             node: voter,
             endpoints: endpoints.parse().unwrap(),
@@ -184,19 +186,19 @@ mod tests {
     #[test]
     fn a_voter_tells_when_it_listens_elsewhere() {
         let update = VoterChange::Update { endpoints: here(), kraft_versions: (0, 1) };
-        assert_eq!(asks(ME, "CONTROLLER://b:2", false), None);
-        assert_eq!(asks(ME, "CONTROLLER://old:2", true), Some((ME, update.clone())));
+        assert_eq!(request_for(ME, "CONTROLLER://b:2", false), None);
+        assert_eq!(request_for(ME, "CONTROLLER://old:2", true), Some((ME, update.clone())));
         let founder = NodeId { directory_id: Uuid::nil(), ..ME };
-        assert_eq!(asks(founder, "", false), Some((ME, update)));
+        assert_eq!(request_for(founder, "", false), Some((ME, update)));
     }
 
     #[test]
     fn an_observer_asks_for_a_vote_if_it_may() {
         let other = NodeId { id: 1, ..ME };
-        assert_eq!(asks(other, "CONTROLLER://a:1", false), None);
-        assert_eq!(asks(other, "CONTROLLER://a:1", true), Some((ME, VoterChange::Add(here()))));
+        assert_eq!(request_for(other, "CONTROLLER://a:1", false), None);
+        assert_eq!(request_for(other, "CONTROLLER://a:1", true), Some((ME, VoterChange::Add(here()))));
         let replaced = NodeId { directory_id: Uuid::from_u128(9), ..ME };
-        assert_eq!(asks(replaced, "CONTROLLER://b:2", false), None);
-        assert_eq!(asks(replaced, "CONTROLLER://b:2", true), Some((replaced, VoterChange::Remove)));
+        assert_eq!(request_for(replaced, "CONTROLLER://b:2", false), None);
+        assert_eq!(request_for(replaced, "CONTROLLER://b:2", true), Some((replaced, VoterChange::Remove)));
     }
 }

@@ -14,7 +14,6 @@
 mod access;
 mod active;
 pub mod adoption;
-mod aside;
 mod changes;
 mod config;
 mod endpoints;
@@ -27,6 +26,7 @@ mod leader_requests;
 mod log;
 mod membership;
 mod node;
+mod offload;
 pub mod overtaken;
 mod past;
 mod peers;

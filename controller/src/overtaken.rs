@@ -23,20 +23,20 @@ pub fn number(mut request: AlterPartitionRequest, number: u64) -> AlterPartition
 }
 
 /// Names the term of the controller to which the request is sent.
-pub(crate) fn send_in(term: u64, request: &mut AlterPartitionRequest) {
+pub(crate) fn set_term(term: u64, request: &mut AlterPartitionRequest) {
     request.unknown_tagged_fields.insert(TAG_OF_TERM, Bytes::copy_from_slice(&term.to_be_bytes()));
 }
 
 /// Whether the request was sent for another term. One of an older release names none.
-pub(crate) fn is_of_other_term(term: u64, request: &AlterPartitionRequest) -> bool {
+pub(crate) fn is_for_other_term(term: u64, request: &AlterPartitionRequest) -> bool {
     request.unknown_tagged_fields.get(&TAG_OF_TERM).is_some_and(|named| **named != term.to_be_bytes())
 }
 
 /// The newest number of each broker, with its epoch.
 #[derive(Debug, Default)]
-pub(crate) struct Newest(BTreeMap<i32, (i64, u64)>);
+pub(crate) struct NewestRequestNumbers(BTreeMap<i32, (i64, u64)>);
 
-impl Newest {
+impl NewestRequestNumbers {
     /// Whether a newer request of the same broker was heard before this one. A request without a number never is.
     pub(crate) fn has_overtaken(&mut self, request: &AlterPartitionRequest) -> bool {
         let number = request.unknown_tagged_fields.get(&TAG).and_then(|bytes: &Bytes| bytes.clone().try_get_u64().ok());
@@ -60,14 +60,14 @@ mod tests {
     #[test]
     fn a_request_counts_only_in_its_term() {
         let mut request = request(5, 1);
-        assert!(!is_of_other_term(7, &request));
-        send_in(5, &mut request);
-        assert!(is_of_other_term(7, &request) && is_of_other_term(4, &request) && !is_of_other_term(5, &request));
+        assert!(!is_for_other_term(7, &request));
+        set_term(5, &mut request);
+        assert!(is_for_other_term(7, &request) && is_for_other_term(4, &request) && !is_for_other_term(5, &request));
     }
 
     #[test]
     fn an_older_copy_does_not_count() {
-        let mut newest = Newest::default();
+        let mut newest = NewestRequestNumbers::default();
         assert!(!newest.has_overtaken(&request(5, 1)));
         assert!(!newest.has_overtaken(&request(5, 2)));
         assert!(newest.has_overtaken(&request(5, 1)));

@@ -138,17 +138,18 @@ impl Recovery {
         peers.learn_addresses(notes.iter().map(|(id, note)| (*id, &note.endpoints)));
 
         let ids = self.voters().into_iter().chain(peers.others()).filter(|id| *id != self.config.node_id);
-        let anybody = |(host, port): &(String, u16)| VoterAddress { node_id: -1, host: host.clone(), port: *port };
-        let addresses = ids.filter_map(|id| peers.address(id)).chain(self.config.bootstrap_servers.iter().map(anybody));
-        let look = async |address: VoterAddress| {
-            let is_new = Link::look_at(&peers, &address)
+        let any_node = |(host, port): &(String, u16)| VoterAddress { node_id: -1, host: host.clone(), port: *port };
+        let addresses =
+            ids.filter_map(|id| peers.address(id)).chain(self.config.bootstrap_servers.iter().map(any_node));
+        let probe = async |address: VoterAddress| {
+            let is_new = Link::probe(&peers, &address)
                 .await?
                 .is_ok_and(|it| it.standing != Standing::Formed && it.founder.is_none());
             (!is_new).then(|| format!("{}:{}", address.host, address.port))
         };
-        let answering = join_all(addresses.map(&look)).await.into_iter().flatten();
+        let running = join_all(addresses.map(&probe)).await.into_iter().flatten();
         // A controller that refuses this node's credentials runs, too.
-        Ok(answering.chain(peers.refusals.oldest()).collect())
+        Ok(running.chain(peers.refusals.oldest()).collect())
     }
 
     /// Makes this node the only voter of a quorum that begins with `image`.
@@ -186,16 +187,16 @@ impl Recovery {
 /// Moves the metadata log in `dir` out of the way, and returns where it is now. At its next start the node asks the
 /// other controllers for theirs. Its partitions stay.
 pub fn quarantine_metadata(disk: &dyn Disk, dir: &Path) -> Result<PathBuf, RecoveryError> {
-    let (log, aside) = (dir.join(METADATA_DIRECTORY), dir.join(QUARANTINE_DIRECTORY));
+    let (log, quarantine) = (dir.join(METADATA_DIRECTORY), dir.join(QUARANTINE_DIRECTORY));
     disk.metadata(&log).map_err(|_| RecoveryError::Empty(dir.to_owned()))?;
     let moving = || {
-        disk.create_dir_all(&aside)?;
+        disk.create_dir_all(&quarantine)?;
         disk.sync_dir(dir)?;
-        let mut names = (1_u32..).map(|number| aside.join(number.to_string()));
-        let place = names.find(|place| disk.metadata(place).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
-        disk.rename(&log, &place)?;
-        disk.sync_dir(&aside)?;
-        disk.sync_dir(dir).map(|()| place)
+        let mut names = (1_u32..).map(|number| quarantine.join(number.to_string()));
+        let target = names.find(|target| disk.metadata(target).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
+        disk.rename(&log, &target)?;
+        disk.sync_dir(&quarantine)?;
+        disk.sync_dir(dir).map(|()| target)
     };
     Ok(moving().map_err(failed("move", &log))?)
 }

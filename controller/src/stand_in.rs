@@ -33,9 +33,9 @@ use crate::{
     past::starts::Starts,
     peers::{
         Peers,
-        answering::Answering,
+        answering::RequestHandler,
         greeting::Standing,
-        message::{Answer, Appended, Request, Role},
+        message::{Appended, Request, Response, Role},
         operation::Encoded,
         pool::Pool,
         reversed,
@@ -46,7 +46,7 @@ use crate::{
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(9);
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
-const TRY_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// What a stand-in has heard. It outlasts a restart, as a broker's disk does.
 #[derive(Debug, Clone, Copy, Default)]
@@ -112,14 +112,14 @@ impl StandIn {
 
     /// Has the active controller decide a request. `None` if there is no answer, or if this stand-in does not run.
     pub async fn call<R>(&self, call: impl Into<Call<R>>) -> Option<R> {
-        self.ask_within(call.into(), REQUEST_TIMEOUT).await
+        self.call_within(call.into(), REQUEST_TIMEOUT).await
     }
 
-    async fn ask_within<R>(&self, Call { operation, reply, .. }: Call<R>, timeout: Duration) -> Option<R> {
+    async fn call_within<R>(&self, Call { operation, reply, .. }: Call<R>, timeout: Duration) -> Option<R> {
         let (pool, leader) = (self.pool.lock().upgrade()?, self.heard().leader?);
         let request =
             Request::Submit { operation: Encoded::new(&operation).ok()?, timeout_ms: timeout.as_millis() as u32 };
-        let Ok(Answer::Submitted(Ok(submitted))) = pool.call(leader, &request, timeout).await else { return None };
+        let Ok(Response::Submitted(Ok(submitted))) = pool.call(leader, &request, timeout).await else { return None };
         reply(submitted.response)
     }
 
@@ -138,11 +138,11 @@ impl StandIn {
             .with_log_dirs(vec![config.directory_id])
             .with_previous_broker_epoch(self.heard().broker_epoch.unwrap_or(-1));
         loop {
-            if let Some(answer) = self.call((4, request.clone())).await.filter(|answer| answer.error_code == 0) {
-                self.heard.lock().broker_epoch = Some(answer.broker_epoch);
-                return answer.broker_epoch;
+            if let Some(response) = self.call((4, request.clone())).await.filter(|response| response.error_code == 0) {
+                self.heard.lock().broker_epoch = Some(response.broker_epoch);
+                return response.broker_epoch;
             }
-            sleep(TRY_AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -151,8 +151,8 @@ impl StandIn {
             .with_broker_id(BrokerId(self.config.node_id))
             .with_broker_epoch(epoch)
             .with_current_metadata_offset(i64::MAX);
-        let Some(answer) = self.ask_within((1, request).into(), SESSION_TIMEOUT).await else { return };
-        self.heard.lock().is_unfenced = !answer.is_fenced;
+        let Some(response) = self.call_within((1, request).into(), SESSION_TIMEOUT).await else { return };
+        self.heard.lock().is_unfenced = !response.is_fenced;
     }
 
     /// Takes over that the leader's log continues this one from `previous` to `last`. Returns false if entries are missing.
@@ -173,7 +173,7 @@ impl StandIn {
     }
 }
 
-impl Answering for StandIn {
+impl RequestHandler for StandIn {
     fn standing(&self) -> Standing {
         Standing::Formed
     }
@@ -182,18 +182,18 @@ impl Answering for StandIn {
         false
     }
 
-    async fn answer(&self, request: Request, _: tokio::time::Instant) -> Answer {
+    async fn handle(&self, request: Request, _: tokio::time::Instant) -> Response {
         match request {
             Request::Append { vote, previous, entries, .. } => {
                 let fits = self.follow(vote, previous, entries.last().map(|entry| entry.id));
-                Answer::Append(if fits { Appended::All } else { Appended::Conflict })
+                Response::Append(if fits { Appended::All } else { Appended::Conflict })
             }
             Request::Snapshot { vote, last, .. } => {
                 self.follow(vote, None, Some(last));
-                Answer::Snapshot { vote }
+                Response::Snapshot { vote }
             }
-            Request::Reach { .. } => Answer::Reached,
-            _ => Answer::Refused("it is a stand-in".to_owned()),
+            Request::Reach { .. } => Response::Reached,
+            _ => Response::Refused("it is a stand-in".to_owned()),
         }
     }
 }

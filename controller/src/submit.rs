@@ -55,7 +55,7 @@ pub enum SubmitError {
 pub(crate) struct Request {
     pub(crate) operation: Operation,
     pub(crate) deadline: Instant,
-    pub(crate) answer: Answer,
+    pub(crate) responder: Responder,
     /// Another node sent it here: it goes no further.
     pub(crate) forwarded: bool,
     /// The earliest time at which another node can have sent it.
@@ -64,27 +64,27 @@ pub(crate) struct Request {
 
 impl Request {
     /// An asker that is gone no longer wants to know.
-    pub(crate) fn answer(self, outcome: Result<Submitted, SubmitError>) {
-        let _ = self.answer.send(outcome);
+    pub(crate) fn respond(self, outcome: Result<Submitted, SubmitError>) {
+        let _ = self.responder.send(outcome);
     }
 }
 
 /// Who waits for an operation.
-pub(crate) type Answer = oneshot::Sender<Result<Submitted, SubmitError>>;
+pub(crate) type Responder = oneshot::Sender<Result<Submitted, SubmitError>>;
 
 /// Responses of decisions that become true together, and who waits for them.
-pub(crate) struct Answers(pub(crate) Vec<(Response, Answer)>);
+pub(crate) struct PendingResponses(pub(crate) Vec<(Response, Responder)>);
 
-impl Answers {
+impl PendingResponses {
     /// Answers all, with the offset up to which the metadata holds what they say, or with the same error.
     pub(crate) fn send(self, outcome: &Result<i64, SubmitError>) {
-        for (response, to) in self.0 {
-            answer(to, outcome.clone().map(|offset| Submitted { response, offset }));
+        for (response, responder) in self.0 {
+            respond(responder, outcome.clone().map(|offset| Submitted { response, offset }));
         }
     }
 }
 
 /// An asker that is gone no longer wants to know.
-pub(crate) fn answer(to: Answer, result: Result<Submitted, SubmitError>) {
-    let _ = to.send(result);
+pub(crate) fn respond(responder: Responder, result: Result<Submitted, SubmitError>) {
+    let _ = responder.send(result);
 }

@@ -34,7 +34,7 @@ impl Timers {
     }
 
     /// Time between two heartbeats while all members answer. With the defaults, six fit into a lease.
-    pub(crate) fn calm_interval(self) -> Duration {
+    pub(crate) fn relaxed_interval(self) -> Duration {
         (self.heartbeat / 2).clamp(HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL * 5)
     }
 }
@@ -67,8 +67,8 @@ mod tests {
     fn a_calm_leader_keeps_well_within_the_lease() {
         for (election, expected) in [(0, 100), (400, 200), (1_000, 500), (60_000, 500)] {
             let timers = Timers::new(Duration::from_millis(election), Duration::ZERO);
-            assert_eq!(timers.calm_interval(), Duration::from_millis(expected));
-            assert!(timers.calm_interval() * 4 < timers.lease);
+            assert_eq!(timers.relaxed_interval(), Duration::from_millis(expected));
+            assert!(timers.relaxed_interval() * 4 < timers.lease);
         }
     }
 }

@@ -202,8 +202,8 @@ async fn a_subscriber_passes_every_offset_that_an_answer_can_name() {
     let mut changes = controller.changes();
     let mut seen = changes.start().offset;
     // Refused, so it has no entry of its own: its offset is that of the new leader's first entry.
-    let answered = controller.submit(producer_ids(-7), soon()).await.unwrap().offset;
-    while seen < answered {
+    let response_offset = controller.submit(producer_ids(-7), soon()).await.unwrap().offset;
+    while seen < response_offset {
         let offset = changes.next().await.unwrap().image.offset;
         assert!(offset > seen);
         seen = offset;
@@ -255,15 +255,15 @@ async fn many_askers_at_once_get_answers_that_build_upon_each_other() {
     let dir = tempfile::tempdir().unwrap();
     let controller = Controller::start(config(dir.path()), Arc::new(OsDisk), env(ThreadPerJob)).await.unwrap();
     let epoch = register(&controller, 1).await;
-    let askers: Vec<_> = (0..300)
+    let callers: Vec<_> = (0..300)
         .map(|_| {
             let controller = controller.clone();
             tokio::spawn(async move { controller.submit(producer_ids(epoch), soon()).await.unwrap() })
         })
         .collect();
     let mut firsts = Vec::new();
-    for asker in askers {
-        firsts.push(first_producer_id(&asker.await.unwrap().response));
+    for caller in callers {
+        firsts.push(first_producer_id(&caller.await.unwrap().response));
     }
     firsts.sort_unstable();
     assert_eq!(firsts, (0..300).map(|block| block * 1000).collect::<Vec<_>>());

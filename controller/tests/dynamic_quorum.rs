@@ -446,7 +446,7 @@ async fn controllers_that_have_all_moved_find_each_other_by_the_bootstrap_server
     let controllers = running(&mut nodes).await;
     let elsewhere = Node::new(3);
     join_all(controllers.into_iter().map(stop)).await;
-    nodes.iter_mut().zip(&elsewhere).for_each(|(node, place)| node.port = place.port);
+    nodes.iter_mut().zip(&elsewhere).for_each(|(node, other)| node.port = other.port);
 
     let controllers = running(&mut nodes).await;
     let has_moved = async || {

@@ -11,12 +11,12 @@ const ELECTION_TIMEOUT_MS: i32 = 60_000;
 
 /// When it is time again, for one term of leadership.
 #[derive(Debug)]
-pub(crate) struct Balance {
+pub(crate) struct AutoRebalance {
     interval: Option<Duration>,
     next: Option<Instant>,
 }
 
-impl Balance {
+impl AutoRebalance {
     pub(crate) fn begin(static_config: &BTreeMap<String, String>, now: Instant) -> Self {
         let value = |key: &str| static_config.get(key).map(|value| value.trim());
         let seconds = value("leader.imbalance.check.interval.seconds").and_then(|value| value.parse().ok());
@@ -48,11 +48,11 @@ mod tests {
             pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect::<BTreeMap<_, _>>()
         };
         let start = Instant::now();
-        let mut balance = Balance::begin(&config(&[("leader.imbalance.check.interval.seconds", "30")]), start);
+        let mut balance = AutoRebalance::begin(&config(&[("leader.imbalance.check.interval.seconds", "30")]), start);
         assert_eq!(balance.next(), Some(start + Duration::from_secs(30)));
         balance.elect(start + Duration::from_secs(31));
         assert_eq!(balance.next(), Some(start + Duration::from_secs(61)));
-        assert_eq!(Balance::begin(&config(&[]), start).next(), Some(start + INTERVAL));
-        assert_eq!(Balance::begin(&config(&[("auto.leader.rebalance.enable", "false")]), start).next(), None);
+        assert_eq!(AutoRebalance::begin(&config(&[]), start).next(), Some(start + INTERVAL));
+        assert_eq!(AutoRebalance::begin(&config(&[("auto.leader.rebalance.enable", "false")]), start).next(), None);
     }
 }

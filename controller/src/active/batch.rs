@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::late_copies::{self, LateCopies};
 use super::unclean_elections::UncleanElection;
-use crate::submit::{Answer, Request, SubmitError, Submitted, answer};
+use crate::submit::{Request, Responder, SubmitError, Submitted, respond};
 
 /// A batch takes no further request once its records have so many bytes (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 const BATCH_BYTES: usize = 8 << 20;
@@ -28,7 +28,7 @@ const BATCH_TIME: Duration = Duration::from_millis(250);
 const DECISION_BYTES_MAX: usize = 32 << 20;
 
 /// What decisions depend on besides the requests.
-pub(crate) struct Deciding {
+pub(crate) struct BatchContext {
     pub(crate) applied: Arc<MetadataImage>,
     pub(crate) term: u64,
     pub(crate) clock: Arc<dyn Clock>,
@@ -46,22 +46,22 @@ pub(crate) struct Deciding {
     pub(crate) controller_versions: Vec<ControllerVersions>,
 }
 
-impl Deciding {
+impl BatchContext {
     /// Decides one request after the other, until the entry is full or has taken its time. Returns the others, too.
     ///
     /// Heartbeats that change nothing are decided even then, so that living brokers keep their leases while hundreds are fenced.
     pub(crate) fn run(mut self, requests: VecDeque<Request>) -> (Batch, VecDeque<Request>) {
-        let (mut batch, mut left) = (Batch::new(&self.applied, self.term), VecDeque::new());
+        let (mut batch, mut remaining) = (Batch::new(&self.applied, self.term), VecDeque::new());
         let (end, mut is_closed) = (self.clock.monotonic() + BATCH_TIME, false);
         for request in requests {
-            if is_closed && !may_overtake(&request.operation, &left, &batch.image) {
-                left.push_back(request);
+            if is_closed && !may_overtake(&request.operation, &remaining, &batch.image) {
+                remaining.push_back(request);
             } else {
                 self.decide(&mut batch, request);
                 is_closed = batch.records.len() >= BATCH_BYTES || self.clock.monotonic() >= end;
             }
         }
-        (batch, left)
+        (batch, remaining)
     }
 
     fn decide(&mut self, batch: &mut Batch, request: Request) {
@@ -87,9 +87,9 @@ impl Deciding {
 
         let sent_after = request.sent_after.filter(|_| !decision.records.is_empty());
         if checksum.is_some_and(|checksum| !self.late_copies.lock().admit(checksum, sent_after, self.started)) {
-            return answer(request.answer, Err(SubmitError::NotController { leader: None }));
+            return respond(request.responder, Err(SubmitError::NotController { leader: None }));
         }
-        batch.add(decision, request.answer, is_heartbeat);
+        batch.add(decision, request.responder, is_heartbeat);
     }
 }
 
@@ -125,24 +125,24 @@ pub(crate) struct Batch {
     image: MetadataImage,
     term: u64,
     pub(crate) records: Vec<u8>,
-    pub(crate) answers: Vec<(Response, Answer)>,
+    pub(crate) responses: Vec<(Response, Responder)>,
     pub(crate) elections: Vec<UncleanElection>,
 }
 
 impl Batch {
     fn new(applied: &MetadataImage, term: u64) -> Self {
-        Self { image: applied.clone(), term, records: Vec::new(), answers: Vec::new(), elections: Vec::new() }
+        Self { image: applied.clone(), term, records: Vec::new(), responses: Vec::new(), elections: Vec::new() }
     }
 
     /// A broker's heartbeat that changes nothing may be answered at once. Other answers wait until a majority has confirmed the leader.
-    fn add(&mut self, decision: Decision, to: Answer, is_heartbeat: bool) {
+    fn add(&mut self, decision: Decision, responder: Responder, is_heartbeat: bool) {
         let Decision { records, response } = decision;
         if records.is_empty() {
             if self.records.is_empty() && is_heartbeat {
                 // It says nothing that is not applied already.
-                answer(to, Ok(Submitted { response, offset: self.image.offset }));
+                respond(responder, Ok(Submitted { response, offset: self.image.offset }));
             } else {
-                self.answers.push((response, to));
+                self.responses.push((response, responder));
             }
             return;
         }
@@ -155,14 +155,14 @@ impl Batch {
                  {bytes} bytes. If a client sent it, split it into smaller requests",
                 records.len()
             );
-            answer(to, Err(SubmitError::TooLarge { bytes, max: DECISION_BYTES_MAX }));
+            respond(responder, Err(SubmitError::TooLarge { bytes, max: DECISION_BYTES_MAX }));
             return;
         }
         self.elections.extend(records.iter().filter_map(|record| UncleanElection::of(&self.image, record)));
         let offset = self.image.offset + records.len() as i64;
         self.image = self.image.apply(&records, offset, self.term as i32).0;
         self.records.extend(encoded);
-        self.answers.push((response, to));
+        self.responses.push((response, responder));
     }
 }
 
@@ -209,14 +209,14 @@ pub(super) mod tests {
     }
 
     pub(crate) fn forwarded(operation: Operation, sent_after: Instant) -> Request {
-        let answer = oneshot::channel().0;
-        Request { operation, deadline: sent_after, answer, forwarded: true, sent_after: Some(sent_after) }
+        let responder = oneshot::channel().0;
+        Request { operation, deadline: sent_after, responder, forwarded: true, sent_after: Some(sent_after) }
     }
 
     /// With these brokers, one second after the start of the term.
-    fn deciding(brokers: &[i32], start: Instant) -> Deciding {
+    fn batch_context(brokers: &[i32], start: Instant) -> BatchContext {
         let records: Vec<_> = brokers.iter().copied().map(registration).collect();
-        Deciding {
+        BatchContext {
             applied: Arc::new(MetadataImage::from_records(&records, 3, 1)),
             term: 1,
             clock: Arc::new(SlowClock::default()),
@@ -241,16 +241,20 @@ pub(super) mod tests {
             let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(id));
             forwarded(Operation::UnregisterBroker { version: 0, request }, start)
         };
-        let first = deciding(&[2, 3], start);
+        let first = batch_context(&[2, 3], start);
         let late_copies = Arc::clone(&first.late_copies);
-        let answers = |brokers: &[i32], requests| {
-            Deciding { late_copies: Arc::clone(&late_copies), ..deciding(brokers, start) }.run(requests).0.answers.len()
+        let responses = |brokers: &[i32], requests| {
+            BatchContext { late_copies: Arc::clone(&late_copies), ..batch_context(brokers, start) }
+                .run(requests)
+                .0
+                .responses
+                .len()
         };
 
-        let (_, left) = first.run([removal(2), removal(3)].into());
-        assert_eq!(answers(&[3], left), 1, "a request that has waited for the next batch is no copy of itself");
-        assert_eq!(answers(&[], [removal(3)].into()), 1, "a copy without effect is harmless");
-        assert_eq!(answers(&[3], [removal(3)].into()), 0, "the broker has registered again");
+        let (_, remaining) = first.run([removal(2), removal(3)].into());
+        assert_eq!(responses(&[3], remaining), 1, "a request that has waited for the next batch is no copy of itself");
+        assert_eq!(responses(&[], [removal(3)].into()), 1, "a copy without effect is harmless");
+        assert_eq!(responses(&[3], [removal(3)].into()), 0, "the broker has registered again");
     }
 
     #[test]
@@ -263,10 +267,12 @@ pub(super) mod tests {
         let start = Instant::now();
         let requests = [fence(1), fence(2), heartbeat(2), heartbeat(3)].map(|operation| forwarded(operation, start));
 
-        let (batch, left) = deciding(&[1, 2, 3], start).run(requests.into());
+        let (batch, remaining) = batch_context(&[1, 2, 3], start).run(requests.into());
         assert_eq!([1, 2, 3].map(|id| batch.image.brokers.is_unfenced(id)), [false, true, true]);
-        assert!(matches!(batch.answers[..], [(Response::FenceBroker, _), (Response::BrokerHeartbeat(_), _)]));
-        assert!(awaits_fencing(&left, 2, 0) && left.len() == 2);
-        assert!(matches!(&left[1].operation, Operation::BrokerHeartbeat { request, .. } if request.broker_id.0 == 2));
+        assert!(matches!(batch.responses[..], [(Response::FenceBroker, _), (Response::BrokerHeartbeat(_), _)]));
+        assert!(awaits_fencing(&remaining, 2, 0) && remaining.len() == 2);
+        assert!(
+            matches!(&remaining[1].operation, Operation::BrokerHeartbeat { request, .. } if request.broker_id.0 == 2)
+        );
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     overtaken,
     peers::{
         link::LinkError,
-        message::{Answer, Request as Message},
+        message::{Request as Message, Response},
         operation::Encoded,
         pool::{IDLE_MAX, Pool},
     },
@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Before a request that did not leave this node goes back into the queue.
-const TRY_AGAIN: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The other node tells that the time is over; only its silence is noticed here.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -32,58 +32,60 @@ pub(crate) struct Forwarder {
     node: RaftNode,
     pool: Arc<Pool>,
     /// The writer's own queue.
-    again: mpsc::WeakSender<Request>,
-    under_way: JoinSet<()>,
+    queue: mpsc::WeakSender<Request>,
+    in_flight: JoinSet<()>,
     /// Each request under way takes a connection. Those of clients take no more than the pool keeps.
-    places: Arc<Semaphore>,
+    client_permits: Arc<Semaphore>,
 }
 
 impl Forwarder {
-    pub(crate) fn new(node: RaftNode, pool: Arc<Pool>, again: mpsc::WeakSender<Request>) -> Self {
-        Self { node, pool, again, under_way: JoinSet::new(), places: Arc::new(Semaphore::new(IDLE_MAX)) }
+    pub(crate) fn new(node: RaftNode, pool: Arc<Pool>, queue: mpsc::WeakSender<Request>) -> Self {
+        Self { node, pool, queue, in_flight: JoinSet::new(), client_permits: Arc::new(Semaphore::new(IDLE_MAX)) }
     }
 
     /// Has `leader` decide the request, and answers it.
     pub(crate) fn forward(&mut self, leader: NodeId, mut request: Request) {
         if request.forwarded {
             // It came from a node that took this one for the leader: that node looks again.
-            request.answer(Err(SubmitError::NotController { leader: Some(leader) }));
+            request.respond(Err(SubmitError::NotController { leader: Some(leader) }));
             return;
         }
         if let Operation::AlterPartition { request: change, .. } = &mut request.operation {
-            overtaken::send_in(self.node.watch().term(), change);
+            overtaken::set_term(self.node.watch().term(), change);
         }
-        let (node, pool, again) = (self.node.clone(), Arc::clone(&self.pool), self.again.clone());
-        let places = Arc::clone(&self.places);
-        self.under_way.spawn(async move {
-            let asking = async {
-                let _place = if is_of_broker(&request.operation) { None } else { places.acquire().await.ok() };
-                ask(&pool, leader, &request).await
+        let (node, pool, queue) = (self.node.clone(), Arc::clone(&self.pool), self.queue.clone());
+        let client_permits = Arc::clone(&self.client_permits);
+        self.in_flight.spawn(async move {
+            let sending = async {
+                let _permit =
+                    if is_broker_request(&request.operation) { None } else { client_permits.acquire().await.ok() };
+                send(&pool, leader, &request).await
             };
             let outcome = tokio::select! {
                 biased;
-                outcome = asking => outcome,
+                outcome = sending => outcome,
                 // A leader that stands still keeps its connections open.
                 () = node.replaced(leader) => Err(SubmitError::OutcomeUnknown),
             };
             match outcome {
                 Err(error)
-                    if may_send_again(&request.operation, &error) && request.deadline > Instant::now() + TRY_AGAIN =>
+                    if may_send_again(&request.operation, &error)
+                        && request.deadline > Instant::now() + RETRY_DELAY =>
                 {
-                    sleep(TRY_AGAIN).await;
+                    sleep(RETRY_DELAY).await;
                     // Without a queue the controller has stopped, which the asker notices by itself.
-                    if let Some(again) = again.upgrade() {
-                        let _ = again.send(request).await;
+                    if let Some(queue) = queue.upgrade() {
+                        let _ = queue.send(request).await;
                     }
                 }
-                outcome => request.answer(outcome),
+                outcome => request.respond(outcome),
             }
         });
     }
 
     /// Waits for the end of a request under way; pending for ever if there is none. Cancel-safe.
     pub(crate) async fn next_done(&mut self) {
-        if self.under_way.join_next().await.is_none() {
+        if self.in_flight.join_next().await.is_none() {
             std::future::pending::<()>().await;
         }
     }
@@ -102,7 +104,7 @@ fn may_send_again(operation: &Operation, error: &SubmitError) -> bool {
 }
 
 /// Whether a broker asks this for itself. It has few such requests at a time, and they must not wait for those of its clients.
-fn is_of_broker(operation: &Operation) -> bool {
+fn is_broker_request(operation: &Operation) -> bool {
     matches!(
         operation,
         Operation::RegisterBroker { .. }
@@ -113,9 +115,9 @@ fn is_of_broker(operation: &Operation) -> bool {
     )
 }
 
-async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted, SubmitError> {
-    let left = || request.deadline.saturating_duration_since(Instant::now());
-    if left().is_zero() {
+async fn send(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted, SubmitError> {
+    let time_left = || request.deadline.saturating_duration_since(Instant::now());
+    if time_left().is_zero() {
         return Err(SubmitError::TimedOut);
     }
 
@@ -124,10 +126,11 @@ async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted
         SubmitError::OutcomeUnknown
     })?;
     // A connection may take long to open, and the leader must not decide what the asker has given up by then.
-    let message = || Message::Submit { operation, timeout_ms: left().as_millis().min(u128::from(u32::MAX)) as u32 };
-    match pool.call_with(leader, message, left() + GRACE).await {
-        Ok(Answer::Submitted(outcome)) => outcome,
-        Ok(Answer::Refused(reason)) => {
+    let message =
+        || Message::Submit { operation, timeout_ms: time_left().as_millis().min(u128::from(u32::MAX)) as u32 };
+    match pool.call_with(leader, message, time_left() + GRACE).await {
+        Ok(Response::Submitted(outcome)) => outcome,
+        Ok(Response::Refused(reason)) => {
             // It may be starting or stopping.
             tracing::info!(
                 "The active controller, node {}, rejected a metadata request from this node: {reason}",

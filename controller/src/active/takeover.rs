@@ -37,7 +37,7 @@ impl Takeover {
     }
 
     /// The registered process of this broker has sent a heartbeat.
-    pub(crate) fn heard(&mut self, broker_id: i32) {
+    pub(crate) fn on_heartbeat(&mut self, broker_id: i32) {
         self.silent.remove(&broker_id);
         self.dead.remove(&broker_id);
     }
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn a_broker_that_has_been_heard_is_fenced_alone() {
         let mut takeover = Takeover::begin(&image(&[1, 2]), Instant::now());
-        takeover.heard(1);
+        takeover.on_heartbeat(1);
         assert!(!takeover.defers_fencing(1));
     }
 

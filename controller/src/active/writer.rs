@@ -32,37 +32,37 @@ use uuid::Uuid;
 
 use crate::{
     active::{
-        balance::Balance,
-        batch::{Batch, Deciding, awaits_fencing, is_small},
+        balance::AutoRebalance,
+        batch::{Batch, BatchContext, awaits_fencing, is_small},
         forward::Forwarder,
         late_copies::LateCopies,
+        propagation::Propagation,
         sessions::Sessions,
-        spread::Spread,
         takeover::{Released, Takeover},
         token_sweep::next_sweep,
         unclean_elections::{ElectionLog, next_unclean_election},
     },
-    aside::aside,
     changes::Published,
     config::ControllerConfig,
     node::NodeId,
-    overtaken::{Newest, is_of_other_term},
-    peers::{Peers, deaths::Deaths, pool::Pool},
+    offload::offload,
+    overtaken::{NewestRequestNumbers, is_for_other_term},
+    peers::{Peers, deaths::DeathDetector, pool::Pool},
     raft::{NoLeadership, ProposeError, RaftNode},
-    submit::{Answers, Request, SubmitError},
+    submit::{PendingResponses, Request, SubmitError},
     timers::at,
 };
 
 /// Requests that may wait for the writer.
 pub(crate) const REQUESTS_MAX: usize = 1024;
 /// What the controller asks itself comes again if it waits longer.
-const OWN_TIMEOUT: Duration = Duration::from_secs(30);
+const INTERNAL_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between two questions whether a majority hears this leader again.
-const CUT_OFF_PAUSE: Duration = Duration::from_millis(50);
+const NO_QUORUM_DELAY: Duration = Duration::from_millis(50);
 /// A heartbeat waits a millisecond for so many registered brokers.
 const BROKERS_PER_MILLISECOND: usize = 10;
 /// All disks may be full: then the nodes do not pass the leadership round and round.
-const GIVE_WAY_AGAIN: Duration = Duration::from_mins(1);
+const DISK_FULL_HANDOVER_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Decides for as long as it is polled.
 pub(crate) struct Writer {
@@ -82,12 +82,12 @@ pub(crate) struct Writer {
     waiting: VecDeque<Request>,
     peers: Arc<Peers>,
     forwarder: Forwarder,
-    spread: Spread,
-    newest: Newest,
+    propagation: Propagation,
+    isr_request_numbers: NewestRequestNumbers,
     election_log: ElectionLog,
     late_copies: Arc<Mutex<LateCopies>>,
     /// When another node was last asked to lead because this one's disk is full.
-    gave_way: Option<Instant>,
+    last_disk_full_handover: Option<Instant>,
 }
 
 impl Writer {
@@ -98,14 +98,14 @@ impl Writer {
         published: Arc<Published>,
         (peers, pool): (Arc<Peers>, Arc<Pool>),
         requests: mpsc::Receiver<Request>,
-        again: mpsc::WeakSender<Request>,
+        weak_requests: mpsc::WeakSender<Request>,
     ) -> Self {
         Self {
-            forwarder: Forwarder::new(node.clone(), Arc::clone(&pool), again),
-            spread: Spread::new(pool, Arc::clone(&published)),
-            newest: Newest::default(),
+            forwarder: Forwarder::new(node.clone(), Arc::clone(&pool), weak_requests),
+            propagation: Propagation::new(pool, Arc::clone(&published)),
+            isr_request_numbers: NewestRequestNumbers::default(),
             late_copies: Arc::new(Mutex::new(LateCopies::new(Instant::now()))),
-            gave_way: None,
+            last_disk_full_handover: None,
             election_log: ElectionLog::default(),
             peers,
             node,
@@ -178,21 +178,21 @@ impl Writer {
             records = formatted_records(&self.static_config, &formatted);
         }
         if image.cluster.is_none() {
-            records.push(Record::Cluster(self.found_cluster()));
+            records.push(Record::Cluster(self.new_cluster_record()));
         }
         if !records.is_empty() && self.propose(term, encode_all(&records).into()).await.is_err() {
             // Nothing can be decided before it; this node may lead without hearing a majority.
-            sleep(CUT_OFF_PAUSE).await;
+            sleep(NO_QUORUM_DELAY).await;
             return true;
         }
         let mut sessions = Sessions::begin(&self.published.image(), self.broker_session_timeout, Instant::now());
-        if let Some((last_leader, heard)) = self.node.leader_heard.last() {
-            sessions.silent_since(last_leader, heard, Instant::now());
+        if let Some((last_leader, last_contact)) = self.node.leader_heard.last() {
+            sessions.silent_since(last_leader, last_contact, Instant::now());
         }
         let mut takeover = Takeover::begin(&self.published.image(), Instant::now());
         let mut deaths =
-            Deaths::new(Arc::clone(&self.peers), self.published.image().brokers.alive().map(|broker| broker.id));
-        let mut balance = Balance::begin(&self.static_config, Instant::now());
+            DeathDetector::new(Arc::clone(&self.peers), self.published.image().brokers.alive().map(|broker| broker.id));
+        let mut rebalance = AutoRebalance::begin(&self.static_config, Instant::now());
         let mut token_sweep = next_sweep(&self.static_config, Instant::now());
         let mut unclean_election = next_unclean_election(&self.static_config, Instant::now());
         while watch.leads_in(term) {
@@ -203,24 +203,24 @@ impl Writer {
                         self.waiting.push_back(request);
                     }
                     changed = watch.changed() => if changed { continue } else { return false },
-                    () = at(sessions.next_end()) => {}
+                    () = at(sessions.next_expiry()) => {}
                     () = at(takeover.next_check(Instant::now())) => {}
-                    () = at(balance.next()) => {
-                        let operation = balance.elect(Instant::now());
-                        self.ask_itself(operation);
+                    () = at(rebalance.next()) => {
+                        let operation = rebalance.elect(Instant::now());
+                        self.enqueue_internal(operation);
                     }
                     () = at(unclean_election) => {
                         unclean_election = next_unclean_election(&self.static_config, Instant::now());
-                        self.ask_itself(Operation::ElectUncleanLeaders);
+                        self.enqueue_internal(Operation::ElectUncleanLeaders);
                     }
                     () = at(token_sweep) => {
                         token_sweep = next_sweep(&self.static_config, Instant::now());
-                        self.ask_itself(Operation::RemoveExpiredTokens);
+                        self.enqueue_internal(Operation::RemoveExpiredTokens);
                     }
-                    (broker_id, broker_epoch) = deaths.next(|id| living(&self.published.image(), &sessions, id)) => {
+                    (broker_id, broker_epoch) = deaths.next(|id| live_registration(&self.published.image(), &sessions, id)) => {
                         tracing::info!("The process of broker {broker_id} has stopped: nothing is listening at its \
                             address");
-                        sessions.died(broker_id, broker_epoch, Instant::now());
+                        sessions.expire_now(broker_id, broker_epoch, Instant::now());
                     }
                 }
             }
@@ -230,16 +230,16 @@ impl Writer {
             {
                 self.waiting.push_back(request);
             }
-            if !self.node.is_heard().await {
+            if !self.node.has_quorum_lease().await {
                 // What this node knows may be outdated: nothing is answered and nobody is fenced.
-                sleep(CUT_OFF_PAUSE).await;
+                sleep(NO_QUORUM_DELAY).await;
                 continue;
             }
-            if self.gives_way_on_a_full_disk().await {
+            if self.hand_over_if_disk_full().await {
                 continue;
             }
-            self.keep_sessions(&mut sessions, &mut takeover);
-            self.take_over(&mut takeover);
+            self.update_sessions(&mut sessions, &mut takeover);
+            self.advance_takeover(&mut takeover);
             let kraft_refusal = self.make_quorum_dynamic().await;
             self.write_batch(term, kraft_refusal).await;
         }
@@ -257,41 +257,42 @@ impl Writer {
             matches!(request.operation, Operation::BrokerHeartbeat { .. }) && is_small(&request.operation, &image)
         };
         let deadline = Instant::now() + wait;
-        let mut goes_on = !wait.is_zero() && !self.waiting.is_empty() && self.waiting.iter().all(may_wait);
-        while goes_on && let Ok(Some(request)) = timeout_at(deadline, self.requests.recv()).await {
-            goes_on = may_wait(&request) && self.waiting.len() + 1 < REQUESTS_MAX;
+        let mut keeps_waiting = !wait.is_zero() && !self.waiting.is_empty() && self.waiting.iter().all(may_wait);
+        while keeps_waiting && let Ok(Some(request)) = timeout_at(deadline, self.requests.recv()).await {
+            keeps_waiting = may_wait(&request) && self.waiting.len() + 1 < REQUESTS_MAX;
             self.waiting.push_back(request);
         }
     }
 
     /// This node would refuse new topics and producers while its disk is full. Returns whether another one was asked to
     /// lead: it may have room.
-    async fn gives_way_on_a_full_disk(&mut self) -> bool {
+    async fn hand_over_if_disk_full(&mut self) -> bool {
         let now = Instant::now();
-        let may_give_way = self.gave_way.is_none_or(|before| now >= before + GIVE_WAY_AGAIN);
-        let gives_way = may_give_way && self.node.is_short_of_room().await && self.node.hand_over().await;
-        if gives_way {
-            self.gave_way = Some(now);
+        let may_hand_over =
+            self.last_disk_full_handover.is_none_or(|before| now >= before + DISK_FULL_HANDOVER_INTERVAL);
+        let handed_over = may_hand_over && self.node.is_low_on_disk_space().await && self.node.hand_over().await;
+        if handed_over {
+            self.last_disk_full_handover = Some(now);
         }
-        gives_way
+        handed_over
     }
 
     /// Heartbeats that wait count before any silence does: this node may have been the one that stood still.
-    fn keep_sessions(&mut self, sessions: &mut Sessions, takeover: &mut Takeover) {
+    fn update_sessions(&mut self, sessions: &mut Sessions, takeover: &mut Takeover) {
         let (now, image) = (Instant::now(), self.published.image());
         let is_registered = |id, epoch| image.brokers.get(id).is_some_and(|broker| broker.epoch == epoch);
         for request in &self.waiting {
             if let Operation::BrokerHeartbeat { request, .. } = &request.operation
                 && is_registered(request.broker_id.0, request.broker_epoch)
             {
-                sessions.heard(request.broker_id.0, request.broker_epoch, now);
-                takeover.heard(request.broker_id.0);
+                sessions.on_heartbeat(request.broker_id.0, request.broker_epoch, now);
+                takeover.on_heartbeat(request.broker_id.0);
             }
         }
         // The broker of a lone node sends no heartbeats. A node that has lost the broker role may still be registered.
         let is_lone = |id| id == self.node_id && self.peers.incarnation_id.is_some() && !self.node.has_company();
         let is_active = |id, epoch| is_registered(id, epoch) && image.brokers.is_unfenced(id) && !is_lone(id);
-        for (broker_id, broker_epoch) in sessions.ended(now, is_active) {
+        for (broker_id, broker_epoch) in sessions.expired(now, is_active) {
             if awaits_fencing(&self.waiting, broker_id, broker_epoch) || takeover.defers_fencing(broker_id) {
                 continue;
             }
@@ -299,12 +300,12 @@ impl Writer {
                 "Fencing broker {broker_id} at epoch {broker_epoch} because its session has ended. The broker is down \
                  or unreachable"
             );
-            self.ask_itself(Operation::FenceBroker { broker_id, broker_epoch });
+            self.enqueue_internal(Operation::FenceBroker { broker_id, broker_epoch });
         }
     }
 
     /// Defers what would remove only some of the dead members of an ISR, and lets it go on when that is settled.
-    fn take_over(&mut self, takeover: &mut Takeover) {
+    fn advance_takeover(&mut self, takeover: &mut Takeover) {
         let (now, image) = (Instant::now(), self.published.image());
         takeover.defer_registrations(&mut self.waiting, &image, self.node_id, now);
         if takeover.next_check(now).is_none() {
@@ -328,7 +329,7 @@ impl Writer {
             );
         }
         if !dead.is_empty() {
-            self.ask_itself(Operation::FenceBrokers(dead));
+            self.enqueue_internal(Operation::FenceBrokers(dead));
         }
         self.waiting.extend(registrations);
     }
@@ -339,10 +340,10 @@ impl Writer {
     }
 
     /// Nobody waits for the answer. The request does not go on to the next active controller, which asks itself.
-    fn ask_itself(&mut self, operation: Operation) {
-        let (answer, _) = oneshot::channel();
-        let deadline = Instant::now() + OWN_TIMEOUT;
-        self.waiting.push_back(Request { operation, deadline, answer, forwarded: true, sent_after: None });
+    fn enqueue_internal(&mut self, operation: Operation) {
+        let (responder, _) = oneshot::channel();
+        let deadline = Instant::now() + INTERNAL_REQUEST_TIMEOUT;
+        self.waiting.push_back(Request { operation, deadline, responder, forwarded: true, sent_after: None });
     }
 
     /// Raises `kraft.version` if a request that waits wants that: the quorum keeps it, not the metadata. Returns the reason if it cannot be.
@@ -359,7 +360,7 @@ impl Writer {
     /// Unregisters the controllers that requests name: the quorum keeps that, not the metadata. Returns the requests to decide.
     async fn unregister_controllers(&self, due: VecDeque<Request>, registered: &[i32]) -> VecDeque<Request> {
         let is_possible = self.published.image().features.unregisters_controllers();
-        let mut left = VecDeque::with_capacity(due.len());
+        let mut remaining = VecDeque::with_capacity(due.len());
         for request in due {
             let named = match &request.operation {
                 Operation::UnregisterController { request, .. } if is_possible => Some(request.controller_id),
@@ -370,12 +371,12 @@ impl Writer {
             {
                 // The sender asks again.
                 tracing::debug!("Controller {id} is not unregistered yet: {reason}");
-                request.answer(Err(SubmitError::OutcomeUnknown));
+                request.respond(Err(SubmitError::OutcomeUnknown));
             } else {
-                left.push_back(request);
+                remaining.push_back(request);
             }
         }
-        left
+        remaining
     }
 
     /// The levels that the other voters support, and the observers that run. An observer that returns with an earlier
@@ -396,7 +397,7 @@ impl Writer {
     }
 
     /// The cluster that begins here. Its id was given to this node, or is chosen now.
-    fn found_cluster(&mut self) -> ClusterRecord {
+    fn new_cluster_record(&mut self) -> ClusterRecord {
         let cluster_id = self.peers.cluster_id().unwrap_or_else(|| {
             loop {
                 let id = kafka_uuid::encode(Uuid::from_u128(self.random.random()));
@@ -425,7 +426,7 @@ impl Writer {
                 self.running_nodes(),
             );
         }
-        let deciding = Deciding {
+        let batch_context = BatchContext {
             applied: self.published.image(),
             term,
             clock: Arc::clone(&self.env.clock),
@@ -442,13 +443,13 @@ impl Writer {
             controller_versions: if are_small { Vec::new() } else { self.controller_versions() },
         };
         let decided = if are_small {
-            Ok(deciding.run(due))
+            Ok(batch_context.run(due))
         } else {
-            aside(|job| self.env.disk_threads.compute(self.log_dir, job), move || deciding.run(due)).await
+            offload(|job| self.env.disk_threads.compute(self.log_dir, job), move || batch_context.run(due)).await
         };
         let batch = match decided {
-            Ok((batch, left)) => {
-                self.waiting = left;
+            Ok((batch, remaining)) => {
+                self.waiting = remaining;
                 batch
             }
             Err(error) => {
@@ -458,53 +459,53 @@ impl Writer {
                 );
             }
         };
-        let Batch { records, answers, elections, .. } = batch;
+        let Batch { records, responses, elections, .. } = batch;
         if records.is_empty() {
-            return self.answer_without_records(Answers(answers)).await;
+            return self.respond_without_records(PendingResponses(responses)).await;
         }
         match self.propose_batch(term, records.into()).await {
             Ok(offset) => {
-                self.spread.answer(self.node.living_others(), offset, Answers(answers));
+                self.propagation.respond(self.node.living_others(), offset, PendingResponses(responses));
                 self.election_log.write(elections, self.env.clock.monotonic());
             }
-            error => Answers(answers).send(&error),
+            error => PendingResponses(responses).send(&error),
         }
     }
 
     /// "Nothing to change" is true only if this node still leads. Its lease does not prove that: voters that take it for dead elect
     /// another leader at once.
-    async fn answer_without_records(&self, answers: Answers) {
-        if answers.0.is_empty() {
+    async fn respond_without_records(&self, responses: PendingResponses) {
+        if responses.0.is_empty() {
             return;
         }
         let offset = self.published.image().offset;
         let leads = self.node.confirms_leadership().await;
-        answers.send(&if leads { Ok(offset) } else { Err(SubmitError::NotController { leader: None }) });
+        responses.send(&if leads { Ok(offset) } else { Err(SubmitError::NotController { leader: None }) });
     }
 
     /// The requests that wait, without those that must not be decided any more.
     async fn take_due(&mut self, term: u64) -> VecDeque<Request> {
-        let is_short_of_room = self.node.is_short_of_room().await;
+        let is_low_on_disk_space = self.node.is_low_on_disk_space().await;
         let now = Instant::now();
         let mut due = VecDeque::with_capacity(self.waiting.len());
         for request in self.waiting.drain(..) {
-            let refusal = match &request.operation {
+            let error = match &request.operation {
                 _ if request.deadline <= now => SubmitError::TimedOut,
                 Operation::AlterPartition { request: change, .. }
-                    if request.forwarded && is_of_other_term(term, change) =>
+                    if request.forwarded && is_for_other_term(term, change) =>
                 {
                     SubmitError::NotController { leader: None }
                 }
-                Operation::AlterPartition { request: change, .. } if self.newest.has_overtaken(change) => {
+                Operation::AlterPartition { request: change, .. } if self.isr_request_numbers.has_overtaken(change) => {
                     SubmitError::OutcomeUnknown
                 }
-                operation if is_short_of_room && makes_metadata_larger(operation) => SubmitError::DiskFull,
+                operation if is_low_on_disk_space && makes_metadata_larger(operation) => SubmitError::DiskFull,
                 _ => {
                     due.push_back(request);
                     continue;
                 }
             };
-            request.answer(Err(refusal));
+            request.respond(Err(error));
         }
         due
     }
@@ -530,7 +531,7 @@ impl Writer {
 }
 
 /// The registration of a broker that has a session and is not fenced.
-fn living(image: &MetadataImage, sessions: &Sessions, broker_id: i32) -> Option<Arc<BrokerRegistration>> {
+fn live_registration(image: &MetadataImage, sessions: &Sessions, broker_id: i32) -> Option<Arc<BrokerRegistration>> {
     let epoch = sessions.epoch_of(broker_id)?;
     image.brokers.get(broker_id).filter(|broker| broker.epoch == epoch && !broker.fenced).cloned()
 }

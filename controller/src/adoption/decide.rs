@@ -12,7 +12,7 @@ use super::note::{Digest, Direction, MetadataCopy, Note};
 
 /// What is known of another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum PeerState {
     /// It takes part in a move.
     Note(Box<Note>),
     /// Milena runs there without metadata.
@@ -22,7 +22,7 @@ pub(super) enum Heard {
     /// Apache Kafka runs there, and may lead its quorum in this epoch.
     Kafka { leader_epoch: Option<i32> },
     /// The first attempt to reach it is under way.
-    Asked,
+    Connecting,
     /// It does not answer, for this reason.
     Silent(String),
 }
@@ -49,7 +49,7 @@ pub(super) enum Step {
 pub(super) struct Situation<'a> {
     pub(super) own: &'a Note,
     /// By node id.
-    pub(super) heard: &'a BTreeMap<i32, Heard>,
+    pub(super) heard: &'a BTreeMap<i32, PeerState>,
     pub(super) gone: &'a BTreeSet<i32>,
     /// A Kafka that leads in this epoch or a later one has this node's metadata.
     pub(super) kafka_epoch_min: i32,
@@ -98,8 +98,8 @@ impl Situation<'_> {
             return Step::Check(winner.node.id);
         }
 
-        let behind = |has_come: &dyn Fn(&Note) -> bool, reason: &str| -> BTreeMap<i32, String> {
-            let others = self.notes().filter(|note| note.node.id != me && !note.is_done && !has_come(note));
+        let behind = |has_reached: &dyn Fn(&Note) -> bool, reason: &str| -> BTreeMap<i32, String> {
+            let others = self.notes().filter(|note| note.node.id != me && !note.is_done && !has_reached(note));
             others.filter(|note| awaited.contains(&note.node.id)).map(|it| (it.node.id, reason.to_owned())).collect()
         };
         let unmarked = behind(
@@ -121,17 +121,19 @@ impl Situation<'_> {
     /// The step if a node shows that the move has happened.
     ///
     /// A node without the choice follows only a leader or a finished release. Any other node may have missed a later move.
-    fn after_the_move(&self, id: i32, heard: &Heard) -> Option<Step> {
+    fn after_the_move(&self, id: i32, heard: &PeerState) -> Option<Step> {
         let is_mine = |digest: Digest| self.own.marked == Some(digest);
         match (self.own.direction, heard) {
-            (direction, Heard::Note(note)) if note.is_done && note.direction == direction => match note.marked? {
+            (direction, PeerState::Note(note)) if note.is_done && note.direction == direction => match note.marked? {
                 digest if is_mine(digest) => Some(Step::Finish),
                 _ => (direction == Direction::Release).then_some(Step::Follow(None)),
             },
-            (Direction::Adoption, Heard::Milena { founder, .. }) if is_mine(*founder) => Some(Step::Finish),
-            (Direction::Adoption, Heard::Milena { leads: true, is_adopted: true, .. }) => Some(Step::Follow(Some(id))),
-            (Direction::Adoption, Heard::Milena { leads: true, .. }) => Some(Step::Refuse(NOT_ADOPTED.to_owned())),
-            (Direction::Release, Heard::Kafka { leader_epoch }) => {
+            (Direction::Adoption, PeerState::Milena { founder, .. }) if is_mine(*founder) => Some(Step::Finish),
+            (Direction::Adoption, PeerState::Milena { leads: true, is_adopted: true, .. }) => {
+                Some(Step::Follow(Some(id)))
+            }
+            (Direction::Adoption, PeerState::Milena { leads: true, .. }) => Some(Step::Refuse(NOT_ADOPTED.to_owned())),
+            (Direction::Release, PeerState::Kafka { leader_epoch }) => {
                 (*leader_epoch >= Some(self.kafka_epoch_min)).then_some(Step::Follow(None))
             }
             _ => None,
@@ -141,7 +143,7 @@ impl Situation<'_> {
     /// The notes of this move: this node's, too, and none of a node that is gone.
     fn notes(&self) -> impl Iterator<Item = &Note> {
         let others = self.heard.values().filter_map(|heard| match heard {
-            Heard::Note(note) if note.direction == self.own.direction => Some(&**note),
+            PeerState::Note(note) if note.direction == self.own.direction => Some(&**note),
             _ => None,
         });
         others.chain([self.own]).filter(|note| !self.gone.contains(&note.node.id))
@@ -159,22 +161,23 @@ impl Situation<'_> {
     fn absent(&self, nodes: impl Iterator<Item = i32>) -> BTreeMap<i32, String> {
         let reason = |id: i32| match (self.heard.get(&id), self.own.direction) {
             _ if id == self.own.node.id => None,
-            (Some(Heard::Asked), _) => Some("no response yet".to_owned()),
-            (Some(Heard::Kafka { .. }), Direction::Adoption) | (Some(Heard::Milena { .. }), Direction::Release)
+            (Some(PeerState::Connecting), _) => Some("no response yet".to_owned()),
+            (Some(PeerState::Kafka { .. }), Direction::Adoption)
+            | (Some(PeerState::Milena { .. }), Direction::Release)
                 if self.gone.contains(&id) =>
             {
                 Some("it is listed as gone (adoption.gone.nodes or --gone), but is still running".to_owned())
             }
             _ if self.gone.contains(&id) => None,
-            (Some(Heard::Note(note)), direction) if note.direction == direction => None,
-            (Some(Heard::Empty), Direction::Adoption) => None,
-            (Some(Heard::Note(_)), _) => Some("it is migrating in the opposite direction".to_owned()),
-            (Some(Heard::Milena { .. }), Direction::Adoption) => {
+            (Some(PeerState::Note(note)), direction) if note.direction == direction => None,
+            (Some(PeerState::Empty), Direction::Adoption) => None,
+            (Some(PeerState::Note(_)), _) => Some("it is migrating in the opposite direction".to_owned()),
+            (Some(PeerState::Milena { .. }), Direction::Adoption) => {
                 Some("Milena is running there, but is not the quorum leader".to_owned())
             }
-            (Some(Heard::Milena { .. } | Heard::Empty), _) => Some("Milena is still running there".to_owned()),
-            (Some(Heard::Kafka { .. }), _) => Some("Apache Kafka is running there".to_owned()),
-            (Some(Heard::Silent(reason)), _) => Some(reason.clone()),
+            (Some(PeerState::Milena { .. } | PeerState::Empty), _) => Some("Milena is still running there".to_owned()),
+            (Some(PeerState::Kafka { .. }), _) => Some("Apache Kafka is running there".to_owned()),
+            (Some(PeerState::Silent(reason)), _) => Some(reason.clone()),
             (None, _) => Some("it has not connected".to_owned()),
         };
         nodes.filter_map(|id| Some((id, reason(id)?))).collect()
@@ -214,9 +217,9 @@ mod tests {
         Note { direction, node, copy, facts: [].into(), checked: None, marked: None, is_done: false }
     }
 
-    fn step_beside(own: &Note, notes: &[Note], more: &[(i32, Heard)], gone: &[i32]) -> Step {
+    fn step_beside(own: &Note, notes: &[Note], more: &[(i32, PeerState)], gone: &[i32]) -> Step {
         let others = notes.iter().filter(|note| note.node != own.node);
-        let heard = others.map(|note| (note.node.id, Heard::Note(note.clone().into()))).chain(more.iter().cloned());
+        let heard = others.map(|note| (note.node.id, PeerState::Note(note.clone().into()))).chain(more.iter().cloned());
         Situation { own, heard: &heard.collect(), gone: &gone.iter().copied().collect(), kafka_epoch_min: 100 }.step()
     }
 
@@ -254,10 +257,13 @@ mod tests {
         let mut notes = voters(&[(2, 10), (2, 30)]);
         notes[1].copy.as_mut().unwrap().brokers.insert(4);
         assert_eq!(waits_for(&steps(&notes, &[])[1]), [3, 4]);
-        assert_eq!(waits_for(&step_beside(&notes[1], &notes, &[(3, Heard::Kafka { leader_epoch: None })], &[4])), [3]);
+        assert_eq!(
+            waits_for(&step_beside(&notes[1], &notes, &[(3, PeerState::Kafka { leader_epoch: None })], &[4])),
+            [3]
+        );
         assert_eq!(proposer(&notes, &[3, 4]), Some(2));
 
-        let runs = [(3, Heard::Kafka { leader_epoch: None })];
+        let runs = [(3, PeerState::Kafka { leader_epoch: None })];
         assert_eq!(waits_for(&step_beside(&notes[1], &notes, &runs, &[3, 4])), [3], "a node that runs is not gone");
     }
 
@@ -277,7 +283,7 @@ mod tests {
             assert!(steps(&notes, &[3]).iter().all(|step| matches!(step, Step::Refuse(_))), "{notes:?}");
         }
         let two = voters(&[(2, 30), (2, 20)]);
-        assert_eq!(step_beside(&two[0], &two, &[(3, Heard::Empty)], &[]), Step::Propose);
+        assert_eq!(step_beside(&two[0], &two, &[(3, PeerState::Empty)], &[]), Step::Propose);
     }
 
     #[test]
@@ -314,7 +320,7 @@ mod tests {
 
     #[test]
     fn a_late_node_follows_only_the_leader_of_an_adopted_cluster() {
-        let milena = |is_adopted, leads| [(2, Heard::Milena { founder: CHOICE, is_adopted, leads })];
+        let milena = |is_adopted, leads| [(2, PeerState::Milena { founder: CHOICE, is_adopted, leads })];
         let late = note(1, Some(copy(2, 30)));
         assert_eq!(step_beside(&late, &[], &milena(true, true), &[]), Step::Follow(Some(2)));
         assert_eq!(waits_for(&step_beside(&late, &[], &milena(true, false), &[])), [2, 3]);
@@ -332,7 +338,7 @@ mod tests {
     #[test]
     fn a_late_release_follows_only_a_kafka_that_leads_with_released_metadata() {
         let late = Note { direction: Direction::Release, ..note(1, Some(copy(2, 30))) };
-        let step = |leader_epoch| step_beside(&late, &[], &[(2, Heard::Kafka { leader_epoch })], &[]);
+        let step = |leader_epoch| step_beside(&late, &[], &[(2, PeerState::Kafka { leader_epoch })], &[]);
         assert_eq!(step(Some(100)), Step::Follow(None));
         assert_eq!((waits_for(&step(Some(99))), waits_for(&step(None))), (vec![2, 3], vec![2, 3]));
     }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::{
-    decide::Heard,
+    decide::PeerState,
     kafka,
     note::{Choice, Note},
 };
@@ -19,16 +19,16 @@ use crate::{
     config::VoterAddress,
     peers::{
         Peers,
-        answering::Answering,
-        greeting::{ANYBODY, Standing},
+        answering::RequestHandler,
+        greeting::{ANY_NODE, Standing},
         link::Link,
-        message::{Answer, Request},
+        message::{Request, Response},
     },
 };
 
-const ASK_AGAIN: Duration = Duration::from_millis(100);
-const CONNECT_AGAIN: Duration = Duration::from_millis(200);
-const ASK_KAFKA_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
+const KAFKA_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum nodes whose notes are kept: a caller can say any `node.id`.
 const NODES_MAX: usize = 10_000;
@@ -44,7 +44,7 @@ pub(super) struct State {
     pub(super) own: Note,
     /// The choice that this node has checked.
     pub(super) choice: Option<Arc<Choice>>,
-    pub(super) heard: BTreeMap<i32, Heard>,
+    pub(super) heard: BTreeMap<i32, PeerState>,
     /// The nodes that need this one no more: both have finished, and both know it.
     pub(super) told: BTreeSet<i32>,
     /// Where other nodes have answered.
@@ -55,7 +55,7 @@ impl Exchange {
     /// Keeps asking at one address. `key` is the node's id, or a negative number while that is unknown.
     pub(super) async fn call(self: Arc<Self>, mut key: i32, host: String, port: u16) {
         loop {
-            let reason = match Link::greet(&self.peers, &host, port, key.max(ANYBODY)).await {
+            let reason = match Link::greet(&self.peers, &host, port, key.max(ANY_NODE)).await {
                 Ok(link) => {
                     if key < 0 {
                         identify(&mut self.state.lock().heard, key, link.welcome.node.id, self.peers.me.id);
@@ -66,43 +66,43 @@ impl Exchange {
                     }
                     let address = VoterAddress { node_id: key, host: host.clone(), port };
                     self.state.lock().addresses.insert(key, address);
-                    self.converse(link).await
+                    self.exchange_notes(link).await
                 }
                 Err(error) => {
                     // Kafka logs an error for each greeting, so it gets no second one while it runs.
-                    while let Some(kafka) = Box::pin(kafka::look(&self.peers.connector, &host, port)).await {
-                        self.hear(key, kafka);
-                        sleep(ASK_KAFKA_AGAIN).await;
+                    while let Some(kafka) = Box::pin(kafka::probe(&self.peers.connector, &host, port)).await {
+                        self.record(key, kafka);
+                        sleep(KAFKA_POLL_INTERVAL).await;
                     }
                     error.to_string()
                 }
             };
-            self.hear(key, Heard::Silent(format!("{host}:{port}: {reason}")));
-            sleep(CONNECT_AGAIN).await;
+            self.record(key, PeerState::Silent(format!("{host}:{port}: {reason}")));
+            sleep(RECONNECT_DELAY).await;
         }
     }
 
     /// Exchanges notes until the connection is of no use, and returns the reason.
-    async fn converse(&self, mut link: Link) -> String {
+    async fn exchange_notes(&self, mut link: Link) -> String {
         let id = link.welcome.node.id;
         loop {
             let own = self.state.lock().own.clone();
             let heard = match link.call(&Request::Move(own.encode()), TIMEOUT).await {
-                Ok(Answer::Move(note)) => Note::decode(&note).map(|note| Heard::Note(note.into())),
-                Ok(Answer::Running { founder: None, .. }) => Some(Heard::Empty),
-                Ok(Answer::Running { founder: Some(founder), is_adopted, leads }) => {
-                    Some(Heard::Milena { founder: founder.as_u128(), is_adopted, leads })
+                Ok(Response::Move(note)) => Note::decode(&note).map(|note| PeerState::Note(note.into())),
+                Ok(Response::Running { founder: None, .. }) => Some(PeerState::Empty),
+                Ok(Response::Running { founder: Some(founder), is_adopted, leads }) => {
+                    Some(PeerState::Milena { founder: founder.as_u128(), is_adopted, leads })
                 }
-                Ok(Answer::Refused(reason)) => return reason,
+                Ok(Response::Refused(reason)) => return reason,
                 Ok(_) => None,
                 Err(error) => return error.to_string(),
             };
             let Some(heard) = heard else { return "its response cannot be decoded".to_owned() };
-            if own.is_done && !matches!(&heard, Heard::Note(note) if !note.is_done) {
+            if own.is_done && !matches!(&heard, PeerState::Note(note) if !note.is_done) {
                 self.state.lock().told.insert(id);
             }
-            self.hear(id, heard);
-            sleep(ASK_AGAIN).await;
+            self.record(id, heard);
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -110,31 +110,32 @@ impl Exchange {
     pub(super) async fn fetch(&self, id: i32) -> Option<Bytes> {
         let address = self.state.lock().addresses.get(&id).cloned()?;
         let mut link = Link::greet(&self.peers, &address.host, address.port, id).await.ok()?;
-        let Ok(Answer::Move(bytes)) = link.call(&Request::Choice, TIMEOUT).await else { return None };
+        let Ok(Response::Move(bytes)) = link.call(&Request::Choice, TIMEOUT).await else { return None };
         Some(bytes)
     }
 
-    pub(super) fn hear(&self, id: i32, heard: Heard) {
+    pub(super) fn record(&self, id: i32, heard: PeerState) {
         let mut state = self.state.lock();
         // A mark is on disk, and still counts when its node is silent.
-        let is_durable = |known: &Heard| matches!(known, Heard::Note(note) if note.marked.is_some() || note.is_done);
-        let stays = matches!(heard, Heard::Silent(_)) && state.heard.get(&id).is_some_and(is_durable);
-        let has_room = state.heard.len() < NODES_MAX || state.heard.contains_key(&id);
-        if !stays && has_room {
+        let is_durable =
+            |known: &PeerState| matches!(known, PeerState::Note(note) if note.marked.is_some() || note.is_done);
+        let stays = matches!(heard, PeerState::Silent(_)) && state.heard.get(&id).is_some_and(is_durable);
+        let has_capacity = state.heard.len() < NODES_MAX || state.heard.contains_key(&id);
+        if !stays && has_capacity {
             state.heard.insert(id, heard);
         }
     }
 }
 
 /// Replaces the `key` of an address with the `id` of the node there. The exchange still waits for that node's first note.
-fn identify(heard: &mut BTreeMap<i32, Heard>, key: i32, id: i32, me: i32) {
+fn identify(heard: &mut BTreeMap<i32, PeerState>, key: i32, id: i32, me: i32) {
     heard.remove(&key);
     if id != me {
-        heard.entry(id).or_insert(Heard::Asked);
+        heard.entry(id).or_insert(PeerState::Connecting);
     }
 }
 
-impl Answering for Exchange {
+impl RequestHandler for Exchange {
     /// A new node must not form a cluster beside this one.
     fn standing(&self) -> Standing {
         Standing::Starting
@@ -144,31 +145,31 @@ impl Answering for Exchange {
         false
     }
 
-    async fn answer(&self, request: Request, _: tokio::time::Instant) -> Answer {
+    async fn handle(&self, request: Request, _: tokio::time::Instant) -> Response {
         match request {
             Request::Move(note) => {
                 let Some(note) = Note::decode(&note) else {
-                    return Answer::Refused("the migration status cannot be decoded".into());
+                    return Response::Refused("the migration status cannot be decoded".into());
                 };
                 let (id, is_done) = (note.node.id, note.is_done);
-                self.hear(id, Heard::Note(note.into()));
+                self.record(id, PeerState::Note(note.into()));
                 let mut state = self.state.lock();
                 if is_done && state.own.is_done && state.heard.contains_key(&id) {
                     state.told.insert(id);
                 }
-                Answer::Move(state.own.encode())
+                Response::Move(state.own.encode())
             }
             Request::Choice => {
-                Answer::Move(self.state.lock().choice.as_ref().map(|it| it.bytes().clone()).unwrap_or_default())
+                Response::Move(self.state.lock().choice.as_ref().map(|it| it.bytes().clone()).unwrap_or_default())
             }
             Request::Join { member, .. } => {
                 // A broker has no listener. This request shows that no Kafka runs in its place.
                 if self.peers.address(member.id).is_none() {
-                    self.hear(member.id, Heard::Empty);
+                    self.record(member.id, PeerState::Empty);
                 }
-                Answer::NotLeader { leader: None }
+                Response::NotLeader { leader: None }
             }
-            _ => Answer::Refused("it is migrating between Apache Kafka and Milena".to_owned()),
+            _ => Response::Refused("it is migrating between Apache Kafka and Milena".to_owned()),
         }
     }
 }
@@ -179,8 +180,13 @@ mod tests {
 
     #[test]
     fn a_node_is_awaited_between_its_greeting_and_its_note() {
-        let mut heard = BTreeMap::from([(-1, Heard::Asked), (-2, Heard::Asked), (-3, Heard::Asked), (3, Heard::Empty)]);
+        let mut heard = BTreeMap::from([
+            (-1, PeerState::Connecting),
+            (-2, PeerState::Connecting),
+            (-3, PeerState::Connecting),
+            (3, PeerState::Empty),
+        ]);
         (1..=3).for_each(|id| identify(&mut heard, -id, id, 1));
-        assert_eq!(heard, BTreeMap::from([(2, Heard::Asked), (3, Heard::Empty)]));
+        assert_eq!(heard, BTreeMap::from([(2, PeerState::Connecting), (3, PeerState::Empty)]));
     }
 }

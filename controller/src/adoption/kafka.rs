@@ -9,18 +9,18 @@ use kafka_protocol::{
 };
 use milena_net::Connector;
 
-use super::decide::Heard;
+use super::decide::PeerState;
 use crate::peers::kafka_addresses::{call, connect};
 
 /// `None` if no Apache Kafka answers.
-pub(super) async fn look(connector: &Connector, host: &str, port: u16) -> Option<Heard> {
+pub(super) async fn probe(connector: &Connector, host: &str, port: u16) -> Option<PeerState> {
     let mut stream = connect(connector, host, port).await?;
     let log = TopicData::default()
         .with_topic_name(TopicName(StrBytes::from_static_str("__cluster_metadata")))
         .with_partitions(vec![PartitionData::default()]);
     let quorum = call(&mut stream, &DescribeQuorumRequest::default().with_topics(vec![log]), 0).await;
     let partition = quorum.and_then(|mut quorum| quorum.topics.pop()?.partitions.pop());
-    Some(Heard::Kafka { leader_epoch: partition.filter(|it| it.error_code == 0).map(|it| it.leader_epoch) })
+    Some(PeerState::Kafka { leader_epoch: partition.filter(|it| it.error_code == 0).map(|it| it.leader_epoch) })
 }
 
 #[cfg(test)]
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     /// Looks at a server with this feature. It serves ApiVersions up to `highest`, and no other request.
-    async fn look_at(feature: &'static str, highest: i16) -> Option<Heard> {
+    async fn probe_server(feature: &'static str, highest: i16) -> Option<PeerState> {
         let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 1 };
         let listener = Listener::bind(&["127.0.0.1"], 0, options).unwrap().remove(0);
         let port = listener.address().port();
@@ -45,25 +45,25 @@ mod tests {
                 && let [0, 18, 0, version, ..] = request[..]
             {
                 let key = SupportedFeatureKey::default().with_name(StrBytes::from_static_str(feature));
-                let (answer, version) = match i16::from(version) {
+                let (response, version) = match i16::from(version) {
                     version if version > highest => (ApiVersionsResponse::default().with_error_code(35), 0),
                     4 => (ApiVersionsResponse::default().with_supported_features(vec![key]), 4),
                     version => (ApiVersionsResponse::default(), version),
                 };
                 let mut frame = BytesMut::zeroed(4);
-                answer.encode(&mut frame, version).unwrap();
+                response.encode(&mut frame, version).unwrap();
                 stream.send(&frame).await.unwrap();
             }
         });
-        Box::pin(look(&Connector::default(), "127.0.0.1", port)).await
+        Box::pin(probe(&Connector::default(), "127.0.0.1", port)).await
     }
 
     /// Version 3 hides Milena's feature. A broker took its controller for a Kafka, and waited for ever.
     #[tokio::test]
     async fn a_milena_is_told_from_old_and_new_kafkas() {
-        assert_eq!(look_at(MILENA_VERSION, 4).await, None);
+        assert_eq!(probe_server(MILENA_VERSION, 4).await, None);
         for highest in [3, 4] {
-            assert_eq!(look_at("group.version", highest).await, Some(Heard::Kafka { leader_epoch: None }));
+            assert_eq!(probe_server("group.version", highest).await, Some(PeerState::Kafka { leader_epoch: None }));
         }
     }
 }

@@ -46,14 +46,14 @@ use crate::{
     peers::{Peers, answering},
     raft::state_machine::snapshot_of,
 };
-use decide::{Heard, Situation, Step};
+use decide::{PeerState, Situation, Step};
 use exchange::{Exchange, State};
 use note::Note;
 pub use note::{Choice, Direction, Facts, MetadataCopy};
 
-const DECIDE_AGAIN: Duration = Duration::from_millis(20);
-const SAY_FIRST: Duration = Duration::from_secs(2);
-const SAY_AGAIN: Duration = Duration::from_secs(10);
+const DECISION_INTERVAL: Duration = Duration::from_millis(20);
+const FIRST_LOG_DELAY: Duration = Duration::from_secs(2);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a node that has finished waits for others that do not know of it.
 const LINGER: Duration = Duration::from_secs(10);
 /// The index of an adopted cluster's first snapshot. A log that ends at 0 counts as new.
@@ -97,38 +97,38 @@ pub struct Mover {
 impl Mover {
     /// Takes part until this node has finished. Waits for other nodes without a limit.
     pub fn agree(self, party: &mut impl Party, env: &Env) -> Result<(), Error> {
-        block_on(async { Meeting::open(self, false, env)?.agree(party).await })
+        block_on(async { Negotiation::open(self, false, env)?.agree(party).await })
     }
 
     /// Tells the others for a short time that this node has finished. One of them may have crashed, and wait for that.
     pub fn tell(self, env: &Env) -> Result<(), Error> {
         block_on(async {
-            Meeting::open(self, true, env)?.linger().await;
+            Negotiation::open(self, true, env)?.linger().await;
             Ok(())
         })
     }
 }
 
-/// Runs `meeting` on a runtime of its own. Every port is closed afterwards.
-fn block_on(meeting: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+/// Runs `negotiation` on a runtime of its own. Every port is closed afterwards.
+fn block_on(negotiation: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(Box::pin(meeting));
+    let result = runtime.block_on(Box::pin(negotiation));
     // A drop would wait for lookups of host names.
     runtime.shutdown_background();
     result
 }
 
-struct Meeting {
+struct Negotiation {
     exchange: Arc<Exchange>,
     marked: Option<Arc<Choice>>,
     kafka_epoch_min: i32,
     /// The controllers that are being asked.
-    asked: BTreeSet<i32>,
+    polled: BTreeSet<i32>,
     /// Why a lone node does not listen.
     closed: Option<ListenerError>,
 }
 
-impl Meeting {
+impl Negotiation {
     fn open(mover: Mover, is_done: bool, env: &Env) -> Result<Self, Error> {
         let Mover { mut config, direction, own, facts, marked, gone } = mover;
         config.incarnation_id = None;
@@ -152,38 +152,38 @@ impl Meeting {
 
         let (listeners, closed) = answering::listen(&config)?;
         tokio::spawn(answering::serve(listeners, Arc::clone(&env.clock), peers, Arc::clone(&exchange)));
-        let meeting = Self { exchange, marked, kafka_epoch_min, asked: BTreeSet::new(), closed };
-        if config.voters.is_empty() && meeting.closed.is_none() {
+        let negotiation = Self { exchange, marked, kafka_epoch_min, polled: BTreeSet::new(), closed };
+        if config.voters.is_empty() && negotiation.closed.is_none() {
             for (key, (host, port)) in (i32::MIN..).zip(config.bootstrap_servers) {
-                meeting.call(key, host, port);
+                negotiation.call(key, host, port);
             }
         }
-        Ok(meeting)
+        Ok(negotiation)
     }
 
     fn call(&self, key: i32, host: String, port: u16) {
         if !self.exchange.state.lock().heard.contains_key(&key) {
-            self.exchange.hear(key, Heard::Asked);
+            self.exchange.record(key, PeerState::Connecting);
         }
         tokio::spawn(Arc::clone(&self.exchange).call(key, host, port));
     }
 
     /// Begins to ask the controllers that the configuration or any copy names.
-    fn ask_new_controllers(&mut self) {
+    fn poll_new_controllers(&mut self) {
         let peers = &self.exchange.peers;
         {
             let state = self.exchange.state.lock();
             let notes =
-                state.heard.values().filter_map(|it| if let Heard::Note(note) = it { Some(&**note) } else { None });
+                state.heard.values().filter_map(|it| if let PeerState::Note(note) = it { Some(&**note) } else { None });
             let copies = notes.chain([&state.own]).filter_map(|note| note.copy.as_ref());
             let mut copies: Vec<_> = copies.chain(self.marked.as_ref().map(|choice| &choice.copy)).collect();
             copies.sort_by_key(|copy| (copy.epoch, copy.end));
             peers.learn_addresses(copies.iter().flat_map(|copy| &copy.voters).map(|(voter, at)| (voter.id, at)));
             // Those that a bootstrap address has led to are being asked.
-            self.asked.extend(state.addresses.keys());
+            self.polled.extend(state.addresses.keys());
         }
         for address in peers.others().filter_map(|id| peers.address(id)) {
-            if self.asked.insert(address.node_id) {
+            if self.polled.insert(address.node_id) {
                 self.call(address.node_id, address.host, address.port);
             }
         }
@@ -191,9 +191,9 @@ impl Meeting {
 
     async fn agree(mut self, party: &mut impl Party) -> Result<(), Error> {
         let exchange = Arc::clone(&self.exchange);
-        let mut say_at = Instant::now() + SAY_FIRST;
+        let mut log_at = Instant::now() + FIRST_LOG_DELAY;
         loop {
-            self.ask_new_controllers();
+            self.poll_new_controllers();
             let step = {
                 let (State { own, heard, .. }, gone) = (&*exchange.state.lock(), &exchange.gone);
                 Situation { own, heard, gone, kafka_epoch_min: self.kafka_epoch_min }.step()
@@ -203,11 +203,11 @@ impl Meeting {
                     if let Some(error) = self.closed.take() {
                         return Err(format!("the controller {error}").into());
                     }
-                    if Instant::now() >= say_at {
+                    if Instant::now() >= log_at {
                         party.report_wait(&describe(&nodes));
-                        say_at = Instant::now() + SAY_AGAIN;
+                        log_at = Instant::now() + LOG_INTERVAL;
                     }
-                    sleep(DECIDE_AGAIN).await;
+                    sleep(DECISION_INTERVAL).await;
                 }
                 Step::Propose => {
                     let choice = party.propose(&self.facts())?;
@@ -217,7 +217,7 @@ impl Meeting {
                     if let Some(choice) = exchange.fetch(winner).await.and_then(Choice::decode) {
                         self.check(party, winner, choice)?;
                     }
-                    sleep(DECIDE_AGAIN).await;
+                    sleep(DECISION_INTERVAL).await;
                 }
                 Step::Mark => {
                     let choice = exchange.state.lock().choice.clone().expect("only a checked choice is marked");
@@ -237,7 +237,7 @@ impl Meeting {
                         party.check_late(Some(&MetadataImage::from_records(&records, 0, 0)))?;
                         return party.finish(None);
                     }
-                    sleep(DECIDE_AGAIN).await;
+                    sleep(DECISION_INTERVAL).await;
                 }
                 Step::Refuse(reason) => return Err(reason.into()),
             }
@@ -246,7 +246,8 @@ impl Meeting {
 
     fn facts(&self) -> BTreeMap<i32, Facts> {
         let state = self.exchange.state.lock();
-        let notes = state.heard.values().filter_map(|it| if let Heard::Note(note) = it { Some(&**note) } else { None });
+        let notes =
+            state.heard.values().filter_map(|it| if let PeerState::Note(note) = it { Some(&**note) } else { None });
         let present = notes.chain([&state.own]).filter(|note| !self.exchange.gone.contains(&note.node.id));
         present.map(|note| (note.node.id, note.facts.clone())).collect()
     }
@@ -261,7 +262,7 @@ impl Meeting {
 
     /// Stays until the nodes that may wait for this one have finished, too.
     async fn linger(mut self) {
-        self.ask_new_controllers();
+        self.poll_new_controllers();
         let Exchange { peers, gone, state } = &*self.exchange;
         let mut audience: BTreeSet<i32> = peers.others().collect();
         if let Some(copy) = self.marked.as_ref().map(|choice| &choice.copy) {
@@ -274,10 +275,10 @@ impl Meeting {
 
         let deadline = Instant::now() + LINGER;
         let is_told = |state: &State, id: &i32| {
-            state.told.contains(id) || matches!(state.heard.get(id), Some(Heard::Empty | Heard::Kafka { .. }))
+            state.told.contains(id) || matches!(state.heard.get(id), Some(PeerState::Empty | PeerState::Kafka { .. }))
         };
         while Instant::now() < deadline && !audience.iter().all(|id| is_told(&state.lock(), id)) {
-            sleep(DECIDE_AGAIN).await;
+            sleep(DECISION_INTERVAL).await;
         }
     }
 }

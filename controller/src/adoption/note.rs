@@ -150,9 +150,9 @@ pub(super) mod tests {
         assert_eq!((&read.copy, &read.image, read.digest), (&choice.copy, &choice.image, choice.digest));
 
         for position in 0..choice.bytes().len() {
-            let mut damaged = choice.bytes().to_vec();
-            damaged[position] ^= 1;
-            assert!(Choice::decode(damaged.into()).is_none());
+            let mut corrupt = choice.bytes().to_vec();
+            corrupt[position] ^= 1;
+            assert!(Choice::decode(corrupt.into()).is_none());
             assert!(Choice::decode(choice.bytes().slice(..position)).is_none());
         }
     }

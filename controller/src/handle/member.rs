@@ -24,11 +24,11 @@ use crate::{
     past::starts::Starts,
     peers::{
         Peers, answering,
-        message::{Answer as PeerAnswer, Request as PeerRequest, Role},
+        message::{Request as PeerRequest, Response as PeerResponse, Role},
         pool::Pool,
         reversed,
     },
-    raft::{RaftNode, answers::Answers, leaderless, snapshots::SnapshotLimits, succession},
+    raft::{RaftNode, answers::RaftHandler, leaderless, snapshots::SnapshotLimits, succession},
     submit::{Request, SubmitError, Submitted},
 };
 
@@ -61,8 +61,8 @@ impl Member {
         let (opened, open_result) = oneshot::channel();
         let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
         let (stop, stopped) = watch::channel(false);
-        let (inbox_of, clock) = (requests.downgrade(), Arc::clone(&env.clock));
-        let answers = Arc::new(Answers::new(Arc::clone(&peers), Arc::clone(&published), inbox_of, clock));
+        let (weak_requests, clock) = (requests.downgrade(), Arc::clone(&env.clock));
+        let handler = Arc::new(RaftHandler::new(Arc::clone(&peers), Arc::clone(&published), weak_requests, clock));
         let pool = Arc::new(Pool::new(Arc::clone(&peers)));
 
         let parts = Parts {
@@ -71,10 +71,10 @@ impl Member {
             env: env.clone(),
             published,
             peers: Arc::clone(&peers),
-            answers: Arc::clone(&answers),
+            handler: Arc::clone(&handler),
             pool: Arc::clone(&pool),
             inbox,
-            again: requests.downgrade(),
+            weak_requests: requests.downgrade(),
         };
         let running = parts.run(stopped, opened);
         let (runtime, thread) = if env.disk_threads.are_there() {
@@ -94,22 +94,26 @@ impl Member {
         // Dropped here, `stop` ends the thread.
         let node = open_result.await.map_err(|_| StartError::Raft("its thread died".to_owned()))??;
         let thread = Mutex::new(thread);
-        let leader = Leader { node: node.clone(), answers, pool };
+        let leader = Leader { node: node.clone(), handler, pool };
         Ok(Self { node, runtime, peers, env, leader, requests, stop, thread })
     }
 
     pub(super) async fn call(&self, operation: Operation, deadline: Instant) -> Result<Submitted, SubmitError> {
-        let (answer, receiver) = oneshot::channel();
-        let request = Request { operation, deadline, answer, forwarded: false, sent_after: None };
+        let (responder, receiver) = oneshot::channel();
+        let request = Request { operation, deadline, responder, forwarded: false, sent_after: None };
         self.requests.send(request).await.map_err(|_| SubmitError::Stopped)?;
         receiver.await.map_err(|_| SubmitError::Stopped)?
     }
 
     /// On the controller's thread, where connections to the others live.
-    pub(super) async fn call_leader(&self, request: PeerRequest, deadline: Instant) -> Result<PeerAnswer, SubmitError> {
+    pub(super) async fn call_leader(
+        &self,
+        request: PeerRequest,
+        deadline: Instant,
+    ) -> Result<PeerResponse, SubmitError> {
         let leader = self.leader.clone();
-        let asked = self.runtime.spawn(async move { leader.call(&request, deadline).await });
-        asked.await.unwrap_or(Err(SubmitError::Stopped))
+        let calling = self.runtime.spawn(async move { leader.call(&request, deadline).await });
+        calling.await.unwrap_or(Err(SubmitError::Stopped))
     }
 
     pub(super) async fn shutdown(&self) {
@@ -132,10 +136,10 @@ struct Parts {
     env: Env,
     published: Arc<Published>,
     peers: Arc<Peers>,
-    answers: Arc<Answers>,
+    handler: Arc<RaftHandler>,
     pool: Arc<Pool>,
     inbox: mpsc::Receiver<Request>,
-    again: mpsc::WeakSender<Request>,
+    weak_requests: mpsc::WeakSender<Request>,
 }
 
 impl Parts {
@@ -143,7 +147,7 @@ impl Parts {
     async fn run(self, mut stopped: watch::Receiver<bool>, opened: oneshot::Sender<Result<RaftNode, StartError>>) {
         let started = tokio::select! {
             started = self.start() => started,
-            reason = self.peers.refusals.lasting() => Err(StartError::Refused(reason)),
+            reason = self.peers.refusals.wait_for_timeout() => Err(StartError::Refused(reason)),
             // Whoever waited for the start has gone.
             _ = stopped.wait_for(|stop| *stop) => return,
         };
@@ -157,34 +161,35 @@ impl Parts {
         };
         let _ = opened.send(Ok(node.clone()));
 
-        let Self { config, env, published, peers, answers, pool, inbox, again, .. } = self;
-        let ways = (Arc::clone(&peers), Arc::clone(&pool));
-        let mut writer = Writer::new(&config, env, node.clone(), Arc::clone(&published), ways, inbox, again);
+        let Self { config, env, published, peers, handler, pool, inbox, weak_requests, .. } = self;
+        let connections = (Arc::clone(&peers), Arc::clone(&pool));
+        let mut writer =
+            Writer::new(&config, env, node.clone(), Arc::clone(&published), connections, inbox, weak_requests);
         let limits = SnapshotLimits { bytes: config.snapshot_bytes, interval: config.snapshot_interval };
         let joining = async {
             if let Some(role) = joins_as {
                 admission::join(&peers, &pool, node.member(), role).await;
             }
-            let settling = async {
-                let leader = Leader { node: node.clone(), answers, pool: Arc::clone(&pool) };
+            let reconciling = async {
+                let leader = Leader { node: node.clone(), handler, pool: Arc::clone(&pool) };
                 if config.is_controller && peers.is_static() {
                     leader.introduce(&peers).await;
                 } else if config.is_controller {
-                    leader.settle(&peers, config.joins_by_itself).await;
+                    leader.reconcile_own_voter(&peers, config.joins_by_itself).await;
                 }
             };
             // While it asks to be taken in, it says so itself.
-            let complaining = Box::pin(leaderless::complain(&node, &peers, &pool));
-            tokio::join!(Box::pin(settling), complaining, leaderless::search(&node, &peers));
+            let reporting = Box::pin(leaderless::report_missing_leader(&node, &peers, &pool));
+            tokio::join!(Box::pin(reconciling), reporting, leaderless::search(&node, &peers));
         };
         tokio::select! {
             () = writer.run() => {}
             () = node.follow_members() => {}
-            () = succession::succeed(&node, &peers) => {}
+            () = succession::elect_early(&node, &peers) => {}
             () = node.send_heartbeats() => {}
             () = node.resign_when_unfit() => {}
-            () = node.resign_when_out_of_reach(config.broker_session_timeout) => {}
-            () = node.keep_voters() => {}
+            () = node.resign_when_unreachable(config.broker_session_timeout) => {}
+            () = node.maintain_voters() => {}
             () = node.make_snapshots(limits) => {}
             () = joining => {}
             // It does not heal: whoever waits is told at once.
@@ -208,13 +213,13 @@ impl Parts {
 
     /// Listens, opens the log and takes part. Others are answered before that, too: new nodes ask each other how to begin.
     async fn start(&self) -> Result<(RaftNode, Option<Role>), StartError> {
-        let answers = &self.answers;
+        let handler = &self.handler;
         let (listeners, closed) = answering::listen(&self.config).map_err(StartError::Listener)?;
         if !listeners.is_empty() {
             self.peers.is_listening.store(true, Ordering::Release);
             // Ends with the runtime.
             let clock = Arc::clone(&self.env.clock);
-            tokio::spawn(answering::serve(listeners, clock, Arc::clone(&self.peers), Arc::clone(answers)));
+            tokio::spawn(answering::serve(listeners, clock, Arc::clone(&self.peers), Arc::clone(handler)));
         }
         let (disk, published) = (Arc::clone(&self.disk), Arc::clone(&self.published));
         let opened = RaftNode::open(&self.config, disk, &self.env, published, Arc::clone(&self.peers)).await?;
@@ -224,10 +229,10 @@ impl Parts {
             }
             tracing::warn!("The controller's listener could not be opened, so this node runs without it: {error}");
         }
-        answers.begin(opened.node().clone());
+        handler.begin(opened.node().clone());
         let joins_as = opened.joins_as();
         // The same: the controllers may send the log on connections that this node opens.
-        tokio::spawn(reversed::serve(Arc::clone(&self.peers), Arc::clone(answers)));
+        tokio::spawn(reversed::serve(Arc::clone(&self.peers), Arc::clone(handler)));
         Ok((opened.run().await?, joins_as))
     }
 }

@@ -19,14 +19,14 @@ use crate::{
 };
 
 /// How long a start waits to hear from the others that its disk is an older copy. Later it stops when it hears that.
-const INTRODUCTION: Duration = Duration::from_secs(1);
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a majority of new nodes waits for the rest.
 const GRACE: Duration = Duration::from_secs(3);
-const SAY_AGAIN: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a node forms no cluster with others that are new.
-const LOST: &str = "the log dirs contain partitions, but the metadata log that describes them is missing, and no other \
+const METADATA_LOG_LOST: &str = "the log dirs contain partitions, but the metadata log that describes them is missing, and no other \
     controller has it. Restore the log dir with the metadata log on one of the controllers, or start without the old \
     data: set log.dirs to new directories, and do not delete the current ones";
 
@@ -54,16 +54,16 @@ fn decide(voters: usize, others: &BTreeMap<i32, Standing>, waited: Duration) -> 
 /// Asks the others until it is clear how to begin.
 pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginning {
     let begun = Instant::now();
-    let mut said = None::<Instant>;
+    let mut logged_at = None::<Instant>;
     loop {
         let mut heard = BTreeMap::new();
         let mut silent = Vec::new();
-        let mut asking: FuturesUnordered<_> = others.iter().map(|node| ask_voter(peers, *node)).collect();
+        let mut requests: FuturesUnordered<_> = others.iter().map(|node| greet_voter(peers, *node)).collect();
         // A slow node may be the only one with metadata, so wait for all, unless one reports an existing quorum.
         while !heard.values().any(|standing| *standing == Standing::Formed)
-            && let Some((id, answer)) = asking.next().await
+            && let Some((id, response)) = requests.next().await
         {
-            match answer {
+            match response {
                 Ok(welcome) => {
                     // A starting node may have lost its metadata. A new cluster must not take the id of its old one.
                     if let Some(cluster_id) =
@@ -78,21 +78,21 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
         }
 
         match decide(1 + others.len(), &heard, begun.elapsed()) {
-            Some(Beginning::Form) if peers.has_lost_log => peers.refusals.note_own(LOST),
+            Some(Beginning::Form) if peers.has_lost_log => peers.refusals.note_own(METADATA_LOG_LOST),
             Some(beginning) => {
                 peers.refusals.withdraw_own();
                 return beginning;
             }
             // The others may have lost it, too, and wait like this node.
-            None if peers.has_lost_log && heard.len() == others.len() => peers.refusals.note_own(LOST),
+            None if peers.has_lost_log && heard.len() == others.len() => peers.refusals.note_own(METADATA_LOG_LOST),
             None => {}
         }
 
-        if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
+        if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL) {
             tracing::info!("Waiting for the other voters of the metadata quorum; {}", awaited(&silent, &heard));
-            said = Some(Instant::now());
+            logged_at = Some(Instant::now());
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -109,24 +109,24 @@ fn awaited(silent: &[String], heard: &BTreeMap<i32, Standing>) -> String {
 /// Tells the others of this start, and hears from them if this disk is an older copy. A node that does not answer hears of it when it starts itself.
 pub(crate) async fn introduce(peers: &Arc<Peers>) {
     // By their ids alone: which disks they have is not known yet.
-    let asking = join_all(peers.others().map(|id| ask(peers, NodeId { id, directory_id: Uuid::nil() })));
-    let _ = tokio::time::timeout(INTRODUCTION, asking).await;
+    let requests = join_all(peers.others().map(|id| greet(peers, NodeId { id, directory_id: Uuid::nil() })));
+    let _ = tokio::time::timeout(INTRODUCTION_TIMEOUT, requests).await;
 }
 
 /// The node among the others, if there is one, that belongs to a cluster which this sole voter has never been in.
-pub(crate) async fn stranger(peers: &Arc<Peers>) -> Option<i32> {
-    let look = async |id| Some((id, Link::look_at(peers, &peers.address(id)?).await?.ok()?));
-    let looks = peers.others().map(&look);
+pub(crate) async fn find_foreign_node(peers: &Arc<Peers>) -> Option<i32> {
+    let probe = async |id| Some((id, Link::probe(peers, &peers.address(id)?).await?.ok()?));
+    let probes = peers.others().map(&probe);
     let ours = peers.founder().unwrap_or(peers.me.directory_id);
-    let is_strange = |founder: Option<Uuid>| founder.is_some_and(|founder| founder != ours);
-    let mut seen = join_all(looks).await.into_iter().flatten();
-    seen.find(|(_, welcome)| is_strange(welcome.founder)).map(|(id, _)| id)
+    let is_foreign = |founder: Option<Uuid>| founder.is_some_and(|founder| founder != ours);
+    let mut seen = join_all(probes).await.into_iter().flatten();
+    seen.find(|(_, welcome)| is_foreign(welcome.founder)).map(|(id, _)| id)
 }
 
 /// A new quorum needs the disks that the format has named. A quorum that exists may have replaced them since.
-async fn ask_voter(peers: &Arc<Peers>, voter: NodeId) -> (i32, Result<Welcome, LinkError>) {
-    let (id, answer) = ask(peers, NodeId { directory_id: Uuid::nil(), ..voter }).await;
-    let checked = answer.and_then(|welcome| {
+async fn greet_voter(peers: &Arc<Peers>, voter: NodeId) -> (i32, Result<Welcome, LinkError>) {
+    let (id, response) = greet(peers, NodeId { directory_id: Uuid::nil(), ..voter }).await;
+    let checked = response.and_then(|welcome| {
         if welcome.standing != Standing::Formed {
             check_disk(voter, &welcome)?;
         }
@@ -135,7 +135,7 @@ async fn ask_voter(peers: &Arc<Peers>, voter: NodeId) -> (i32, Result<Welcome, L
     (id, checked)
 }
 
-async fn ask(peers: &Arc<Peers>, node: NodeId) -> (i32, Result<Welcome, LinkError>) {
+async fn greet(peers: &Arc<Peers>, node: NodeId) -> (i32, Result<Welcome, LinkError>) {
     (node.id, Link::open(peers, node).await.map(|link| link.welcome))
 }
 

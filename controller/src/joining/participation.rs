@@ -19,7 +19,7 @@ use crate::{
 
 /// How this node takes part.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum Participation {
     /// Its log says that it does.
     Known,
     /// It writes the first entry, which names these voters.
@@ -30,7 +30,7 @@ pub(crate) enum Part {
     Newcomer(Role),
 }
 
-impl Part {
+impl Participation {
     /// Whether this node, whose log is empty, may have voted with what it has to receive first. `has_past` says that its
     /// disk had a log under the same id: the quorum may still take a newcomer for the voter that it was.
     pub(crate) fn is_late(&self, has_past: bool) -> bool {
@@ -45,14 +45,14 @@ impl Part {
 
 /// Why a node cannot take part.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PartError {
+pub(crate) enum ParticipationError {
     #[error(
         "this node and node {other} are in separate clusters. Either the other cluster was formed without this node, \
          or \"milena storage recover\" has separated this node from that cluster. Stop node {other}. To build a \
          cluster from this node's data, start this node first, and then start the other nodes with new log dirs. \
          Keep the old log dirs of the other nodes if clients have written records there"
     )]
-    Stranger { other: i32 },
+    ForeignCluster { other: i32 },
     #[error(
         "this new node would create a separate cluster, although a controller is already running at {address} \
          (listed in controller.quorum.bootstrap.servers). To join the existing cluster, configure new log dirs. Then \
@@ -64,7 +64,7 @@ pub(crate) enum PartError {
          copy from another controller, but controller.quorum.voters lists no other controller. Add the other \
          controllers to that setting, or move the log back"
     )]
-    SetAside,
+    Quarantined,
     #[error("{member} is not a member of the metadata quorum {members:?}")]
     NotAMember { member: NodeId, members: Vec<NodeId> },
 }
@@ -84,17 +84,17 @@ fn founder(id: i32) -> NodeId {
 /// the log that it received names a founder with its `node.id`.
 ///
 /// An observer always asks to be taken in: its leader may have forgotten it.
-pub(crate) async fn part(
+pub(crate) async fn decide_participation(
     peers: &Arc<Peers>,
     beginning: &QuorumBeginning,
     members: Option<Members>,
     has_joined: bool,
-) -> Result<(NodeId, Part), PartError> {
+) -> Result<(NodeId, Participation), ParticipationError> {
     let me = peers.me;
     if peers.role == Role::Observer {
         // A founder that has lost the controller role keeps its vote until the quorum has removed it.
         let is_founder = !has_joined && members.is_some_and(|members| members.voters.contains(&founder(me.id)));
-        return Ok((if is_founder { founder(me.id) } else { me }, Part::Newcomer(Role::Observer)));
+        return Ok((if is_founder { founder(me.id) } else { me }, Participation::Newcomer(Role::Observer)));
     }
 
     // The log names no members yet: the node founds a quorum or joins one.
@@ -103,21 +103,21 @@ pub(crate) async fn part(
             && *beginning == QuorumBeginning::Alone
             && !peers.has_lost_log
             && peers.is_listening.load(Ordering::Acquire)
-            && let Some(address) = peers::another(peers).await
+            && let Some(address) = peers::other_controller(peers).await
         {
-            return Err(PartError::Unformatted { address });
+            return Err(ParticipationError::Unformatted { address });
         }
         if peers.is_static() && peers.has_lost_log && peers.others().next().is_none() {
-            return Err(PartError::SetAside);
+            return Err(ParticipationError::Quarantined);
         }
         return Ok(if peers.is_static() { begin_static(peers).await } else { begin_dynamic(peers, beginning).await });
     };
 
     if members.voters.contains(&me) {
-        return Ok((me, Part::Known));
+        return Ok((me, Participation::Known));
     }
     if members.voters.contains(&founder(me.id)) && !has_joined {
-        return Ok((founder(me.id), Part::Known));
+        return Ok((founder(me.id), Participation::Known));
     }
 
     // The log does not name this node as a voter, so another controller must admit it.
@@ -127,13 +127,13 @@ pub(crate) async fn part(
         *beginning == QuorumBeginning::Alone && !members.observers.iter().any(|observer| observer.id == me.id)
     };
     if is_alone {
-        return Err(PartError::NotAMember { member: me, members: members.voters.into_iter().collect() });
+        return Err(ParticipationError::NotAMember { member: me, members: members.voters.into_iter().collect() });
     }
-    Ok((me, Part::Newcomer(if peers.is_static() { Role::Voter } else { Role::Observer })))
+    Ok((me, Participation::Newcomer(if peers.is_static() { Role::Voter } else { Role::Observer })))
 }
 
 /// Tells the other controllers that this node, which has a log, is back. A sole voter must not find another cluster there.
-pub(crate) async fn introduce(peers: &Arc<Peers>, member: NodeId, members: &Members) -> Result<(), PartError> {
+pub(crate) async fn introduce(peers: &Arc<Peers>, member: NodeId, members: &Members) -> Result<(), ParticipationError> {
     if peers.role == Role::Observer && !members.voters.contains(&member) {
         return Ok(());
     }
@@ -143,8 +143,8 @@ pub(crate) async fn introduce(peers: &Arc<Peers>, member: NodeId, members: &Memb
     }
 
     if peers.is_static() {
-        if let Some(other) = formation::stranger(peers).await {
-            return Err(PartError::Stranger { other });
+        if let Some(other) = formation::find_foreign_node(peers).await {
+            return Err(ParticipationError::ForeignCluster { other });
         }
         tracing::warn!("{GROW_STATIC}");
     } else if members.observers.is_empty() {
@@ -153,40 +153,40 @@ pub(crate) async fn introduce(peers: &Arc<Peers>, member: NodeId, members: &Memb
     Ok(())
 }
 
-async fn begin_static(peers: &Arc<Peers>) -> (NodeId, Part) {
+async fn begin_static(peers: &Arc<Peers>) -> (NodeId, Participation) {
     let me = peers.me;
     let others: Vec<NodeId> = peers.others().map(founder).collect();
     if others.is_empty() {
-        return (me, Part::Founder(BTreeMap::from([(me, Endpoints::default())])));
+        return (me, Participation::Founder(BTreeMap::from([(me, Endpoints::default())])));
     }
     peers.is_new.store(!peers.has_lost_log, Ordering::Release);
     match formation::beginning(peers, &others).await {
         Beginning::Form => {
             let voters = others.into_iter().chain([founder(me.id)]);
-            (founder(me.id), Part::Founder(voters.map(|voter| (voter, Endpoints::default())).collect()))
+            (founder(me.id), Participation::Founder(voters.map(|voter| (voter, Endpoints::default())).collect()))
         }
-        Beginning::Join => (me, Part::Newcomer(Role::Voter)),
+        Beginning::Join => (me, Participation::Newcomer(Role::Voter)),
     }
 }
 
-async fn begin_dynamic(peers: &Arc<Peers>, beginning: &QuorumBeginning) -> (NodeId, Part) {
+async fn begin_dynamic(peers: &Arc<Peers>, beginning: &QuorumBeginning) -> (NodeId, Participation) {
     let me = peers.me;
-    let alone = || Part::Founder(BTreeMap::from([(me, peers.endpoints.clone())]));
-    let part = match beginning {
+    let alone = || Participation::Founder(BTreeMap::from([(me, peers.endpoints.clone())]));
+    let participation = match beginning {
         // Its partitions belong to a cluster that is elsewhere.
-        QuorumBeginning::Alone if peers.has_lost_log => Part::Newcomer(Role::Observer),
+        QuorumBeginning::Alone if peers.has_lost_log => Participation::Newcomer(Role::Observer),
         QuorumBeginning::Alone => alone(),
         QuorumBeginning::With(voters) if voters.contains_key(&me) => {
             let others: Vec<NodeId> = voters.keys().copied().filter(|voter| *voter != me).collect();
             peers.is_new.store(!peers.has_lost_log, Ordering::Release);
             match formation::beginning(peers, &others).await {
-                Beginning::Form => Part::Founder(voters.clone()),
-                Beginning::Join => Part::Late,
+                Beginning::Form => Participation::Founder(voters.clone()),
+                Beginning::Join => Participation::Late,
             }
         }
-        QuorumBeginning::With(_) | QuorumBeginning::Joining => Part::Newcomer(Role::Observer),
+        QuorumBeginning::With(_) | QuorumBeginning::Joining => Participation::Newcomer(Role::Observer),
     };
-    (me, part)
+    (me, participation)
 }
 
 #[cfg(test)]
@@ -195,9 +195,9 @@ mod tests {
 
     #[test]
     fn an_emptied_disk_that_kept_its_id_gives_no_vote_before_it_has_the_log() {
-        assert!(Part::Newcomer(Role::Voter).is_late(true));
-        assert!(!Part::Newcomer(Role::Voter).is_late(false), "the quorum does not know it");
-        assert!(Part::Late.is_late(false) && Part::Newcomer(Role::Observer).is_late(false));
-        assert!(!Part::Known.is_late(true), "it has a log");
+        assert!(Participation::Newcomer(Role::Voter).is_late(true));
+        assert!(!Participation::Newcomer(Role::Voter).is_late(false), "the quorum does not know it");
+        assert!(Participation::Late.is_late(false) && Participation::Newcomer(Role::Observer).is_late(false));
+        assert!(!Participation::Known.is_late(true), "it has a log");
     }
 }

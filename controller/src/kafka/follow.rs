@@ -32,32 +32,32 @@ const BYTES_MAX: i32 = 8 << 20;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// Time between warnings while no controller is active.
-const WARN_EVERY: Duration = Duration::from_secs(30);
+const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// The `endpoint_type` of controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
 
 /// Why a fetch has brought nothing.
-enum Trouble {
+enum FetchError {
     /// Another controller may answer, or this one later.
-    Passing(String),
+    Retriable(String),
     /// The broker must not go on.
-    Lasting(String),
+    Fatal(String),
 }
 
-impl From<RequestError> for Trouble {
+impl From<RequestError> for FetchError {
     fn from(error: RequestError) -> Self {
         match error {
             RequestError::Unsupported(reason) => {
-                Self::Lasting(format!("{reason}. The controllers must run Apache Kafka 3.9 or newer"))
+                Self::Fatal(format!("{reason}. The controllers must run Apache Kafka 3.9 or newer"))
             }
-            error => Self::Passing(error.to_string()),
+            error => Self::Retriable(error.to_string()),
         }
     }
 }
 
-impl From<ReplayError> for Trouble {
+impl From<ReplayError> for FetchError {
     fn from(error: ReplayError) -> Self {
-        Self::Lasting(match error {
+        Self::Fatal(match error {
             ReplayError::Corrupt(reason) => format!("Kafka's metadata log is corrupt: {reason}"),
             ReplayError::Unknown(_) => format!(
                 "{error}. Run a newer Milena on this node, or give it to Apache Kafka with \"milena storage release\""
@@ -81,29 +81,39 @@ pub(super) struct Follower {
     turn: usize,
     pause: Duration,
     /// When a leader has last answered.
-    heard_at: Instant,
+    last_leader_response: Instant,
 }
 
 impl Follower {
     pub(super) fn new(link: Arc<Link>, purpose: Purpose) -> Self {
-        let (log, heard_at) = (Committed::new(purpose), Instant::now());
-        Self { link, purpose, log, leader_epoch: 0, connection: None, hint: None, turn: 0, pause: PAUSE_MIN, heard_at }
+        let (log, last_leader_response) = (Committed::new(purpose), Instant::now());
+        Self {
+            link,
+            purpose,
+            log,
+            leader_epoch: 0,
+            connection: None,
+            hint: None,
+            turn: 0,
+            pause: PAUSE_MIN,
+            last_leader_response,
+        }
     }
 
     /// Fetches until the image has all that a leader has committed. Gives up after a registration timeout without a leader.
     pub(super) async fn catch_up(&mut self) -> Result<(), String> {
-        let (mut warned_at, mut reasons) = (self.heard_at, std::collections::BTreeMap::new());
+        let (mut warned_at, mut reasons) = (self.last_leader_response, std::collections::BTreeMap::new());
         loop {
             match self.step().await {
                 (_, Ok(high_watermark)) if (1..=self.link.published.image().offset + 1).contains(&high_watermark) => {
                     return Ok(());
                 }
                 (_, Ok(_)) => {}
-                (_, Err(Trouble::Lasting(reason))) => return Err(reason),
-                (address, Err(Trouble::Passing(reason))) => {
+                (_, Err(FetchError::Fatal(reason))) => return Err(reason),
+                (address, Err(FetchError::Retriable(reason))) => {
                     reasons.insert(address, reason);
                     let all: Vec<_> = reasons.iter().map(|((host, port), it)| format!("{host}:{port}: {it}")).collect();
-                    if self.heard_at.elapsed() > self.link.config.registration_timeout {
+                    if self.last_leader_response.elapsed() > self.link.config.registration_timeout {
                         return Err(format!("no active controller has responded ({})", all.join("; ")));
                     }
                     self.warn(&mut warned_at, &all.join("; "));
@@ -114,12 +124,12 @@ impl Follower {
 
     /// Fetches until the metadata cannot be used any more, and returns the reason.
     pub(super) async fn run(mut self) -> String {
-        let mut warned_at = self.heard_at;
+        let mut warned_at = self.last_leader_response;
         loop {
             match self.step().await {
                 (_, Ok(_)) => {}
-                (_, Err(Trouble::Lasting(reason))) => return reason,
-                ((host, port), Err(Trouble::Passing(reason))) => {
+                (_, Err(FetchError::Fatal(reason))) => return reason,
+                ((host, port), Err(FetchError::Retriable(reason))) => {
                     self.warn(&mut warned_at, &format!("{host}:{port}: {reason}"));
                 }
             }
@@ -127,19 +137,19 @@ impl Follower {
     }
 
     fn warn(&self, warned_at: &mut Instant, reason: &str) {
-        if self.heard_at.max(*warned_at).elapsed() > WARN_EVERY {
+        if self.last_leader_response.max(*warned_at).elapsed() > WARN_INTERVAL {
             *warned_at = Instant::now();
             tracing::warn!(
                 target: LOG,
                 "No active Apache Kafka controller has responded for {} seconds, so this broker gets no new metadata. \
                  Check the controllers and the network. Last error: {reason}",
-                self.heard_at.elapsed().as_secs()
+                self.last_leader_response.elapsed().as_secs()
             );
         }
     }
 
     /// One fetch, from the last leader or from the next controller. Returns the leader's high watermark.
-    async fn step(&mut self) -> (Address, Result<i64, Trouble>) {
+    async fn step(&mut self) -> (Address, Result<i64, FetchError>) {
         let (address, connection) = match self.connection.take().filter(|(_, connection)| connection.is_usable()) {
             Some((address, connection)) => (address, Some(connection)),
             None => (self.next_address(), None),
@@ -155,7 +165,7 @@ impl Follower {
         };
         let fetched = fetched.await;
 
-        if let Err(Trouble::Passing(_)) = fetched {
+        if let Err(FetchError::Retriable(_)) = fetched {
             self.link.has_leader.store(false, Ordering::Relaxed);
             self.pause().await;
         }
@@ -181,26 +191,26 @@ impl Follower {
     }
 
     /// A controller that stands still must not keep this broker from finding its successor within a session.
-    fn silence(&self) -> Duration {
+    fn request_timeout(&self) -> Duration {
         self.link.config.fetch_timeout + Duration::from_millis(WAIT_MS as u64)
     }
 
-    async fn connect(&self, address: &Address) -> Result<Connection, Trouble> {
+    async fn connect(&self, address: &Address) -> Result<Connection, FetchError> {
         // TLS and a login take several round trips. The time grows while no controller answers, in case all of them are slow.
-        let patience = (self.silence() + self.heard_at.elapsed() / 4).min(WARN_EVERY);
-        let connected = tokio::time::timeout(patience, self.link.connect(address, patience)).await;
-        let mut connection = connected.map_err(|_| Trouble::Passing("the connection timed out".to_owned()))??;
+        let timeout = (self.request_timeout() + self.last_leader_response.elapsed() / 4).min(WARN_INTERVAL);
+        let connected = tokio::time::timeout(timeout, self.link.connect(address, timeout)).await;
+        let mut connection = connected.map_err(|_| FetchError::Retriable("the connection timed out".to_owned()))??;
         if connection.milena_version() > 0 {
             let reason = "the controllers run Milena, not Apache Kafka. Remove adoption.join from the configuration";
-            return Err(Trouble::Lasting(reason.to_owned()));
+            return Err(FetchError::Fatal(reason.to_owned()));
         }
 
         if self.link.cluster_id.get().is_none() {
             let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
-            let response = connection.call(&request, 1, patience).await?;
+            let response = connection.call(&request, 1, timeout).await?;
             if response.error_code != 0 {
                 let error = errors::name(response.error_code);
-                return Err(Trouble::Passing(format!(
+                return Err(FetchError::Retriable(format!(
                     "the controller does not tell its cluster id ({error}). Format the log dirs with that id first"
                 )));
             }
@@ -209,57 +219,59 @@ impl Follower {
         Ok(connection)
     }
 
-    async fn fetch(&mut self, address: &Address, connection: &mut Connection) -> Result<i64, Trouble> {
+    async fn fetch(&mut self, address: &Address, connection: &mut Connection) -> Result<i64, FetchError> {
         let position = (self.log.end_offset, self.log.epoch);
         let (mut request, version) = self.link.fetch(connection, self.leader_epoch, position, BYTES_MAX)?;
         // Requests wait for the first response of a leader.
         request.max_wait_ms = if self.link.has_leader.load(Ordering::Relaxed) { WAIT_MS } else { 0 };
-        let response = connection.call(&request, version, self.silence()).await?;
+        let response = connection.call(&request, version, self.request_timeout()).await?;
 
-        let row = response.responses.first().and_then(|topic| topic.partitions.first());
-        let Some(row) = row.filter(|row| response.error_code == 0 && row.error_code == 0) else {
-            return Err(self.on_refusal(&response));
+        let partition = response.responses.first().and_then(|topic| topic.partitions.first());
+        let Some(partition) = partition.filter(|partition| response.error_code == 0 && partition.error_code == 0)
+        else {
+            return Err(self.on_error_response(&response));
         };
-        let leader = Leader { id: row.current_leader.leader_id.0, epoch: self.leader_epoch, address: address.clone() };
+        let leader =
+            Leader { id: partition.current_leader.leader_id.0, epoch: self.leader_epoch, address: address.clone() };
         self.on_leader(leader, connection);
 
-        if row.diverging_epoch.end_offset >= 0 {
-            return Err(Trouble::Lasting(format!(
+        if partition.diverging_epoch.end_offset >= 0 {
+            return Err(FetchError::Fatal(format!(
                 "Kafka's controllers no longer have the metadata at offset {} that this broker has acted on. They \
                  were probably restored from a backup. Restart this broker",
                 self.log.end_offset - 1
             )));
         }
-        if row.snapshot_id.end_offset > self.log.end_offset {
-            self.log = self.snapshot(connection, row.snapshot_id.end_offset, row.snapshot_id.epoch).await?;
+        if partition.snapshot_id.end_offset > self.log.end_offset {
+            self.log = self.snapshot(connection, partition.snapshot_id.end_offset, partition.snapshot_id.epoch).await?;
         }
-        let has_more = self.log.append(row.records.as_deref().unwrap_or_default(), row.high_watermark)?;
+        let has_more = self.log.append(partition.records.as_deref().unwrap_or_default(), partition.high_watermark)?;
         self.publish()?;
 
         if self.log.end_offset > position.0 {
             self.pause = PAUSE_MIN;
-        } else if has_more || row.snapshot_id.end_offset >= 0 {
+        } else if has_more || partition.snapshot_id.end_offset >= 0 {
             self.pause().await;
         }
-        Ok(row.high_watermark)
+        Ok(partition.high_watermark)
     }
 
     /// Notes what a controller that does not serve the fetch says about the leader.
-    fn on_refusal(&mut self, response: &FetchResponse) -> Trouble {
-        let row = response.responses.first().and_then(|topic| topic.partitions.first());
-        let Some(row) = row.filter(|_| response.error_code == 0) else {
+    fn on_error_response(&mut self, response: &FetchResponse) -> FetchError {
+        let partition = response.responses.first().and_then(|topic| topic.partitions.first());
+        let Some(partition) = partition.filter(|_| response.error_code == 0) else {
             // An address may have passed to another cluster, so only a start gives up.
             let is_start = self.link.leader.borrow().is_none();
             return match ResponseError::try_from_code(response.error_code) {
-                Some(ResponseError::InconsistentClusterId) if is_start => Trouble::Lasting(format!(
+                Some(ResponseError::InconsistentClusterId) if is_start => FetchError::Fatal(format!(
                     "its controllers belong to another cluster than {}, which this node's log dirs or CLUSTER_ID name",
                     self.link.cluster_id.get().map_or("", String::as_str)
                 )),
-                _ => Trouble::Passing(errors::name(response.error_code).to_owned()),
+                _ => FetchError::Retriable(errors::name(response.error_code).to_owned()),
             };
         };
 
-        let (id, epoch) = (row.current_leader.leader_id.0, row.current_leader.leader_epoch);
+        let (id, epoch) = (partition.current_leader.leader_id.0, partition.current_leader.leader_epoch);
         if epoch >= self.leader_epoch {
             self.leader_epoch = epoch;
             let configured = self.link.config.voters.iter().find(|voter| voter.node_id == id);
@@ -267,11 +279,11 @@ impl Follower {
             let named = named.and_then(|node| Some((node.host.to_string(), u16::try_from(node.port).ok()?)));
             self.hint = configured.map(|voter| (voter.host.clone(), voter.port)).or(named);
         }
-        Trouble::Passing(errors::name(row.error_code).to_owned())
+        FetchError::Retriable(errors::name(partition.error_code).to_owned())
     }
 
     fn on_leader(&mut self, leader: Leader, connection: &Connection) {
-        self.heard_at = Instant::now();
+        self.last_leader_response = Instant::now();
         if self.link.leader.borrow().as_ref() != Some(&leader) {
             let Leader { id, epoch, address: (host, port) } = &leader;
             tracing::info!(target: LOG, "Following Apache Kafka's controller {id} at {host}:{port} in epoch {epoch}");
@@ -287,10 +299,10 @@ impl Follower {
         connection: &mut Connection,
         end_offset: i64,
         epoch: i32,
-    ) -> Result<Committed, Trouble> {
+    ) -> Result<Committed, FetchError> {
         let (mut snapshot, mut position) = (Snapshot::new(self.purpose, end_offset, epoch), 0);
         loop {
-            let partition = PartitionSnapshot::default()
+            let wanted = PartitionSnapshot::default()
                 .with_current_leader_epoch(self.leader_epoch)
                 .with_snapshot_id(SnapshotId::default().with_end_offset(end_offset).with_epoch(epoch))
                 .with_position(position);
@@ -298,25 +310,27 @@ impl Follower {
             let request = FetchSnapshotRequest::default()
                 .with_cluster_id(self.link.cluster_id.get().cloned().map(StrBytes::from_string))
                 .with_max_bytes(BYTES_MAX)
-                .with_topics(vec![TopicSnapshot::default().with_name(name).with_partitions(vec![partition])]);
-            let response = connection.call(&request, 0, self.silence()).await?;
+                .with_topics(vec![TopicSnapshot::default().with_name(name).with_partitions(vec![wanted])]);
+            let response = connection.call(&request, 0, self.request_timeout()).await?;
 
-            let row = response.topics.first().and_then(|topic| topic.partitions.first());
-            let error = errors::name(row.map_or(response.error_code, |row| row.error_code));
-            let row =
-                row.filter(|row| row.error_code == 0 && row.position == position && !row.unaligned_records.is_empty());
-            let row = row.ok_or_else(|| Trouble::Passing(format!("the snapshot cannot be fetched: {error}")))?;
-            self.heard_at = Instant::now();
+            let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+            let error = errors::name(partition.map_or(response.error_code, |partition| partition.error_code));
+            let partition = partition.filter(|partition| {
+                partition.error_code == 0 && partition.position == position && !partition.unaligned_records.is_empty()
+            });
+            let partition =
+                partition.ok_or_else(|| FetchError::Retriable(format!("the snapshot cannot be fetched: {error}")))?;
+            self.last_leader_response = Instant::now();
 
-            snapshot.append(&row.unaligned_records)?;
-            position += row.unaligned_records.len() as i64;
-            if position >= row.size {
+            snapshot.append(&partition.unaligned_records)?;
+            position += partition.unaligned_records.len() as i64;
+            if position >= partition.size {
                 return Ok(snapshot.finish()?);
             }
         }
     }
 
-    fn publish(&self) -> Result<(), Trouble> {
+    fn publish(&self) -> Result<(), FetchError> {
         let (published, log) = (&self.link.published, &self.log);
         let before = published.image();
         let Some(image) = log.image()?.filter(|image| image.offset > before.offset) else { return Ok(()) };

@@ -14,7 +14,7 @@ pub(super) struct Heartbeats {
     /// `None` before the broker has asked to be unfenced.
     last: Option<BrokerHeartbeatRequest>,
     /// When the last answered heartbeat was sent.
-    answered_at: Option<Instant>,
+    last_acknowledged: Option<Instant>,
     /// The broker may have been fenced at any offset up to this one.
     must_reach: i64,
 }
@@ -22,7 +22,7 @@ pub(super) struct Heartbeats {
 impl Heartbeats {
     /// Whether the broker may have been fenced without knowing it. [`Heartbeats::on_offset`] must come before the next heartbeat.
     pub(super) fn has_lapsed(&self, session: Duration, now: Instant) -> bool {
-        self.answered_at.is_none_or(|at| now.saturating_duration_since(at) > session / 2)
+        self.last_acknowledged.is_none_or(|at| now.saturating_duration_since(at) > session / 2)
     }
 
     /// The controller has committed the metadata up to `offset`.
@@ -51,7 +51,7 @@ impl Heartbeats {
         if is_fenced {
             self.on_offset(offset);
         }
-        self.answered_at = self.answered_at.max(Some(sent));
+        self.last_acknowledged = self.last_acknowledged.max(Some(sent));
     }
 }
 

@@ -42,9 +42,9 @@ const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 /// The first version whose response says where the leader listens. Kafka 3.9 has it.
 const FETCH_VERSIONS: RangeInclusive<i16> = 17..=18;
 /// A caller's deadline ends a request. This only ends those that no caller limits.
-const SILENCE: Duration = Duration::from_mins(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(5);
 /// Before a controller is asked again that could not be reached, or is not active yet.
-const TRY_AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum requests of clients in flight. Each takes a connection, and the broker's own requests do not wait for them.
 const FORWARDED_MAX: usize = 8;
 
@@ -96,13 +96,13 @@ impl Link {
     }
 
     /// The leader, if the last fetch of the metadata has reached it.
-    pub(super) fn present_leader(&self) -> Option<Leader> {
+    pub(super) fn current_leader(&self) -> Option<Leader> {
         self.leader.borrow().clone().filter(|_| self.has_leader.load(Ordering::Relaxed))
     }
 
-    pub(super) async fn connect(&self, (host, port): &Address, silence: Duration) -> Result<Connection, RequestError> {
+    pub(super) async fn connect(&self, (host, port): &Address, timeout: Duration) -> Result<Connection, RequestError> {
         let stream = Box::pin(self.config.connector.open(host, *port)).await.map_err(io::Error::other)?;
-        Connection::start(stream, &self.config.node_id.to_string(), silence).await
+        Connection::start(stream, &self.config.node_id.to_string(), timeout).await
     }
 
     /// A fetch of the metadata after `(end_offset, last_epoch)`, and its version. It has the replica id of a consumer: a voter's
@@ -142,8 +142,8 @@ impl Link {
     ) -> Result<(R::Response, Option<i64>), SubmitError> {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).map_err(|error| SubmitError::Unsupported(error.to_string()))?;
-        let (answer, offset) = Box::pin(self.call_encoded(R::KEY, version, &body)).await?;
-        let response = kafka::decode::<R>(answer, version).map_err(|_| SubmitError::WrongReply)?;
+        let (encoded, offset) = Box::pin(self.call_encoded(R::KEY, version, &body)).await?;
+        let response = kafka::decode::<R>(encoded, version).map_err(|_| SubmitError::WrongReply)?;
 
         match ResponseError::try_from_code(error_of(&response)) {
             // Kafka's controller also says the first if it resigns before the change is committed.
@@ -163,12 +163,13 @@ impl Link {
     ) -> Result<(Bytes, Option<i64>), SubmitError> {
         let (leader, mut connection) = self.connection().await;
         self.statistics.sent(body.len());
-        let Some(answer) = self.unless_replaced(&leader, connection.call_flexible(key, version, body, SILENCE)).await
+        let Some(response) =
+            self.unless_replaced(&leader, connection.call_flexible(key, version, body, REQUEST_TIMEOUT)).await
         else {
             return Err(after_a_pause(SubmitError::OutcomeUnknown).await);
         };
-        self.statistics.received(answer.len());
-        Ok((answer, self.committed_offset(leader, connection).await))
+        self.statistics.received(response.len());
+        Ok((response, self.committed_offset(leader, connection).await))
     }
 
     /// As [`Link::call`], for a request that may be repeated and whose sender must know the offset.
@@ -194,11 +195,11 @@ impl Link {
     async fn committed_offset(&self, leader: Leader, mut connection: Connection) -> Option<i64> {
         let image = self.published.image();
         let (request, version) = self.fetch(&connection, leader.epoch, (image.offset + 1, image.epoch), 1).ok()?;
-        let response = self.unless_replaced(&leader, connection.call(&request, version, SILENCE)).await?;
+        let response = self.unless_replaced(&leader, connection.call(&request, version, REQUEST_TIMEOUT)).await?;
         self.keep(leader, connection);
 
-        let row = response.responses.first()?.partitions.first()?;
-        (row.error_code == 0 && row.high_watermark > 0).then(|| row.high_watermark - 1)
+        let partition = response.responses.first()?.partitions.first()?;
+        (partition.error_code == 0 && partition.high_watermark > 0).then(|| partition.high_watermark - 1)
     }
 
     /// A request to a controller that stands still ends when its successor is known.
@@ -225,15 +226,17 @@ impl Link {
     /// Waits for a connection to the leader.
     async fn connection(&self) -> (Leader, Connection) {
         loop {
-            if let Some(leader) = self.present_leader() {
+            if let Some(leader) = self.current_leader() {
                 if let Some(idle) = self.take(&leader) {
                     return idle;
                 }
-                if let Some(connection) = self.unless_replaced(&leader, self.connect(&leader.address, SILENCE)).await {
+                if let Some(connection) =
+                    self.unless_replaced(&leader, self.connect(&leader.address, REQUEST_TIMEOUT)).await
+                {
                     return (leader, connection);
                 }
             }
-            sleep(TRY_AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -250,6 +253,6 @@ impl Link {
 
 /// Callers ask again at once.
 async fn after_a_pause(error: SubmitError) -> SubmitError {
-    sleep(TRY_AGAIN).await;
+    sleep(RETRY_DELAY).await;
     error
 }

@@ -76,7 +76,7 @@ impl Observer {
         operation: Operation,
         sender: Option<Sender>,
     ) -> BoxFuture<'_, Result<Submitted, SubmitError>> {
-        Box::pin(requests::ask(&self.link, operation, sender))
+        Box::pin(requests::submit(&self.link, operation, sender))
     }
 
     pub(crate) fn highest_version(&self, key: i16) -> i16 {

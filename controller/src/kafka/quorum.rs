@@ -51,7 +51,7 @@ pub(super) fn known(link: &Link) -> QuorumStatus {
     };
 
     QuorumStatus {
-        leader: link.present_leader().map(|leader| node_of(&voters, leader.id)),
+        leader: link.current_leader().map(|leader| node_of(&voters, leader.id)),
         leader_epoch: link.leader.borrow().as_ref().map_or(0, |leader| leader.epoch),
         high_watermark: link.published.image().offset + 1,
         voters,
@@ -69,7 +69,7 @@ pub(super) async fn describe(link: &Link) -> Option<QuorumStatus> {
     let topic = TopicData::default().with_topic_name(name).with_partitions(vec![PartitionData::default()]);
     let (response, _) =
         link.call(&DescribeQuorumRequest::default().with_topics(vec![topic]), 2, |it| it.error_code).await.ok()?;
-    let row = response.topics.first()?.partitions.first().filter(|row| row.error_code == 0)?;
+    let partition = response.topics.first()?.partitions.first().filter(|partition| partition.error_code == 0)?;
 
     let member = |state: &ReplicaState| {
         let nodes = response.nodes.iter().filter(|node| node.node_id == state.replica_id);
@@ -86,13 +86,13 @@ pub(super) async fn describe(link: &Link) -> Option<QuorumStatus> {
             last_caught_up_timestamp: state.last_caught_up_timestamp,
         }
     };
-    let voters: Vec<_> = row.current_voters.iter().map(member).collect();
+    let voters: Vec<_> = partition.current_voters.iter().map(member).collect();
     Some(QuorumStatus {
-        leader: Some(node_of(&voters, row.leader_id.0)),
-        leader_epoch: row.leader_epoch,
-        high_watermark: row.high_watermark,
+        leader: Some(node_of(&voters, partition.leader_id.0)),
+        leader_epoch: partition.leader_epoch,
+        high_watermark: partition.high_watermark,
         voters,
-        observers: row.observers.iter().map(member).collect(),
+        observers: partition.observers.iter().map(member).collect(),
     })
 }
 

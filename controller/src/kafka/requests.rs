@@ -27,7 +27,7 @@ impl<R> Submitted<R> {
     }
 }
 
-pub(super) async fn ask(
+pub(super) async fn submit(
     link: &Link,
     mut operation: Operation,
     sender: Option<Sender>,
@@ -143,13 +143,13 @@ async fn create(
         let request = CreateTopicsRequest::default().with_timeout_ms(CREATE_TOPICS_TIMEOUT_MS).with_topics(topics);
         let submitted = forward(link, sender, &request, CREATE_TOPICS_VERSION).await?;
         offset = offset.max(submitted.offset);
-        created.extend(submitted.response.topics.into_iter().map(|row| {
-            let exists = row.error_code == ResponseError::TopicAlreadyExists.code();
+        created.extend(submitted.response.topics.into_iter().map(|result| {
+            let exists = result.error_code == ResponseError::TopicAlreadyExists.code();
             AutoCreatedTopic {
-                name: row.name.as_str().into(),
-                topic_id: row.topic_id,
-                error_code: if exists { 0 } else { row.error_code },
-                error_message: row.error_message.map(|message| message.to_string()),
+                name: result.name.as_str().into(),
+                topic_id: result.topic_id,
+                error_code: if exists { 0 } else { result.error_code },
+                error_message: result.error_message.map(|message| message.to_string()),
             }
         }));
     }

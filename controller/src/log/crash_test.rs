@@ -287,9 +287,9 @@ fn refuses_a_log_whose_durable_middle_is_damaged() {
     let mut last_frame = bytes::BytesMut::new();
     entry(1, 3).encode(0, 0, 0, &mut last_frame);
     for position in 0..bytes.len() - last_frame.len() {
-        let mut damaged = bytes.clone();
-        damaged[position] ^= 1;
-        disk.set_bytes(&path, &damaged);
+        let mut corrupt = bytes.clone();
+        corrupt[position] ^= 1;
+        disk.set_bytes(&path, &corrupt);
         let error = Segments::open(as_disk(&disk), Path::new(DIR), 1 << 20).map(|_| ()).unwrap_err();
         assert!(matches!(error, MetadataLogError::Corrupt { .. }), "{error}");
     }
@@ -313,9 +313,9 @@ fn refuses_a_damaged_snapshot() {
     assert_eq!(snapshot::read(&disk, dir, id(1, 5)).unwrap(), snapshot_at(id(1, 5)));
     let (path, bytes) = disk.files().pop_last().unwrap();
     for position in 0..bytes.len() {
-        let mut damaged = bytes.clone();
-        damaged[position] ^= 1;
-        disk.set_bytes(&path, &damaged);
+        let mut corrupt = bytes.clone();
+        corrupt[position] ^= 1;
+        disk.set_bytes(&path, &corrupt);
         let error = snapshot::read(&disk, dir, id(1, 5)).unwrap_err();
         assert!(matches!(error, MetadataLogError::Corrupt { .. }), "{error}");
         disk.set_bytes(&path, &bytes[..position]);
@@ -395,14 +395,14 @@ proptest! {
     /// Whatever happens to the bytes: the log is refused, or it holds a first part of what was written; it never panics and never invents.
     #[test]
     fn damaged_bytes_are_refused_or_cut_and_never_believed(
-        damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
+        corruptions in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         cut in proptest::option::of(any::<prop::sample::Index>()),
     ) {
         let disk = SimDisk::new(0);
         log_on(&disk, 1 << 20, 8);
         let path = Path::new(DIR).join("00000000000000000000.frames");
         let mut bytes = disk.bytes(&path).unwrap();
-        for (position, byte) in &damage {
+        for (position, byte) in &corruptions {
             let position = position.index(bytes.len());
             bytes[position] = *byte;
         }
@@ -456,7 +456,7 @@ fn a_full_disk_leaves_the_log_its_reserve_and_what_was_written_is_there() {
         let disk = disk_with_data_dir();
         let mut open = log_on(&disk, 300, 3);
         let mut written = 3;
-        assert!(!open.room().is_short());
+        assert!(!open.reserve_status().is_in_use());
         disk.fail_after(at, Fault::Full);
         let mut refused = false;
         for index in 3..9 {
@@ -467,11 +467,11 @@ fn a_full_disk_leaves_the_log_its_reserve_and_what_was_written_is_there() {
             written = index + 1;
         }
         // The simulated disk is full for good, whatever is removed: the reserve is gone, and what was refused is not there.
-        assert!(!refused || open.room().is_short(), "full at {at}");
+        assert!(!refused || open.reserve_status().is_in_use(), "full at {at}");
         disk.crash(Crash::Power(at));
         let (mut again, view) = Segments::open(as_disk(&disk), Path::new(DIR), 300).unwrap();
         assert!(view.entries.len() as u64 >= written, "full at {at}: acknowledged entries are gone");
-        assert!(!again.room().is_short(), "there is room again, and it is set aside again");
+        assert!(!again.reserve_status().is_in_use(), "there is room again, and it is set aside again");
         last(&mut again, view.last().unwrap().index + 1).unwrap();
     }
 }
@@ -485,7 +485,7 @@ fn the_reserve_serves_many_writes_while_others_take_all_free_room() {
         disk.fail_after(0, Fault::FullOnce);
         log.write(&[entry(1, index)]).unwrap();
     }
-    assert!(log.room().is_short());
+    assert!(log.reserve_status().is_in_use());
 }
 
 /// The write that finds no room succeeds with what the reserve gives back.
@@ -496,9 +496,9 @@ fn a_write_that_finds_no_room_once_succeeds_on_the_reserve() {
     disk.fail_after(0, Fault::FullOnce);
     log.write(&[entry(1, 3)]).unwrap();
     log.sync().unwrap();
-    assert!(log.room().is_short());
+    assert!(log.reserve_status().is_in_use());
     log.refill_reserve();
-    assert!(!log.room().is_short());
+    assert!(!log.reserve_status().is_in_use());
     disk.crash(Crash::Power(1));
     let (_, view) = Segments::open(as_disk(&disk), Path::new(DIR), 1 << 20).unwrap();
     assert_eq!(view.last(), Some(id(1, 3)));

@@ -395,10 +395,10 @@ pub(crate) mod tests {
         fn a_damaged_or_moved_frame_is_not_a_frame(frame in frame(), file: u64, flipped: prop::sample::Index, bit in 0..8_u8) {
             let mut buffer = BytesMut::new();
             frame.encode(file, 0, 0, &mut buffer);
-            let mut damaged = buffer.clone();
-            let at = flipped.index(damaged.len());
-            damaged[at] ^= 1 << bit;
-            prop_assert_eq!(decode(file, &damaged.freeze(), 0), None);
+            let mut corrupt = buffer.clone();
+            let at = flipped.index(corrupt.len());
+            corrupt[at] ^= 1 << bit;
+            prop_assert_eq!(decode(file, &corrupt.freeze(), 0), None);
             let whole = buffer.freeze();
             prop_assert_eq!(decode(file.wrapping_add(1), &whole, 0), None);
             let moved: Bytes = [&[0_u8][..], &whole].concat().into();

@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{
     frame::Frame,
-    reserve::Room,
+    reserve::ReserveStatus,
     segments::{MetadataLogError, Segments},
 };
 
@@ -59,22 +59,28 @@ struct Shared {
 #[derive(Clone)]
 pub(crate) struct LogQueue {
     shared: Arc<Shared>,
-    room_left: Arc<Room>,
-    room: Arc<Semaphore>,
+    reserve_status: Arc<ReserveStatus>,
+    capacity: Arc<Semaphore>,
     threads: Arc<dyn DiskThreads>,
     log_dir: usize,
 }
 
 impl LogQueue {
     pub(crate) fn new(segments: Segments, threads: Arc<dyn DiskThreads>, log_dir: usize) -> Self {
-        let room_left = segments.room();
+        let reserve_status = segments.reserve_status();
         let shared = Shared { waiting: Mutex::default(), segments: Mutex::new(segments) };
-        Self { room_left, shared: Arc::new(shared), room: Arc::new(Semaphore::new(REQUESTS_MAX)), threads, log_dir }
+        Self {
+            reserve_status,
+            shared: Arc::new(shared),
+            capacity: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            threads,
+            log_dir,
+        }
     }
 
     /// Whether the log lives on its reserve. Asking is an occasion to take the reserve back, for the next who asks.
-    pub(crate) async fn is_short_of_room(&self) -> bool {
-        if !self.room_left.is_short() {
+    pub(crate) async fn is_low_on_disk_space(&self) -> bool {
+        if !self.reserve_status.is_in_use() {
             return false;
         }
         self.push(Vec::new(), Durability::Written, Box::new(|_| {})).await;
@@ -89,7 +95,7 @@ impl LogQueue {
 
     /// Queues frames after all that were queued before. Waits only while the queue is full; the callback tells the rest.
     pub(crate) async fn push(&self, frames: Vec<Frame>, durability: Durability, callback: Callback) {
-        let permit = Arc::clone(&self.room).acquire_owned().await.expect("the semaphore is never closed");
+        let permit = Arc::clone(&self.capacity).acquire_owned().await.expect("the semaphore is never closed");
         let start = {
             let mut waiting = self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
             waiting.requests.push_back(Request { frames, durability, callback, _permit: permit });

@@ -23,29 +23,29 @@ const PIECE_BYTES: u64 = RESERVE_BYTES / 256;
 
 /// Whether the reserve is in use: shared with whoever decides what may still be written.
 #[derive(Debug, Default)]
-pub(crate) struct Room(AtomicBool);
+pub(crate) struct ReserveStatus(AtomicBool);
 
-impl Room {
+impl ReserveStatus {
     /// Whether the log lives on its reserve.
-    pub(crate) fn is_short(&self) -> bool {
+    pub(crate) fn is_in_use(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
 }
 
 pub(super) struct Reserve {
     path: PathBuf,
-    room: Arc<Room>,
+    status: Arc<ReserveStatus>,
     /// Length of the file.
     bytes: u64,
 }
 
 impl Reserve {
     pub(super) fn new(dir: &Path) -> Self {
-        Self { path: dir.join(FILE), room: Arc::default(), bytes: 0 }
+        Self { path: dir.join(FILE), status: Arc::default(), bytes: 0 }
     }
 
-    pub(super) fn room(&self) -> Arc<Room> {
-        Arc::clone(&self.room)
+    pub(super) fn status(&self) -> Arc<ReserveStatus> {
+        Arc::clone(&self.status)
     }
 
     /// Makes the reserve whole if the disk has room for another one. Otherwise it stays as it is.
@@ -56,7 +56,7 @@ impl Reserve {
         let filled = self.fill(disk);
 
         if let Err(error) = &filled {
-            if !self.room.is_short() {
+            if !self.status.is_in_use() {
                 tracing::warn!(
                     "Cannot reserve disk space for the metadata log in {}. New topics, partitions and producer ids \
                      are rejected until space is freed: {error}",
@@ -64,10 +64,10 @@ impl Reserve {
                 );
             }
             self.cut(disk, self.bytes);
-        } else if self.room.is_short() {
+        } else if self.status.is_in_use() {
             tracing::info!("Disk space is reserved for the metadata log again: topics can be created");
         }
-        self.room.0.store(filled.is_err(), Ordering::Release);
+        self.status.0.store(filled.is_err(), Ordering::Release);
     }
 
     /// Gives at least so many bytes back to the disk, or all that are left. False if none are left.
@@ -75,7 +75,7 @@ impl Reserve {
         if self.bytes == 0 {
             return false;
         }
-        if !self.room.0.swap(true, Ordering::AcqRel) {
+        if !self.status.0.swap(true, Ordering::AcqRel) {
             tracing::error!(
                 "The disk of the metadata log is full, and the log is using the space that it had reserved for this \
                  case. New topics, partitions and producer ids are rejected; deletions and config changes still \

@@ -15,7 +15,7 @@ use milena_storage::disk::{Disk, DiskFile, Open};
 
 use super::{
     frame::{self, Entry, Frame, LogId, Marks},
-    reserve::{Reserve, Room},
+    reserve::{Reserve, ReserveStatus},
 };
 
 const SUFFIX: &str = ".frames";
@@ -210,8 +210,8 @@ impl Segments {
     }
 
     /// Whether the reserve is whole; kept up to date while the log lives.
-    pub(crate) fn room(&self) -> Arc<Room> {
-        self.reserve.room()
+    pub(crate) fn reserve_status(&self) -> Arc<ReserveStatus> {
+        self.reserve.status()
     }
 
     /// Takes back the reserve that a full disk made this log use, if there is room again.
@@ -262,7 +262,7 @@ impl Segments {
         // A segment may become longer than it should while there is no room for the next one.
         if self.position >= self.segment_bytes
             && let Err(error) = self.roll()
-            && !(error.is_full() && self.room().is_short())
+            && !(error.is_full() && self.reserve_status().is_in_use())
         {
             return Err(error);
         }
@@ -317,7 +317,7 @@ impl Segments {
                     }
                     _ => {}
                 }
-                if !self.room().is_short() {
+                if !self.reserve_status().is_in_use() {
                     self.reserve.release(&*self.disk, 1);
                 }
                 return Err(error);
@@ -365,20 +365,20 @@ fn recover(disk: &dyn Disk, dir: &Path, view: &mut View) -> Result<(VecDeque<Seg
     let numbers = segment_numbers(disk, dir)?;
     let mut chain = VecDeque::new();
     let mut tail = Tail::default();
-    for (place, number) in numbers.iter().copied().enumerate() {
+    for (index, number) in numbers.iter().copied().enumerate() {
         let path = segment_path(dir, number);
-        let is_last = place + 1 == numbers.len();
-        if place > 0 && numbers.get(place - 1) != Some(&(number - 1)) {
+        let is_last = index + 1 == numbers.len();
+        if index > 0 && numbers.get(index - 1) != Some(&(number - 1)) {
             return Err(MetadataLogError::Missing { path: segment_path(dir, number - 1) });
         }
 
         let bytes = Bytes::from(disk.read(&path).map_err(failed("read", &path))?);
         let mut segment = Segment { number, index_max: None };
         let found = read_segment(&path, &bytes, &mut segment, view)?;
-        let damaged = || MetadataLogError::Corrupt { path: path.clone(), position: found.end };
+        let corrupt = || MetadataLogError::Corrupt { path: path.clone(), position: found.end };
         // A segment is synced whole before the next one is created, so only the last one may have a torn tail.
         if found.torn && (!is_last || frame::was_durable(number, &bytes, found.end as usize)) {
-            return Err(damaged());
+            return Err(corrupt());
         }
 
         if found.end > 0 {
@@ -388,7 +388,7 @@ fn recover(disk: &dyn Disk, dir: &Path, view: &mut View) -> Result<(VecDeque<Seg
             // Its header never became durable, so nothing was written to it.
             tail.unused = Some(path);
         } else {
-            return Err(damaged());
+            return Err(corrupt());
         }
     }
 

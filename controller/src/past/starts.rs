@@ -80,7 +80,7 @@ enum Stage {
     Silent,
     Begun,
     /// The file has the number of this start, so that others may hear of it.
-    Kept,
+    Persisted,
 }
 
 /// What is known of another controller's disk.
@@ -140,7 +140,7 @@ impl Starts {
     }
 
     /// Whether no controller has heard of a start on this disk. Valid until [`Starts::begin`].
-    pub(crate) fn has_told_none(&self) -> bool {
+    pub(crate) fn has_reported_none(&self) -> bool {
         self.state.lock().own.number == 0
     }
 
@@ -155,18 +155,18 @@ impl Starts {
 
     /// The same for a disk that has only been a broker's. If others remember a start of it, it was emptied or restored, and gives no
     /// vote before it has caught up.
-    pub(crate) fn begin_promoted(&self, catching_up: Arc<CatchingUp>) {
+    pub(crate) fn begin_as_promoted_broker(&self, catching_up: Arc<CatchingUp>) {
         self.state.lock().catching_up = Some(catching_up);
         self.begin(true);
     }
 
     /// This start, to tell another node. None while there is none, and as long as the disk cannot keep its number: nodes without a start are not judged.
-    pub(crate) async fn tell(self: &Arc<Self>) -> Option<Start> {
+    pub(crate) async fn report(self: &Arc<Self>) -> Option<Start> {
         if self.state.lock().stage == Stage::Begun {
-            self.keep().await;
+            self.persist().await;
         }
         let state = self.state.lock();
-        (state.stage == Stage::Kept).then_some(state.own)
+        (state.stage == Stage::Persisted).then_some(state.own)
     }
 
     /// Records the start that another node reports, or refuses it as an older copy. An older release reports none.
@@ -175,7 +175,7 @@ impl Starts {
 
         {
             let mut state = self.state.lock();
-            let has_room = state.others.len() < DISKS_MAX;
+            let has_capacity = state.others.len() < DISKS_MAX;
             let remembers = state.stage != Stage::Silent;
             match state.others.get_mut(&node.directory_id) {
                 Some(known) if start.is_outdated_by(&known.newest) => {
@@ -199,19 +199,19 @@ impl Starts {
                     known.before = so_far.filter(|_| known.newest.life == start.life);
                     known.newest = start;
                 }
-                None if remembers && has_room => {
+                None if remembers && has_capacity => {
                     state.others.insert(node.directory_id, Other::new(start));
                 }
                 Some(_) | None => return Ok(()),
             }
         }
 
-        self.keep().await;
+        self.persist().await;
         Ok(())
     }
 
     /// Whether this start of another node is later than all that are known of its disk.
-    pub(crate) fn is_news(&self, node: NodeId, start: Option<Start>) -> bool {
+    pub(crate) fn is_newer(&self, node: NodeId, start: Option<Start>) -> bool {
         let state = self.state.lock();
         let Some(start) = start.filter(|_| node.directory_id != self.own_disk && state.stage != Stage::Silent) else {
             return false;
@@ -246,7 +246,7 @@ impl Starts {
 
     /// Refuses a disk from now on if `has_lost` finds that its log lacks what an earlier start acknowledged: it is an older copy that was made after the last start.
     /// Returns whether it is one.
-    pub(crate) fn judge(
+    pub(crate) fn refuse_if_entries_lost(
         self: &Arc<Self>,
         (node, start): (NodeId, Option<Start>),
         has_lost: impl Fn(&Acknowledged) -> bool,
@@ -289,7 +289,7 @@ impl Starts {
             }
             state.is_refused = true;
         }
-        self.keep().await;
+        self.persist().await;
         true
     }
 
@@ -299,7 +299,7 @@ impl Starts {
     }
 
     /// Whether the others remember this disk from before it was emptied.
-    pub(crate) fn is_reborn(&self) -> bool {
+    pub(crate) fn was_reformatted(&self) -> bool {
         self.state.lock().own.life > 0
     }
 
@@ -315,7 +315,7 @@ impl Starts {
     }
 
     /// Writes the file. The disk goes on with that when this is dropped.
-    async fn keep(self: &Arc<Self>) {
+    async fn persist(self: &Arc<Self>) {
         // An error says that the disk thread died; the log notices that, too.
         let _ = self.start_writing().await;
     }
@@ -342,7 +342,7 @@ impl Starts {
             Ok(()) => {
                 let mut state = self.state.lock();
                 if state.own == own && state.stage == Stage::Begun {
-                    state.stage = Stage::Kept;
+                    state.stage = Stage::Persisted;
                 }
             }
             Err(error) => tracing::warn!(
@@ -438,7 +438,7 @@ mod tests {
 
     /// `caller` connects to `other`, which may refuse it and say so.
     async fn connect(caller: &Arc<Starts>, id: i32, other: &Arc<Starts>) -> bool {
-        let heard = other.heard(node(id), caller.tell().await).await;
+        let heard = other.heard(node(id), caller.report().await).await;
         if let Err(older) = &heard {
             let still_holds = caller.refused(older.newest).await;
             assert_eq!(still_holds, caller.is_refused(), "an emptied disk is not refused again");
@@ -511,14 +511,14 @@ mod tests {
         assert!(connect(&running, 2, &other).await);
         let copy = disk.fork();
         let entry = |index| LogId { term: 1, index };
-        let end = (node(2), running.tell().await);
+        let end = (node(2), running.report().await);
         other.acknowledged(end, 1, Some(entry(9)), None);
 
         let restored = start(2, &copy);
         assert!(connect(&restored, 2, &other).await, "its number is right");
-        let end = (node(2), restored.tell().await);
-        assert!(!other.judge(end, |it| it.had(1, entry(10))), "it never had this one");
-        assert!(other.judge(end, |it| it.had(1, entry(9))));
+        let end = (node(2), restored.report().await);
+        assert!(!other.refuse_if_entries_lost(end, |it| it.had(1, entry(10))), "it never had this one");
+        assert!(other.refuse_if_entries_lost(end, |it| it.had(1, entry(9))));
         assert!(!other.is_current(end.0, end.1), "its connections end");
         assert!(!connect(&restored, 2, &other).await);
         assert!(restored.is_refused());
@@ -532,10 +532,10 @@ mod tests {
         for term in [1, 2] {
             let voter = start(2, &disk);
             assert!(connect(&voter, 2, &leader).await);
-            let end = (node(2), voter.tell().await);
+            let end = (node(2), voter.report().await);
             let (voted_with, appended) = (entry(term - 1, term * 9 - 9), entry(term, term * 9));
             leader.acknowledged(end, term, appended, appended);
-            assert!(!leader.judge(end, |it| it.went_beyond(voted_with)));
+            assert!(!leader.refuse_if_entries_lost(end, |it| it.went_beyond(voted_with)));
         }
     }
 
@@ -546,10 +546,10 @@ mod tests {
         assert_eq!(other.heard(node(2), None).await, Ok(()));
         disk.fail_after(0, Fault::Full);
         let full = start(2, &disk);
-        assert_eq!(full.tell().await, None);
+        assert_eq!(full.report().await, None);
         disk.clear_faults();
-        assert!(full.tell().await.is_some(), "when there is room again");
-        assert_eq!(open(3, &disk).unwrap().tell().await, None, "an observer");
+        assert!(full.report().await.is_some(), "when there is room again");
+        assert_eq!(open(3, &disk).unwrap().report().await, None, "an observer");
     }
 
     #[tokio::test]

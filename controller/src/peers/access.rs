@@ -20,7 +20,7 @@ use super::{Peers, greeting::KEY};
 use crate::access::Access;
 
 /// Maximum size of a message until a peer has introduced itself.
-pub(super) const STRANGER_BYTES_MAX: usize = 64 * 1024;
+pub(super) const HANDSHAKE_BYTES_MAX: usize = 64 * 1024;
 
 /// A peer that wants to speak as a node.
 pub(super) struct Caller<'a> {
@@ -109,7 +109,7 @@ async fn authenticate(
         let frame = if let Some(frame) = again.take() {
             frame
         } else {
-            let received = stream.receive(server.receive_bytes_max().min(STRANGER_BYTES_MAX)).await?;
+            let received = stream.receive(server.receive_bytes_max().min(HANDSHAKE_BYTES_MAX)).await?;
             received.ok_or(io::ErrorKind::UnexpectedEof)?
         };
         let (image, now, may_block, copy) = (Arc::clone(image), clock.now(), exchange.may_block(), frame.clone());
@@ -118,21 +118,21 @@ async fn authenticate(
         let step;
         (step, exchange) = if may_block { tokio::task::spawn_blocking(receive).await? } else { receive() };
         match step {
-            ServerStep::Send(answer) => stream.send(&answer).await?,
+            ServerStep::Send(response) => stream.send(&response).await?,
             ServerStep::AwaitKeys => {
                 milena_net::identity_provider::await_keys(server).await;
                 again = Some(frame);
             }
             ServerStep::ApiVersions => return Err(io::ErrorKind::InvalidData.into()),
             ServerStep::Done { answer: None, session } => return Ok(session.principal),
-            ServerStep::Done { answer: Some(answer), session } => {
-                return stream.send(&answer).await.map(|()| session.principal);
+            ServerStep::Done { answer: Some(response), session } => {
+                return stream.send(&response).await.map(|()| session.principal);
             }
-            ServerStep::Failed { answer, reason } => {
+            ServerStep::Failed { answer: response, reason } => {
                 tokio::time::sleep(server.failure_delay()).await;
-                if let Some(answer) = answer {
+                if let Some(response) = response {
                     // The failure is logged also if the peer has left.
-                    let _ = stream.send(&answer).await;
+                    let _ = stream.send(&response).await;
                 }
                 return Err(denied(reason));
             }

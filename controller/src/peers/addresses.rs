@@ -19,9 +19,9 @@ use tokio::sync::Notify;
 
 use super::{
     Peers,
-    greeting::ANYBODY,
+    greeting::ANY_NODE,
     link::Link,
-    message::{Answer, Request},
+    message::{Request, Response},
 };
 use crate::{
     config::{ControllerConfig, VoterAddress},
@@ -30,7 +30,7 @@ use crate::{
     node::NodeId,
 };
 
-const ASK_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Addresses of controllers by `node.id`.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(super) struct Addresses {
     listener_name: String,
     found: Mutex<BTreeMap<i32, VoterAddress>>,
     /// At which of the bootstrap servers each controller has answered last.
-    answered: Mutex<BTreeMap<i32, VoterAddress>>,
+    via_bootstrap: Mutex<BTreeMap<i32, VoterAddress>>,
     /// What [`Controller::announce`](crate::Controller::announce) said last.
     announced: Mutex<Vec<VoterAddress>>,
     changed: Notify,
@@ -58,7 +58,7 @@ impl Addresses {
             bootstrap: config.bootstrap_servers.clone(),
             listener_name: config.listener_name.clone(),
             found: Mutex::default(),
-            answered: Mutex::default(),
+            via_bootstrap: Mutex::default(),
             announced: Mutex::default(),
             changed: Notify::new(),
         };
@@ -126,8 +126,8 @@ impl Peers {
         if self.profiles.of(node_id).is_some_and(|profile| !profile.is_controller) {
             return Vec::new();
         }
-        let answered = self.addresses.answered.lock().get(&node_id).cloned();
-        let mut addresses: Vec<VoterAddress> = self.addresses.of(node_id).into_iter().chain(answered).collect();
+        let via_bootstrap = self.addresses.via_bootstrap.lock().get(&node_id).cloned();
+        let mut addresses: Vec<VoterAddress> = self.addresses.of(node_id).into_iter().chain(via_bootstrap).collect();
         addresses.dedup();
         addresses
     }
@@ -148,7 +148,7 @@ impl Peers {
     }
 
     /// From now on the metadata log names the voters, and not the configuration.
-    pub(crate) fn trust_log(&self) {
+    pub(crate) fn use_voters_from_log(&self) {
         self.addresses.are_outdated.store(true, Ordering::Release);
     }
 
@@ -176,20 +176,20 @@ pub(crate) async fn find(peers: &Arc<Peers>) -> Found {
     if peers.addresses.are_configured() {
         return Found::Others;
     }
-    let asked = peers.addresses.bootstrap.iter().map(|(host, port)| ask(peers, host, *port));
-    let answered = join_all(asked).await;
-    if answered == [Some(peers.me)] { Found::OnlyMyself } else { Found::Others }
+    let queries = peers.addresses.bootstrap.iter().map(|(host, port)| query(peers, host, *port));
+    let nodes = join_all(queries).await;
+    if nodes == [Some(peers.me)] { Found::OnlyMyself } else { Found::Others }
 }
 
 /// Whether a node answers at an endpoint.
-pub(crate) async fn is_there(peers: &Arc<Peers>, node: NodeId, endpoint: &Endpoint) -> bool {
+pub(crate) async fn responds_at(peers: &Arc<Peers>, node: NodeId, endpoint: &Endpoint) -> bool {
     let link = Link::greet(peers, &endpoint.host, endpoint.port, node.id).await;
     link.is_ok_and(|link| link.welcome.node == node)
 }
 
 /// The one address in `controller.quorum.bootstrap.servers`, if another controller answers there, be it of another cluster.
 /// A node whose file names several was formatted to begin alone.
-pub(crate) async fn another(peers: &Arc<Peers>) -> Option<String> {
+pub(crate) async fn other_controller(peers: &Arc<Peers>) -> Option<String> {
     let [(host, port)] = &peers.addresses.bootstrap[..] else { return None };
     Link::is_another(peers, host, *port).await.then(|| format!("{host}:{port}"))
 }
@@ -199,14 +199,14 @@ fn is_loopback(host: &str) -> bool {
 }
 
 /// Notes who answers at an address, and the controllers that it knows.
-async fn ask(peers: &Arc<Peers>, host: &str, port: u16) -> Option<NodeId> {
-    let mut link = Link::greet(peers, host, port, ANYBODY).await.ok()?;
+async fn query(peers: &Arc<Peers>, host: &str, port: u16) -> Option<NodeId> {
+    let mut link = Link::greet(peers, host, port, ANY_NODE).await.ok()?;
     let node = link.welcome.node;
     if node == peers.me {
         return Some(node);
     }
     let address = VoterAddress { node_id: node.id, host: host.to_owned(), port };
-    peers.addresses.answered.lock().insert(node.id, address.clone());
+    peers.addresses.via_bootstrap.lock().insert(node.id, address.clone());
     {
         let mut found = peers.addresses.found.lock();
         let known = found.entry(node.id).or_insert_with(|| address.clone());
@@ -215,7 +215,7 @@ async fn ask(peers: &Arc<Peers>, host: &str, port: u16) -> Option<NodeId> {
         }
     }
     peers.addresses.changed.notify_waiters();
-    if let Ok(Answer::Quorum(quorum)) = link.call(&Request::DescribeQuorum, ASK_TIMEOUT).await {
+    if let Ok(Response::Quorum(quorum)) = link.call(&Request::DescribeQuorum, REQUEST_TIMEOUT).await {
         peers.addresses.learn(quorum.voters.iter().map(|voter| (voter.node.id, &voter.endpoints)));
     }
     Some(node)

@@ -18,41 +18,41 @@ use tokio::{
 
 use super::{
     Peers,
-    access::{Caller, STRANGER_BYTES_MAX},
-    greeting::{ANYBODY, HandshakeRejection, Hello, Standing, VERSION, Welcome},
+    access::{Caller, HANDSHAKE_BYTES_MAX},
+    greeting::{ANY_NODE, HandshakeRejection, Hello, Standing, VERSION, Welcome},
     link::{Link, MESSAGE_BYTES_MAX},
-    message::{Answer, Request},
+    message::{Request, Response},
 };
 use crate::{access::Access, config::ControllerConfig, past::history::CONTRADICTED};
 
 /// Connections that may wait for `accept`. All brokers may connect at once, and a voter that finds no room waits a second.
 const BACKLOG: i32 = 1024;
 /// After `accept` failed: an immediate retry would only spin until a descriptor is free.
-const RETRY_ACCEPT: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A caller that does not introduce itself is let go.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node that was started again may have to wait until no other process is found with its disk.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum connections of a socket that have not introduced themselves. A new one displaces the oldest.
-const STRANGERS_MAX: usize = 256;
+const HANDSHAKES_MAX: usize = 256;
 /// Time between two reports that a request is still arriving.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What answers requests.
-pub(crate) trait Answering: Send + Sync + 'static {
+pub(crate) trait RequestHandler: Send + Sync + 'static {
     /// What this node knows of a quorum.
     fn standing(&self) -> Standing;
     /// Whether this node leads, and a majority confirms that now.
     fn confirms_leadership(&self) -> impl Future<Output = bool> + Send;
     /// Answers one request, which cannot have been sent before `sent_after`.
-    fn answer(&self, request: Request, sent_after: Instant) -> impl Future<Output = Answer> + Send;
+    fn handle(&self, request: Request, sent_after: Instant) -> impl Future<Output = Response> + Send;
 }
 
 /// A socket, and who gets in there.
-pub(crate) type Entrance = (Listener, Access);
+pub(crate) type BoundListener = (Listener, Access);
 
 /// Binds the controller's listeners. A lone node may go on without its port, and is then told why it is closed.
-pub(crate) fn listen(config: &ControllerConfig) -> Result<(Vec<Entrance>, Option<ListenerError>), ListenerError> {
+pub(crate) fn listen(config: &ControllerConfig) -> Result<(Vec<BoundListener>, Option<ListenerError>), ListenerError> {
     let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: BACKLOG };
     let (mut listeners, mut closed) = (Vec::new(), None);
     for address in &config.listeners {
@@ -68,14 +68,14 @@ pub(crate) fn listen(config: &ControllerConfig) -> Result<(Vec<Entrance>, Option
 
 /// Accepts and answers until it is dropped.
 pub(crate) async fn serve(
-    listeners: Vec<Entrance>,
+    listeners: Vec<BoundListener>,
     clock: Arc<dyn Clock>,
     peers: Arc<Peers>,
-    answering: Arc<impl Answering>,
+    handler: Arc<impl RequestHandler>,
 ) {
     let mut acceptors = JoinSet::new();
     for listener in listeners {
-        acceptors.spawn(accept(listener, Arc::clone(&clock), Arc::clone(&peers), Arc::clone(&answering)));
+        acceptors.spawn(accept(listener, Arc::clone(&clock), Arc::clone(&peers), Arc::clone(&handler)));
     }
     while acceptors.join_next().await.is_some() {}
     // Without a listener there is nothing to wait for.
@@ -83,29 +83,29 @@ pub(crate) async fn serve(
 }
 
 async fn accept(
-    (listener, access): Entrance,
+    (listener, access): BoundListener,
     clock: Arc<dyn Clock>,
     peers: Arc<Peers>,
-    answering: Arc<impl Answering>,
+    handler: Arc<impl RequestHandler>,
 ) {
     let mut connections = JoinSet::new();
-    let mut strangers = VecDeque::<oneshot::Sender<()>>::new();
+    let mut handshakes = VecDeque::<oneshot::Sender<()>>::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok(incoming) => {
-                    strangers.retain(|stranger| !stranger.is_closed());
-                    strangers.truncate(STRANGERS_MAX - 1);
-                    let (stranger, displaced) = oneshot::channel();
-                    strangers.push_front(stranger);
+                    handshakes.retain(|handshake| !handshake.is_closed());
+                    handshakes.truncate(HANDSHAKES_MAX - 1);
+                    let (handshake, displaced) = oneshot::channel();
+                    handshakes.push_front(handshake);
                     let (clock, peers) = (Arc::clone(&clock), Arc::clone(&peers));
-                    connections.spawn(talk(incoming, displaced, access.clone(), clock, peers, Arc::clone(&answering)));
+                    connections.spawn(handle_connection(incoming, displaced, access.clone(), clock, peers, Arc::clone(&handler)));
                 }
                 Err(error) => {
                     if is_out_of_descriptors(&error) {
                         tracing::error!("The controller cannot accept a connection: {error}. Raise ulimit -n");
                     }
-                    tokio::time::sleep(RETRY_ACCEPT).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
             Some(_) = connections.join_next() => {}
@@ -113,32 +113,32 @@ async fn accept(
     }
 }
 
-async fn talk(
+async fn handle_connection(
     incoming: Incoming,
     displaced: oneshot::Receiver<()>,
     access: Access,
     clock: Arc<dyn Clock>,
     peers: Arc<Peers>,
-    answering: Arc<impl Answering>,
+    handler: Arc<impl RequestHandler>,
 ) {
     let host = incoming.peer.ip();
     let introduced = async {
         let Some((mut stream, caller)) = access.receive(incoming, &peers, &*clock).await? else { return Ok(None) };
-        let Some(first) = stream.receive(STRANGER_BYTES_MAX).await? else { return Ok(None) };
+        let Some(first) = stream.receive(HANDSHAKE_BYTES_MAX).await? else { return Ok(None) };
         let hello = Hello::decode(first).ok_or(io::ErrorKind::InvalidData)?;
         Ok::<_, io::Error>(Some((stream, caller, hello)))
     };
-    let talked = async {
+    let served = async {
         let node = tokio::select! {
             biased;
             node = timeout(HELLO_TIMEOUT, introduced) => node??,
             _ = displaced => None,
         };
         let Some((stream, caller, hello)) = node else { return Ok(()) };
-        converse(stream, &caller, hello, &peers, &*answering).await
+        serve_peer(stream, &caller, hello, &peers, &*handler).await
     };
-    let Err(error) = talked.await else { return };
-    if error.kind() == io::ErrorKind::PermissionDenied && peers.turned_away.is_news(ANYBODY, "", Instant::now()) {
+    let Err(error) = served.await else { return };
+    if error.kind() == io::ErrorKind::PermissionDenied && peers.log_limiter.should_log(ANY_NODE, "", Instant::now()) {
         tracing::warn!(
             "The controller refused a connection from /{host}: {:.300}",
             error.to_string().escape_debug().to_string()
@@ -148,12 +148,12 @@ async fn talk(
     }
 }
 
-async fn converse(
+async fn serve_peer(
     mut stream: PeerStream,
     caller: &Caller<'_>,
     hello: Hello,
     peers: &Peers,
-    answering: &impl Answering,
+    handler: &impl RequestHandler,
 ) -> io::Result<()> {
     if let Some(reason) = caller.refusal(peers) {
         // This node probes the addresses in its configuration, and would take a refusal for another controller.
@@ -163,14 +163,14 @@ async fn converse(
         stream.send(&Welcome::encode(&Err(HandshakeRejection::new(reason.clone())))).await?;
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
     }
-    let welcome = match accept_caller(peers, &hello, answering).await {
+    let welcome = match accept_caller(peers, &hello, handler).await {
         Ok(()) => Ok(Welcome {
             cluster_id: peers.cluster_id(),
             node: peers.me,
             member: peers.member.get().copied(),
             founder: peers.founder(),
-            standing: answering.standing(),
-            start: peers.starts.tell().await,
+            standing: handler.standing(),
+            start: peers.starts.report().await,
             profile: peers.profile.clone(),
         }),
         Err(refusal) => Err(refusal),
@@ -180,20 +180,20 @@ async fn converse(
         return Ok(());
     }
     let _connected = peers.connected(&hello);
-    match answer_requests(stream, caller, peers, &hello, answering).await {
+    match serve_requests(stream, caller, peers, &hello, handler).await {
         Ok(Some(stream)) => {
             peers.reversed.add(Link::reversed(stream, &hello, peers));
             Ok(())
         }
         ended => {
-            peers.departures.report(hello.from.id);
+            peers.disconnects.report(hello.from.id);
             ended.map(drop)
         }
     }
 }
 
-async fn accept_caller(peers: &Peers, hello: &Hello, answering: &impl Answering) -> Result<(), HandshakeRejection> {
-    let mut reason = refusal(peers, hello).or_else(|| peers.twin(hello));
+async fn accept_caller(peers: &Peers, hello: &Hello, handler: &impl RequestHandler) -> Result<(), HandshakeRejection> {
+    let mut reason = hello_rejection(peers, hello).or_else(|| peers.duplicate_broker(hello));
     if reason.is_none() && is_second_copy(peers, hello).await {
         reason = Some(format!(
             "node {} is already running elsewhere, and this process has a copy of its disk. Only one of the two may \
@@ -203,9 +203,9 @@ async fn accept_caller(peers: &Peers, hello: &Hello, answering: &impl Answering)
     }
     let differs = || peers.history.differs(hello.log_end.as_ref());
     // The second look counts: this node may have caught up and won an election in between.
-    let is_contradicted = reason.is_none() && differs() && answering.confirms_leadership().await && differs();
+    let is_contradicted = reason.is_none() && differs() && handler.confirms_leadership().await && differs();
     if let Some(reason) = reason.or_else(|| is_contradicted.then(|| CONTRADICTED.to_owned())) {
-        if peers.turned_away.is_news(hello.from.id, &reason, Instant::now()) {
+        if peers.log_limiter.should_log(hello.from.id, &reason, Instant::now()) {
             tracing::warn!("Refused a connection from node {}: {reason}", hello.from.id);
         }
         return Err(HandshakeRejection { is_contradicted, ..HandshakeRejection::new(reason) });
@@ -223,24 +223,24 @@ async fn accept_caller(peers: &Peers, hello: &Hello, answering: &impl Answering)
 
 /// Whether another process answers with the caller's disk at the node's address. A copy that somebody starts for a look must not displace the node.
 async fn is_second_copy(peers: &Peers, hello: &Hello) -> bool {
-    if !peers.starts.is_news(hello.from, hello.start) {
+    if !peers.starts.is_newer(hello.from, hello.start) {
         return false;
     }
-    let found = timeout(LOOK_TIMEOUT, Link::start_of(peers, hello.from)).await;
+    let found = timeout(PROBE_TIMEOUT, Link::start_of(peers, hello.from)).await;
     found.ok().flatten().is_some_and(|start| Some(start) != hello.start)
 }
 
 /// Answers until the connection ends, or returns it when the caller wants to answer on it.
-async fn answer_requests(
+async fn serve_requests(
     mut stream: PeerStream,
     caller: &Caller<'_>,
     peers: &Peers,
     hello: &Hello,
-    answering: &impl Answering,
+    handler: &impl RequestHandler,
 ) -> io::Result<Option<PeerStream>> {
-    let (said, mut answered_at) = (hello.as_welcome(), Instant::now());
-    while let Some(message) = next_message(&mut stream, peers, &said).await? {
-        if !peers.talks_to(&said) || caller.refusal(peers).is_some() {
+    let (peer, mut responded_at) = (hello.as_welcome(), Instant::now());
+    while let Some(message) = next_message(&mut stream, peers, &peer).await? {
+        if !peers.may_talk_to(&peer) || caller.refusal(peers).is_some() {
             // An older copy or release, or its ACL was removed. It hears why when it connects again.
             return Ok(None);
         }
@@ -251,12 +251,12 @@ async fn answer_requests(
             // This node is behind, or it was restored and did not lead at the greeting. The next greeting tells which.
             return Ok(None);
         }
-        if is_change && peers.twin(hello).is_some() {
+        if is_change && peers.duplicate_broker(hello).is_some() {
             // Another process has registered since the greeting. A late registration of this one would displace it.
             return Ok(None);
         }
-        let Some(answer) = answer_message(request, &mut answered_at, answering).await else { return Ok(Some(stream)) };
-        stream.send(&answer.encode()).await?;
+        let Some(response) = handle_message(request, &mut responded_at, handler).await else { return Ok(Some(stream)) };
+        stream.send(&response.encode()).await?;
     }
     Ok(None)
 }
@@ -280,24 +280,24 @@ pub(super) async fn next_message(
 
 /// The answer to a message, which may be unknown; `None` if the sender wants to turn the connection round.
 ///
-/// A node awaits each answer, so it has sent this message after `answered_at`, the time of the connection's last answer.
-pub(super) async fn answer_message(
+/// A node awaits each answer, so it has sent this message after `responded_at`, the time of the connection's last answer.
+pub(super) async fn handle_message(
     request: Option<Request>,
-    answered_at: &mut Instant,
-    answering: &impl Answering,
-) -> Option<Answer> {
-    let answer = match request {
+    responded_at: &mut Instant,
+    handler: &impl RequestHandler,
+) -> Option<Response> {
+    let response = match request {
         Some(Request::Reverse) => None,
-        Some(request) => Some(answering.answer(request, *answered_at).await),
+        Some(request) => Some(handler.handle(request, *responded_at).await),
         // A closed connection would look like the end of this process.
-        None => Some(Answer::Refused("that controller's Milena release does not support this request".to_owned())),
+        None => Some(Response::Refused("that controller's Milena release does not support this request".to_owned())),
     };
-    *answered_at = Instant::now();
-    answer
+    *responded_at = Instant::now();
+    response
 }
 
 /// Why the caller is not talked to.
-fn refusal(peers: &Peers, hello: &Hello) -> Option<String> {
+fn hello_rejection(peers: &Peers, hello: &Hello) -> Option<String> {
     let (caller, me) = (hello.from.id, peers.me.id);
     if hello.version != VERSION {
         return Some(format!(
@@ -306,11 +306,11 @@ fn refusal(peers: &Peers, hello: &Hello) -> Option<String> {
             hello.version
         ));
     }
-    if hello.to == ANYBODY && hello.from == peers.me {
+    if hello.to == ANY_NODE && hello.from == peers.me {
         // This node itself, which probes the addresses in its configuration.
         return None;
     }
-    if hello.to != me && hello.to != ANYBODY {
+    if hello.to != me && hello.to != ANY_NODE {
         return Some(format!(
             "node {caller} expects node {} at this address, but this is node {me}. Compare controller.quorum.voters \
              with the node.id of each node",
@@ -320,7 +320,7 @@ fn refusal(peers: &Peers, hello: &Hello) -> Option<String> {
     if caller == me {
         return Some(format!("two nodes have node.id {me}. Give one of them a different node.id"));
     }
-    peers.objection(&hello.as_welcome())
+    peers.incompatibility(&hello.as_welcome())
 }
 
 #[cfg(test)]
@@ -350,34 +350,39 @@ mod tests {
             cluster_id: cluster_id.map(str::to_owned),
             ..Hello::new(node(from), to)
         };
-        assert_eq!(refusal(&peers, &hello(2, 1, Some("here"))), None);
-        assert_eq!(refusal(&peers, &hello(2, 1, None)), None, "a new node");
-        assert!(refusal(&peers, &hello(2, 1, Some("there"))).unwrap().contains("there"));
-        assert!(refusal(&peers, &hello(2, 3, Some("here"))).unwrap().contains("node 3"));
-        assert!(refusal(&peers, &hello(1, 1, Some("here"))).unwrap().contains("node.id"));
-        assert_eq!(refusal(&peers, &hello(2, ANYBODY, Some("here"))), None);
-        assert!(refusal(&peers, &hello(1, ANYBODY, None)).unwrap().contains("node.id"), "another disk");
-        assert_eq!(refusal(&peers, &Hello { from: peers.me, ..hello(1, ANYBODY, None) }), None, "itself");
-        assert!(refusal(&peers, &Hello { version: 9, ..hello(2, 1, None) }).unwrap().contains("version 9"));
+        assert_eq!(hello_rejection(&peers, &hello(2, 1, Some("here"))), None);
+        assert_eq!(hello_rejection(&peers, &hello(2, 1, None)), None, "a new node");
+        assert!(hello_rejection(&peers, &hello(2, 1, Some("there"))).unwrap().contains("there"));
+        assert!(hello_rejection(&peers, &hello(2, 3, Some("here"))).unwrap().contains("node 3"));
+        assert!(hello_rejection(&peers, &hello(1, 1, Some("here"))).unwrap().contains("node.id"));
+        assert_eq!(hello_rejection(&peers, &hello(2, ANY_NODE, Some("here"))), None);
+        assert!(hello_rejection(&peers, &hello(1, ANY_NODE, None)).unwrap().contains("node.id"), "another disk");
+        assert_eq!(hello_rejection(&peers, &Hello { from: peers.me, ..hello(1, ANY_NODE, None) }), None, "itself");
+        assert!(hello_rejection(&peers, &Hello { version: 9, ..hello(2, 1, None) }).unwrap().contains("version 9"));
 
         let cluster = ClusterRecord { cluster_id: "here".into(), founder: Uuid::from_u128(1) };
         let image = MetadataImage::from_records(&[Record::Cluster(cluster)], 1, 1);
         let peers = Peers::on_empty_disk(&config, Arc::new(Published::new(Arc::new(image))));
         let founded_by = |founder| Hello { founder: Some(Uuid::from_u128(founder)), ..hello(2, 1, Some("here")) };
-        assert_eq!(refusal(&peers, &founded_by(1)), None);
-        assert!(refusal(&peers, &founded_by(2)).unwrap().contains("separately"), "another cluster with the same id");
+        assert_eq!(hello_rejection(&peers, &founded_by(1)), None);
+        assert!(
+            hello_rejection(&peers, &founded_by(2)).unwrap().contains("separately"),
+            "another cluster with the same id"
+        );
 
         let level = FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: 1 };
         let image = MetadataImage::from_records(&[Record::FeatureLevel(level)], 1, 1);
         let peers = Peers::on_empty_disk(&config, Arc::new(Published::new(Arc::new(image))));
         assert!(
-            refusal(&peers, &hello(2, 1, None)).unwrap().contains("node 2 supports only the levels 0 to 0. Upgrade")
+            hello_rejection(&peers, &hello(2, 1, None))
+                .unwrap()
+                .contains("node 2 supports only the levels 0 to 0. Upgrade")
         );
-        assert_eq!(refusal(&peers, &Hello { profile: peers.profile.clone(), ..hello(2, 1, None) }), None);
+        assert_eq!(hello_rejection(&peers, &Hello { profile: peers.profile.clone(), ..hello(2, 1, None) }), None);
 
         config.cluster_id = None;
         assert_eq!(
-            refusal(&Peers::on_empty_disk(&config, published()), &hello(2, 1, Some("there"))),
+            hello_rejection(&Peers::on_empty_disk(&config, published()), &hello(2, 1, Some("there"))),
             None,
             "this node is new"
         );

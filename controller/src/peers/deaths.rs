@@ -24,29 +24,29 @@ use crate::{config::VoterAddress, peers::Peers};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A process that ends closes one socket after the other, and its port may be the last: so long a connection must stay open to show life.
-const WATCH: Duration = Duration::from_secs(5);
+const STAYS_OPEN_TIME: Duration = Duration::from_secs(5);
 /// Before another look at a node that closed the connection.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const PROBE_DELAY: Duration = Duration::from_millis(20);
 /// Something else may accept connections for a dead process, only to close them.
-const LOOKS_MAX: usize = 50;
+const PROBES_MAX: usize = 50;
 /// In this time a broker without the controller role connects again if it lives, and closes its last port if it does not.
-const SETTLING: Duration = Duration::from_millis(250);
+const SETTLE_TIME: Duration = Duration::from_millis(250);
 
 /// Nodes that closed a connection to this one.
 #[derive(Debug)]
-pub(crate) struct Departures {
+pub(crate) struct Disconnects {
     nodes: Mutex<BTreeSet<i32>>,
     changed: Notify,
     newest: watch::Sender<i32>,
 }
 
-impl Default for Departures {
+impl Default for Disconnects {
     fn default() -> Self {
         Self { nodes: Mutex::default(), changed: Notify::new(), newest: watch::Sender::new(-1) }
     }
 }
 
-impl Departures {
+impl Disconnects {
     pub(crate) fn report(&self, node_id: i32) {
         self.nodes.lock().insert(node_id);
         self.changed.notify_one();
@@ -70,34 +70,37 @@ impl Departures {
 }
 
 /// Looks after nodes that have departed.
-pub(crate) struct Deaths {
+pub(crate) struct DeathDetector {
     peers: Arc<Peers>,
     /// Each ends with the broker and its epoch if it is dead.
-    looking: JoinSet<Option<(i32, i64)>>,
+    probes: JoinSet<Option<(i32, i64)>>,
 }
 
-impl Deaths {
+impl DeathDetector {
     /// Begins with a look at all `brokers` that are controllers, too: the leader before this one may have noticed a death and then died itself.
     pub(crate) fn new(peers: Arc<Peers>, brokers: impl Iterator<Item = i32>) -> Self {
         brokers
             .filter(|id| *id != peers.me.id && !peers.addresses_of(*id).is_empty())
-            .for_each(|id| peers.departures.report(id));
-        Self { peers, looking: JoinSet::new() }
+            .for_each(|id| peers.disconnects.report(id));
+        Self { peers, probes: JoinSet::new() }
     }
 
-    /// The next broker whose process has ended, with the epoch that it had. `living` tells the registrations of brokers with a session. Cancel-safe.
-    pub(crate) async fn next(&mut self, living: impl Fn(i32) -> Option<Arc<BrokerRegistration>>) -> (i32, i64) {
+    /// The next broker whose process has ended, with the epoch that it had. `live_registration` tells the registrations of brokers with a session. Cancel-safe.
+    pub(crate) async fn next(
+        &mut self,
+        live_registration: impl Fn(i32) -> Option<Arc<BrokerRegistration>>,
+    ) -> (i32, i64) {
         loop {
             tokio::select! {
-                node_id = self.peers.departures.next() => {
+                node_id = self.peers.disconnects.next() => {
                     // The registration of now: a process that starts meanwhile registers under another epoch.
-                    if let Some(broker) = living(node_id).filter(|_| self.peers.trusts_refused_connections) {
+                    if let Some(broker) = live_registration(node_id).filter(|_| self.peers.trusts_refused_connections) {
                         let peers = Arc::clone(&self.peers);
-                        self.looking.spawn(async move { is_dead(&peers, &broker).await.then_some((node_id, broker.epoch)) });
+                        self.probes.spawn(async move { is_dead(&peers, &broker).await.then_some((node_id, broker.epoch)) });
                     }
                 }
-                Some(looked) = self.looking.join_next() => {
-                    if let Ok(Some(dead)) = looked {
+                Some(probed) = self.probes.join_next() => {
+                    if let Ok(Some(dead)) = probed {
                         return dead;
                     }
                 }
@@ -110,9 +113,9 @@ impl Deaths {
 ///
 /// One that has never reached this node may live: this node's port may be closed, and the broker's address may be for clients only.
 pub(crate) async fn are_dead(peers: &Peers, brokers: &[Arc<BrokerRegistration>]) -> bool {
-    let were_here = brokers.iter().all(|broker| peers.reversed.has_met(broker.id, broker.incarnation_id));
-    let looks: FuturesUnordered<_> = brokers.iter().map(|broker| is_dead(peers, broker)).collect();
-    peers.trusts_refused_connections && were_here && looks.all(ready).await
+    let have_connected = brokers.iter().all(|broker| peers.reversed.has_met(broker.id, broker.incarnation_id));
+    let probes: FuturesUnordered<_> = brokers.iter().map(|broker| is_dead(peers, broker)).collect();
+    peers.trusts_refused_connections && have_connected && probes.all(ready).await
 }
 
 async fn is_dead(peers: &Peers, broker: &BrokerRegistration) -> bool {
@@ -128,23 +131,23 @@ pub(crate) async fn is_controller_dead(addresses: &[VoterAddress]) -> bool {
 }
 
 async fn is_closed(address: &VoterAddress) -> bool {
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..PROBES_MAX {
         let mut stream = match PeerStream::connect(&address.host, address.port, CONNECT_TIMEOUT).await {
             Ok(stream) => stream,
             Err(error) => return error.kind() == io::ErrorKind::ConnectionRefused,
         };
         // It is not spoken to, so it says nothing: an answer is the end of the connection.
-        if timeout(WATCH, stream.receive(0)).await.is_err() {
+        if timeout(STAYS_OPEN_TIME, stream.receive(0)).await.is_err() {
             return false;
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(PROBE_DELAY).await;
     }
     false
 }
 
 /// Each listener is tried once, at the address that the broker registered.
 async fn is_broker_dead(peers: &Peers, broker: &BrokerRegistration) -> bool {
-    sleep(SETTLING).await;
+    sleep(SETTLE_TIME).await;
     if peers.reversed.has(broker.id).await {
         return false;
     }

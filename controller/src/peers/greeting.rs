@@ -22,7 +22,7 @@ pub(crate) const KEY: i16 = 0x4D4C;
 pub(crate) const VERSION: u16 = 1;
 
 /// In the place of a `node.id`: the caller knows an address and not who is there.
-pub(crate) const ANYBODY: i32 = -1;
+pub(crate) const ANY_NODE: i32 = -1;
 
 /// Who calls, and whom.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(crate) struct Hello {
     pub(crate) founder: Option<Uuid>,
     /// The caller, with the id of its disk.
     pub(crate) from: NodeId,
-    /// The `node.id` that is expected to answer, or [`ANYBODY`].
+    /// The `node.id` that is expected to answer, or [`ANY_NODE`].
     pub(crate) to: i32,
     /// The start of a controller.
     pub(crate) start: Option<Start>,
@@ -104,7 +104,7 @@ impl Hello {
             start,
             incarnation_id,
             member,
-            profile: Profile::UNSAID,
+            profile: Profile::UNKNOWN,
             log_end: None,
         }
     }
@@ -161,9 +161,9 @@ impl Hello {
 
 impl Welcome {
     /// The answer, or why there is none.
-    pub(crate) fn encode(answer: &Result<Self, HandshakeRejection>) -> BytesMut {
+    pub(crate) fn encode(response: &Result<Self, HandshakeRejection>) -> BytesMut {
         let mut buffer = BytesMut::new();
-        match answer {
+        match response {
             Ok(welcome) => {
                 put_flag(&mut buffer, true);
                 put_text(&mut buffer, welcome.cluster_id.as_deref().unwrap_or_default());
@@ -241,8 +241,8 @@ mod tests {
             let longer = |bytes: BytesMut| Bytes::from([&bytes[..], later].concat());
             let refusal =
                 HandshakeRejection { reason: "another cluster".to_owned(), newest: hello.start, is_contradicted: true };
-            for answer in [Ok(hello.as_welcome()), Err(refusal)] {
-                assert_eq!(Welcome::decode(longer(Welcome::encode(&answer))), Some(answer));
+            for response in [Ok(hello.as_welcome()), Err(refusal)] {
+                assert_eq!(Welcome::decode(longer(Welcome::encode(&response))), Some(response));
             }
             assert_eq!(Hello::decode(longer(hello.encode())), Some(hello));
         }

@@ -60,16 +60,16 @@ impl Peers {
     }
 
     /// Why the caller may not be the broker that it says: the one that is registered runs in another process.
-    pub(super) fn twin(&self, hello: &Hello) -> Option<String> {
+    pub(super) fn duplicate_broker(&self, hello: &Hello) -> Option<String> {
         let image = self.published.image();
         let registered = image.brokers.get(hello.from.id).filter(|broker| !broker.fenced)?;
         let id = registered.incarnation_id;
         let is_another = hello.incarnation_id.is_some_and(|caller| caller != id);
         (is_another && !registered.in_controlled_shutdown && self.has_connection_of(id)).then(|| {
             let listener = registered.end_points.first();
-            let place = listener.map_or_else(String::new, |it| format!(" at {}:{}", it.host, it.port));
+            let address = listener.map_or_else(String::new, |it| format!(" at {}:{}", it.host, it.port));
             format!(
-                "another process is running as broker {}{place}. Stop it, or give this node a different node.id",
+                "another process is running as broker {}{address}. Stop it, or give this node a different node.id",
                 registered.id
             )
         })
@@ -92,9 +92,9 @@ mod tests {
 
     use super::*;
     use crate::peers::{
-        answering::{Answering, serve},
+        answering::{RequestHandler, serve},
         greeting::{Standing, Welcome},
-        message::{Answer, Request, Role},
+        message::{Request, Response, Role},
     };
     use crate::{changes::Published, config::ControllerConfig, node::NodeId};
 
@@ -128,23 +128,23 @@ mod tests {
     #[test]
     fn another_process_is_refused_while_the_registered_one_is_connected() {
         let peers = peers(false);
-        assert_eq!(peers.twin(&hello(4, Some(8))), None, "the one before has ended");
+        assert_eq!(peers.duplicate_broker(&hello(4, Some(8))), None, "the one before has ended");
         let connections = [(); 2].map(|()| peers.incarnations.connected(Some(RUNNING)));
-        assert!(peers.twin(&hello(4, Some(8))).unwrap().contains("broker 4 at there:9092"));
-        assert_eq!(peers.twin(&hello(4, Some(7))), None, "itself");
-        assert_eq!(peers.twin(&hello(5, Some(8))), None, "another node");
-        assert_eq!(peers.twin(&hello(4, None)), None, "an older release says nothing");
+        assert!(peers.duplicate_broker(&hello(4, Some(8))).unwrap().contains("broker 4 at there:9092"));
+        assert_eq!(peers.duplicate_broker(&hello(4, Some(7))), None, "itself");
+        assert_eq!(peers.duplicate_broker(&hello(5, Some(8))), None, "another node");
+        assert_eq!(peers.duplicate_broker(&hello(4, None)), None, "an older release says nothing");
         let [first, second] = connections;
         drop(first);
-        assert!(peers.twin(&hello(4, Some(8))).is_some());
+        assert!(peers.duplicate_broker(&hello(4, Some(8))).is_some());
         drop(second);
-        assert_eq!(peers.twin(&hello(4, Some(8))), None);
+        assert_eq!(peers.duplicate_broker(&hello(4, Some(8))), None);
     }
 
     /// Accepts every change.
     struct Accepting;
 
-    impl Answering for Accepting {
+    impl RequestHandler for Accepting {
         fn standing(&self) -> Standing {
             Standing::Formed
         }
@@ -153,8 +153,8 @@ mod tests {
             true
         }
 
-        async fn answer(&self, _: Request, _: tokio::time::Instant) -> Answer {
-            Answer::Joined
+        async fn handle(&self, _: Request, _: tokio::time::Instant) -> Response {
+            Response::Joined
         }
     }
 
@@ -175,7 +175,7 @@ mod tests {
         let hello = hello(4, Some(8));
         assert!(Welcome::decode(call(&hello.encode()).await.unwrap()).unwrap().is_ok());
         let change = Request::Join { member: hello.from, role: Role::Observer }.encode();
-        assert_eq!(call(&change).await.and_then(Answer::decode), Some(Answer::Joined));
+        assert_eq!(call(&change).await.and_then(Response::decode), Some(Response::Joined));
 
         let _running = peers.incarnations.connected(Some(RUNNING));
         assert_eq!(call(&change).await, None);
@@ -185,6 +185,6 @@ mod tests {
     fn a_connection_that_a_lost_machine_left_open_counts_until_its_broker_is_fenced() {
         let peers = peers(true);
         let _open = peers.incarnations.connected(Some(RUNNING));
-        assert_eq!(peers.twin(&hello(4, Some(8))), None);
+        assert_eq!(peers.duplicate_broker(&hello(4, Some(8))), None);
     }
 }

@@ -18,14 +18,14 @@ use tokio::{sync::Mutex, time::Instant};
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// How long an address counts as Kafka's without another request.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// When a Kafka has last answered at an address. It is locked while a request is under way.
-type LastAnswer = Arc<Mutex<Option<Instant>>>;
+type LastResponse = Arc<Mutex<Option<Instant>>>;
 
 /// The addresses that have closed a connection at a greeting.
 #[derive(Debug, Default)]
-pub(super) struct KafkaAddresses(parking_lot::Mutex<BTreeMap<(String, u16), LastAnswer>>);
+pub(super) struct KafkaAddresses(parking_lot::Mutex<BTreeMap<(String, u16), LastResponse>>);
 
 impl KafkaAddresses {
     pub(super) fn suspect(&self, host: &str, port: u16) {
@@ -35,17 +35,17 @@ impl KafkaAddresses {
     /// Whether the address is suspected, and a Kafka answers there. Cancel-safe.
     pub(super) async fn is_kafka(&self, connector: &Connector, host: &str, port: u16) -> bool {
         let address = (host.to_owned(), port);
-        let Some(last_answer) = self.0.lock().get(&address).cloned() else { return false };
-        let mut answered_at = last_answer.lock().await;
-        if answered_at.is_some_and(|at| at.elapsed() < ASK_AGAIN) {
+        let Some(last_response) = self.0.lock().get(&address).cloned() else { return false };
+        let mut responded_at = last_response.lock().await;
+        if responded_at.is_some_and(|at| at.elapsed() < RECHECK_INTERVAL) {
             return true;
         }
 
-        *answered_at = connect(connector, host, port).await.map(|_| Instant::now());
-        if answered_at.is_none() {
+        *responded_at = connect(connector, host, port).await.map(|_| Instant::now());
+        if responded_at.is_none() {
             self.0.lock().remove(&address);
         }
-        answered_at.is_some()
+        responded_at.is_some()
     }
 }
 
@@ -56,8 +56,8 @@ pub(crate) async fn connect(connector: &Connector, host: &str, port: u16) -> Opt
         .with_client_software_name(StrBytes::from_static_str("milena"))
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
     // Only version 4 lists features whose lowest level is 0, as Milena's own. Kafka before 3.9 refuses that version.
-    let features = match call(&mut stream, &versions, 4).await.filter(|answer| answer.error_code == 0) {
-        Some(answer) => answer.supported_features,
+    let features = match call(&mut stream, &versions, 4).await.filter(|response| response.error_code == 0) {
+        Some(response) => response.supported_features,
         None => call(&mut stream, &versions, 3).await?.supported_features,
     };
     features.iter().all(|feature| &*feature.name != MILENA_VERSION).then_some(stream)
@@ -70,8 +70,8 @@ pub(crate) async fn call<R: Request>(stream: &mut PeerStream, request: &R, versi
     header.encode(&mut frame, R::header_version(version)).ok()?;
     request.encode(&mut frame, version).ok()?;
 
-    let mut answer = stream.call(&frame, RESPONSE_BYTES_MAX, TIMEOUT).await.ok()?;
-    parse_response_header(&mut answer, R::Response::header_version(version)).ok()?;
-    guard::check_response(R::KEY, version, &answer).ok()?;
-    R::Response::decode(&mut answer, version).ok()
+    let mut response = stream.call(&frame, RESPONSE_BYTES_MAX, TIMEOUT).await.ok()?;
+    parse_response_header(&mut response, R::Response::header_version(version)).ok()?;
+    guard::check_response(R::KEY, version, &response).ok()?;
+    R::Response::decode(&mut response, version).ok()
 }

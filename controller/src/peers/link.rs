@@ -16,8 +16,8 @@ use uuid::Uuid;
 
 use super::{
     Peers,
-    greeting::{ANYBODY, HandshakeRejection, Hello, Welcome},
-    message::{Answer, Request, Role},
+    greeting::{ANY_NODE, HandshakeRejection, Hello, Welcome},
+    message::{Request, Response, Role},
 };
 use crate::{
     config::VoterAddress,
@@ -47,7 +47,7 @@ pub(crate) enum LinkError {
 /// A connection that the other end has agreed to.
 #[derive(Debug)]
 pub(crate) struct Link {
-    /// Locked during a call. Only a [`Witness`] shares it.
+    /// Locked during a call. Only a [`LinkMonitor`] shares it.
     stream: Arc<Mutex<PeerStream>>,
     statistics: Arc<Statistics>,
     /// Who answers, and what it said of itself.
@@ -92,14 +92,14 @@ impl Link {
         or_else(at(first), async { at(second).await.ok() }).await
     }
 
-    /// Connects to an address and checks that a node of this cluster answers: `to`, or [`ANYBODY`](super::greeting::ANYBODY).
+    /// Connects to an address and checks that a node of this cluster answers: `to`, or [`ANY_NODE`](super::greeting::ANYBODY).
     pub(crate) async fn greet(peers: &Arc<Peers>, host: &str, port: u16, to: i32) -> Result<Self, LinkError> {
         let not_sent = |error: String| LinkError::NotSent(error);
-        let start = peers.starts.tell().await;
-        let (stream, answer) = Self::say(peers, host, port, &Self::hello(peers, to, start)).await?;
-        let answer =
-            answer.ok_or_else(|| not_sent(format!("{host}:{port} is not a controller of this release of Milena")))?;
-        let welcome = match answer {
+        let start = peers.starts.report().await;
+        let (stream, response) = Self::send_hello(peers, host, port, &Self::hello(peers, to, start)).await?;
+        let response =
+            response.ok_or_else(|| not_sent(format!("{host}:{port} is not a controller of this release of Milena")))?;
+        let welcome = match response {
             Ok(welcome) => welcome,
             Err(HandshakeRejection { reason, newest, is_contradicted }) => {
                 if is_contradicted {
@@ -118,7 +118,7 @@ impl Link {
                 return Err(not_sent(format!("the node at {host}:{port} refuses this node: {reason}")));
             }
         };
-        if let Some(reason) = peers.objection(&welcome) {
+        if let Some(reason) = peers.incompatibility(&welcome) {
             return Err(not_sent(format!("the node at {host}:{port} is not compatible with this node: {reason}")));
         }
         let heard = peers.starts.heard(welcome.node, welcome.start).await;
@@ -131,8 +131,8 @@ impl Link {
 
     /// Whether another controller than this one answers at an address, be it of another cluster.
     pub(super) async fn is_another(peers: &Arc<Peers>, host: &str, port: u16) -> bool {
-        match Self::say(peers, host, port, &Self::hello(peers, ANYBODY, None)).await {
-            Ok((_, Some(answer))) => answer.map_or(true, |welcome| welcome.node != peers.me),
+        match Self::send_hello(peers, host, port, &Self::hello(peers, ANY_NODE, None)).await {
+            Ok((_, Some(response))) => response.map_or(true, |welcome| welcome.node != peers.me),
             Ok((_, None)) | Err(_) => false,
         }
     }
@@ -141,14 +141,14 @@ impl Link {
     pub(super) async fn start_of(peers: &Peers, node: NodeId) -> Option<Start> {
         let address = peers.address(node.id)?;
         let hello = Self::hello(peers, node.id, None);
-        let (_, answer) = Self::say(peers, &address.host, address.port, &hello).await.ok()?;
-        answer?.ok().filter(|welcome| welcome.node == node)?.start
+        let (_, response) = Self::send_hello(peers, &address.host, address.port, &hello).await.ok()?;
+        response?.ok().filter(|welcome| welcome.node == node)?.start
     }
 
     /// What a controller says to a node that belongs to no cluster yet. To this one it might say only that it is a stranger.
-    pub(crate) async fn look_at(peers: &Peers, address: &VoterAddress) -> Option<Result<Welcome, HandshakeRejection>> {
+    pub(crate) async fn probe(peers: &Peers, address: &VoterAddress) -> Option<Result<Welcome, HandshakeRejection>> {
         let hello = Hello { cluster_id: None, founder: None, ..Self::hello(peers, address.node_id, None) };
-        Self::say(peers, &address.host, address.port, &hello).await.ok()?.1
+        Self::send_hello(peers, &address.host, address.port, &hello).await.ok()?.1
     }
 
     fn hello(peers: &Peers, to: i32, start: Option<Start>) -> Hello {
@@ -165,7 +165,7 @@ impl Link {
     }
 
     /// Says who this node is. What the other end answered, if that can be understood: who it is, or why it refuses.
-    async fn say(
+    async fn send_hello(
         peers: &Peers,
         host: &str,
         port: u16,
@@ -185,8 +185,8 @@ impl Link {
                 stream.send(&hello.encode()).await?;
                 stream.receive(MESSAGE_BYTES_MAX).await
             };
-            let answer = timeout(GREETING_TIMEOUT, greeting).await??.ok_or(io::ErrorKind::UnexpectedEof)?;
-            Ok::<_, io::Error>((stream, Welcome::decode(answer)))
+            let response = timeout(GREETING_TIMEOUT, greeting).await??.ok_or(io::ErrorKind::UnexpectedEof)?;
+            Ok::<_, io::Error>((stream, Welcome::decode(response)))
         };
         Box::pin(opening).await.map_err(|error| {
             if error.kind() == io::ErrorKind::PermissionDenied {
@@ -219,8 +219,8 @@ impl Link {
         Ok((stream, self.welcome))
     }
 
-    pub(super) fn witness(&self) -> Witness {
-        Witness(Arc::downgrade(&self.stream))
+    pub(super) fn monitor(&self) -> LinkMonitor {
+        LinkMonitor(Arc::downgrade(&self.stream))
     }
 
     /// Whether it may carry another request.
@@ -231,26 +231,27 @@ impl Link {
 
     /// Whether it is idle, and leads to the newest start of a node that belongs to the cluster.
     pub(crate) fn is_usable(&mut self, peers: &Peers) -> bool {
-        self.is_idle() && peers.talks_to(&self.welcome)
+        self.is_idle() && peers.may_talk_to(&self.welcome)
     }
 
     /// Sends a request and waits for its answer, unless nothing moves for `silence`. After an error, or when this is
     /// dropped before its end, the connection is of no use.
-    pub(crate) async fn call(&mut self, request: &Request, silence: Duration) -> Result<Answer, LinkError> {
+    pub(crate) async fn call(&mut self, request: &Request, silence: Duration) -> Result<Response, LinkError> {
         let request = request.encode();
         self.statistics.sent(request.len());
-        let answer = self.stream.lock().await.call(&request, MESSAGE_BYTES_MAX, silence).await;
-        let answer = answer.inspect(|answer| self.statistics.received(answer.len()));
-        let answer = answer.and_then(|answer| Answer::decode(answer).ok_or_else(|| io::ErrorKind::InvalidData.into()));
-        answer.map_err(LinkError::Broken)
+        let response = self.stream.lock().await.call(&request, MESSAGE_BYTES_MAX, silence).await;
+        let response = response.inspect(|response| self.statistics.received(response.len()));
+        let response =
+            response.and_then(|response| Response::decode(response).ok_or_else(|| io::ErrorKind::InvalidData.into()));
+        response.map_err(LinkError::Broken)
     }
 }
 
 /// Tells whether the connection of a [`Link`] is open, wherever the link is. It does not keep the connection open.
 #[derive(Debug, Clone)]
-pub(super) struct Witness(Weak<Mutex<PeerStream>>);
+pub(super) struct LinkMonitor(Weak<Mutex<PeerStream>>);
 
-impl Witness {
+impl LinkMonitor {
     /// Whether the link still exists.
     pub(super) fn has_link(&self) -> bool {
         self.0.strong_count() > 0

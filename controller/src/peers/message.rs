@@ -89,7 +89,7 @@ pub(crate) enum Role {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// It cannot be done; why, for a log.
     Refused(String),
     Vote {
@@ -230,7 +230,7 @@ impl Request {
     }
 }
 
-impl Answer {
+impl Response {
     pub(crate) fn encode(&self) -> BytesMut {
         let mut buffer = BytesMut::new();
         let out = &mut buffer;
@@ -299,7 +299,7 @@ impl Answer {
 
     pub(crate) fn decode(mut body: Bytes) -> Option<Self> {
         let body = &mut body;
-        let answer = match body.try_get_u8().ok()? {
+        let response = match body.try_get_u8().ok()? {
             0 => Self::Refused(get_text(body)?),
             1 => Self::Vote { vote: get_vote(body)?, granted: get_flag(body)?, last: get_option(body, get_id)? },
             2 => Self::Append(match body.try_get_u8().ok()? {
@@ -325,7 +325,7 @@ impl Answer {
             },
             _ => return None,
         };
-        body.is_empty().then_some(answer)
+        body.is_empty().then_some(response)
     }
 }
 
@@ -387,7 +387,7 @@ fn get_outcome(body: &mut Bytes) -> Option<Result<Submitted, SubmitError>> {
 
 #[cfg(test)]
 mod tests {
-    use milena_metadata::decide::{Operation, Response};
+    use milena_metadata::decide::{self, Operation};
     use proptest::prelude::*;
     use uuid::Uuid;
 
@@ -439,7 +439,7 @@ mod tests {
         "CONTROLLER://a:1,OTHER://b:2".parse().unwrap()
     }
 
-    fn answers() -> Vec<Answer> {
+    fn responses() -> Vec<Response> {
         let replica = QuorumReplica {
             node: NODE,
             endpoints: endpoints(),
@@ -456,7 +456,7 @@ mod tests {
         };
         let appended = [Appended::All, Appended::Conflict, Appended::HigherVote(VOTE)];
         let outcomes = [
-            Ok(Submitted { response: Response::FenceBroker, offset: 5 }),
+            Ok(Submitted { response: decide::Response::FenceBroker, offset: 5 }),
             Err(SubmitError::NotController { leader: Some(NODE) }),
             Err(SubmitError::TimedOut),
             Err(SubmitError::OutcomeUnknown),
@@ -464,20 +464,20 @@ mod tests {
             Err(SubmitError::DiskFull),
         ];
         [
-            Answer::Refused("no".to_owned()),
-            Answer::Vote { vote: VOTE, granted: true, last: None },
-            Answer::Snapshot { vote: VOTE },
-            Answer::TransferLeader { accepted: false },
-            Answer::NotLeader { leader: Some(NODE) },
-            Answer::Joined,
-            Answer::Reached,
-            Answer::Quorum(quorum),
-            Answer::VoterChanged(Ok(())),
-            Answer::VoterChanged(Err(VoterRefusal::busy())),
+            Response::Refused("no".to_owned()),
+            Response::Vote { vote: VOTE, granted: true, last: None },
+            Response::Snapshot { vote: VOTE },
+            Response::TransferLeader { accepted: false },
+            Response::NotLeader { leader: Some(NODE) },
+            Response::Joined,
+            Response::Reached,
+            Response::Quorum(quorum),
+            Response::VoterChanged(Ok(())),
+            Response::VoterChanged(Err(VoterRefusal::busy())),
         ]
         .into_iter()
-        .chain(appended.map(Answer::Append))
-        .chain(outcomes.map(Answer::Submitted))
+        .chain(appended.map(Response::Append))
+        .chain(outcomes.map(Response::Submitted))
         .collect()
     }
 
@@ -486,8 +486,8 @@ mod tests {
         for request in requests() {
             assert_eq!(Request::decode(request.encode().freeze()), Some(request));
         }
-        for answer in answers() {
-            assert_eq!(Answer::decode(answer.encode().freeze()), Some(answer));
+        for response in responses() {
+            assert_eq!(Response::decode(response.encode().freeze()), Some(response));
         }
     }
 
@@ -497,9 +497,9 @@ mod tests {
             let bytes = bytes.freeze();
             (0..bytes.len()).for_each(|end| assert_eq!(Request::decode(bytes.slice(..end)), None));
         }
-        for bytes in answers().iter().map(Answer::encode) {
+        for bytes in responses().iter().map(Response::encode) {
             let bytes = bytes.freeze();
-            (0..bytes.len()).for_each(|end| assert_eq!(Answer::decode(bytes.slice(..end)), None));
+            (0..bytes.len()).for_each(|end| assert_eq!(Response::decode(bytes.slice(..end)), None));
         }
     }
 
@@ -507,7 +507,7 @@ mod tests {
         #[test]
         fn bytes_of_a_stranger_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let bytes = Bytes::from(bytes);
-            let _ = (Request::decode(bytes.clone()), Answer::decode(bytes));
+            let _ = (Request::decode(bytes.clone()), Response::decode(bytes));
         }
     }
 }

@@ -12,17 +12,17 @@ pub(crate) mod fields;
 pub(crate) mod greeting;
 mod incarnations;
 pub(crate) mod kafka_addresses;
-pub(crate) mod lasting;
 pub(crate) mod link;
+mod log_limiter;
 pub(crate) mod message;
 mod observers;
 pub(crate) mod operation;
 pub(crate) mod pool;
 pub(crate) mod profile;
 mod quorum_fields;
+pub(crate) mod raft_connections;
 pub(crate) mod refusals;
 pub(crate) mod reversed;
-mod turned_away;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicBool};
 
@@ -30,7 +30,7 @@ use milena_net::Connector;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-pub(crate) use addresses::{Found, another, find, is_there};
+pub(crate) use addresses::{Found, find, other_controller, responds_at};
 
 use crate::{
     changes::Published,
@@ -40,17 +40,17 @@ use crate::{
     past::{history::History, starts::Starts},
     peers::{
         addresses::Addresses,
-        deaths::Departures,
+        deaths::Disconnects,
         greeting::Welcome,
         incarnations::Incarnations,
         kafka_addresses::KafkaAddresses,
-        lasting::Lasting,
+        log_limiter::LogLimiter,
         message::Role,
         observers::Observers,
         profile::{Profile, Profiles},
+        raft_connections::RaftConnections,
         refusals::Refusals,
         reversed::Reversed,
-        turned_away::TurnedAway,
     },
     statistics::Statistics,
     timers::Timers,
@@ -81,7 +81,7 @@ pub(crate) struct Peers {
     pub(crate) endpoints: Endpoints,
     addresses: Addresses,
     pub(crate) connector: Connector,
-    pub(crate) lasting: Lasting,
+    pub(crate) raft_connections: RaftConnections,
     pub(crate) observers: Observers,
     /// Connections that other nodes have opened to answer on them.
     pub(crate) reversed: Reversed,
@@ -102,13 +102,13 @@ pub(crate) struct Peers {
     /// When a part of a slow message last arrived.
     pub(crate) last_part: parking_lot::Mutex<Option<Instant>>,
     /// Nodes that may have ended.
-    pub(crate) departures: Departures,
+    pub(crate) disconnects: Disconnects,
     /// Controllers that do not talk to this node.
     pub(crate) refusals: Refusals,
     pub(crate) statistics: Arc<Statistics>,
     incarnations: Incarnations,
     kafka_addresses: KafkaAddresses,
-    turned_away: TurnedAway,
+    log_limiter: LogLimiter,
     published: Arc<Published>,
 }
 
@@ -127,7 +127,7 @@ impl Peers {
             endpoints: config.endpoints.clone(),
             addresses: Addresses::new(config),
             connector: config.connector.clone(),
-            lasting: Lasting::default(),
+            raft_connections: RaftConnections::default(),
             observers: Observers::default(),
             cluster_id: Mutex::new(config.cluster_id.clone()),
             is_listening: AtomicBool::new(false),
@@ -137,12 +137,12 @@ impl Peers {
             history: History::default(),
             last_called: Instant::now().into(),
             last_part: None.into(),
-            departures: Departures::default(),
+            disconnects: Disconnects::default(),
             refusals: Refusals::new(config.registration_timeout),
             statistics: Arc::default(),
             incarnations: Incarnations::default(),
             kafka_addresses: KafkaAddresses::default(),
-            turned_away: TurnedAway::default(),
+            log_limiter: LogLimiter::default(),
             published,
         })
     }
@@ -195,25 +195,25 @@ impl Peers {
     }
 
     /// Whether the log is to tell of a fault of another node. It tells once a minute.
-    pub(crate) fn is_news(&self, node_id: i32, fault: &str) -> bool {
-        self.turned_away.is_news(node_id, fault, Instant::now())
+    pub(crate) fn should_log(&self, node_id: i32, fault: &str) -> bool {
+        self.log_limiter.should_log(node_id, fault, Instant::now())
     }
 
     /// Why this node does not talk to one that has said this of itself. The answer may change while a connection is open.
-    fn objection(&self, other: &Welcome) -> Option<String> {
+    fn incompatibility(&self, other: &Welcome) -> Option<String> {
         let (id, image) = (other.node.id, self.published.image());
-        let foreign = self.foreign(id, other.cluster_id.as_deref(), other.founder);
-        foreign.or_else(|| other.profile.lacks(id, &image.features))
+        let cluster_mismatch = self.cluster_mismatch(id, other.cluster_id.as_deref(), other.founder);
+        cluster_mismatch.or_else(|| other.profile.lacks(id, &image.features))
     }
 
     /// Whether a connection to a node that has said this of itself may still be used.
-    fn talks_to(&self, other: &Welcome) -> bool {
-        self.starts.is_current(other.node, other.start) && self.objection(other).is_none()
+    fn may_talk_to(&self, other: &Welcome) -> bool {
+        self.starts.is_current(other.node, other.start) && self.incompatibility(other).is_none()
     }
 
     /// Why another node does not belong to this node's cluster, and what to do. One that knows no cluster yet is welcome.
     /// Clusters may have the same id by accident, as all containers without `CLUSTER_ID` do; then their founders differ.
-    fn foreign(&self, other: i32, cluster_id: Option<&str>, founder: Option<Uuid>) -> Option<String> {
+    fn cluster_mismatch(&self, other: i32, cluster_id: Option<&str>, founder: Option<Uuid>) -> Option<String> {
         let me = self.me.id;
         if let (Some(ours), Some(theirs)) = (self.cluster_id(), cluster_id)
             && ours != theirs

@@ -64,9 +64,9 @@ impl Turn<'_> {
     pub(crate) async fn spend<T>(self, call: impl Future<Output = T>) -> T {
         let mut call = pin!(call);
         if let Some(_permit) = self.0
-            && let Ok(answer) = timeout(TURN, &mut call).await
+            && let Ok(response) = timeout(TURN, &mut call).await
         {
-            return answer;
+            return response;
         }
         call.await
     }

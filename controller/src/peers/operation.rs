@@ -139,18 +139,18 @@ requests! {
 }
 
 /// The version that the client asked in, which decides parts of the answer, and the one that its request is encoded in.
-fn put_request<T: Request>(asked: i16, request: &T, buffer: &mut BytesMut) -> Result<(), CodecError> {
-    let version = asked.clamp(T::VERSIONS.min, T::VERSIONS.max);
-    buffer.put_i16(asked);
+fn put_request<T: Request>(client_version: i16, request: &T, buffer: &mut BytesMut) -> Result<(), CodecError> {
+    let version = client_version.clamp(T::VERSIONS.min, T::VERSIONS.max);
+    buffer.put_i16(client_version);
     buffer.put_i16(version);
     request.encode(buffer, version).map_err(CodecError::new)
 }
 
 fn get_request<T: Decodable>(key: i16, body: &mut Bytes) -> Result<(i16, T), CodecError> {
-    let asked = body.try_get_i16().map_err(CodecError::new)?;
+    let client_version = body.try_get_i16().map_err(CodecError::new)?;
     let version = body.try_get_i16().map_err(CodecError::new)?;
     guard::check(key, version, body).map_err(CodecError::new)?;
-    Ok((asked, T::decode(body, version).map_err(CodecError::new)?))
+    Ok((client_version, T::decode(body, version).map_err(CodecError::new)?))
 }
 
 fn get_principal(body: &mut Bytes) -> Result<Principal, CodecError> {

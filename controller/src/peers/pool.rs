@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::{
     Peers,
     link::{Link, LinkError},
-    message::{Answer, Request},
+    message::{Request, Response},
 };
 use crate::node::NodeId;
 
@@ -27,7 +27,7 @@ impl Pool {
     }
 
     /// Asks `to` and waits for its answer.
-    pub(crate) async fn call(&self, to: NodeId, request: &Request, timeout: Duration) -> Result<Answer, LinkError> {
+    pub(crate) async fn call(&self, to: NodeId, request: &Request, timeout: Duration) -> Result<Response, LinkError> {
         self.call_with(to, || request, timeout).await
     }
 
@@ -37,17 +37,17 @@ impl Pool {
         to: NodeId,
         request: impl FnOnce() -> R,
         timeout: Duration,
-    ) -> Result<Answer, LinkError> {
+    ) -> Result<Response, LinkError> {
         let opening =
             async { if let Some(link) = self.take(to) { Ok(link) } else { Link::reach(&self.peers, to).await } };
         let opened = tokio::time::timeout(timeout, opening).await;
         let mut link = opened.map_err(|_| LinkError::NotSent("timed out".to_owned()))??;
-        let answer = link.call(request().borrow(), timeout).await?;
+        let response = link.call(request().borrow(), timeout).await?;
         let mut idle = self.idle.lock();
         let links = idle.entry(to).or_default();
         links.truncate(IDLE_MAX - 1);
         links.push(link);
-        Ok(answer)
+        Ok(response)
     }
 
     fn take(&self, to: NodeId) -> Option<Link> {

@@ -40,7 +40,7 @@ pub(crate) struct Profile {
 
 impl Profile {
     /// That of a release which sends none. It may be a controller.
-    pub(super) const UNSAID: Self = Self {
+    pub(super) const UNKNOWN: Self = Self {
         levels: (0, 0),
         is_controller: true,
         voters: BTreeSet::new(),
@@ -106,9 +106,9 @@ impl Profile {
             let voters = get_vec(body, |body| body.try_get_i32().ok())?.into_iter().collect();
             let endpoints = if is_controller { get_endpoints(body)? } else { Endpoints::default() };
             let reads_progress = get_flag(rest(body))?;
-            Some(Self { levels, is_controller, voters, endpoints, reads_progress, ..Self::UNSAID })
+            Some(Self { levels, is_controller, voters, endpoints, reads_progress, ..Self::UNKNOWN })
         });
-        Some(said?.unwrap_or(Self::UNSAID))
+        Some(said?.unwrap_or(Self::UNKNOWN))
     }
 
     /// Writes the flags at the end of a greeting.

@@ -12,15 +12,15 @@ use tokio::{
 #[derive(Debug)]
 pub(crate) struct Refusals {
     /// How long a refusal may stand.
-    patience: Duration,
+    timeout: Duration,
     /// By the controller that refuses: since when, and the last reason. What this node finds wrong itself has no address.
-    standing: Mutex<BTreeMap<String, (Instant, String)>>,
+    current: Mutex<BTreeMap<String, (Instant, String)>>,
     changed: Notify,
 }
 
 impl Refusals {
-    pub(crate) fn new(patience: Duration) -> Self {
-        Self { patience, standing: Mutex::default(), changed: Notify::new() }
+    pub(crate) fn new(timeout: Duration) -> Self {
+        Self { timeout, current: Mutex::default(), changed: Notify::new() }
     }
 
     /// The controller at `address` refuses this node.
@@ -39,15 +39,15 @@ impl Refusals {
     }
 
     fn set(&self, address: &str, reason: String) {
-        let mut standing = self.standing.lock();
-        standing.entry(address.to_owned()).or_insert_with(|| (Instant::now(), String::new())).1 = reason;
-        drop(standing);
+        let mut current = self.current.lock();
+        current.entry(address.to_owned()).or_insert_with(|| (Instant::now(), String::new())).1 = reason;
+        drop(current);
         self.changed.notify_waiters();
     }
 
     /// The controller at `address` talks to this node.
     pub(crate) fn withdraw(&self, address: &str) {
-        self.standing.lock().remove(address);
+        self.current.lock().remove(address);
     }
 
     /// What this node found wrong itself has changed.
@@ -57,21 +57,21 @@ impl Refusals {
 
     /// The reason that has stood longest.
     pub(crate) fn oldest(&self) -> Option<String> {
-        self.standing.lock().values().min().map(|(_, reason)| reason.clone())
+        self.current.lock().values().min().map(|(_, reason)| reason.clone())
     }
 
     /// Waits until a controller has refused this node for too long, and returns the reason. Cancel-safe.
-    pub(crate) async fn lasting(&self) -> String {
+    pub(crate) async fn wait_for_timeout(&self) -> String {
         loop {
             // Before the look, so that none is missed.
             let changed = self.changed.notified();
-            let oldest = self.standing.lock().iter().map(|(address, (since, _))| (*since, address.clone())).min();
+            let oldest = self.current.lock().iter().map(|(address, (since, _))| (*since, address.clone())).min();
             let Some((since, address)) = oldest else {
                 changed.await;
                 continue;
             };
-            sleep_until(since + self.patience).await;
-            if let Some((still, reason)) = self.standing.lock().get(&address)
+            sleep_until(since + self.timeout).await;
+            if let Some((still, reason)) = self.current.lock().get(&address)
                 && *still == since
             {
                 return reason.clone();
@@ -86,21 +86,21 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_mins(1);
+    const TIMEOUT: Duration = Duration::from_mins(1);
 
     #[tokio::test(start_paused = true)]
     async fn only_a_refusal_that_lasts_counts() {
-        let refusals = Refusals::new(PATIENCE);
+        let refusals = Refusals::new(TIMEOUT);
         refusals.note("a:1", "starting");
-        let (lasting, ()) = tokio::join!(timeout(PATIENCE * 3, refusals.lasting()), async {
-            sleep(PATIENCE / 2).await;
+        let (expired, ()) = tokio::join!(timeout(TIMEOUT * 3, refusals.wait_for_timeout()), async {
+            sleep(TIMEOUT / 2).await;
             refusals.withdraw("a:1");
             refusals.note("b:1", "first");
-            sleep(PATIENCE / 2).await;
+            sleep(TIMEOUT / 2).await;
             refusals.note("b:1", "last");
         });
-        assert_eq!(lasting.unwrap(), "last (reported by the controller at b:1)");
+        assert_eq!(expired.unwrap(), "last (reported by the controller at b:1)");
         refusals.withdraw("b:1");
-        assert!(timeout(PATIENCE * 3, refusals.lasting()).await.is_err());
+        assert!(timeout(TIMEOUT * 3, refusals.wait_for_timeout()).await.is_err());
     }
 }

@@ -24,18 +24,18 @@ use uuid::Uuid;
 
 use super::{
     Peers,
-    answering::{Answering, answer_message, next_message},
+    answering::{RequestHandler, handle_message, next_message},
     by_node::{Signals, Sweep},
     greeting::Welcome,
-    link::{Link, Witness},
+    link::{Link, LinkMonitor},
     message::Request,
 };
 use crate::node::NodeId;
 
 /// After a controller could not be reached.
-const TRY_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// An unused connection gets a successor after this time: a controller whose machine was restarted does not know it.
-const RENEW: Duration = Duration::from_secs(10);
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum unused connections of one node. A new one displaces the oldest.
 const UNUSED_PER_NODE: usize = 4;
 
@@ -44,7 +44,7 @@ const UNUSED_PER_NODE: usize = 4;
 pub(crate) struct Reversed {
     unused: Mutex<BTreeMap<NodeId, Vec<Link>>>,
     /// All connections by node id, also those that were taken. The newest is last.
-    witnesses: Mutex<BTreeMap<i32, Vec<Witness>>>,
+    monitors: Mutex<BTreeMap<i32, Vec<LinkMonitor>>>,
     /// The incarnation of each broker that has connected last.
     incarnations: Mutex<BTreeMap<i32, Option<Uuid>>>,
     added: Signals,
@@ -58,7 +58,7 @@ impl Reversed {
             self.remove_closed();
         }
         let node = link.welcome.node;
-        self.witnesses.lock().entry(node.id).or_default().push(link.witness());
+        self.monitors.lock().entry(node.id).or_default().push(link.monitor());
         self.incarnations.lock().insert(node.id, link.incarnation_id);
 
         let mut unused = self.unused.lock();
@@ -77,9 +77,9 @@ impl Reversed {
             links.retain_mut(Link::is_idle);
             !links.is_empty()
         });
-        self.witnesses.lock().retain(|_, witnesses| {
-            witnesses.retain(Witness::has_link);
-            !witnesses.is_empty()
+        self.monitors.lock().retain(|_, monitors| {
+            monitors.retain(LinkMonitor::has_link);
+            !monitors.is_empty()
         });
     }
 
@@ -97,9 +97,9 @@ impl Reversed {
 
     /// Whether a connection of the node is open, used or not. A node has no unused one while it opens the next. Cancel-safe.
     pub(crate) async fn has(&self, node_id: i32) -> bool {
-        let witnesses = self.witnesses.lock().get(&node_id).cloned().unwrap_or_default();
-        for witness in witnesses.into_iter().rev() {
-            if witness.is_open().await {
+        let monitors = self.monitors.lock().get(&node_id).cloned().unwrap_or_default();
+        for monitor in monitors.into_iter().rev() {
+            if monitor.is_open().await {
                 return true;
             }
         }
@@ -129,20 +129,20 @@ impl Reversed {
 }
 
 /// Answers what the controllers ask on connections that this node opens. Runs until it is dropped.
-pub(crate) async fn serve(peers: Arc<Peers>, answering: Arc<impl Answering>) {
+pub(crate) async fn serve(peers: Arc<Peers>, handler: Arc<impl RequestHandler>) {
     let mut serving = JoinSet::new();
     let mut served = BTreeSet::new();
     loop {
         // Before the look, so that none is missed.
         let changed = peers.addresses.changed();
         for id in peers.others().filter(|id| served.insert(*id)) {
-            serving.spawn(serve_one(Arc::clone(&peers), id, Arc::clone(&answering)));
+            serving.spawn(serve_one(Arc::clone(&peers), id, Arc::clone(&handler)));
         }
         changed.await;
     }
 }
 
-async fn serve_one(peers: Arc<Peers>, id: i32, answering: Arc<impl Answering>) {
+async fn serve_one(peers: Arc<Peers>, id: i32, handler: Arc<impl RequestHandler>) {
     let mut open = JoinSet::new();
     loop {
         while open.try_join_next().is_some() {}
@@ -151,42 +151,42 @@ async fn serve_one(peers: Arc<Peers>, id: i32, answering: Arc<impl Answering>) {
             && let Ok((stream, controller)) = link.reverse().await
         {
             let (on_use, used) = oneshot::channel();
-            open.spawn(answer_all(stream, controller, on_use, Arc::clone(&peers), Arc::clone(&answering)));
-            is_refused = matches!(timeout(RENEW, used).await, Ok(Err(_)));
+            open.spawn(serve_connection(stream, controller, on_use, Arc::clone(&peers), Arc::clone(&handler)));
+            is_refused = matches!(timeout(RENEW_INTERVAL, used).await, Ok(Err(_)));
         }
         if is_refused {
             // Other tasks say which controller this node waits for.
-            tokio::time::sleep(TRY_AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
 /// Answers until the controller closes the connection, or the system finds that its machine is gone.
-async fn answer_all(
+async fn serve_connection(
     mut stream: PeerStream,
     controller: Welcome,
     on_use: oneshot::Sender<()>,
     peers: Arc<Peers>,
-    answering: Arc<impl Answering>,
+    handler: Arc<impl RequestHandler>,
 ) {
-    let (mut on_use, mut answered_at) = (Some(on_use), Instant::now());
-    let answered = async {
+    let (mut on_use, mut responded_at) = (Some(on_use), Instant::now());
+    let served = async {
         while let Some(message) = next_message(&mut stream, &peers, &controller).await?
-            && peers.talks_to(&controller)
+            && peers.may_talk_to(&controller)
         {
             // The next connection may be open already.
             let _ = on_use.take().map(|on_use| on_use.send(()));
-            let Some(answer) = answer_message(Request::decode(message), &mut answered_at, &*answering).await else {
+            let Some(response) = handle_message(Request::decode(message), &mut responded_at, &*handler).await else {
                 break;
             };
-            stream.send(&answer.encode()).await?;
+            stream.send(&response.encode()).await?;
         }
         io::Result::Ok(())
     };
     // A broken connection ends like a closed one.
-    let _ = answered.await;
+    let _ = served.await;
     if on_use.is_none() {
-        peers.departures.report(controller.node.id);
+        peers.disconnects.report(controller.node.id);
     }
 }
 
@@ -276,7 +276,7 @@ mod tests {
     async fn a_call_that_is_under_way_does_not_hide_the_end_of_the_broker() {
         let (peers, mut link, broker) = taken().await;
         let (request, ends) = (Request::DescribeQuorum, async move { drop(broker) });
-        let (answer, is_open, ()) = tokio::join!(biased; link.call(&request, ENOUGH), peers.reversed.has(4), ends);
-        assert!(answer.is_err() && !is_open);
+        let (response, is_open, ()) = tokio::join!(biased; link.call(&request, ENOUGH), peers.reversed.has(4), ends);
+        assert!(response.is_err() && !is_open);
     }
 }

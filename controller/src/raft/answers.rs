@@ -28,9 +28,9 @@ use crate::{
     },
     peers::{
         Peers,
-        answering::Answering,
+        answering::RequestHandler,
         greeting::Standing,
-        message::{Answer, Appended, Request},
+        message::{Appended, Request, Response},
         operation,
     },
     raft::{
@@ -41,10 +41,10 @@ use crate::{
 };
 
 /// Before a leader is told that its snapshot found no room: it sends it again at once.
-const NO_ROOM: Duration = Duration::from_secs(1);
+const DISK_FULL_DELAY: Duration = Duration::from_secs(1);
 
 /// Answers requests of other nodes once this node takes part in the quorum.
-pub(crate) struct Answers {
+pub(crate) struct RaftHandler {
     node: OnceLock<RaftNode>,
     peers: Arc<Peers>,
     published: Arc<Published>,
@@ -52,7 +52,7 @@ pub(crate) struct Answers {
     clock: Arc<dyn Clock>,
 }
 
-impl Answers {
+impl RaftHandler {
     pub(crate) fn new(
         peers: Arc<Peers>,
         published: Arc<Published>,
@@ -70,34 +70,38 @@ impl Answers {
     }
 
     /// What a moving node is told; `None` while this node cannot say whether it has metadata.
-    async fn running(&self) -> Option<Answer> {
+    async fn move_status(&self) -> Option<Response> {
         let image = self.published.image();
         let founder = match self.standing() {
             Standing::Formed => Some(self.peers.founder()?),
             Standing::Starting if !self.peers.has_lost_log => return None,
             Standing::Starting | Standing::New => None,
         };
-        Some(Answer::Running { founder, is_adopted: image.adopted.is_some(), leads: self.confirms_leadership().await })
+        Some(Response::Running {
+            founder,
+            is_adopted: image.adopted.is_some(),
+            leads: self.confirms_leadership().await,
+        })
     }
 
-    async fn submit(&self, operation: operation::Encoded, timeout_ms: u32, sent_after: Instant) -> Answer {
+    async fn submit(&self, operation: operation::Encoded, timeout_ms: u32, sent_after: Instant) -> Response {
         let operation: Operation = match operation::decode(operation.0) {
             Ok(operation) => operation,
-            Err(error) => return Answer::Refused(error.to_string()),
+            Err(error) => return Response::Refused(error.to_string()),
         };
-        let (answer, receiver) = oneshot::channel();
+        let (responder, receiver) = oneshot::channel();
         let deadline = Instant::now() + Duration::from_millis(u64::from(timeout_ms));
-        let submission = Submission { operation, deadline, answer, forwarded: true, sent_after: Some(sent_after) };
-        let answered = async {
+        let submission = Submission { operation, deadline, responder, forwarded: true, sent_after: Some(sent_after) };
+        let outcome = async {
             let queue = self.submissions.upgrade().ok_or(SubmitError::Stopped)?;
             queue.send(submission).await.map_err(|_| SubmitError::Stopped)?;
             receiver.await.map_err(|_| SubmitError::Stopped)?
         };
-        Answer::Submitted(tokio::time::timeout_at(deadline, answered).await.unwrap_or(Err(SubmitError::TimedOut)))
+        Response::Submitted(tokio::time::timeout_at(deadline, outcome).await.unwrap_or(Err(SubmitError::TimedOut)))
     }
 }
 
-impl Answering for Answers {
+impl RequestHandler for RaftHandler {
     fn standing(&self) -> Standing {
         match self.node.get() {
             Some(node) if node.is_formed() => Standing::Formed,
@@ -111,27 +115,27 @@ impl Answering for Answers {
         node.confirms_leadership().await
     }
 
-    async fn answer(&self, request: Request, sent_after: Instant) -> Answer {
+    async fn handle(&self, request: Request, sent_after: Instant) -> Response {
         if matches!(request, Request::Move(_))
-            && let Some(answer) = self.running().await
+            && let Some(status) = self.move_status().await
         {
-            return answer;
+            return status;
         }
         let Some(node) = self.node.get() else {
-            return Answer::Refused("it is starting".to_owned());
+            return Response::Refused("it is starting".to_owned());
         };
 
         // A node may have begun to catch up since its start, and this request may make it a voter.
         node.raft.runtime_config().elect(node.may_lead());
         if node.catching_up.is_on() && matches!(request, Request::Vote { .. } | Request::PreVote { .. }) {
-            return Answer::Refused("it has not received all committed metadata yet".to_owned());
+            return Response::Refused("it has not received all committed metadata yet".to_owned());
         }
 
         match request {
             Request::Vote { vote, last, transfer } => {
                 let mut request = VoteRequest::new(to_raft_vote(vote), last.map(to_raft_id));
                 request.leadership_transfer_from = leader_before(node, vote).filter(|_| transfer).map(to_raft_vote);
-                node.raft.vote(request).await.map_or_else(refused, |response| voted(&response))
+                node.raft.vote(request).await.map_or_else(refused, |response| vote_response(&response))
             }
             Request::PreVote { vote, last } => {
                 // A leader that stands for election has restarted, and needs its lease no more. Without this, a quorum that
@@ -144,17 +148,19 @@ impl Answering for Answers {
                     let _ = node.raft.handle_transfer_leader(ending).await;
                 }
                 let request = VoteRequest::new(to_raft_vote(vote), last.map(to_raft_id));
-                node.raft.pre_vote(request).await.map_or_else(refused, |response| voted(&response))
+                node.raft.pre_vote(request).await.map_or_else(refused, |response| vote_response(&response))
             }
             Request::Append { vote, previous, committed, entries } => {
                 let records = entries.iter().filter_map(|entry| match &entry.payload {
                     Payload::Records(records) => Some(records),
                     Payload::Blank | Payload::Membership(_) => None,
                 });
-                if let Some(refusal) = unreadable(node, vote, records) {
+                if let Some(refusal) = reject_unreadable(node, vote, records) {
                     return refusal;
                 }
-                if let Some(refusal) = contradicting(node, vote, entries.iter().map(|entry| entry.id).chain(previous)) {
+                if let Some(refusal) =
+                    reject_conflicting(node, vote, entries.iter().map(|entry| entry.id).chain(previous))
+                {
                     return refusal;
                 }
 
@@ -178,25 +184,25 @@ impl Answering for Answers {
                 }
 
                 appended.map_or_else(refused, |response| {
-                    Answer::Append(match response {
+                    Response::Append(match response {
                         Ok(_) => Appended::All,
                         Err(AppendError::Conflict { .. }) => Appended::Conflict,
                         Err(AppendError::HigherVote(vote)) => Appended::HigherVote(from_raft_vote(&vote)),
                     })
                 })
             }
-            Request::Snapshot { vote, last, file } => install(node, vote, last, &file).await,
+            Request::Snapshot { vote, last, file } => install_snapshot(node, vote, last, &file).await,
             Request::TransferLeader { from, to, last } => {
                 let request = TransferLeaderRequest::new(to_raft_vote(from), to, last.map(to_raft_id));
                 let accepted = node.raft.handle_transfer_leader(request).await;
-                accepted.map_or_else(refused, |accepted| Answer::TransferLeader { accepted: accepted.is_ok() })
+                accepted.map_or_else(refused, |accepted| Response::TransferLeader { accepted: accepted.is_ok() })
             }
             Request::Join { member, role } => node.admit(member, role).await,
             Request::Submit { operation, timeout_ms } => self.submit(operation, timeout_ms, sent_after).await,
             Request::Reach { offset, timeout_ms } => {
                 // The caller has the same timeout, and continues in either case.
                 let _ = timeout(Duration::from_millis(u64::from(timeout_ms)), self.published.reached(offset)).await;
-                Answer::Reached
+                Response::Reached
             }
             // Any controller names the voters to a new node. It names itself as the leader only with a majority.
             Request::DescribeQuorum => {
@@ -204,18 +210,18 @@ impl Answering for Answers {
                 let is_in_doubt = leader == Some(node.member()) && !node.confirms_leadership().await;
                 let mut quorum = node.quorum(self.clock.now());
                 quorum.leader.take_if(|_| is_in_doubt);
-                Answer::Quorum(quorum)
+                Response::Quorum(quorum)
             }
             Request::ChangeVoter(request) => node.change_voter(&request).await,
             Request::Reverse => refused("the message is not a request"),
             Request::Move(_) => refused("it is starting"),
-            Request::Choice => Answer::Move(encode_all(&self.published.image().records()).into()),
+            Request::Choice => Response::Move(encode_all(&self.published.image().records()).into()),
         }
     }
 }
 
-fn refused(error: impl std::fmt::Display) -> Answer {
-    Answer::Refused(error.to_string())
+fn refused(error: impl std::fmt::Display) -> Response {
+    Response::Refused(error.to_string())
 }
 
 /// The leader that this node follows, if the `candidate` stands for the term after that leader's. A term has only one leader.
@@ -224,29 +230,29 @@ fn leader_before(node: &RaftNode, candidate: Vote) -> Option<Vote> {
 }
 
 /// The refusal of records that this node could not apply. Once they were committed, it could not even start.
-fn unreadable<'a>(
+fn reject_unreadable<'a>(
     node: &RaftNode,
     leader: Vote,
     mut records: impl Iterator<Item = &'a bytes::Bytes>,
-) -> Option<Answer> {
+) -> Option<Response> {
     let error = records.find_map(|records| decode_all(records).err())?.to_string();
-    if node.peers.is_news(leader.node.id, &error) {
+    if node.peers.should_log(leader.node.id, &error) {
         tracing::error!(
             "This node cannot read the metadata that controller {} sends: {error}. If that controller runs a newer \
              release of Milena, upgrade this node",
             leader.node.id
         );
     }
-    Some(Answer::Refused(error))
+    Some(Response::Refused(error))
 }
 
 /// The refusal of a leader that lacks entries which are committed here. This log may be their last copy, so it stays as it is.
-fn contradicting(node: &RaftNode, leader: Vote, ids: impl Iterator<Item = LogId>) -> Option<Answer> {
+fn reject_conflicting(node: &RaftNode, leader: Vote, ids: impl Iterator<Item = LogId>) -> Option<Response> {
     const REASON: &str = "it has committed metadata that the active controller does not have";
     if !node.peers.history.is_lacked_by(leader.term, ids) {
         return None;
     }
-    if node.peers.is_news(leader.node.id, REASON) {
+    if node.peers.should_log(leader.node.id, REASON) {
         tracing::error!(
             "This node does not follow controller {}: {REASON}. The likely cause is that a controller was started from \
              an outdated copy of its disk and voted in the last election. If the other running controllers form a \
@@ -258,8 +264,8 @@ fn contradicting(node: &RaftNode, leader: Vote, ids: impl Iterator<Item = LogId>
     Some(refused(REASON))
 }
 
-fn voted(response: &VoteResponse<TypeConfig>) -> Answer {
-    Answer::Vote {
+fn vote_response(response: &VoteResponse<TypeConfig>) -> Response {
+    Response::Vote {
         vote: from_raft_vote(&response.vote),
         granted: response.vote_granted,
         last: response.last_log_id.map(from_raft_id),
@@ -267,7 +273,7 @@ fn voted(response: &VoteResponse<TypeConfig>) -> Answer {
 }
 
 /// Installs the leader's snapshot. It is checked first, because Raft stops on a snapshot that is newer than the leader's vote.
-async fn install(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) -> Answer {
+async fn install_snapshot(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) -> Response {
     let snapshot = match Snapshot::decode(last, file) {
         Ok(snapshot) if last.term <= vote.term => snapshot,
         Ok(_) => return refused("the snapshot is newer than the leader that sends it"),
@@ -278,15 +284,15 @@ async fn install(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) 
         Err(error) => return refused(error),
     };
 
-    if let Some(refusal) = unreadable(node, vote, snapshot.records.iter()) {
+    if let Some(refusal) = reject_unreadable(node, vote, snapshot.records.iter()) {
         return refusal;
     }
-    if let Some(refusal) = contradicting(node, vote, std::iter::once(last)) {
+    if let Some(refusal) = reject_conflicting(node, vote, std::iter::once(last)) {
         return refusal;
     }
 
     if !node.snapshots.receive(&snapshot).await {
-        sleep(NO_ROOM).await;
+        sleep(DISK_FULL_DELAY).await;
         return refused("its disk is full");
     }
 
@@ -294,5 +300,5 @@ async fn install(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) 
     let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(to_raft_id(last)), last_membership };
     let snapshot = SnapshotOf::<TypeConfig, Arc<Snapshot>> { meta, snapshot: Arc::new(snapshot) };
     let installed = node.raft.install_full_snapshot(to_raft_vote(vote), snapshot).await;
-    installed.map_or_else(refused, |response| Answer::Snapshot { vote: from_raft_vote(&response.vote) })
+    installed.map_or_else(refused, |response| Response::Snapshot { vote: from_raft_vote(&response.vote) })
 }

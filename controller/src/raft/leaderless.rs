@@ -16,19 +16,19 @@ use crate::{
     peers::{
         self, Peers,
         link::Link,
-        message::{Answer, Request, Role},
+        message::{Request, Response, Role},
         pool::Pool,
     },
     raft::RaftNode,
 };
 
 /// An election takes less.
-const PATIENCE: Duration = Duration::from_secs(5);
-const SAY_AGAIN: Duration = Duration::from_secs(10);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Time between two searches for controllers.
-const SEARCH_AGAIN: Duration = Duration::from_secs(1);
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// A complaint does not wait longer for a voter.
-const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Which leader last spoke to this node, and when.
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ impl LeaderHeard {
 
 /// Whether this node hears a leader. A leader that a majority hears is its own.
 async fn has_leader(node: &RaftNode, within: Duration) -> bool {
-    node.leader_heard.is_within(within) || timeout(within, node.is_heard()).await == Ok(true)
+    node.leader_heard.is_within(within) || timeout(within, node.has_quorum_lease()).await == Ok(true)
 }
 
 /// Asks the nodes at `controller.quorum.bootstrap.servers` while there is no leader. If all controllers have moved, the
@@ -73,33 +73,33 @@ async fn has_leader(node: &RaftNode, within: Duration) -> bool {
 pub(crate) async fn search(node: &RaftNode, peers: &Arc<Peers>) {
     loop {
         node.in_company().await;
-        sleep(SEARCH_AGAIN).await;
-        if !peers.is_static() && !has_leader(node, SEARCH_AGAIN).await {
+        sleep(SEARCH_INTERVAL).await;
+        if !peers.is_static() && !has_leader(node, SEARCH_INTERVAL).await {
             peers::find(peers).await;
         }
     }
 }
 
 /// Finds out why this node hears no leader, and says so. Runs until it is dropped.
-pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
+pub(crate) async fn report_missing_leader(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
     // The last entries that a replaced disk receives may be those that replace it.
     let mut was_voter = false;
     loop {
         node.in_company().await;
         was_voter |= node.has_vote();
-        sleep(PATIENCE).await;
-        if has_leader(node, PATIENCE).await {
+        sleep(LEADERLESS_TIMEOUT).await;
+        if has_leader(node, LEADERLESS_TIMEOUT).await {
             continue;
         }
-        let (voters, asked) = (node.members().0.voters, Instant::now());
+        let (voters, queried_at) = (node.members().0.voters, Instant::now());
         // Also by id alone: the leader may have a disk, or be a controller, that this node's log does not know.
         let by_id = peers.others().map(|id| NodeId { id, directory_id: Uuid::nil() });
         let others: BTreeSet<NodeId> = voters.iter().copied().chain(by_id).filter(|it| it.id != peers.me.id).collect();
-        let answers = join_all(others.iter().map(|other| ask(peers, *other))).await;
+        let responses = join_all(others.iter().map(|other| query_voter(peers, *other))).await;
 
         // Not the term of the vote: a replaced disk may raise that alone, and the leader never hears of it.
-        match place(peers.me, node.log.last_term(), answers.iter().flatten().flatten()) {
-            Some(Place::Taken) if was_voter || node.has_vote() => {
+        match voter_status(peers.me, node.log.last_term(), responses.iter().flatten().flatten()) {
+            Some(VoterStatus::Replaced) if was_voter || node.has_vote() => {
                 tracing::warn!(
                     "The metadata quorum has recorded a different disk for this node. Probably the current disk was \
                      not mounted for a while, and the node ran on another disk. The metadata log on the current disk \
@@ -109,7 +109,7 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
                 return std::future::pending().await;
             }
             // The leader forgets a removed voter when another disk joins with its `node.id`.
-            Some(Place::Removed) if node.has_vote() => {
+            Some(VoterStatus::Removed) if node.has_vote() => {
                 let role = if peers.is_static() { Role::Voter } else { Role::Observer };
                 admission::join(peers, pool, node.member(), role).await;
                 continue;
@@ -117,14 +117,14 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
             _ => {}
         }
 
-        let leader = answers.iter().flatten().flatten().find_map(|quorum| quorum.leader);
-        let of_voters = others.iter().zip(answers).filter(|(other, _)| voters.contains(other));
-        let silent: Vec<String> = of_voters.filter_map(|(_, answer)| answer.err()).collect();
+        let leader = responses.iter().flatten().flatten().find_map(|quorum| quorum.leader);
+        let of_voters = others.iter().zip(responses).filter(|(other, _)| voters.contains(other));
+        let silent: Vec<String> = of_voters.filter_map(|(_, response)| response.err()).collect();
 
         // A majority runs. This process may have been paused, and the leader's next heartbeat is then on its way.
         if silent.len() * 2 < voters.len()
-            && (timeout(peers.timers.lease, node.leader_heard.after(asked)).await.is_ok()
-                || has_leader(node, PATIENCE).await)
+            && (timeout(peers.timers.lease, node.leader_heard.after(queried_at)).await.is_ok()
+                || has_leader(node, LEADERLESS_TIMEOUT).await)
         {
             continue;
         }
@@ -135,48 +135,48 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
                 peers.name(leader.id)
             );
         } else {
-            tracing::warn!("{}", complaint(voters.len(), &silent));
+            tracing::warn!("{}", no_leader_message(voters.len(), &silent));
         }
-        sleep(SAY_AGAIN.saturating_sub(PATIENCE)).await;
+        sleep(LOG_INTERVAL.saturating_sub(LEADERLESS_TIMEOUT)).await;
     }
 }
 
 /// The quorum as this voter knows it, if it leads. The error names the voter, where it should be and why it does not answer.
-async fn ask(peers: &Arc<Peers>, voter: NodeId) -> Result<Option<QuorumStatus>, String> {
+async fn query_voter(peers: &Arc<Peers>, voter: NodeId) -> Result<Option<QuorumStatus>, String> {
     let silent = |error: String| format!("{} ({error})", peers.name(voter.id));
-    let opened = timeout(ASK_TIMEOUT, Link::open(peers, voter)).await;
+    let opened = timeout(REQUEST_TIMEOUT, Link::open(peers, voter)).await;
     let mut link = opened.map_err(|_| silent("timed out".to_owned()))?.map_err(|it| silent(it.to_string()))?;
-    Ok(match link.call(&Request::DescribeQuorum, ASK_TIMEOUT).await {
-        Ok(Answer::Quorum(quorum)) if quorum.leader.is_some_and(|leader| leader.id == voter.id) => Some(quorum),
+    Ok(match link.call(&Request::DescribeQuorum, REQUEST_TIMEOUT).await {
+        Ok(Response::Quorum(quorum)) if quorum.leader.is_some_and(|leader| leader.id == voter.id) => Some(quorum),
         _ => None,
     })
 }
 
 /// What has become of a disk's place among the voters.
 #[derive(Debug, PartialEq, Eq)]
-enum Place {
+enum VoterStatus {
     Kept,
     /// Another disk votes with its `node.id`.
-    Taken,
+    Replaced,
     /// No voter has its `node.id`.
     Removed,
 }
 
 /// The place of `me` in the quorum of the newest leader. `None` if all leaders are behind `term`.
-fn place<'a>(me: NodeId, term: u64, of_leaders: impl Iterator<Item = &'a QuorumStatus>) -> Option<Place> {
+fn voter_status<'a>(me: NodeId, term: u64, of_leaders: impl Iterator<Item = &'a QuorumStatus>) -> Option<VoterStatus> {
     let newest = of_leaders.max_by_key(|quorum| quorum.leader_epoch);
     let quorum = newest.filter(|quorum| u64::try_from(quorum.leader_epoch).is_ok_and(|epoch| epoch >= term))?;
-    let mut namesakes = quorum.voters.iter().map(|voter| voter.node).filter(|voter| voter.id == me.id).peekable();
-    Some(if namesakes.peek().is_none() {
-        Place::Removed
-    } else if namesakes.any(|voter| voter == me || voter.directory_id.is_nil()) {
-        Place::Kept
+    let mut same_id = quorum.voters.iter().map(|voter| voter.node).filter(|voter| voter.id == me.id).peekable();
+    Some(if same_id.peek().is_none() {
+        VoterStatus::Removed
+    } else if same_id.any(|voter| voter == me || voter.directory_id.is_nil()) {
+        VoterStatus::Kept
     } else {
-        Place::Taken
+        VoterStatus::Replaced
     })
 }
 
-fn complaint(voters: usize, silent: &[String]) -> String {
+fn no_leader_message(voters: usize, silent: &[String]) -> String {
     let majority = voters / 2 + 1;
     let missing = if silent.is_empty() { "none".to_owned() } else { silent.join(", ") };
     format!(
@@ -207,22 +207,22 @@ mod tests {
             voters: directories.iter().map(voter).collect(),
             observers: Vec::new(),
         };
-        let place = |quorums: &[QuorumStatus]| place(disk(7), 5, quorums.iter());
+        let voter_status = |quorums: &[QuorumStatus]| voter_status(disk(7), 5, quorums.iter());
 
-        assert_eq!(place(&[quorum(4, &[8])]), None);
-        assert_eq!(place(&[quorum(5, &[8])]), Some(Place::Taken));
-        assert_eq!(place(&[quorum(5, &[])]), Some(Place::Removed));
-        assert_eq!(place(&[quorum(5, &[0])]), Some(Place::Kept), "a founder has no directory");
-        assert_eq!(place(&[quorum(5, &[7, 8])]), Some(Place::Kept), "the change is under way");
-        assert_eq!(place(&[quorum(6, &[7]), quorum(5, &[8])]), Some(Place::Kept));
+        assert_eq!(voter_status(&[quorum(4, &[8])]), None);
+        assert_eq!(voter_status(&[quorum(5, &[8])]), Some(VoterStatus::Replaced));
+        assert_eq!(voter_status(&[quorum(5, &[])]), Some(VoterStatus::Removed));
+        assert_eq!(voter_status(&[quorum(5, &[0])]), Some(VoterStatus::Kept), "a founder has no directory");
+        assert_eq!(voter_status(&[quorum(5, &[7, 8])]), Some(VoterStatus::Kept), "the change is under way");
+        assert_eq!(voter_status(&[quorum(6, &[7]), quorum(5, &[8])]), Some(VoterStatus::Kept));
     }
 
     #[test]
     fn a_complaint_names_a_majority_and_the_missing() {
         let silent = ["2@b:9093 (refused)".to_owned(), "3@c:9093 (refused)".to_owned()];
-        let said = complaint(3, &silent);
+        let said = no_leader_message(3, &silent);
         assert!(said.contains("2 of its 3 controllers must be running"), "{said}");
         assert!(said.ends_with("unreachable: 2@b:9093 (refused), 3@c:9093 (refused)"), "{said}");
-        assert!(complaint(2, &[]).ends_with("2 of its 2 controllers must be running; unreachable: none"));
+        assert!(no_leader_message(2, &[]).ends_with("2 of its 2 controllers must be running; unreachable: none"));
     }
 }

@@ -9,11 +9,11 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{node::NodeId, peers::deaths::are_dead, raft::RaftNode, timers::HEARTBEAT_INTERVAL};
 
 /// Minimum time between two resignations for want of callers.
-const RESIGN_AGAIN: Duration = Duration::from_mins(1);
+const RESIGN_INTERVAL: Duration = Duration::from_mins(1);
 
 impl RaftNode {
     /// Waits until this node leads other members. Cancel-safe.
-    pub(crate) async fn leading_others(&self) {
+    pub(crate) async fn wait_until_leading_others(&self) {
         let mut watch = self.watch();
         while watch.led_term().is_none() || !self.has_company() {
             if !watch.changed().await {
@@ -25,7 +25,7 @@ impl RaftNode {
     /// Sends heartbeats while this node leads. Runs until it is dropped.
     pub(crate) async fn send_heartbeats(&self) {
         loop {
-            self.leading_others().await;
+            self.wait_until_leading_others().await;
             // An error says that Raft has stopped.
             let _ = self.raft.trigger().heartbeat().await;
             sleep(self.heartbeat_interval()).await;
@@ -37,10 +37,10 @@ impl RaftNode {
     fn heartbeat_interval(&self) -> Duration {
         let ((members, _), living) = (self.members(), self.living_others());
         let controllers = members.observers.iter().filter(|node| self.peers.address(node.id).is_some());
-        let is_calm =
+        let may_relax =
             members.voters.iter().chain(controllers).all(|node| *node == self.member || living.contains(node))
                 && self.published.image().features.has_configured_voter_timeouts();
-        if is_calm { self.peers.timers.calm_interval() } else { HEARTBEAT_INTERVAL }
+        if may_relax { self.peers.timers.relaxed_interval() } else { HEARTBEAT_INTERVAL }
     }
 
     /// Lets another voter lead while this node's disk hangs, or if this node has lost the controller role: brokers cannot
@@ -48,7 +48,7 @@ impl RaftNode {
     pub(crate) async fn resign_when_unfit(&self) {
         let mut write = (None, Instant::now());
         loop {
-            self.leading_others().await;
+            self.wait_until_leading_others().await;
             let pending = self.log.pending_write();
             if pending != write.0 {
                 write = (pending, Instant::now());
@@ -70,9 +70,9 @@ impl RaftNode {
 
     /// Lets another voter lead if brokers should send heartbeats and nothing has reached this node's port for half a
     /// `session`. Raft does not notice that: the leader opens its connections. Runs until it is dropped.
-    pub(crate) async fn resign_when_out_of_reach(&self, session: Duration) {
+    pub(crate) async fn resign_when_unreachable(&self, session: Duration) {
         loop {
-            self.leading_others().await;
+            self.wait_until_leading_others().await;
             let (term, began) = (self.watch().led_term(), Instant::now());
             let silent_since = || began.max(*self.peers.last_called.lock());
             while silent_since().elapsed() <= session / 2 && self.watch().led_term() == term {
@@ -86,17 +86,18 @@ impl RaftNode {
                     session / 2
                 );
                 // The brokers' machines may be down, which looks the same. Then the lead must not go round and round.
-                sleep(RESIGN_AGAIN).await;
+                sleep(RESIGN_INTERVAL).await;
             }
         }
     }
 
-    /// Whether an unfenced broker on another node may still run. It does unless `patience` suffices to find all of them dead.
-    async fn may_have_callers(&self, patience: Duration) -> bool {
+    /// Whether an unfenced broker on another node may still run. It does unless `probe_timeout` suffices to find all of them dead.
+    async fn may_have_callers(&self, probe_timeout: Duration) -> bool {
         let image = self.published.image();
         let brokers: Vec<_> = image.brokers.alive().filter(|broker| broker.id != self.member.id).cloned().collect();
-        let answers = self.living_others().iter().any(|node| image.brokers.is_unfenced(node.id));
-        !brokers.is_empty() && (answers || timeout(patience, are_dead(&self.peers, &brokers)).await != Ok(true))
+        let any_responds = self.living_others().iter().any(|node| image.brokers.is_unfenced(node.id));
+        !brokers.is_empty()
+            && (any_responds || timeout(probe_timeout, are_dead(&self.peers, &brokers)).await != Ok(true))
     }
 
     /// The other members that answer this node, their leader.
@@ -105,7 +106,7 @@ impl RaftNode {
         let metrics = metrics.borrow_watched();
         let heard = metrics.heartbeat.iter().flatten().filter(|(node, _)| **node != self.member);
         let heard = heard.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() < self.peers.timers.lease));
-        heard.map(|(node, _)| *node).filter(|node| !self.peers.lasting.is_failing(*node)).collect()
+        heard.map(|(node, _)| *node).filter(|node| !self.peers.raft_connections.is_failing(*node)).collect()
     }
 
     /// This leader, and the living members that have all that it has applied.
@@ -143,7 +144,7 @@ impl RaftNode {
                 return;
             }
             // The other one may stop at the same time.
-            while watch.leader() == Some(self.member) && !self.peers.lasting.is_failing(next) {
+            while watch.leader() == Some(self.member) && !self.peers.raft_connections.is_failing(next) {
                 if timeout(HEARTBEAT_INTERVAL, watch.changed()).await == Ok(false) {
                     return;
                 }

@@ -55,8 +55,8 @@ impl RaftLog {
     }
 
     /// Whether the log lives on its reserve: nothing may make it longer that need not.
-    pub(crate) async fn is_short_of_room(&self) -> bool {
-        self.queue.is_short_of_room().await
+    pub(crate) async fn is_low_on_disk_space(&self) -> bool {
+        self.queue.is_low_on_disk_space().await
     }
 
     /// The number of the write that the disk is busy with.
@@ -125,7 +125,7 @@ impl RaftLog {
     }
 
     /// Shows frames to readers at once; the disk follows.
-    fn show(&self, frames: &[Frame]) -> io::Result<()> {
+    fn apply_to_view(&self, frames: &[Frame]) -> io::Result<()> {
         let mut view = self.view();
         let applied = frames.iter().try_for_each(|frame| view.apply(frame.clone()));
         applied.and_then(|()| view.check()).map_err(io::Error::other)
@@ -146,9 +146,9 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         let mut bytes = 0;
         let entries: Vec<Entry> = within(&self.view().entries, &(start..end))
             .take_while(|entry| {
-                let is_room = bytes < MESSAGE_BYTES;
+                let fits = bytes < MESSAGE_BYTES;
                 bytes += entry.payload.len();
-                is_room
+                fits
             })
             .cloned()
             .collect();
@@ -177,17 +177,17 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         let commits_the_same = self.view().marks.vote.is_some_and(|old| Vote { committed: true, ..old } == vote);
         let frames = vec![Frame::Vote(vote)];
         if commits_the_same {
-            self.show(&frames)?;
+            self.apply_to_view(&frames)?;
             self.queue.push(frames, Durability::Written, Box::new(|_| {})).await;
             return Ok(());
         }
         self.queue.push_and_wait(frames.clone(), Durability::Synced).await?;
-        self.show(&frames)
+        self.apply_to_view(&frames)
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         let frames = vec![Frame::Committed(committed.map(from_raft_id))];
-        self.show(&frames)?;
+        self.apply_to_view(&frames)?;
         // An error is kept by the log and fails the next append.
         self.queue.push(frames, Durability::Written, Box::new(|_| {})).await;
         Ok(())
@@ -206,20 +206,20 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             .into_iter()
             .map(|entry| Ok(Frame::Entry(from_raft_entry(entry)?)))
             .collect::<io::Result<Vec<_>>>()?;
-        self.show(&frames)?;
+        self.apply_to_view(&frames)?;
         self.queue.push(frames, Durability::Synced, Box::new(|result| callback.io_completed(result))).await;
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         let frames = vec![Frame::Truncate(last.map(from_raft_id))];
-        self.show(&frames)?;
+        self.apply_to_view(&frames)?;
         self.queue.push_and_wait(frames, Durability::Synced).await
     }
 
     async fn purge(&mut self, up_to: LogIdOf<TypeConfig>) -> io::Result<()> {
         let frames = vec![Frame::Purge(from_raft_id(up_to))];
-        self.show(&frames)?;
+        self.apply_to_view(&frames)?;
         // Nobody waits for it: entries that come back after a crash are in the snapshot, too.
         self.queue.push(frames, Durability::Synced, Box::new(|_| {})).await;
         Ok(())

@@ -7,7 +7,7 @@ use openraft::{BasicNode, ChangeMembers, RaftMetrics, async_runtime::watch::Watc
 use crate::{
     membership::{Members, voters::check_next_voters},
     node::NodeId,
-    peers::message::{Answer, Role},
+    peers::message::{Response, Role},
     raft::{
         RaftNode, TypeConfig,
         fixed_voters::{Step, next_step},
@@ -15,26 +15,26 @@ use crate::{
 };
 
 /// How long a newcomer may take to receive the log.
-const CATCH_UP: Duration = Duration::from_mins(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_mins(1);
 /// How often the leader checks the voters.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
-/// With this many observers, a new one waits for [`GATHER`], so that nodes that start together join in one entry.
+const VOTER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// With this many observers, a new one waits for [`GATHER_DELAY`], so that nodes that start together join in one entry.
 const MANY_OBSERVERS: usize = 20;
-const GATHER: Duration = Duration::from_millis(500);
+const GATHER_DELAY: Duration = Duration::from_millis(500);
 
 impl RaftNode {
     /// Takes a node into the quorum, in the place of the member with its `node.id`. A fixed voter with a new disk is answered when it votes. Any other
     /// node begins as an observer.
-    pub(crate) async fn admit(&self, newcomer: NodeId, role: Role) -> Answer {
-        let mut one_at_a_time = self.admitting.lock().await;
+    pub(crate) async fn admit(&self, newcomer: NodeId, role: Role) -> Response {
+        let mut guard = self.membership_lock.lock().await;
         let watch = self.watch();
         if watch.led_term().is_none() {
-            return Answer::NotLeader { leader: watch.leader() };
+            return Response::NotLeader { leader: watch.leader() };
         }
         let (members, is_changing) = self.members();
         // Also a voter that has lost the controller role: it votes until it is removed.
         if members.voters.contains(&newcomer) && !is_changing {
-            return self.forget_observers(newcomer).await.map_or_else(Answer::Refused, |()| Answer::Joined);
+            return self.forget_observers(newcomer).await.map_or_else(Response::Refused, |()| Response::Joined);
         }
 
         // A voter whose disk was replaced and whose configuration still names the voters: an administrator decides about its vote.
@@ -47,13 +47,13 @@ impl RaftNode {
         match (role, is_named && !is_early) {
             (Role::Voter, true) | (Role::Observer, false) => {}
             (Role::Voter, false) => {
-                return Answer::Refused(format!(
+                return Response::Refused(format!(
                     "controller.quorum.voters of the active controller does not list node {}",
                     newcomer.id
                 ));
             }
             (Role::Observer, true) => {
-                return Answer::Refused(format!(
+                return Response::Refused(format!(
                     "controller.quorum.voters of the active controller lists node {}, which is not a controller (see \
                      its process.roles)",
                     newcomer.id
@@ -62,10 +62,10 @@ impl RaftNode {
         }
         let is_another = |living: &NodeId| living.id == newcomer.id && *living != newcomer;
         if newcomer.id == self.member.id || self.living_others().iter().any(is_another) {
-            return Answer::Refused(format!("another node with node.id {} is running", newcomer.id));
+            return Response::Refused(format!("another node with node.id {} is running", newcomer.id));
         }
 
-        let taken_in = if role == Role::Voter && members.voters.iter().any(|voter| voter.id == newcomer.id) {
+        let admission = if role == Role::Voter && members.voters.iter().any(|voter| voter.id == newcomer.id) {
             tracing::info!("Adding node {} to the metadata quorum", newcomer.id);
             self.replace_voter(newcomer).await
         } else if members.observers.contains(&newcomer) {
@@ -75,17 +75,17 @@ impl RaftNode {
             tracing::info!("Node {} joins the metadata quorum as an observer", newcomer.id);
             self.admitted.lock().insert(newcomer.id, newcomer);
             // The lock is fair, so all newcomers that wait for it join this change.
-            drop(one_at_a_time);
+            drop(guard);
             if members.observers.len() >= MANY_OBSERVERS {
-                tokio::time::sleep(GATHER).await;
+                tokio::time::sleep(GATHER_DELAY).await;
             }
-            one_at_a_time = self.admitting.lock().await;
+            guard = self.membership_lock.lock().await;
             self.add_observers(newcomer).await
         };
-        let _one_at_a_time = one_at_a_time;
-        match taken_in {
-            Ok(()) => self.forget_observers(newcomer).await.map_or_else(Answer::Refused, |()| Answer::Joined),
-            Err(reason) => Answer::Refused(reason),
+        let _guard = guard;
+        match admission {
+            Ok(()) => self.forget_observers(newcomer).await.map_or_else(Response::Refused, |()| Response::Joined),
+            Err(reason) => Response::Refused(reason),
         }
     }
 
@@ -111,20 +111,20 @@ impl RaftNode {
 
     /// Completes a change of the voters that an earlier leader began, and lets fixed voters follow the files. Runs until
     /// it is dropped.
-    pub(crate) async fn keep_voters(&self) {
+    pub(crate) async fn maintain_voters(&self) {
         loop {
-            self.leading_others().await;
+            self.wait_until_leading_others().await;
             // What earlier leaders wrote is committed once this node has applied an entry of its own term.
             if self.leadership().await.is_ok() {
-                self.look_at_voters().await;
+                self.reconcile_voters().await;
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(VOTER_CHECK_INTERVAL).await;
         }
     }
 
-    async fn look_at_voters(&self) {
+    async fn reconcile_voters(&self) {
         // A change of this leader holds the lock until it is complete.
-        let _one_at_a_time = self.admitting.lock().await;
+        let _guard = self.membership_lock.lock().await;
         let (Members { voters, .. }, is_changing) = self.members();
         let (peers, me) = (&self.peers, self.member);
         let profile = |id| if id == me.id { Some(peers.profile.clone()) } else { peers.profiles.of(id) };
@@ -175,7 +175,7 @@ impl RaftNode {
             let replicated = metrics.replication.as_ref().and_then(|nodes| nodes.get(&newcomer).copied().flatten());
             replicated.is_some_and(|last| last.index >= added)
         };
-        let copied = self.raft.wait(Some(CATCH_UP)).metrics(has_log, "the newcomer has the log").await;
+        let copied = self.raft.wait(Some(CATCH_UP_TIMEOUT)).metrics(has_log, "the newcomer has the log").await;
         copied.map_err(|error| error.to_string())?;
 
         // The first entry may have waited long for a majority. The old disk may have made it, and then keeps its vote.

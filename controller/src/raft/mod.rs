@@ -43,7 +43,7 @@ use tokio::sync::Mutex;
 use crate::{
     changes::Published,
     config::ControllerConfig,
-    joining::participation::{Part, PartError, introduce, part},
+    joining::participation::{Participation, ParticipationError, decide_participation, introduce},
     log::{
         METADATA_DIRECTORY,
         frame::{LogId, Payload},
@@ -110,7 +110,7 @@ pub(crate) struct RaftNode {
     pub(crate) published: Arc<Published>,
     pub(crate) peers: Arc<Peers>,
     /// One newcomer after the other.
-    pub(crate) admitting: Arc<Mutex<()>>,
+    pub(crate) membership_lock: Arc<Mutex<()>>,
     /// The new observers that the next change of the members adds, by their `node.id`.
     pub(crate) admitted: Arc<parking_lot::Mutex<BTreeMap<i32, NodeId>>>,
     pub(crate) catching_up: Arc<CatchingUp>,
@@ -142,19 +142,21 @@ impl RaftNode {
         });
         let is_voter = |members: &Members| members.voters.iter().any(|voter| voter.id == peers.me.id);
         // An emptied disk may have received the log as a broker, which tells no start.
-        let is_promoted = members.as_ref().is_some_and(|members| !is_voter(members)) && peers.starts.has_told_none();
+        let is_promoted =
+            members.as_ref().is_some_and(|members| !is_voter(members)) && peers.starts.has_reported_none();
         if peers.role == Role::Voter && is_promoted {
-            peers.starts.begin_promoted(Arc::clone(&catching_up));
+            peers.starts.begin_as_promoted_broker(Arc::clone(&catching_up));
         } else if peers.role == Role::Voter || members.as_ref().is_some_and(is_voter) {
             peers.starts.begin(members.is_none() || catching_up.is_on());
         }
         let has_others = members.as_ref().is_some_and(|known| known.voters.len() + known.observers.len() > 1);
-        let (member, part) = part(&peers, &config.beginning, members.clone(), has_joined).await?;
+        let (member, participation) =
+            decide_participation(&peers, &config.beginning, members.clone(), has_joined).await?;
         let failed = |error: io::Error| OpenError::Raft(error.to_string());
-        if matches!(part, Part::Newcomer(_)) && member == peers.me && !has_joined {
+        if matches!(participation, Participation::Newcomer(_)) && member == peers.me && !has_joined {
             disk.replace(&joined, b"").map_err(failed)?;
         }
-        if members.is_none() && part.is_late(peers.has_lost_log || peers.starts.is_reborn()) {
+        if members.is_none() && participation.is_late(peers.has_lost_log || peers.starts.was_reformatted()) {
             catching_up.begin().map_err(failed)?;
         }
         let log = RaftLog::new(view, queue);
@@ -180,19 +182,19 @@ impl RaftNode {
             member,
             published,
             peers,
-            admitting: Arc::default(),
+            membership_lock: Arc::default(),
             admitted: Arc::default(),
             catching_up,
             snapshots: store,
             leader_heard: Arc::default(),
             introductions: Arc::default(),
         };
-        Ok(Opened { node, part, has_others })
+        Ok(Opened { node, participation, has_others })
     }
 
     /// Whether the metadata log lives on its reserve.
-    pub(crate) async fn is_short_of_room(&self) -> bool {
-        self.log.is_short_of_room().await
+    pub(crate) async fn is_low_on_disk_space(&self) -> bool {
+        self.log.is_low_on_disk_space().await
     }
 
     /// Whether the quorum has had a leader: the first entry alone, which every founder writes, says nothing.
@@ -215,7 +217,7 @@ impl RaftNode {
     }
 
     /// Whether a majority has answered this leader lately. Without it another node may lead, and this one knows nothing of it.
-    pub(crate) async fn is_heard(&self) -> bool {
+    pub(crate) async fn has_quorum_lease(&self) -> bool {
         self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await.is_ok()
     }
 
@@ -287,10 +289,10 @@ impl RaftNode {
 
     /// Writes records as one entry of `term` and waits until this node has applied them.
     pub(crate) async fn propose(&self, term: u64, records: Bytes) -> Result<(), ProposeError> {
-        let (responder, answer) = ProgressResponder::complete_only();
+        let (responder, response) = ProgressResponder::complete_only();
         let write = self.raft.write(MetadataBatch(records)).with_leader(term).responder(responder);
         write.await.map_err(|error| ProposeError::Stopped(error.to_string()))?;
-        match answer.await {
+        match response.await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotLeader { term }),
             Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
@@ -328,7 +330,7 @@ impl RaftNode {
     }
 
     /// Stands for election if a majority has no leader and would vote for this node.
-    pub(crate) async fn stand(&self) -> Result<(), Fatal<TypeConfig>> {
+    pub(crate) async fn start_election(&self) -> Result<(), Fatal<TypeConfig>> {
         self.raft.trigger().elect(true).await
     }
 
@@ -340,7 +342,7 @@ impl RaftNode {
     }
 
     /// Stands for election in the place of a leader that has died. The others vote although they have heard from it a moment ago.
-    pub(crate) async fn stand_as_successor(&self) -> Result<(), Fatal<TypeConfig>> {
+    pub(crate) async fn start_election_as_successor(&self) -> Result<(), Fatal<TypeConfig>> {
         let vote = self.raft.server_metrics().borrow_watched().vote;
         // An error says that there is a newer vote: another node stands for election.
         let named = TransferLeaderRequest::new(vote, self.member, None);
@@ -410,7 +412,7 @@ impl LeaderWatch {
 /// A node whose log is open.
 pub(crate) struct Opened {
     node: RaftNode,
-    part: Part,
+    participation: Participation,
     has_others: bool,
 }
 
@@ -427,22 +429,22 @@ impl Opened {
 
     /// The role in which the quorum has yet to be asked to take this node in.
     pub(crate) fn joins_as(&self) -> Option<Role> {
-        match self.part {
-            Part::Newcomer(role) => Some(role),
+        match self.participation {
+            Participation::Newcomer(role) => Some(role),
             // It may have been removed from the voters since it was formatted.
-            Part::Late => Some(Role::Observer),
-            Part::Known | Part::Founder(_) => None,
+            Participation::Late => Some(Role::Observer),
+            Participation::Known | Participation::Founder(_) => None,
         }
     }
 
     /// Takes part.
     pub(crate) async fn run(self) -> Result<RaftNode, OpenError> {
-        let Self { node, part, .. } = self;
+        let Self { node, participation, .. } = self;
         let stopped = |error: Fatal<TypeConfig>| OpenError::Raft(error.to_string());
         let may_lead = node.may_lead();
         node.raft.runtime_config().elect(may_lead);
         node.raft.run();
-        if let Part::Founder(voters) = &part {
+        if let Participation::Founder(voters) = &participation {
             let voters: BTreeMap<NodeId, BasicNode> =
                 voters.iter().map(|(id, endpoints)| (*id, BasicNode::new(endpoints))).collect();
             node.raft.initialize(voters).await.map_err(|error| OpenError::Raft(error.to_string()))?;
@@ -489,7 +491,7 @@ pub(crate) enum OpenError {
     #[error("{}", OLDER_COPY)]
     OlderCopy,
     #[error(transparent)]
-    Part(#[from] PartError),
+    Participation(#[from] ParticipationError),
     #[error("the metadata quorum cannot start: {0}")]
     Raft(String),
 }

@@ -23,9 +23,10 @@ use crate::{
     node::NodeId,
     past::older_copy::{Acknowledged, Start},
     peers::{
-        Peers, lasting,
+        Peers,
         link::{Link, LinkError},
-        message::{Answer, Appended, Request},
+        message::{Appended, Request, Response},
+        raft_connections,
     },
     raft::{
         TypeConfig,
@@ -38,7 +39,7 @@ const APPEND_SILENCE: Duration = Duration::from_secs(10);
 /// A large message allows a longer silence: the peer checks and writes it, and earlier releases report no progress.
 const BYTES_PER_SECOND: usize = 100_000;
 /// Time between two attempts to reach a peer that needs a snapshot.
-const TRY_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Makes clients of peers.
 pub(crate) struct Network(pub(crate) Arc<Peers>, pub(crate) RaftLog);
@@ -50,41 +51,43 @@ pub(crate) struct Peer {
     node: NodeId,
     link: Option<Link>,
     /// The last heartbeat that the peer has accepted, and when it was sent.
-    told: Option<(Heartbeat, Instant)>,
+    last_heartbeat: Option<(Heartbeat, Instant)>,
 }
 
 /// What a heartbeat says: the leader's vote, the peer's last entry, and the last committed entry.
 type Heartbeat = (Vote, Option<LogId>, Option<LogId>);
 
 impl Peer {
-    async fn call(&mut self, request: Request, timeout: Duration) -> Result<Answer, Unreachable<TypeConfig>> {
+    async fn call(&mut self, request: Request, timeout: Duration) -> Result<Response, Unreachable<TypeConfig>> {
         // Taken out, so that a call that is dropped leaves no connection with an answer under way.
         let mut kept = self.link.take();
         if kept.take_if(|link| !link.is_usable(&self.peers)).is_some() {
-            self.peers.lasting.note(self.node, false);
+            self.peers.raft_connections.note(self.node, false);
         }
         let link = match kept {
             Some(link) => Ok(link),
             None => self.open(timeout).await,
         };
         let called = match link {
-            Ok(link) => lasting::call(&self.peers, self.node, link, request, timeout).await.map(|(link, answer)| {
-                self.link = Some(link);
-                answer
-            }),
+            Ok(link) => {
+                raft_connections::call(&self.peers, self.node, link, request, timeout).await.map(|(link, response)| {
+                    self.link = Some(link);
+                    response
+                })
+            }
             Err(error) => Err(error),
         };
-        self.peers.lasting.note(self.node, called.is_ok());
+        self.peers.raft_connections.note(self.node, called.is_ok());
         match called {
-            Ok(Answer::Refused(reason)) => Err(self.unreachable(&reason)),
-            Ok(answer) => Ok(answer),
+            Ok(Response::Refused(reason)) => Err(self.unreachable(&reason)),
+            Ok(response) => Ok(response),
             Err(error @ (LinkError::NotSent(_) | LinkError::Broken(_))) => Err(self.unreachable(&error.to_string())),
         }
     }
 
     /// Another disk under the same `node.id` is another member: its answers must not count for this one.
     async fn open(&self, timeout: Duration) -> Result<Link, LinkError> {
-        let link = lasting::open(&self.peers, self.node, timeout).await?;
+        let link = raft_connections::open(&self.peers, self.node, timeout).await?;
         if self.peers.history.differs(link.log_end.as_ref()) {
             // The broker opens another connection, and hears the reason.
             Err(LinkError::NotSent("its metadata log conflicts with this node's".to_owned()))
@@ -109,7 +112,7 @@ impl Peer {
 
     /// Whether the last answer comes from an older copy of a disk, by what it says of the log there.
     fn is_older_copy(&self, has_lost: impl Fn(&Acknowledged) -> bool) -> bool {
-        self.disk().is_some_and(|disk| self.peers.starts.judge(disk, has_lost))
+        self.disk().is_some_and(|disk| self.peers.starts.refuse_if_entries_lost(disk, has_lost))
     }
 
     /// How long the peer may be silent when it is sent so many bytes.
@@ -119,8 +122,8 @@ impl Peer {
 
     /// Whether an observer has just accepted the same heartbeat. Raft sends one to all members whenever it must hear the voters.
     fn has_heard(&self, heartbeat: Heartbeat) -> bool {
-        let is_recent = |sent: Instant| sent.elapsed() < self.peers.timers.calm_interval() * 3 / 4;
-        self.told.is_some_and(|(told, sent)| told == heartbeat && is_recent(sent))
+        let is_recent = |sent: Instant| sent.elapsed() < self.peers.timers.relaxed_interval() * 3 / 4;
+        self.last_heartbeat.is_some_and(|(last_heartbeat, sent)| last_heartbeat == heartbeat && is_recent(sent))
             && self.peers.observers.contains(self.node)
     }
 
@@ -131,11 +134,15 @@ impl Peer {
     }
 
     /// After each error Raft reads the snapshot from the disk again, so the error of an absent peer waits for its return.
-    async fn send_snapshot(&mut self, vote: Vote, snapshot: Arc<Snapshot>) -> Result<Answer, Unreachable<TypeConfig>> {
+    async fn send_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Arc<Snapshot>,
+    ) -> Result<Response, Unreachable<TypeConfig>> {
         if self.link.is_none() && !self.connect().await {
             drop(snapshot);
             while !self.connect().await {
-                sleep(TRY_AGAIN).await;
+                sleep(RETRY_DELAY).await;
             }
             return Err(self.unreachable("it has reconnected, and will receive the newest snapshot"));
         }
@@ -145,36 +152,36 @@ impl Peer {
         let (last, file) = (snapshot.last, snapshot.encode());
         drop(snapshot);
         let bytes = file.len();
-        let answer = turn.spend(self.call(Request::Snapshot { vote, last, file }, self.silence_for(bytes))).await;
-        if let Err(error) = &answer
-            && self.peers.is_news(self.node.id, "snapshot")
+        let response = turn.spend(self.call(Request::Snapshot { vote, last, file }, self.silence_for(bytes))).await;
+        if let Err(error) = &response
+            && self.peers.should_log(self.node.id, "snapshot")
         {
             tracing::warn!("Failed to send a metadata snapshot of {bytes} bytes. The controller will retry: {error}");
         }
-        answer
+        response
     }
 
     fn unreachable(&self, reason: &str) -> Unreachable<TypeConfig> {
         Unreachable::new(&io::Error::other(format!("controller {}: {reason}", self.node.id)))
     }
 
-    fn nonsense(&self) -> Unreachable<TypeConfig> {
+    fn unexpected_response(&self) -> Unreachable<TypeConfig> {
         self.unreachable("it sent an unexpected response")
     }
 
-    async fn ask_for_vote(
+    async fn request_vote(
         &mut self,
         request: Request,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         match self.call(request, option.hard_ttl()).await? {
-            Answer::Vote { vote, granted, last } => {
+            Response::Vote { vote, granted, last } => {
                 if self.is_older_copy(|it| it.went_beyond(last)) {
                     return Err(self.unreachable("its log has lost entries").into());
                 }
                 Ok(VoteResponse::new(to_raft_vote(vote), last.map(to_raft_id), granted))
             }
-            _ => Err(self.nonsense().into()),
+            _ => Err(self.unexpected_response().into()),
         }
     }
 }
@@ -182,7 +189,7 @@ impl Peer {
 impl Drop for Peer {
     fn drop(&mut self) {
         if let Some(link) = self.link.take() {
-            lasting::keep(&self.peers, self.node, link);
+            raft_connections::keep(&self.peers, self.node, link);
         }
     }
 }
@@ -191,7 +198,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: NodeId, _node: &BasicNode) -> Peer {
-        Peer { peers: Arc::clone(&self.0), log: self.1.clone(), node: target, link: None, told: None }
+        Peer { peers: Arc::clone(&self.0), log: self.1.clone(), node: target, link: None, last_heartbeat: None }
     }
 }
 
@@ -210,7 +217,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let entries = entries.map_err(|error| self.unreachable(&error.to_string()))?;
 
         let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
-        let patience = if entries.is_empty() { option.hard_ttl() } else { self.silence_for(bytes) };
+        let timeout = if entries.is_empty() { option.hard_ttl() } else { self.silence_for(bytes) };
         let (heartbeat, sent) = (entries.is_empty().then_some((vote, previous, committed)), Instant::now());
         if heartbeat.is_some_and(|heartbeat| self.has_heard(heartbeat)) {
             return Err(self.unreachable("it has just received this heartbeat").into());
@@ -222,20 +229,20 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             return Err(self.unreachable("it is not connected").into());
         }
         let turn = peers.observers.turn(self.node, bytes).await;
-        match turn.spend(self.call(Request::Append { vote, previous, committed, entries }, patience)).await? {
-            Answer::Append(Appended::All) => {
-                self.told = heartbeat.map(|heartbeat| (heartbeat, sent));
+        match turn.spend(self.call(Request::Append { vote, previous, committed, entries }, timeout)).await? {
+            Response::Append(Appended::All) => {
+                self.last_heartbeat = heartbeat.map(|heartbeat| (heartbeat, sent));
                 self.acknowledged(vote.term, last, committed);
                 Ok(Ok(last.map(to_raft_id)))
             }
-            Answer::Append(Appended::Conflict) => {
-                let previous = previous.ok_or_else(|| self.nonsense())?;
+            Response::Append(Appended::Conflict) => {
+                let previous = previous.ok_or_else(|| self.unexpected_response())?;
                 // Raft hears of it also if an older copy says so, which is not asked again: it stops counting what that disk once had.
                 self.is_older_copy(|it| it.had(vote.term, previous));
                 Ok(Err(AppendError::Conflict { log_id: to_raft_id(previous), hint: None }))
             }
-            Answer::Append(Appended::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(to_raft_vote(vote)))),
-            _ => Err(self.nonsense().into()),
+            Response::Append(Appended::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(to_raft_vote(vote)))),
+            _ => Err(self.unexpected_response().into()),
         }
     }
 
@@ -245,7 +252,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let (vote, last) = (from_raft_vote(&request.vote), request.last_log_id.map(from_raft_id));
-        self.ask_for_vote(Request::Vote { vote, last, transfer: request.leadership_transfer_from.is_some() }, &option)
+        self.request_vote(Request::Vote { vote, last, transfer: request.leadership_transfer_from.is_some() }, &option)
             .await
     }
 
@@ -255,7 +262,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let (vote, last) = (from_raft_vote(&request.vote), request.last_log_id.map(from_raft_id));
-        self.ask_for_vote(Request::PreVote { vote, last }, &option).await
+        self.request_vote(Request::PreVote { vote, last }, &option).await
     }
 
     async fn full_snapshot(
@@ -265,13 +272,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let answer = tokio::select! {
-            answer = self.send_snapshot(from_raft_vote(&vote), snapshot.snapshot) => answer,
+        let response = tokio::select! {
+            response = self.send_snapshot(from_raft_vote(&vote), snapshot.snapshot) => response,
             closed = cancel => return Err(closed.into()),
         };
-        match answer? {
-            Answer::Snapshot { vote } => Ok(SnapshotResponse::new(to_raft_vote(vote))),
-            _ => Err(self.nonsense().into()),
+        match response? {
+            Response::Snapshot { vote } => Ok(SnapshotResponse::new(to_raft_vote(vote))),
+            _ => Err(self.unexpected_response().into()),
         }
     }
 
@@ -286,12 +293,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             last: request.last_log_id().copied().map(from_raft_id),
         };
         match self.call(message, option.soft_ttl()).await? {
-            Answer::TransferLeader { accepted: true } => Ok(Ok(())),
+            Response::TransferLeader { accepted: true } => Ok(Ok(())),
             // The leader asks again, or waits for an election as without it.
-            Answer::TransferLeader { accepted: false } => {
+            Response::TransferLeader { accepted: false } => {
                 Err(self.unreachable("it did not accept the leadership").into())
             }
-            _ => Err(self.nonsense().into()),
+            _ => Err(self.unexpected_response().into()),
         }
     }
 }

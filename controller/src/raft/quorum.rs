@@ -33,7 +33,7 @@ pub(crate) fn learn_addresses(peers: &Peers, membership: &Membership<NodeId, Bas
     let notes = notes(membership);
     peers.learn_addresses(notes.iter().map(|(node, note)| (node.id, &note.endpoints)));
     if notes.values().any(|note| note.directory_id.is_some()) {
-        peers.trust_log();
+        peers.use_voters_from_log();
     }
 }
 

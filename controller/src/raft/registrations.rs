@@ -29,12 +29,12 @@ impl RaftNode {
 
     /// Marks the observer with this id, if there is one. Fails while the members change for another reason.
     pub(crate) async fn unregister(&self, node_id: i32) -> Result<(), String> {
-        let one_at_a_time = self.admitting.try_lock().ok().filter(|_| !self.members().1);
-        let _one_at_a_time = one_at_a_time.ok_or("another change of the quorum members is in progress")?;
+        let guard = self.membership_lock.try_lock().ok().filter(|_| !self.members().1);
+        let _guard = guard.ok_or("another change of the quorum members is in progress")?;
         self.note_unregistered(node_id, true).await
     }
 
-    /// Sets or removes the mark of an observer, and waits until that is committed. The caller holds `admitting`.
+    /// Sets or removes the mark of an observer, and waits until that is committed. The caller holds `membership_lock`.
     pub(super) async fn note_unregistered(&self, node_id: i32, is_unregistered: bool) -> Result<(), String> {
         let mut changed = BTreeMap::new();
         for (observer, note) in self.observer_notes() {

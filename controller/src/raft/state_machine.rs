@@ -25,13 +25,13 @@ use openraft::{
 };
 
 use crate::{
-    aside::aside,
     changes::Published,
     log::{
         frame::LogId,
         segments::MetadataLogError,
         snapshot::{self, Snapshot},
     },
+    offload::offload,
     raft::{
         TypeConfig,
         log_store::{decode_membership, encode_membership, from_raft_id, to_raft_id},
@@ -132,13 +132,13 @@ impl SnapshotStore {
         job: impl FnOnce(&dyn Disk, &Path, &Mutex<Option<LogId>>) -> Result<T, MetadataLogError> + Send + 'static,
     ) -> io::Result<T> {
         let (disk, dir, newest) = (Arc::clone(&self.disk), self.dir.clone(), Arc::clone(&self.newest));
-        aside(|job| self.threads.run(self.log_dir, job), move || job(disk.as_ref(), &dir, &newest))
+        offload(|job| self.threads.run(self.log_dir, job), move || job(disk.as_ref(), &dir, &newest))
             .await?
             .map_err(io::Error::other)
     }
 
-    async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-        aside(|job| self.threads.compute(self.log_dir, job), work).await
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+        offload(|job| self.threads.compute(self.log_dir, job), work).await
     }
 }
 
@@ -165,7 +165,7 @@ impl StateMachine {
             let offset = before.offset + records.len().max(1) as i64;
             io::Result::Ok(before.apply(&records, offset, id.term as i32))
         };
-        let (image, delta) = if is_small { apply() } else { self.store.aside(apply).await? }?;
+        let (image, delta) = if is_small { apply() } else { self.store.compute(apply).await? }?;
         check_level(&image)?;
         self.published.publish(image, delta, id);
         Ok(())

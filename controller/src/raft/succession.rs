@@ -24,34 +24,34 @@ use crate::{
 const TURN: Duration = Duration::from_millis(100);
 
 /// Runs until it is dropped.
-pub(crate) async fn succeed(node: &RaftNode, peers: &Arc<Peers>) {
-    let mut departed = peers.departures.newest();
+pub(crate) async fn elect_early(node: &RaftNode, peers: &Arc<Peers>) {
+    let mut disconnected = peers.disconnects.newest();
     // A voter that restarts honours its last leader's lease once more, unless that leader stands for election itself.
     let first_lease_end = Instant::now() + peers.timers.lease;
     loop {
         let since = Instant::now();
-        let standing = async {
+        let campaigning = async {
             if since < first_lease_end {
-                let _ = timeout_at(first_lease_end, hurry(node, peers.timers.election)).await;
+                let _ = timeout_at(first_lease_end, campaign(node, peers.timers.election)).await;
                 sleep_until(first_lease_end).await;
             }
-            hurry(node, peers.timers.election).await;
+            campaign(node, peers.timers.election).await;
         };
         tokio::select! {
             biased;
             () = node.leader_heard.after(since) => {}
-            () = standing => {}
+            () = campaigning => {}
         }
         tokio::select! {
             biased;
-            () = replace_dead_leader(node, peers, &mut departed) => {}
+            () = replace_dead_leader(node, peers, &mut disconnected) => {}
             () = node.leader_heard.lost(since, peers.timers.lease) => {}
         }
     }
 }
 
 /// Stands for election until this node leads, or until the pauses are as long as Raft's own.
-async fn hurry(node: &RaftNode, election_timeout: Duration) {
+async fn campaign(node: &RaftNode, election_timeout: Duration) {
     let watch = node.watch();
     let mut pause = TURN;
     while pause < election_timeout && node.members().0.voters.len() != 1 {
@@ -59,7 +59,7 @@ async fn hurry(node: &RaftNode, election_timeout: Duration) {
         sleep(rand::random_range(pause..pause * 2)).await;
         // A new term shows an election under way, which gets the next pause to end.
         let stands = watch.term() == term && node.may_lead();
-        if watch.led_term().is_some() || (stands && node.stand().await.is_err()) {
+        if watch.led_term().is_some() || (stands && node.start_election().await.is_err()) {
             return;
         }
         pause *= 2;
@@ -67,10 +67,10 @@ async fn hurry(node: &RaftNode, election_timeout: Duration) {
 }
 
 /// Returns when the leader has been found dead, and this node has had its turn.
-async fn replace_dead_leader(node: &RaftNode, peers: &Arc<Peers>, departed: &mut watch::Receiver<i32>) {
+async fn replace_dead_leader(node: &RaftNode, peers: &Arc<Peers>, disconnected: &mut watch::Receiver<i32>) {
     // The sender is in `peers`.
-    while departed.changed().await.is_ok() {
-        let id = *departed.borrow_and_update();
+    while disconnected.changed().await.is_ok() {
+        let id = *disconnected.borrow_and_update();
         let watch = node.watch();
         let Some(leader) = watch.leader().filter(|leader| leader.id == id) else { continue };
         let Some(turn) = turn(node.members().0.voters.iter(), leader, node.member()) else { continue };
@@ -85,7 +85,7 @@ async fn replace_dead_leader(node: &RaftNode, peers: &Arc<Peers>, departed: &mut
                 "The process of controller {id}, the leader of the metadata quorum, has stopped: starting an election"
             );
             // An error says that Raft has stopped.
-            let _ = node.stand_as_successor().await;
+            let _ = node.start_election_as_successor().await;
         }
         return;
     }

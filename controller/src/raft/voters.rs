@@ -16,7 +16,7 @@ use crate::{
         voters::{DYNAMIC, Quorum, VoterChange, VoterRefusal, VoterRefusalKind, VoterRequest},
     },
     node::NodeId,
-    peers::{is_there, message::Answer},
+    peers::{message::Response, responds_at},
     raft::{
         RaftNode, TypeConfig,
         quorum::{learn_addresses, notes},
@@ -24,23 +24,23 @@ use crate::{
 };
 
 /// How long another change may take before this one is refused.
-const OTHERS: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a new voter may take to receive the log. Kafka refuses it at once; here, it may have started a moment ago.
-const CATCH_UP: Duration = Duration::from_secs(10);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RaftNode {
     /// Changes one voter. Answers when the change is committed.
-    pub(crate) async fn change_voter(&self, request: &VoterRequest) -> Answer {
-        let Ok(_one_at_a_time) = timeout(OTHERS, self.admitting.lock()).await else {
-            return Answer::VoterChanged(Err(VoterRefusal::busy()));
+    pub(crate) async fn change_voter(&self, request: &VoterRequest) -> Response {
+        let Ok(_guard) = timeout(LOCK_TIMEOUT, self.membership_lock.lock()).await else {
+            return Response::VoterChanged(Err(VoterRefusal::busy()));
         };
         // Raft changes no members before a new leader has committed an entry.
         let Ok(Ok(term)) = timeout(self.peers.timers.election, self.leadership()).await else {
-            return Answer::NotLeader { leader: self.watch().leader() };
+            return Response::NotLeader { leader: self.watch().leader() };
         };
         let (members, is_changing) = self.members();
         if is_changing {
-            return Answer::VoterChanged(Err(VoterRefusal::busy()));
+            return Response::VoterChanged(Err(VoterRefusal::busy()));
         }
 
         // A request names a member by its key, which may differ from its id in Raft. A voter and an observer may have the same key.
@@ -56,7 +56,7 @@ impl RaftNode {
         };
         let voter = match request.check(&quorum) {
             Ok(voter) => voter,
-            Err(refusal) => return Answer::VoterChanged(Err(refusal)),
+            Err(refusal) => return Response::VoterChanged(Err(refusal)),
         };
 
         // Among members with one key, a removal means the one that does not run.
@@ -75,26 +75,26 @@ impl RaftNode {
         let change = match &request.change {
             VoterChange::Add(endpoints) => {
                 if let Err(refusal) = self.may_vote((member, voter), endpoints, quorum.listener).await {
-                    return Answer::VoterChanged(Err(refusal));
+                    return Response::VoterChanged(Err(refusal));
                 }
                 ChangeMembers::Batch(vec![at(endpoints), ChangeMembers::AddVoterIds(BTreeSet::from([member]))])
             }
             VoterChange::Remove if member == self.member => {
                 // The leader hands over first and lets its successor remove it, so that the quorum keeps a leader.
                 self.hand_over().await;
-                return Answer::NotLeader { leader: self.watch().leader().filter(|leader| *leader != self.member) };
+                return Response::NotLeader { leader: self.watch().leader().filter(|leader| *leader != self.member) };
             }
             VoterChange::Remove => ChangeMembers::RemoveVoters(BTreeSet::from([member])),
             VoterChange::Update { endpoints, kraft_versions } if quorum.is_static => {
                 self.introductions.lock().hear(term, request.voter, endpoints, *kraft_versions);
-                return Answer::VoterChanged(Ok(()));
+                return Response::VoterChanged(Ok(()));
             }
             VoterChange::Update { endpoints, .. } => at(endpoints),
         };
 
         let others = members.voters.iter().copied().filter(|other| *other != member);
         if let Err(reason) = self.check_voters(&members.voters, &others.chain((!removes).then_some(member)).collect()) {
-            return Answer::VoterChanged(Err(VoterRefusal::new(VoterRefusalKind::InvalidRequest, reason)));
+            return Response::VoterChanged(Err(VoterRefusal::new(VoterRefusalKind::InvalidRequest, reason)));
         }
 
         // A voter that is removed goes on as an observer, unless its disk takes part as another member.
@@ -103,11 +103,11 @@ impl RaftNode {
             Ok(_) => {
                 let ids: Vec<i32> = self.members().0.voters.iter().map(|voter| voter.id).collect();
                 tracing::info!("The voters of the metadata quorum are now {ids:?}");
-                Answer::VoterChanged(Ok(()))
+                Response::VoterChanged(Ok(()))
             }
             Err(error) => {
                 tracing::warn!("A change of the voters of the metadata quorum was not completed: {error}");
-                Answer::NotLeader { leader: self.watch().leader() }
+                Response::NotLeader { leader: self.watch().leader() }
             }
         }
     }
@@ -118,7 +118,7 @@ impl RaftNode {
     /// Why that cannot be, in Kafka's words.
     pub(crate) async fn make_dynamic(&self, validate_only: bool) -> Result<(), String> {
         let busy = || format!("Unable to upgrade version for {KRAFT_VERSION} to {DYNAMIC} due to changing voters");
-        let _one_at_a_time = self.admitting.try_lock().map_err(|_| busy())?;
+        let _guard = self.membership_lock.try_lock().map_err(|_| busy())?;
         let (members, is_changing) = self.members();
         let term = self.watch().led_term().filter(|_| !is_changing).ok_or_else(busy)?;
         let notes = self.introductions.lock().of_all(term, &members.voters);
@@ -149,11 +149,11 @@ impl RaftNode {
             let replicated = metrics.replication.as_ref().and_then(|nodes| nodes.get(&member).copied().flatten());
             replicated.is_some() && replicated >= metrics.last_applied
         };
-        let caught_up = self.raft.wait(Some(CATCH_UP)).metrics(has_log, "the new voter has the log").await;
+        let caught_up = self.raft.wait(Some(CATCH_UP_TIMEOUT)).metrics(has_log, "the new voter has the log").await;
         caught_up.map_err(|_| VoterRefusal::lagging(observer))?;
         // Connect only after that check, so that a request without a known observer cannot make this node connect anywhere.
         match endpoints.0.iter().find(|endpoint| listener == Some(&endpoint.name)) {
-            Some(endpoint) if is_there(&self.peers, observer, endpoint).await => Ok(()),
+            Some(endpoint) if responds_at(&self.peers, observer, endpoint).await => Ok(()),
             _ => Err(VoterRefusal::not_ready(observer)),
         }
     }

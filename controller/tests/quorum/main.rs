@@ -417,8 +417,8 @@ async fn a_leader_that_no_majority_confirms_validates_nothing() {
 
     let leader = controllers.remove(leader_of(&controllers));
     futures_util::future::join_all(controllers.into_iter().map(end)).await;
-    let answer = leader.submit(validation, Instant::now() + Duration::from_secs(1)).await;
-    assert!(matches!(answer, Err(SubmitError::TimedOut | SubmitError::NotController { .. })), "{answer:?}");
+    let response = leader.submit(validation, Instant::now() + Duration::from_secs(1)).await;
+    assert!(matches!(response, Err(SubmitError::TimedOut | SubmitError::NotController { .. })), "{response:?}");
 }
 
 /// Stops a node with all its connections, some of which live as long as the handle.

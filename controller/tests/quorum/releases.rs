@@ -17,14 +17,14 @@ fn exchange(socket: &mut TcpStream, message: &[u8]) -> Vec<u8> {
     socket.write_all(&[&(message.len() as u32).to_be_bytes()[..], message].concat()).unwrap();
     let mut length = [0; 4];
     socket.read_exact(&mut length).unwrap();
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    socket.read_exact(&mut answer).unwrap();
-    answer
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    socket.read_exact(&mut response).unwrap();
+    response
 }
 
 /// The reason in an answer that refuses.
-fn refusal(answer: &[u8]) -> Option<String> {
-    (answer[0] == 0).then(|| String::from_utf8_lossy(&answer[5..]).into_owned())
+fn refusal(response: &[u8]) -> Option<String> {
+    (response[0] == 0).then(|| String::from_utf8_lossy(&response[5..]).into_owned())
 }
 
 /// Opens a connection in the name of a broker whose release supports `milena.version` up to `level`, or does not know

@@ -141,7 +141,7 @@ impl Follower {
         &mut self,
         leader_epoch: LeaderEpoch,
         log: &LogPosition,
-        (answer, is_stale): (&FetchOutcome, bool),
+        (outcome, is_stale): (&FetchOutcome, bool),
         epoch_end: impl FnOnce(LeaderEpoch) -> Option<EpochEndOffset>,
     ) -> FollowerAction {
         let log_end_offset = log.log_end_offset;
@@ -151,7 +151,7 @@ impl Follower {
             self.membership == Membership::Added || (is_stale && self.membership == Membership::Behind);
         let may_have_earlier_log = is_unconfirmed && !self.began_empty;
 
-        match *answer {
+        match *outcome {
             // The leader was deposed, truncated and written again while it sent: these are not the records it promised (KAFKA-18723).
             FetchOutcome::Records { batches: Some(batches), gap_end, .. }
                 if batches.newest_epoch > leader_epoch || batches.first_offset > log_end_offset.max(gap_end) =>
@@ -218,8 +218,8 @@ mod tests {
     const LOG: LogPosition =
         LogPosition { log_start_offset: 0, log_end_offset: 30, last_epoch: 4, flushed: 0, cleaned: 0 };
 
-    fn answered(answer: FetchOutcome, own: Option<EpochEndOffset>) -> FollowerAction {
-        Follower::new(1).on_response(5, &LOG, (&answer, false), |_| own)
+    fn action_for(outcome: FetchOutcome, own: Option<EpochEndOffset>) -> FollowerAction {
+        Follower::new(1).on_response(5, &LOG, (&outcome, false), |_| own)
     }
 
     fn batches(first_offset: Offset) -> FetchedBatches {
@@ -234,56 +234,56 @@ mod tests {
 
     #[test]
     fn truncates_to_the_earlier_end_of_a_common_epoch() {
-        assert_eq!(answered(FetchOutcome::Diverging(end(4, 25)), Some(end(4, 30))), FollowerAction::TruncateTo(25));
-        assert_eq!(answered(FetchOutcome::Diverging(end(3, 25)), Some(end(3, 20))), FollowerAction::TruncateTo(20));
+        assert_eq!(action_for(FetchOutcome::Diverging(end(4, 25)), Some(end(4, 30))), FollowerAction::TruncateTo(25));
+        assert_eq!(action_for(FetchOutcome::Diverging(end(3, 25)), Some(end(3, 20))), FollowerAction::TruncateTo(20));
     }
 
     /// The leader's epoch 3 is unknown here. All after epoch 2 differs, however long the leader's epoch 3 is (KIP-279).
     #[test]
     fn truncates_to_the_end_of_its_own_older_epoch_and_asks_again() {
-        assert_eq!(answered(FetchOutcome::Diverging(end(3, 28)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
-        assert_eq!(answered(FetchOutcome::Diverging(end(3, 8)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
+        assert_eq!(action_for(FetchOutcome::Diverging(end(3, 28)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
+        assert_eq!(action_for(FetchOutcome::Diverging(end(3, 8)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
     }
 
     /// As in Kafka, the leader's end of that epoch decides then.
     #[test]
     fn truncates_to_the_leaders_end_if_it_has_no_epoch_that_old() {
-        assert_eq!(answered(FetchOutcome::Diverging(end(3, 28)), None), FollowerAction::TruncateTo(28));
-        assert_eq!(answered(FetchOutcome::Diverging(end(3, 40)), None), FollowerAction::TruncateTo(30));
+        assert_eq!(action_for(FetchOutcome::Diverging(end(3, 28)), None), FollowerAction::TruncateTo(28));
+        assert_eq!(action_for(FetchOutcome::Diverging(end(3, 40)), None), FollowerAction::TruncateTo(30));
     }
 
     #[test]
     fn records_of_an_epoch_above_its_own_are_refused() {
         let of_epoch = |newest_epoch| records(Some(FetchedBatches { newest_epoch, ..batches(30) }), 0);
-        assert_eq!(answered(of_epoch(6), None), FollowerAction::None);
-        assert_eq!(answered(of_epoch(5), None), FollowerAction::Append);
-        assert_eq!(answered(records(None, 0), None), FollowerAction::None);
+        assert_eq!(action_for(of_epoch(6), None), FollowerAction::None);
+        assert_eq!(action_for(of_epoch(5), None), FollowerAction::Append);
+        assert_eq!(action_for(records(None, 0), None), FollowerAction::None);
     }
 
     #[test]
     fn appends_after_a_gap_only_if_the_leader_has_nothing_there() {
-        let answer = |first_offset, gap_end| {
+        let action = |first_offset, gap_end| {
             let batches = Some(batches(first_offset));
-            let answer = FetchOutcome::Records {
+            let outcome = FetchOutcome::Records {
                 batches,
                 high_watermark: 50,
                 log_start_offset: 0,
                 gap_end,
                 cleaned_everywhere: 0,
             };
-            answered(answer, None)
+            action_for(outcome, None)
         };
-        assert_eq!([answer(30, 0), answer(40, 40)], [FollowerAction::Append; 2]);
-        assert_eq!([answer(31, 0), answer(40, 39)], [FollowerAction::None; 2]);
+        assert_eq!([action(30, 0), action(40, 40)], [FollowerAction::Append; 2]);
+        assert_eq!([action(31, 0), action(40, 39)], [FollowerAction::None; 2]);
     }
 
     #[test]
     fn an_empty_log_begins_with_the_batch_in_which_the_leaders_log_starts() {
-        let (answer, empty) = (records(Some(batches(28)), 30), LogPosition { log_start_offset: 30, ..LOG });
-        let action = Follower::new(1).on_response(5, &empty, (&answer, false), |_| None);
+        let (outcome, empty) = (records(Some(batches(28)), 30), LogPosition { log_start_offset: 30, ..LOG });
+        let action = Follower::new(1).on_response(5, &empty, (&outcome, false), |_| None);
         assert_eq!(action, FollowerAction::StartAtAndAppend(28));
         assert_eq!(
-            answered(records(Some(batches(28)), 0), None),
+            action_for(records(Some(batches(28)), 0), None),
             FollowerAction::None,
             "a log with records keeps them"
         );
@@ -293,8 +293,8 @@ mod tests {
     /// its own record at 29, and later, as the leader, answered a new batch of the same producer as a duplicate of it.
     #[test]
     fn keeps_no_record_below_the_leaders_log_start_that_may_be_another() {
-        assert_eq!(answered(records(None, 30), None), FollowerAction::StartAt(30));
-        assert_eq!(answered(records(None, 29), None), FollowerAction::None);
+        assert_eq!(action_for(records(None, 30), None), FollowerAction::StartAt(30));
+        assert_eq!(action_for(records(None, 29), None), FollowerAction::None);
         let mut follower = Follower::new(1);
         for log_start_offset in [29, 30] {
             let action = follower.on_response(5, &LOG, (&records(None, log_start_offset), false), |_| None);
@@ -312,25 +312,25 @@ mod tests {
     #[test]
     fn a_log_of_an_earlier_assignment_is_not_continued_across_a_gap() {
         let mut follower = Follower { membership: Membership::Added, ..Follower::new(1) };
-        let mut answer = |log: &LogPosition, first_offset, has_gap| {
+        let mut action = |log: &LogPosition, first_offset, has_gap| {
             let batches = FetchedBatches { has_gap, ..batches(first_offset) };
             follower.on_response(5, log, (&records(Some(batches), 2), false), |_| None)
         };
-        assert_eq!(answer(&LOG, 30, false), FollowerAction::Append);
-        assert_eq!(answer(&LOG, 30, true), FollowerAction::StartAt(2));
-        assert_eq!(answer(&LOG, 31, false), FollowerAction::StartAt(2));
+        assert_eq!(action(&LOG, 30, false), FollowerAction::Append);
+        assert_eq!(action(&LOG, 30, true), FollowerAction::StartAt(2));
+        assert_eq!(action(&LOG, 31, false), FollowerAction::StartAt(2));
 
         let emptied = LogPosition { log_start_offset: 2, log_end_offset: 2, ..LOG };
-        assert_eq!(answer(&emptied, 5, true), FollowerAction::Append);
-        assert_eq!(answer(&LOG, 31, true), FollowerAction::Append);
+        assert_eq!(action(&emptied, 5, true), FollowerAction::Append);
+        assert_eq!(action(&LOG, 31, true), FollowerAction::Append);
     }
 
     #[test]
     fn out_of_range_moves_it_into_the_leaders_log() {
         let bounds = |log_start_offset, log_end_offset| FetchOutcome::OutOfRange { log_start_offset, log_end_offset };
-        assert_eq!(answered(bounds(0, 20), None), FollowerAction::TruncateTo(20));
-        assert_eq!(answered(bounds(40, 50), None), FollowerAction::StartAt(40));
-        assert_eq!(answered(bounds(10, 50), None), FollowerAction::None);
-        assert_eq!(answered(bounds(30, 30), None), FollowerAction::None);
+        assert_eq!(action_for(bounds(0, 20), None), FollowerAction::TruncateTo(20));
+        assert_eq!(action_for(bounds(40, 50), None), FollowerAction::StartAt(40));
+        assert_eq!(action_for(bounds(10, 50), None), FollowerAction::None);
+        assert_eq!(action_for(bounds(30, 30), None), FollowerAction::None);
     }
 }

@@ -6,7 +6,7 @@
 use crate::alter_partition::AlterPartition;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Request {
+enum RequestState {
     /// No answer yet.
     InFlight,
     /// The outcome is unknown: it is sent again.
@@ -19,7 +19,7 @@ enum Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InSync {
     committed: Vec<i32>,
-    pending: Option<(AlterPartition, Request)>,
+    pending: Option<(AlterPartition, RequestState)>,
 }
 
 impl InSync {
@@ -60,16 +60,16 @@ impl InSync {
     /// A change is sent. There is one at a time.
     pub(crate) fn propose(&mut self, change: AlterPartition) {
         debug_assert!(self.pending.is_none(), "one change at a time");
-        self.pending = Some((change, Request::InFlight));
+        self.pending = Some((change, RequestState::InFlight));
     }
 
     /// The change that must be sent again now.
     pub(crate) fn send_again(&mut self) -> Option<AlterPartition> {
-        let (change, request) = self.pending.as_mut()?;
-        if *request != Request::Due {
+        let (change, state) = self.pending.as_mut()?;
+        if *state != RequestState::Due {
             return None;
         }
-        *request = Request::InFlight;
+        *state = RequestState::InFlight;
         Some(change.clone())
     }
 
@@ -79,16 +79,16 @@ impl InSync {
     }
 
     pub(crate) fn outcome_unknown(&mut self) {
-        self.set(Request::Due);
+        self.set_state(RequestState::Due);
     }
 
     pub(crate) fn superseded(&mut self) {
-        self.set(Request::Superseded);
+        self.set_state(RequestState::Superseded);
     }
 
-    fn set(&mut self, to: Request) {
-        if let Some((_, request)) = &mut self.pending {
-            *request = to;
+    fn set_state(&mut self, to: RequestState) {
+        if let Some((_, state)) = &mut self.pending {
+            *state = to;
         }
     }
 }

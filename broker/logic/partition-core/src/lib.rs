@@ -14,7 +14,7 @@
 
 mod alter_partition;
 mod context;
-mod fetch_row;
+mod fetched_partition;
 mod follower;
 mod in_sync;
 mod leader;
@@ -28,7 +28,7 @@ mod sequence_gaps;
 
 pub use alter_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica};
 pub use context::{Context, Settings};
-pub use fetch_row::{FetchPosition, FetchedPartition};
+pub use fetched_partition::{FetchPosition, FetchedPartition};
 pub use follower::{FetchOutcome, FetchedBatches, FollowerAction, FollowerFetch};
 pub use leader::ClientMetadata;
 pub use log_tail::log_tail;

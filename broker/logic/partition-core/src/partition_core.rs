@@ -10,7 +10,7 @@ use milena_storage::{LogPosition, TransactionalWriter};
 
 use crate::alter_partition::{AlterPartition, AlterPartitionOutcome};
 use crate::context::{Context, Settings};
-use crate::fetch_row::{FetchPosition, FetchedPartition};
+use crate::fetched_partition::{FetchPosition, FetchedPartition};
 use crate::follower::{FetchOutcome, Follower, FollowerAction, FollowerFetch, Membership};
 use crate::leader::{ClientMetadata, Leader};
 use crate::published::{AccessError, AckWait, Published, Standing};
@@ -157,7 +157,7 @@ impl PartitionCore {
                 && !is_new_epoch
             {
                 leader.on_metadata(registration, self.local, context);
-                self.let_join(context, &mut effects);
+                self.expand_isr(context, &mut effects);
             } else {
                 let log_end_offset = self.log.log_end_offset;
                 let mut leader = Leader::new(registration, self.local, log_end_offset, context);
@@ -424,7 +424,7 @@ impl PartitionCore {
         } else {
             let lagging = leader.lagging(self.log.log_end_offset, &self.settings, context);
             if lagging.is_empty() {
-                self.let_join(context, &mut effects);
+                self.expand_isr(context, &mut effects);
             } else {
                 let mut wanted = leader.in_sync.committed().to_vec();
                 wanted.retain(|id| !lagging.contains(id));
@@ -437,7 +437,7 @@ impl PartitionCore {
 
     /// Followers that could not join when they asked: their broker was fenced, or another change was under way. They do not
     /// ask again if nobody writes.
-    fn let_join(&mut self, context: &Context<'_>, effects: &mut Effects) {
+    fn expand_isr(&mut self, context: &Context<'_>, effects: &mut Effects) {
         let Role::Led(leader) = &self.role else { return };
         let joining = leader.joining(self.high_watermark, self.log.log_end_offset, &self.settings, context);
         if !joining.is_empty() {
@@ -463,9 +463,9 @@ impl PartitionCore {
         context: &Context<'_>,
     ) -> Effects {
         let mut effects = Effects::default();
-        let is_present = change.leader_epoch == self.leader_epoch && change.partition_epoch == self.partition_epoch;
+        let is_current = change.leader_epoch == self.leader_epoch && change.partition_epoch == self.partition_epoch;
         let Role::Led(leader) = &mut self.role else { return effects };
-        if !is_present {
+        if !is_current {
             return effects;
         }
 
@@ -475,7 +475,7 @@ impl PartitionCore {
             {
                 self.partition_epoch = *partition_epoch;
                 leader.in_sync = crate::in_sync::InSync::new(isr);
-                self.let_join(context, &mut effects);
+                self.expand_isr(context, &mut effects);
             }
             AlterPartitionOutcome::NotAttempted => leader.in_sync.roll_back(),
             AlterPartitionOutcome::Superseded | AlterPartitionOutcome::Committed { .. } => leader.in_sync.superseded(),
@@ -548,13 +548,13 @@ impl PartitionCore {
         self.cleaned_everywhere = 0;
     }
 
-    /// The leader has sent `row`. `is_stale` says that the log may be older than this replica has reported, and `epoch_end` is the
+    /// The leader has sent `fetched`. `is_stale` says that the log may be older than this replica has reported, and `epoch_end` is the
     /// log's own `end_offset_for_epoch`. Returns what to do with the row's batches, or
     /// `None` if the row was read for another position or leader epoch: it then changes nothing. Report the log with
     /// [`PartitionCore::on_log`] after the action.
     pub fn on_fetch_response<B>(
         &mut self,
-        row: FetchedPartition<B>,
+        fetched: FetchedPartition<B>,
         is_stale: bool,
         epoch_end: impl FnOnce(LeaderEpoch) -> Option<EpochEndOffset>,
         context: &Context<'_>,
@@ -563,14 +563,14 @@ impl PartitionCore {
         let (leader_epoch, log) = (self.leader_epoch, self.log);
         let position =
             FetchPosition { leader_epoch, fetch_offset: log.log_end_offset, last_fetched_epoch: log.last_epoch };
-        let (Role::Followed(follower), Some((answer, batches))) = (&mut self.role, row.open(position)) else {
+        let (Role::Followed(follower), Some((outcome, batches))) = (&mut self.role, fetched.open(position)) else {
             return (None, effects);
         };
 
-        if let FetchOutcome::Records { cleaned_everywhere, .. } = answer {
+        if let FetchOutcome::Records { cleaned_everywhere, .. } = outcome {
             self.cleaned_everywhere = cleaned_everywhere.min(log.log_end_offset);
         }
-        let action = follower.on_response(leader_epoch, &log, (&answer, is_stale), epoch_end);
+        let action = follower.on_response(leader_epoch, &log, (&outcome, is_stale), epoch_end);
         if action == FollowerAction::None {
             self.advance(context, &mut effects);
         }

@@ -183,7 +183,7 @@ impl AckWait {
     /// The outcome as of `now`; `None` while it still waits. Another leader ends every wait, whatever the high watermark is:
     /// below it, another record may stand where this one was appended.
     pub fn outcome(&self, now: &Published) -> Option<Result<(), AccessError>> {
-        let has_come = self.high_watermark.is_none_or(|offset| now.high_watermark >= offset)
+        let is_reached = self.high_watermark.is_none_or(|offset| now.high_watermark >= offset)
             && self.flushed.is_none_or(|offset| now.flushed >= offset);
         match now.standing {
             Standing::Failed => return Some(Err(AccessError::Offline)),
@@ -191,11 +191,11 @@ impl AckWait {
             Standing::Led if now.has_led_since(self.leader_epoch) => {}
             Standing::Led | Standing::Followed { .. } | Standing::Stopped => return Some(Err(AccessError::NotLeader)),
         }
-        if !has_come {
+        if !is_reached {
             return None;
         }
-        let is_short = self.needs_in_sync && !now.has_enough_in_sync;
-        Some(if is_short { Err(AccessError::NotEnoughReplicasAfterAppend) } else { Ok(()) })
+        let lacks_replicas = self.needs_in_sync && !now.has_enough_in_sync;
+        Some(if lacks_replicas { Err(AccessError::NotEnoughReplicasAfterAppend) } else { Ok(()) })
     }
 }
 

@@ -45,19 +45,19 @@ pub(crate) struct RemoteReplica {
     pub(crate) offsets: Option<(Offset, Offset)>,
     pub(crate) last_caught_up_ms: Timestamp,
     /// The leader's log end at that fetch.
-    last: Goal,
+    last: CatchUpTarget,
     /// An earlier log end of the leader. It is replaced only when the follower has reached it.
-    earlier: Goal,
+    earlier: CatchUpTarget,
 }
 
 /// A follower that reaches this offset has all that the leader had at this time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Goal {
+struct CatchUpTarget {
     offset: Offset,
     time_ms: Timestamp,
 }
 
-impl Goal {
+impl CatchUpTarget {
     const NONE: Self = Self { offset: -1, time_ms: Timestamp::MIN };
 }
 
@@ -71,22 +71,24 @@ impl RemoteReplica {
             cleaned: 0,
             offsets: None,
             last_caught_up_ms: if is_in_sync { now } else { Timestamp::MIN },
-            last: Goal::NONE,
-            earlier: Goal::NONE,
+            last: CatchUpTarget::NONE,
+            earlier: CatchUpTarget::NONE,
         }
     }
 
     pub(crate) fn on_fetch(&mut self, fetch: &FollowerFetch, leader_end_offset: Offset, now: Timestamp) {
         if self.broker_epoch != fetch.broker_epoch {
-            (self.last, self.earlier) = (Goal::NONE, Goal::NONE);
+            (self.last, self.earlier) = (CatchUpTarget::NONE, CatchUpTarget::NONE);
         }
-        let present = Goal { offset: leader_end_offset, time_ms: now };
-        for goal in [present, self.last, self.earlier].into_iter().filter(|goal| fetch.fetch_offset >= goal.offset) {
-            self.last_caught_up_ms = self.last_caught_up_ms.max(goal.time_ms);
+        let current = CatchUpTarget { offset: leader_end_offset, time_ms: now };
+        for target in
+            [current, self.last, self.earlier].into_iter().filter(|target| fetch.fetch_offset >= target.offset)
+        {
+            self.last_caught_up_ms = self.last_caught_up_ms.max(target.time_ms);
         }
-        self.last = present;
+        self.last = current;
         if fetch.fetch_offset >= self.earlier.offset {
-            self.earlier = present;
+            self.earlier = current;
         }
 
         self.broker_epoch = fetch.broker_epoch;

@@ -79,16 +79,16 @@ impl Test {
         self.run(|core, context| core.next_fetch(context)).expect("another broker leads").1.position()
     }
 
-    fn answer(&mut self, read_for: FetchPosition, answer: FetchOutcome) -> (Option<FollowerAction>, Effects) {
-        let (row, is_stale) = (FetchedPartition::new(read_for, answer, ()), self.is_stale);
-        let (opened, effects) = self.run(|core, context| core.on_fetch_response(row, is_stale, |_| None, context));
+    fn respond(&mut self, read_for: FetchPosition, outcome: FetchOutcome) -> (Option<FollowerAction>, Effects) {
+        let (fetched, is_stale) = (FetchedPartition::new(read_for, outcome, ()), self.is_stale);
+        let (opened, effects) = self.run(|core, context| core.on_fetch_response(fetched, is_stale, |_| None, context));
         (opened.map(|(action, ())| action), effects)
     }
 
     /// Answers the follower's next fetch.
-    fn answer_next(&mut self, answer: FetchOutcome) -> Option<FollowerAction> {
+    fn respond_to_next(&mut self, outcome: FetchOutcome) -> Option<FollowerAction> {
         let position = self.position();
-        self.answer(position, answer).0
+        self.respond(position, outcome).0
     }
 
     /// A log with ten records, of which five are committed.
@@ -323,7 +323,7 @@ fn a_stale_log_starts_anew_at_a_gap_unless_an_election_counts_on_it() {
         let mut test = Test { is_stale: true, ..Test::new(i64::MAX) };
         _ = test.metadata(&PartitionRegistration { elr: vec![1], ..registration(2, 3, 7, &[2]) });
         _ = test.metadata(&PartitionRegistration { elr: elr.to_vec(), ..registration(2, 3, 8, &[2]) });
-        assert_eq!(test.answer_next(records(Some(11), 0)), Some(expected));
+        assert_eq!(test.respond_to_next(records(Some(11), 0)), Some(expected));
     }
 }
 
@@ -333,12 +333,12 @@ fn a_follower_fetches_from_its_log_end_and_follows_the_leaders_bounds() {
     _ = test.metadata(&registration(2, 3, 7, &[1, 2]));
     let (leader, fetch) = test.run(|core, context| core.next_fetch(context)).expect("2 leads");
     assert_eq!((leader, fetch.leader_epoch, fetch.fetch_offset, fetch.last_fetched_epoch), (2, 3, 10, 1));
-    let (action, effects) = test.answer(fetch.position(), records(None, 3));
+    let (action, effects) = test.respond(fetch.position(), records(None, 3));
     assert_eq!(
         (action, effects.high_watermark, effects.log_start_offset),
         (Some(FollowerAction::None), Some(10), Some(3))
     );
-    assert_eq!(test.answer_next(records(Some(10), 3)), Some(FollowerAction::Append));
+    assert_eq!(test.respond_to_next(records(Some(10), 3)), Some(FollowerAction::Append));
     assert_eq!(test.run(|core, context| core.on_log(log(15, 5), context)).high_watermark, Some(12));
 }
 
@@ -348,7 +348,7 @@ fn a_row_for_another_position_changes_nothing() {
     let mut test = Test::new(i64::MAX);
     _ = test.metadata(&registration(2, 3, 7, &[2, 3]));
     let (present, before) = (test.position(), test.core.clone());
-    let answers = [
+    let outcomes = [
         FetchOutcome::Records {
             batches: None,
             high_watermark: 12,
@@ -366,8 +366,8 @@ fn a_row_for_another_position_changes_nothing() {
         FetchPosition { last_fetched_epoch: 2, ..present },
         FetchPosition { leader_epoch: 2, ..present },
     ] {
-        for answer in answers {
-            assert_eq!(test.answer(read_for, answer), (None, Effects::default()), "{read_for:?}, {answer:?}");
+        for outcome in outcomes {
+            assert_eq!(test.respond(read_for, outcome), (None, Effects::default()), "{read_for:?}, {outcome:?}");
         }
     }
     assert_eq!(test.core, before);
@@ -478,14 +478,14 @@ fn tombstones_wait_until_every_replica_has_compacted_them() {
     assert_eq!(report(&mut test, 3, 0), 0, "an emptied replica may copy records before their marker");
 
     _ = test.metadata(&registration(2, 4, 8, &[1, 2]));
-    let answer = FetchOutcome::Records {
+    let outcome = FetchOutcome::Records {
         batches: None,
         high_watermark: 10,
         log_start_offset: 0,
         gap_end: 0,
         cleaned_everywhere: 9,
     };
-    test.answer_next(answer);
+    test.respond_to_next(outcome);
     assert_eq!(test.core.published().cleaned_everywhere, 9);
     _ = test.run(|core, context| core.on_log(log(6, 6), context));
     assert_eq!(test.core.published().cleaned_everywhere, 6, "other records take the place of truncated ones");

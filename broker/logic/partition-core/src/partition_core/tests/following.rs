@@ -29,7 +29,7 @@ fn an_added_replica_continues_its_old_log_across_a_gap_only_if_an_election_may_c
         for registration in &metadata {
             _ = test.metadata(registration);
         }
-        assert_eq!(test.answer_next(records(Some(11), 0)), Some(expected), "{metadata:?}");
+        assert_eq!(test.respond_to_next(records(Some(11), 0)), Some(expected), "{metadata:?}");
     }
 }
 
@@ -39,21 +39,21 @@ fn a_stale_log_is_continued_across_a_gap_only_in_the_leader_epoch_in_which_it_wa
     let mut test = Test { is_stale: true, ..Test::new(i64::MAX) };
     _ = test.metadata(&registration(2, 3, 7, &[2, 3]));
     _ = test.run(|core, context| core.on_log(log(0, 0), context));
-    assert_eq!(test.answer_next(records(Some(4), 0)), Some(FollowerAction::Append));
+    assert_eq!(test.respond_to_next(records(Some(4), 0)), Some(FollowerAction::Append));
     _ = test.run(|core, context| core.on_log(log(10, 0), context));
-    assert_eq!(test.answer_next(records(Some(11), 0)), Some(FollowerAction::Append));
+    assert_eq!(test.respond_to_next(records(Some(11), 0)), Some(FollowerAction::Append));
 
     _ = test.metadata(&registration(3, 4, 8, &[2, 3]));
-    assert_eq!(test.answer_next(records(Some(11), 0)), Some(FollowerAction::StartAt(0)));
+    assert_eq!(test.respond_to_next(records(Some(11), 0)), Some(FollowerAction::StartAt(0)));
 }
 
 #[test]
 fn the_log_start_follows_the_leaders_only_within_the_log() {
     for (leaders_start, expected) in [(0, None), (1, Some(1)), (10, Some(10)), (11, None)] {
         let mut test = following();
-        test.answer_next(records(None, 0));
+        test.respond_to_next(records(None, 0));
         let position = test.position();
-        assert_eq!(test.answer(position, records(None, leaders_start)).1.log_start_offset, expected);
+        assert_eq!(test.respond(position, records(None, leaders_start)).1.log_start_offset, expected);
     }
 }
 
@@ -61,7 +61,7 @@ fn the_log_start_follows_the_leaders_only_within_the_log() {
 fn a_follower_lags_until_it_knows_that_it_has_all_committed_records() {
     let mut test = following();
     assert_eq!((test.core.lags(), test.core.lag()), (true, 0));
-    test.answer_next(records(None, 0));
+    test.respond_to_next(records(None, 0));
     assert_eq!((test.core.lags(), test.core.lag()), (true, 2));
     _ = test.run(|core, context| core.on_log(log(12, 5), context));
     assert_eq!((test.core.lags(), test.core.lag()), (false, 0));

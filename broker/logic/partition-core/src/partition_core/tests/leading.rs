@@ -117,8 +117,8 @@ fn a_follower_whose_log_diverges_is_told_so_and_has_nothing() {
     let end = EpochEndOffset { leader_epoch: 1, end_offset: 8 };
     for fetch_offset in [10, 15] {
         let fetch = FollowerFetch { last_fetched_epoch: 1, ..fetch_of(2, 0, fetch_offset) };
-        let answer = test.run(|core, context| core.on_follower_fetch(&fetch, Some(end), context));
-        assert_eq!(answer, Ok((ReadPosition::Diverges(end), Effects::default())));
+        let result = test.run(|core, context| core.on_follower_fetch(&fetch, Some(end), context));
+        assert_eq!(result, Ok((ReadPosition::Diverges(end), Effects::default())));
     }
 }
 

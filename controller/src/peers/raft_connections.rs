@@ -21,18 +21,18 @@ use super::{
     Peers,
     by_node::{Signals, Sweep},
     link::{Link, LinkError},
-    message::{Answer, Request},
+    message::{Request, Response},
 };
 use crate::node::NodeId;
 
 /// How long a call goes on at least, and how long after Raft has given it up.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CALL_TIME_MIN: Duration = Duration::from_secs(5);
 /// Maximum unused connections to one node.
 const SPARE_MAX: usize = 16;
 
 /// The unused connections to all nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Lasting {
+pub(crate) struct RaftConnections {
     /// The nodes whose last call has failed.
     failing: Mutex<BTreeSet<NodeId>>,
     nodes: Mutex<BTreeMap<NodeId, Spare>>,
@@ -47,7 +47,7 @@ struct Spare {
     is_opening: bool,
 }
 
-impl Lasting {
+impl RaftConnections {
     /// Notes whether a call has reached the node.
     pub(crate) fn note(&self, node: NodeId, is_reached: bool) {
         let mut failing = self.failing.lock();
@@ -72,29 +72,29 @@ pub(crate) async fn call(
     mut link: Link,
     request: Request,
     silence: Duration,
-) -> Result<(Link, Answer), LinkError> {
+) -> Result<(Link, Response), LinkError> {
     let (peers, (mut caller, called)) = (Arc::clone(peers), oneshot::channel());
     tokio::spawn(async move {
-        let answer = tokio::select! {
+        let response = tokio::select! {
             biased;
-            answer = link.call(&request, silence.max(PATIENCE)) => answer,
+            response = link.call(&request, silence.max(CALL_TIME_MIN)) => response,
             // A large message would take the network from the one that replaces it.
-            () = async { caller.closed().await; sleep(PATIENCE).await } => return,
+            () = async { caller.closed().await; sleep(CALL_TIME_MIN).await } => return,
         };
-        if let Err(Ok((link, _too_late))) = caller.send(answer.map(|answer| (link, answer))) {
+        if let Err(Ok((link, _too_late))) = caller.send(response.map(|response| (link, response))) {
             keep(&peers, node, link);
         }
     });
     // Only small messages are given less time than the call itself has.
-    let answered = if silence < PATIENCE { timeout(silence, called).await.ok() } else { Some(called.await) };
-    let answered = answered.and_then(Result::ok);
-    answered.unwrap_or_else(|| Err(LinkError::Broken(io::ErrorKind::TimedOut.into())))
+    let result = if silence < CALL_TIME_MIN { timeout(silence, called).await.ok() } else { Some(called.await) };
+    let result = result.and_then(Result::ok);
+    result.unwrap_or_else(|| Err(LinkError::Broken(io::ErrorKind::TimedOut.into())))
 }
 
 /// Takes a connection that has no answer under way.
 pub(crate) fn keep(peers: &Peers, node: NodeId, link: Link) {
-    let mut nodes = peers.lasting.nodes.lock();
-    if peers.lasting.sweep.is_due(Instant::now()) {
+    let mut nodes = peers.raft_connections.nodes.lock();
+    if peers.raft_connections.sweep.is_due(Instant::now()) {
         nodes.retain(|_, spare| {
             spare.links.retain_mut(Link::is_idle);
             spare.is_opening || !spare.links.is_empty()
@@ -103,7 +103,7 @@ pub(crate) fn keep(peers: &Peers, node: NodeId, link: Link) {
     let links = &mut nodes.entry(node).or_default().links;
     links.truncate(SPARE_MAX - 1);
     links.push(link);
-    peers.lasting.changed.of(node.id).notify_waiters();
+    peers.raft_connections.changed.of(node.id).notify_waiters();
 }
 
 async fn next_ready(peers: &Arc<Peers>, node: NodeId) -> Result<Link, LinkError> {
@@ -111,9 +111,9 @@ async fn next_ready(peers: &Arc<Peers>, node: NodeId) -> Result<Link, LinkError>
     let mut failure = None;
     loop {
         // Before the look, so that none is missed.
-        let changed = peers.lasting.changed.of(node.id).notified();
+        let changed = peers.raft_connections.changed.of(node.id).notified();
         let is_opening = {
-            let mut nodes = peers.lasting.nodes.lock();
+            let mut nodes = peers.raft_connections.nodes.lock();
             let spare = nodes.entry(node).or_default();
             spare.links.retain_mut(|link| link.is_usable(peers));
             if let Some(link) = spare.links.pop() {
@@ -140,6 +140,6 @@ async fn open_spare(peers: Arc<Peers>, node: NodeId, caller: oneshot::Sender<Lin
         // The caller may have given up.
         Err(error) => drop(caller.send(error)),
     }
-    peers.lasting.nodes.lock().entry(node).or_default().is_opening = false;
-    peers.lasting.changed.of(node.id).notify_waiters();
+    peers.raft_connections.nodes.lock().entry(node).or_default().is_opening = false;
+    peers.raft_connections.changed.of(node.id).notify_waiters();
 }

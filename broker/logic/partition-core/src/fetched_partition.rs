@@ -39,18 +39,18 @@ impl FollowerFetch {
 #[derive(Clone, Copy, Debug)]
 pub struct FetchedPartition<B> {
     read_for: FetchPosition,
-    answer: FetchOutcome,
+    outcome: FetchOutcome,
     batches: B,
 }
 
 impl<B> FetchedPartition<B> {
     /// A row that the leader read for the position `read_for`.
-    pub fn new(read_for: FetchPosition, answer: FetchOutcome, batches: B) -> Self {
-        Self { read_for, answer, batches }
+    pub fn new(read_for: FetchPosition, outcome: FetchOutcome, batches: B) -> Self {
+        Self { read_for, outcome, batches }
     }
 
     /// The answer and its batches, if the row was read for a log at `position`.
     pub(crate) fn open(self, position: FetchPosition) -> Option<(FetchOutcome, B)> {
-        (self.read_for == position).then_some((self.answer, self.batches))
+        (self.read_for == position).then_some((self.outcome, self.batches))
     }
 }

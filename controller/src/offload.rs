@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 ///
 /// # Errors
 /// The thread died.
-pub(crate) async fn aside<T: Send + 'static>(
+pub(crate) async fn offload<T: Send + 'static>(
     start: impl FnOnce(DiskJob),
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {

@@ -1,0 +1,51 @@
+//! Whom this controller has refused lately. They ask ten times a second, and the log tells it once in a while.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
+/// Anybody can say any `node.id`.
+const NODES_MAX: usize = 1_000;
+
+/// When the log last told of a node, and with what reason.
+#[derive(Debug, Default)]
+pub(super) struct LogLimiter(Mutex<BTreeMap<i32, (Instant, String)>>);
+
+impl LogLimiter {
+    /// Whether the log is to tell that the node is refused for this reason.
+    pub(super) fn should_log(&self, node_id: i32, reason: &str, now: Instant) -> bool {
+        let mut logged = self.0.lock();
+        if logged.get(&node_id).is_some_and(|(at, before)| before == reason && now < *at + LOG_INTERVAL) {
+            return false;
+        }
+        if logged.len() >= NODES_MAX {
+            logged.clear();
+        }
+        logged.insert(node_id, (now, reason.to_owned()));
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_is_told_again_when_it_changes_or_after_a_while() {
+        let (told, now) = (LogLimiter::default(), Instant::now());
+        assert!(told.should_log(1, "a", now));
+        assert!(!told.should_log(1, "a", now + LOG_INTERVAL / 2));
+        assert!(told.should_log(2, "a", now));
+        assert!(told.should_log(1, "b", now));
+        assert!(told.should_log(1, "b", now + LOG_INTERVAL));
+    }
+
+    #[test]
+    fn made_up_nodes_cost_bounded_memory() {
+        let (told, now) = (LogLimiter::default(), Instant::now());
+        (0..3_000).for_each(|id| assert!(told.should_log(id, "a", now)));
+        assert!(told.0.lock().len() <= NODES_MAX);
+    }
+}
