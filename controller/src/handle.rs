@@ -141,8 +141,8 @@ impl Controller {
     pub fn join(config: ControllerConfig, purpose: Purpose) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
-            let observer =
-                Observer::start(config, purpose, Arc::clone(&published)).await.map_err(StartError::Joining)?;
+            let started = Observer::start(config, purpose, Arc::clone(&published)).await;
+            let observer = started.map_err(|error| StartError::Joining(error.to_string()))?;
             Ok(Self { published, back_end: BackEnd::Kafka(Arc::new(observer)) })
         })
     }
@@ -190,7 +190,7 @@ impl Controller {
     pub async fn refused(&self) -> String {
         match &self.back_end {
             BackEnd::Own(member) => member.peers.refusals.wait_for_timeout().await,
-            BackEnd::Kafka(observer) => observer.failed().await,
+            BackEnd::Kafka(observer) => observer.failed().await.to_string(),
         }
     }
 
@@ -373,7 +373,7 @@ impl Controller {
                 () = self.contradicted() => format!("this broker is refused: {CONTRADICTED}"),
                 error = self.outdated() => error.to_string(),
             },
-            BackEnd::Kafka(observer) => observer.failed().await,
+            BackEnd::Kafka(observer) => observer.failed().await.to_string(),
         };
         ControllerFailure { reason }
     }
@@ -382,7 +382,7 @@ impl Controller {
     pub fn failure(&self) -> Option<ControllerFailure> {
         let reason = match &self.back_end {
             BackEnd::Own(member) => member.node.failure(),
-            BackEnd::Kafka(observer) => observer.failure(),
+            BackEnd::Kafka(observer) => observer.failure().map(|error| error.to_string()),
         };
         reason.map(|reason| ControllerFailure { reason })
     }

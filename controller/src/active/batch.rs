@@ -51,14 +51,17 @@ impl BatchContext {
     ///
     /// Heartbeats that change nothing are decided even then, so that living brokers keep their leases while hundreds are fenced.
     pub(crate) fn run(mut self, requests: VecDeque<Request>) -> (Batch, VecDeque<Request>) {
-        let (mut batch, mut remaining) = (Batch::new(&self.applied, self.term), VecDeque::new());
-        let (end, mut is_closed) = (self.clock.monotonic() + BATCH_TIME, false);
+        let mut batch = Batch::new(&self.applied, self.term);
+        let mut remaining = VecDeque::new();
+        let deadline = self.clock.monotonic() + BATCH_TIME;
+        let mut is_closed = false;
+
         for request in requests {
             if is_closed && !may_overtake(&request.operation, &remaining, &batch.image) {
                 remaining.push_back(request);
             } else {
                 self.decide(&mut batch, request);
-                is_closed = batch.records.len() >= BATCH_BYTES || self.clock.monotonic() >= end;
+                is_closed = batch.records.len() >= BATCH_BYTES || self.clock.monotonic() >= deadline;
             }
         }
         (batch, remaining)
@@ -85,8 +88,10 @@ impl BatchContext {
         let checksum = late_copies::checksum(&request.operation);
         let decision = self.mutation_quotas.lock().decide(&context, request.operation);
 
-        let sent_after = request.sent_after.filter(|_| !decision.records.is_empty());
-        if checksum.is_some_and(|checksum| !self.late_copies.lock().admit(checksum, sent_after, self.started)) {
+        let sent_after = if decision.records.is_empty() { None } else { request.sent_after };
+        if let Some(checksum) = checksum
+            && !self.late_copies.lock().admit(checksum, sent_after, self.started)
+        {
             return respond(request.responder, Err(SubmitError::NotController { leader: None }));
         }
         batch.add(decision, request.responder, is_heartbeat);
@@ -146,6 +151,7 @@ impl Batch {
             }
             return;
         }
+
         let encoded = encode_all(&records);
         let bytes = encoded.len();
         if bytes > DECISION_BYTES_MAX {
@@ -158,6 +164,7 @@ impl Batch {
             respond(responder, Err(SubmitError::TooLarge { bytes, max: DECISION_BYTES_MAX }));
             return;
         }
+
         self.elections.extend(records.iter().filter_map(|record| UncleanElection::of(&self.image, record)));
         let offset = self.image.offset + records.len() as i64;
         self.image = self.image.apply(&records, offset, self.term as i32).0;

@@ -53,7 +53,10 @@ impl Forwarder {
         if let Operation::AlterPartition { request: change, .. } = &mut request.operation {
             overtaken::set_term(self.node.watch().term(), change);
         }
-        let (node, pool, queue) = (self.node.clone(), Arc::clone(&self.pool), self.queue.clone());
+
+        let node = self.node.clone();
+        let pool = Arc::clone(&self.pool);
+        let queue = self.queue.clone();
         let client_permits = Arc::clone(&self.client_permits);
         self.in_flight.spawn(async move {
             let sending = async {
@@ -67,6 +70,7 @@ impl Forwarder {
                 // A leader that stands still keeps its connections open.
                 () = node.replaced(leader) => Err(SubmitError::OutcomeUnknown),
             };
+
             match outcome {
                 Err(error)
                     if may_send_again(&request.operation, &error)

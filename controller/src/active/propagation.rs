@@ -49,6 +49,7 @@ impl Propagation {
             responses.send(&Ok::<i64, SubmitError>(offset));
             return;
         }
+
         if self.late.load(Ordering::Relaxed) > 0 {
             // A node is late, so this answer would wait the whole time too. Asking all nodes would only open more connections.
             self.in_flight.spawn(async move {
@@ -57,13 +58,17 @@ impl Propagation {
             });
             return;
         }
-        let (pool, published, late) = (Arc::clone(&self.pool), Arc::clone(&self.published), Arc::clone(&self.late));
+
+        let pool = Arc::clone(&self.pool);
+        let published = Arc::clone(&self.published);
+        let late = Arc::clone(&self.late);
         self.in_flight.spawn(async move {
             let message = Message::Reach { offset, timeout_ms: PROPAGATION_TIMEOUT.as_millis() as u32 };
             let calls = others.iter().map(|node| pool.call(*node, &message, CALL_TIMEOUT));
             let mut all = pin!(join(published.reached(offset), join_all(calls)));
             let is_late = timeout(PROPAGATION_TIMEOUT, &mut all).await.is_err();
             responses.send(&Ok(offset));
+
             if is_late {
                 late.fetch_add(1, Ordering::Relaxed);
                 let _ = timeout(CALL_TIMEOUT, all).await;

@@ -69,13 +69,14 @@ impl Sessions {
         }
         self.has_extended = is_late && !self.has_extended;
 
-        let expired = self.until.iter_mut().filter(|(_, (_, until))| *until <= now);
-        expired
-            .map(|(id, (epoch, until))| {
+        let mut expired = Vec::new();
+        for (id, (epoch, until)) in &mut self.until {
+            if *until <= now {
                 *until = now + self.timeout;
-                (*id, *epoch)
-            })
-            .collect()
+                expired.push((*id, *epoch));
+            }
+        }
+        expired
     }
 }
 

@@ -76,7 +76,7 @@ impl Takeover {
     /// When to call [`Takeover::release`] again; `None` if nothing is deferred.
     pub(crate) fn next_check(&self, now: Instant) -> Option<Instant> {
         let pause = ((now - self.began) / 4).clamp(Duration::from_millis(1), PAUSE_MAX);
-        (!(self.dead.is_empty() && self.deferred.is_empty())).then(|| now + pause)
+        if self.dead.is_empty() && self.deferred.is_empty() { None } else { Some(now + pause) }
     }
 
     /// Whether another node waits for a response.
@@ -93,14 +93,10 @@ impl Takeover {
         now: Instant,
     ) -> Option<Released> {
         self.silent.retain(|id, _| image.brokers.is_unfenced(*id) && !runs(*id));
-        let is_uncertain = |isr: &[i32]| {
-            let count = |brokers: &BTreeMap<i32, i64>| isr.iter().filter(|id| brokers.contains_key(id)).count();
-            let (dead, silent) = (count(&self.dead), count(&self.silent));
-            dead > 0 && silent > 0 && dead + silent == isr.len()
-        };
+
         let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
         let has_time = self.deferred.iter().all(|(_, until)| now < *until);
-        if has_time && !self.silent.is_empty() && partitions.any(|partition| is_uncertain(&partition.isr)) {
+        if has_time && !self.silent.is_empty() && partitions.any(|partition| self.is_uncertain(&partition.isr)) {
             return None;
         }
 
@@ -111,6 +107,13 @@ impl Takeover {
             dead.clear();
         }
         Some(Released { dead, registrations })
+    }
+
+    /// Whether the ISR has dead and silent members, and none that is known to be alive.
+    fn is_uncertain(&self, isr: &[i32]) -> bool {
+        let dead = isr.iter().filter(|id| self.dead.contains_key(id)).count();
+        let silent = isr.iter().filter(|id| self.silent.contains_key(id)).count();
+        dead > 0 && silent > 0 && dead + silent == isr.len()
     }
 
     /// Gives the deferred registrations back.

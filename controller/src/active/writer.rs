@@ -8,6 +8,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::ControlFlow,
     sync::Arc,
     time::Duration,
 };
@@ -127,64 +128,56 @@ impl Writer {
     /// Returns when Raft has stopped or every handle is gone.
     pub(crate) async fn run(&mut self) {
         loop {
-            match self.node.leadership().await {
+            let flow = match self.node.leadership().await {
                 Ok(term) => {
                     tracing::info!(
                         "Becoming the active controller at epoch {term}, offset {}",
                         self.published.image().offset
                     );
-                    if !self.lead(term).await {
-                        return;
-                    }
+                    self.lead(term).await
                 }
-                Err(NoLeadership::OtherLeader(leader)) => {
-                    if !self.forward(leader).await {
-                        return;
-                    }
-                }
-                Err(NoLeadership::Stopped) => return,
+                Err(NoLeadership::OtherLeader(leader)) => self.forward(leader).await,
+                Err(NoLeadership::Stopped) => ControlFlow::Break(()),
+            };
+            if flow.is_break() {
+                return;
             }
         }
     }
 
-    /// Passes requests on to the leader until another one leads; `false` when there will be no more.
-    async fn forward(&mut self, leader: NodeId) -> bool {
+    /// Forwards requests to `leader` until the leader changes. Returns `Break` when the controller has stopped.
+    async fn forward(&mut self, leader: NodeId) -> ControlFlow<()> {
         for request in self.waiting.drain(..) {
             self.forwarder.forward(leader, request);
         }
+
         let mut watch = self.node.watch();
         while watch.leader() == Some(leader) {
             tokio::select! {
-                changed = watch.changed() => if !changed { return false },
+                changed = watch.changed() => if !changed { return ControlFlow::Break(()) },
                 request = self.requests.recv() => {
-                    let Some(request) = request else { return false };
+                    let Some(request) = request else { return ControlFlow::Break(()) };
                     self.forwarder.forward(leader, request);
                 }
                 () = self.forwarder.next_done() => {}
             }
         }
-        true
+        ControlFlow::Continue(())
     }
 
-    /// Decides as the leader of `term` until that ends; `false` when there will be no more requests.
-    async fn lead(&mut self, term: u64) -> bool {
+    /// Decides requests as the leader of `term`. Returns `Break` when the controller has stopped.
+    async fn lead(&mut self, term: u64) -> ControlFlow<()> {
         *self.late_copies.lock() = LateCopies::new(Instant::now());
         *self.log_reports.lock() = LogReports::default();
         let mut watch = self.node.watch();
-        let image = self.published.image();
-        let mut records = Vec::new();
-        if image.features.metadata_version() == 0 {
-            let formatted = [self.bootstrap_records.clone(), common_levels(&self.controller_versions())].concat();
-            records = formatted_records(&self.static_config, &formatted);
-        }
-        if image.cluster.is_none() {
-            records.push(Record::Cluster(self.new_cluster_record()));
-        }
+
+        let records = self.initial_records();
         if !records.is_empty() && self.propose(term, encode_all(&records).into()).await.is_err() {
             // Nothing can be decided before it; this node may lead without hearing a majority.
             sleep(NO_QUORUM_DELAY).await;
-            return true;
+            return ControlFlow::Continue(());
         }
+
         let mut sessions = Sessions::begin(&self.published.image(), self.broker_session_timeout, Instant::now());
         if let Some((last_leader, last_contact)) = self.node.leader_heard.last() {
             sessions.silent_since(last_leader, last_contact, Instant::now());
@@ -195,14 +188,15 @@ impl Writer {
         let mut rebalance = AutoRebalance::begin(&self.static_config, Instant::now());
         let mut token_sweep = next_sweep(&self.static_config, Instant::now());
         let mut unclean_election = next_unclean_election(&self.static_config, Instant::now());
+
         while watch.leads_in(term) {
             if self.waiting.is_empty() {
                 tokio::select! {
                     request = self.requests.recv() => {
-                        let Some(request) = request else { return false };
+                        let Some(request) = request else { return ControlFlow::Break(()) };
                         self.waiting.push_back(request);
                     }
-                    changed = watch.changed() => if changed { continue } else { return false },
+                    changed = watch.changed() => if changed { continue } else { return ControlFlow::Break(()) },
                     () = at(sessions.next_expiry()) => {}
                     () = at(takeover.next_check(Instant::now())) => {}
                     () = at(rebalance.next()) => {
@@ -224,12 +218,14 @@ impl Writer {
                     }
                 }
             }
+
             self.gather_heartbeats().await;
             while self.waiting.len() < REQUESTS_MAX
                 && let Ok(request) = self.requests.try_recv()
             {
                 self.waiting.push_back(request);
             }
+
             if !self.node.has_quorum_lease().await {
                 // What this node knows may be outdated: nothing is answered and nobody is fenced.
                 sleep(NO_QUORUM_DELAY).await;
@@ -238,13 +234,29 @@ impl Writer {
             if self.hand_over_if_disk_full().await {
                 continue;
             }
+
             self.update_sessions(&mut sessions, &mut takeover);
             self.advance_takeover(&mut takeover);
             let kraft_refusal = self.make_quorum_dynamic().await;
             self.write_batch(term, kraft_refusal).await;
         }
+
         self.waiting.extend(takeover.take_registrations());
-        true
+        ControlFlow::Continue(())
+    }
+
+    /// The first records of a new cluster. Empty if the metadata already has them.
+    fn initial_records(&mut self) -> Vec<Record> {
+        let image = self.published.image();
+        let mut records = Vec::new();
+        if image.features.metadata_version() == 0 {
+            let formatted = [self.bootstrap_records.clone(), common_levels(&self.controller_versions())].concat();
+            records = formatted_records(&self.static_config, &formatted);
+        }
+        if image.cluster.is_none() {
+            records.push(Record::Cluster(self.new_cluster_record()));
+        }
+        records
     }
 
     /// A batch costs time for each broker, however few requests it has. So in a large cluster a heartbeat waits a few milliseconds for
@@ -256,6 +268,7 @@ impl Writer {
         let may_wait = |request: &Request| {
             matches!(request.operation, Operation::BrokerHeartbeat { .. }) && is_small(&request.operation, &image)
         };
+
         let deadline = Instant::now() + wait;
         let mut keeps_waiting = !wait.is_zero() && !self.waiting.is_empty() && self.waiting.iter().all(may_wait);
         while keeps_waiting && let Ok(Some(request)) = timeout_at(deadline, self.requests.recv()).await {
@@ -279,7 +292,8 @@ impl Writer {
 
     /// Heartbeats that wait count before any silence does: this node may have been the one that stood still.
     fn update_sessions(&mut self, sessions: &mut Sessions, takeover: &mut Takeover) {
-        let (now, image) = (Instant::now(), self.published.image());
+        let now = Instant::now();
+        let image = self.published.image();
         let is_registered = |id, epoch| image.brokers.get(id).is_some_and(|broker| broker.epoch == epoch);
         for request in &self.waiting {
             if let Operation::BrokerHeartbeat { request, .. } = &request.operation
@@ -289,6 +303,7 @@ impl Writer {
                 takeover.on_heartbeat(request.broker_id.0);
             }
         }
+
         // The broker of a lone node sends no heartbeats. A node that has lost the broker role may still be registered.
         let is_lone = |id| id == self.node_id && self.peers.incarnation_id.is_some() && !self.node.has_company();
         let is_active = |id, epoch| is_registered(id, epoch) && image.brokers.is_unfenced(id) && !is_lone(id);
@@ -306,7 +321,8 @@ impl Writer {
 
     /// Defers what would remove only some of the dead members of an ISR, and lets it go on when that is settled.
     fn advance_takeover(&mut self, takeover: &mut Takeover) {
-        let (now, image) = (Instant::now(), self.published.image());
+        let now = Instant::now();
+        let image = self.published.image();
         takeover.defer_registrations(&mut self.waiting, &image, self.node_id, now);
         if takeover.next_check(now).is_none() {
             return;
@@ -322,6 +338,7 @@ impl Writer {
             running.contains(&id) && image.brokers.get(id).is_some_and(|it| self.peers.is_connected(it.incarnation_id))
         };
         let Some(Released { dead, registrations }) = takeover.release(&image, runs, now) else { return };
+
         for (broker_id, broker_epoch) in &dead {
             tracing::warn!(
                 "Fencing broker {broker_id} at epoch {broker_epoch} because its session has ended. The broker is down \
@@ -352,7 +369,11 @@ impl Writer {
             Operation::UpdateFeatures { version, request } if raises_kraft_version(*version, request) => Some(request),
             _ => None,
         });
-        let first = wanted.next().filter(|_| self.peers.is_static())?;
+        let first = wanted.next()?;
+        if !self.peers.is_static() {
+            return None;
+        }
+
         let validate_only = first.validate_only && wanted.all(|request| request.validate_only);
         self.node.make_dynamic(validate_only).await.err()
     }
@@ -366,7 +387,9 @@ impl Writer {
                 Operation::UnregisterController { request, .. } if is_possible => Some(request.controller_id),
                 _ => None,
             };
-            if let Some(id) = named.filter(|id| *id != self.node_id && registered.contains(id))
+            if let Some(id) = named
+                && id != self.node_id
+                && registered.contains(&id)
                 && let Err(reason) = self.node.unregister(id).await
             {
                 // The sender asks again.
@@ -384,29 +407,22 @@ impl Writer {
     fn controller_versions(&self) -> Vec<ControllerVersions> {
         let members = self.node.members().0.voters.into_iter().chain(self.node.living_others());
         let others = members.map(|member| member.id).filter(|id| *id != self.node_id);
-        let versions = |node_id| {
-            let profile = self.peers.profiles.of(node_id);
-            ControllerVersions {
-                node_id,
-                supported: profile.as_ref().map(|profile| profile.levels),
-                lacks_share_groups: profile.as_ref().is_some_and(|profile| !profile.serves_share_groups),
-                lacks_kafka_4_4: profile.is_some_and(|profile| !profile.serves_kafka_4_4),
-            }
-        };
-        others.map(versions).collect()
+        others.map(|node_id| self.versions_of(node_id)).collect()
+    }
+
+    fn versions_of(&self, node_id: i32) -> ControllerVersions {
+        let profile = self.peers.profiles.of(node_id);
+        ControllerVersions {
+            node_id,
+            supported: profile.as_ref().map(|profile| profile.levels),
+            lacks_share_groups: profile.as_ref().is_some_and(|profile| !profile.serves_share_groups),
+            lacks_kafka_4_4: profile.is_some_and(|profile| !profile.serves_kafka_4_4),
+        }
     }
 
     /// The cluster that begins here. Its id was given to this node, or is chosen now.
     fn new_cluster_record(&mut self) -> ClusterRecord {
-        let cluster_id = self.peers.cluster_id().unwrap_or_else(|| {
-            loop {
-                let id = kafka_uuid::encode(Uuid::from_u128(self.random.random()));
-                // As Kafka's: a text that no command line takes for an option.
-                if !id.starts_with('-') {
-                    return id;
-                }
-            }
-        });
+        let cluster_id = self.peers.cluster_id().unwrap_or_else(|| random_cluster_id(&mut self.random));
         ClusterRecord { cluster_id: cluster_id.into(), founder: self.peers.me.directory_id }
     }
 
@@ -415,6 +431,7 @@ impl Writer {
         let due = self.take_due(term).await;
         let applied = self.published.image();
         let are_small = due.iter().all(|request| is_small(&request.operation, &applied));
+
         // These lists cost time for each member, and no small operation reads them.
         let controllers = if are_small { Vec::new() } else { self.node.registered_controllers() };
         let due = self.unregister_controllers(due, &controllers).await;
@@ -426,6 +443,7 @@ impl Writer {
                 self.running_nodes(),
             );
         }
+
         let batch_context = BatchContext {
             applied: self.published.image(),
             term,
@@ -459,6 +477,7 @@ impl Writer {
                 );
             }
         };
+
         let Batch { records, responses, elections, .. } = batch;
         if records.is_empty() {
             return self.respond_without_records(PendingResponses(responses)).await;
@@ -520,13 +539,24 @@ impl Writer {
     }
 
     async fn propose(&self, term: u64, records: Bytes) -> Result<(), ProposeError> {
-        let (bytes, started) = (records.len(), Instant::now());
+        let bytes = records.len();
+        let started = Instant::now();
         let result = self.node.propose(term, records).await;
         match &result {
             Ok(()) => self.peers.statistics.committed(started.elapsed()),
             Err(error) => tracing::warn!("A metadata change of {bytes} bytes failed: {error}"),
         }
         result
+    }
+}
+
+fn random_cluster_id(random: &mut SmallRng) -> String {
+    loop {
+        let id = kafka_uuid::encode(Uuid::from_u128(random.random()));
+        // As in Kafka, the id must not look like a command-line option.
+        if !id.starts_with('-') {
+            return id;
+        }
     }
 }
 

@@ -32,12 +32,14 @@ impl Committed {
                 return Ok(true);
             }
             if header.base_offset > self.end_offset || header.next_offset() <= self.end_offset {
-                let (found, expected) = (header.base_offset, self.end_offset);
+                let found = header.base_offset;
+                let expected = self.end_offset;
                 return Err(ReplayError::Corrupt(format!("it has offset {found} where offset {expected} is expected")));
             }
 
             self.replay.batch(&batch, self.end_offset)?;
-            (self.end_offset, self.epoch) = (header.next_offset(), header.leader_epoch);
+            self.end_offset = header.next_offset();
+            self.epoch = header.leader_epoch;
         }
         Ok(false)
     }
@@ -91,8 +93,10 @@ impl Snapshot {
 fn verified(batch: Result<BatchView<'_>, impl ToString>) -> Result<BatchView<'_>, ReplayError> {
     let batch = batch.map_err(|error| ReplayError::Corrupt(error.to_string()))?;
     let offset = batch.header().base_offset;
-    let invalid = || ReplayError::Corrupt(format!("the batch at offset {offset} has an invalid checksum"));
-    batch.crc_is_valid().then_some(batch).ok_or_else(invalid)
+    if !batch.crc_is_valid() {
+        return Err(ReplayError::Corrupt(format!("the batch at offset {offset} has an invalid checksum")));
+    }
+    Ok(batch)
 }
 
 #[cfg(test)]

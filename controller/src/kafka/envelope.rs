@@ -51,7 +51,8 @@ pub(super) async fn forward<R: Request>(
     request: &R,
     version: i16,
 ) -> Result<Submitted<R::Response>, SubmitError> {
-    let (version, mut body) = (version.max(R::VERSIONS.min), BytesMut::new());
+    let version = version.max(R::VERSIONS.min);
+    let mut body = BytesMut::new();
     request.encode(&mut body, version).map_err(unsupported)?;
     let (response, offset) = Box::pin(send(link, sender, R::KEY, version, &body)).await?;
     let response = kafka::decode::<R>(response, version).map_err(|_| SubmitError::WrongReply)?;
@@ -83,14 +84,16 @@ async fn send(
 
     let _turn = link.forwarded.acquire().await;
     let (response, offset) = link.call(&envelope, 0, |it| it.error_code).await?;
-    let Some(mut data) = response.response_data.filter(|_| response.error_code == 0) else {
-        let (name, error) = (api::find(key).map_or("", |api| api.name), errors::name(response.error_code));
+    let (Some(mut data), 0) = (response.response_data, response.error_code) else {
+        let name = api::find(key).map_or("", |api| api.name);
+        let error = errors::name(response.error_code);
         tracing::warn!(
             target: "kafka.server.ForwardingManagerImpl",
             "Apache Kafka's controller rejected a client's {name} request that this broker forwarded: {error}"
         );
         return Err(unsupported(format!("the controller rejected the forwarded request: {error}")));
     };
+
     let header_version = api::response_header_version(key, version);
     frame::parse_response_header(&mut data, header_version).map_err(|_| SubmitError::WrongReply)?;
     Ok((data, offset))

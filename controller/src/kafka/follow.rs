@@ -1,6 +1,6 @@
 //! Finds the leader of Kafka's quorum, fetches the metadata from it, and publishes what is committed.
 
-use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, sync::atomic::Ordering, time::Duration};
 
 use kafka_protocol::{
     ResponseError,
@@ -10,16 +10,13 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_metadata::{
-    MetadataDelta,
-    kraft::{Purpose, ReplayError},
-};
-use milena_net::kafka::{Connection, RequestError};
-use milena_protocol::errors;
+use milena_metadata::{MetadataDelta, kraft::Purpose};
+use milena_net::kafka::Connection;
 use tokio::time::{Instant, sleep};
 
 use super::{
     committed::{Committed, Snapshot},
+    error::{FatalError, FetchError, RetriableError},
     link::{Address, Leader, Link, METADATA_TOPIC},
 };
 use crate::log::frame::LogId;
@@ -35,37 +32,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// The `endpoint_type` of controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
-
-/// Why a fetch has brought nothing.
-enum FetchError {
-    /// Another controller may answer, or this one later.
-    Retriable(String),
-    /// The broker must not go on.
-    Fatal(String),
-}
-
-impl From<RequestError> for FetchError {
-    fn from(error: RequestError) -> Self {
-        match error {
-            RequestError::Unsupported(reason) => {
-                Self::Fatal(format!("{reason}. The controllers must run Apache Kafka 3.9 or newer"))
-            }
-            error => Self::Retriable(error.to_string()),
-        }
-    }
-}
-
-impl From<ReplayError> for FetchError {
-    fn from(error: ReplayError) -> Self {
-        Self::Fatal(match error {
-            ReplayError::Corrupt(reason) => format!("Kafka's metadata log is corrupt: {reason}"),
-            ReplayError::Unknown(_) => format!(
-                "{error}. Run a newer Milena on this node, or give it to Apache Kafka with \"milena storage release\""
-            ),
-            ReplayError::Migrating => error.to_string(),
-        })
-    }
-}
 
 /// The fetches of the metadata.
 pub(super) struct Follower {
@@ -86,52 +52,54 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) fn new(link: Arc<Link>, purpose: Purpose) -> Self {
-        let (log, last_leader_response) = (Committed::new(purpose), Instant::now());
         Self {
             link,
             purpose,
-            log,
+            log: Committed::new(purpose),
             leader_epoch: 0,
             connection: None,
             hint: None,
             turn: 0,
             pause: PAUSE_MIN,
-            last_leader_response,
+            last_leader_response: Instant::now(),
         }
     }
 
     /// Fetches until the image has all that a leader has committed. Gives up after a registration timeout without a leader.
-    pub(super) async fn catch_up(&mut self) -> Result<(), String> {
-        let (mut warned_at, mut reasons) = (self.last_leader_response, std::collections::BTreeMap::new());
+    pub(super) async fn catch_up(&mut self) -> Result<(), FatalError> {
+        let mut warned_at = self.last_leader_response;
+        let mut errors = BTreeMap::new();
         loop {
-            match self.step().await {
-                (_, Ok(high_watermark)) if (1..=self.link.published.image().offset + 1).contains(&high_watermark) => {
-                    return Ok(());
-                }
-                (_, Ok(_)) => {}
-                (_, Err(FetchError::Fatal(reason))) => return Err(reason),
-                (address, Err(FetchError::Retriable(reason))) => {
-                    reasons.insert(address, reason);
-                    let all: Vec<_> = reasons.iter().map(|((host, port), it)| format!("{host}:{port}: {it}")).collect();
-                    if self.last_leader_response.elapsed() > self.link.config.registration_timeout {
-                        return Err(format!("no active controller has responded ({})", all.join("; ")));
+            let (address, fetched) = self.step().await;
+            match fetched {
+                Ok(high_watermark) => {
+                    let end_offset = self.link.published.image().offset + 1;
+                    if (1..=end_offset).contains(&high_watermark) {
+                        return Ok(());
                     }
-                    self.warn(&mut warned_at, &all.join("; "));
+                }
+                Err(FetchError::Fatal(error)) => return Err(error),
+                Err(FetchError::Retriable(error)) => {
+                    errors.insert(address, error);
+                    let last_errors = describe(&errors);
+                    if self.last_leader_response.elapsed() > self.link.config.registration_timeout {
+                        return Err(FatalError::NoActiveController { last_errors });
+                    }
+                    self.warn(&mut warned_at, &last_errors);
                 }
             }
         }
     }
 
     /// Fetches until the metadata cannot be used any more, and returns the reason.
-    pub(super) async fn run(mut self) -> String {
+    pub(super) async fn run(mut self) -> FatalError {
         let mut warned_at = self.last_leader_response;
         loop {
-            match self.step().await {
-                (_, Ok(_)) => {}
-                (_, Err(FetchError::Fatal(reason))) => return reason,
-                ((host, port), Err(FetchError::Retriable(reason))) => {
-                    self.warn(&mut warned_at, &format!("{host}:{port}: {reason}"));
-                }
+            let ((host, port), fetched) = self.step().await;
+            match fetched {
+                Ok(_) => {}
+                Err(FetchError::Fatal(error)) => return error,
+                Err(FetchError::Retriable(error)) => self.warn(&mut warned_at, &format!("{host}:{port}: {error}")),
             }
         }
     }
@@ -154,22 +122,26 @@ impl Follower {
             Some((address, connection)) => (address, Some(connection)),
             None => (self.next_address(), None),
         };
-        let fetched = async {
-            let mut connection = match connection {
-                Some(connection) => connection,
-                None => self.connect(&address).await?,
-            };
-            let high_watermark = self.fetch(&address, &mut connection).await?;
-            (self.hint, self.connection) = (Some(address.clone()), Some((address.clone(), connection)));
-            Ok(high_watermark)
-        };
-        let fetched = fetched.await;
+        let fetched = self.fetch_from(&address, connection).await;
 
         if let Err(FetchError::Retriable(_)) = fetched {
             self.link.has_leader.store(false, Ordering::Relaxed);
             self.pause().await;
         }
         (address, fetched)
+    }
+
+    /// Connects if there is no `connection`, and fetches. Keeps the connection only after a success.
+    async fn fetch_from(&mut self, address: &Address, connection: Option<Connection>) -> Result<i64, FetchError> {
+        let mut connection = match connection {
+            Some(connection) => connection,
+            None => self.connect(address).await?,
+        };
+        let high_watermark = self.fetch(address, &mut connection).await?;
+
+        self.hint = Some(address.clone());
+        self.connection = Some((address.clone(), connection));
+        Ok(high_watermark)
     }
 
     async fn pause(&mut self) {
@@ -179,15 +151,17 @@ impl Follower {
 
     /// The leader if one was named, else the configured controllers and the voters of the log in turn.
     fn next_address(&mut self) -> Address {
-        self.hint.take().unwrap_or_else(|| {
-            let config = &self.link.config;
-            let configured = config.voters.iter().map(|voter| (voter.host.clone(), voter.port));
-            let endpoints = self.log.voters().unwrap_or_default().iter().flat_map(|voter| &voter.endpoints);
-            let logged = endpoints.filter(|it| it.0 == config.listener_name).map(|it| (it.1.clone(), it.2));
-            let all: Vec<_> = configured.chain(config.bootstrap_servers.iter().cloned()).chain(logged).collect();
-            self.turn += 1;
-            all.get(self.turn % all.len().max(1)).cloned().unwrap_or_default()
-        })
+        if let Some(hint) = self.hint.take() {
+            return hint;
+        }
+
+        let config = &self.link.config;
+        let configured = config.voters.iter().map(|voter| (voter.host.clone(), voter.port));
+        let endpoints = self.log.voters().unwrap_or_default().iter().flat_map(|voter| &voter.endpoints);
+        let logged = endpoints.filter(|it| it.0 == config.listener_name).map(|it| (it.1.clone(), it.2));
+        let all: Vec<_> = configured.chain(config.bootstrap_servers.iter().cloned()).chain(logged).collect();
+        self.turn += 1;
+        all.get(self.turn % all.len().max(1)).cloned().unwrap_or_default()
     }
 
     /// A controller that stands still must not keep this broker from finding its successor within a session.
@@ -199,20 +173,16 @@ impl Follower {
         // TLS and a login take several round trips. The time grows while no controller answers, in case all of them are slow.
         let timeout = (self.request_timeout() + self.last_leader_response.elapsed() / 4).min(WARN_INTERVAL);
         let connected = tokio::time::timeout(timeout, self.link.connect(address, timeout)).await;
-        let mut connection = connected.map_err(|_| FetchError::Retriable("the connection timed out".to_owned()))??;
+        let mut connection = connected.map_err(|_| RetriableError::ConnectTimeout)??;
         if connection.milena_version() > 0 {
-            let reason = "the controllers run Milena, not Apache Kafka. Remove adoption.join from the configuration";
-            return Err(FetchError::Fatal(reason.to_owned()));
+            return Err(FatalError::ControllersRunMilena.into());
         }
 
         if self.link.cluster_id.get().is_none() {
             let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
             let response = connection.call(&request, 1, timeout).await?;
             if response.error_code != 0 {
-                let error = errors::name(response.error_code);
-                return Err(FetchError::Retriable(format!(
-                    "the controller does not tell its cluster id ({error}). Format the log dirs with that id first"
-                )));
+                return Err(RetriableError::DescribeCluster { error_code: response.error_code }.into());
             }
             self.link.cluster_id.get_or_init(|| response.cluster_id.to_string());
         }
@@ -236,11 +206,7 @@ impl Follower {
         self.on_leader(leader, connection);
 
         if partition.diverging_epoch.end_offset >= 0 {
-            return Err(FetchError::Fatal(format!(
-                "Kafka's controllers no longer have the metadata at offset {} that this broker has acted on. They \
-                 were probably restored from a backup. Restart this broker",
-                self.log.end_offset - 1
-            )));
+            return Err(FatalError::Diverged { offset: self.log.end_offset - 1 }.into());
         }
         if partition.snapshot_id.end_offset > self.log.end_offset {
             self.log = self.snapshot(connection, partition.snapshot_id.end_offset, partition.snapshot_id.epoch).await?;
@@ -259,19 +225,18 @@ impl Follower {
     /// Notes what a controller that does not serve the fetch says about the leader.
     fn on_error_response(&mut self, response: &FetchResponse) -> FetchError {
         let partition = response.responses.first().and_then(|topic| topic.partitions.first());
-        let Some(partition) = partition.filter(|_| response.error_code == 0) else {
+        let (Some(partition), 0) = (partition, response.error_code) else {
             // An address may have passed to another cluster, so only a start gives up.
-            let is_start = self.link.leader.borrow().is_none();
-            return match ResponseError::try_from_code(response.error_code) {
-                Some(ResponseError::InconsistentClusterId) if is_start => FetchError::Fatal(format!(
-                    "its controllers belong to another cluster than {}, which this node's log dirs or CLUSTER_ID name",
-                    self.link.cluster_id.get().map_or("", String::as_str)
-                )),
-                _ => FetchError::Retriable(errors::name(response.error_code).to_owned()),
-            };
+            let is_startup = self.link.leader.borrow().is_none();
+            if is_startup && response.error_code == ResponseError::InconsistentClusterId.code() {
+                let cluster_id = self.link.cluster_id.get().cloned().unwrap_or_default();
+                return FatalError::InconsistentClusterId { cluster_id }.into();
+            }
+            return RetriableError::Fetch { error_code: response.error_code }.into();
         };
 
-        let (id, epoch) = (partition.current_leader.leader_id.0, partition.current_leader.leader_epoch);
+        let id = partition.current_leader.leader_id.0;
+        let epoch = partition.current_leader.leader_epoch;
         if epoch >= self.leader_epoch {
             self.leader_epoch = epoch;
             let configured = self.link.config.voters.iter().find(|voter| voter.node_id == id);
@@ -279,7 +244,7 @@ impl Follower {
             let named = named.and_then(|node| Some((node.host.to_string(), u16::try_from(node.port).ok()?)));
             self.hint = configured.map(|voter| (voter.host.clone(), voter.port)).or(named);
         }
-        FetchError::Retriable(errors::name(partition.error_code).to_owned())
+        RetriableError::Fetch { error_code: partition.error_code }.into()
     }
 
     fn on_leader(&mut self, leader: Leader, connection: &Connection) {
@@ -300,7 +265,8 @@ impl Follower {
         end_offset: i64,
         epoch: i32,
     ) -> Result<Committed, FetchError> {
-        let (mut snapshot, mut position) = (Snapshot::new(self.purpose, end_offset, epoch), 0);
+        let mut snapshot = Snapshot::new(self.purpose, end_offset, epoch);
+        let mut position = 0;
         loop {
             let wanted = PartitionSnapshot::default()
                 .with_current_leader_epoch(self.leader_epoch)
@@ -314,12 +280,10 @@ impl Follower {
             let response = connection.call(&request, 0, self.request_timeout()).await?;
 
             let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-            let error = errors::name(partition.map_or(response.error_code, |partition| partition.error_code));
-            let partition = partition.filter(|partition| {
-                partition.error_code == 0 && partition.position == position && !partition.unaligned_records.is_empty()
-            });
-            let partition =
-                partition.ok_or_else(|| FetchError::Retriable(format!("the snapshot cannot be fetched: {error}")))?;
+            let partition = partition.ok_or(RetriableError::FetchSnapshot { error_code: response.error_code })?;
+            if partition.error_code != 0 || partition.position != position || partition.unaligned_records.is_empty() {
+                return Err(RetriableError::FetchSnapshot { error_code: partition.error_code }.into());
+            }
             self.last_leader_response = Instant::now();
 
             snapshot.append(&partition.unaligned_records)?;
@@ -331,14 +295,21 @@ impl Follower {
     }
 
     fn publish(&self) -> Result<(), FetchError> {
-        let (published, log) = (&self.link.published, &self.log);
+        let published = &self.link.published;
+        let log = &self.log;
         let before = published.image();
         let Some(image) = log.image()?.filter(|image| image.offset > before.offset) else { return Ok(()) };
 
         *self.link.voters.lock() = log.voters().map(Vec::from);
-        let (delta, id) =
-            (MetadataDelta::between(&before, &image), LogId { term: log.epoch as u64, index: image.offset as u64 });
+        let delta = MetadataDelta::between(&before, &image);
+        let id = LogId { term: log.epoch as u64, index: image.offset as u64 };
         published.publish(image, delta, id);
         Ok(())
     }
+}
+
+/// Lists the last error of each controller.
+fn describe(errors: &BTreeMap<Address, RetriableError>) -> String {
+    let all: Vec<_> = errors.iter().map(|((host, port), error)| format!("{host}:{port}: {error}")).collect();
+    all.join("; ")
 }

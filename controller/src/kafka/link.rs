@@ -97,7 +97,8 @@ impl Link {
 
     /// The leader, if the last fetch of the metadata has reached it.
     pub(super) fn current_leader(&self) -> Option<Leader> {
-        self.leader.borrow().clone().filter(|_| self.has_leader.load(Ordering::Relaxed))
+        let leader = self.leader.borrow();
+        if leader.is_some() && self.has_leader.load(Ordering::Relaxed) { leader.clone() } else { None }
     }
 
     pub(super) async fn connect(&self, (host, port): &Address, timeout: Duration) -> Result<Connection, RequestError> {

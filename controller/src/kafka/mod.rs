@@ -9,6 +9,7 @@
 
 mod committed;
 mod envelope;
+mod error;
 mod follow;
 mod heartbeats;
 mod link;
@@ -32,6 +33,7 @@ use crate::{
     statistics::Statistics,
     submit::{SubmitError, Submitted},
 };
+use error::FatalError;
 use follow::Follower;
 use link::Link;
 use milena_metadata::kraft::Purpose;
@@ -42,7 +44,7 @@ pub(crate) struct Observer {
     pub(crate) statistics: Arc<Statistics>,
     link: Arc<Link>,
     /// Set when the metadata cannot be followed any more.
-    failure: watch::Receiver<Option<String>>,
+    failure: watch::Receiver<Option<Arc<FatalError>>>,
     following: AbortHandle,
 }
 
@@ -52,13 +54,14 @@ impl Observer {
         config: ControllerConfig,
         purpose: Purpose,
         published: Arc<Published>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, FatalError> {
         let link = Arc::new(Link::new(config, published));
         let mut follower = Follower::new(Arc::clone(&link), purpose);
         follower.catch_up().await?;
 
         let (fail, failure) = watch::channel(None);
-        let following = tokio::spawn(async move { fail.send_replace(Some(follower.run().await)) }).abort_handle();
+        let following =
+            tokio::spawn(async move { fail.send_replace(Some(Arc::new(follower.run().await))) }).abort_handle();
         Ok(Self { runtime: Handle::current(), statistics: Arc::clone(&link.statistics), link, failure, following })
     }
 
@@ -107,15 +110,15 @@ impl Observer {
         self.link.voters.lock().is_some().into()
     }
 
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<Arc<FatalError>> {
         self.failure.borrow().clone()
     }
 
     /// Pending for ever after a shutdown. Cancel-safe.
-    pub(crate) async fn failed(&self) -> String {
-        let reason = self.failure.clone().wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
-        match reason {
-            Some(reason) => reason,
+    pub(crate) async fn failed(&self) -> Arc<FatalError> {
+        let error = self.failure.clone().wait_for(Option::is_some).await.ok().and_then(|error| error.clone());
+        match error {
+            Some(error) => error,
             None => std::future::pending().await,
         }
     }

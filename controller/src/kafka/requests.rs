@@ -99,7 +99,8 @@ async fn heartbeat(
         link.heartbeats.lock().on_offset(offset);
     }
 
-    let (request, sent) = (link.heartbeats.lock().complete(request), Instant::now());
+    let request = link.heartbeats.lock().complete(request);
+    let sent = Instant::now();
     let submitted = link.submit(&request, version, |it| it.error_code).await?;
     if submitted.response.error_code == 0 {
         link.heartbeats.lock().on_response(sent, submitted.response.is_fenced, submitted.offset);
@@ -131,7 +132,8 @@ async fn create(
     wanted: &AutoCreateTopics,
     client: Option<Sender>,
 ) -> Result<Submitted<Vec<AutoCreatedTopic>>, SubmitError> {
-    let (mut created, mut offset) = (Vec::new(), -1);
+    let mut created = Vec::new();
+    let mut offset = -1;
     for (of_broker, sender) in [(true, Some(Sender::Broker)), (false, client)] {
         let names = wanted.names.iter().filter(|name| is_internal(name) == of_broker);
         let names: std::collections::BTreeSet<_> = names.collect();

@@ -125,6 +125,8 @@ impl Frame {
         buffer.put_u64(synced);
         buffer.put_u32(0);
         self.encode_body(buffer);
+
+        // The length and the checksum are known only now.
         let body_len = buffer.len() - start - FRAME_HEADER_BYTES;
         assert!(body_len <= FRAME_BODY_BYTES_MAX, "a frame of {body_len} bytes cannot be read back");
         buffer[start + 2..start + 6].copy_from_slice(&(body_len as u32).to_be_bytes());
@@ -215,7 +217,7 @@ pub(crate) struct Found {
 /// The frame at `position` of file number `file`, if a whole and undamaged one stands there.
 pub(crate) fn decode(file: u64, bytes: &Bytes, position: usize) -> Option<Found> {
     let header = bytes.get(position..position.checked_add(FRAME_HEADER_BYTES)?)?;
-    let (mut fields, body_start) = (header, position + FRAME_HEADER_BYTES);
+    let mut fields = header;
     if fields.get_u8() != MAGIC {
         return None;
     }
@@ -226,12 +228,16 @@ pub(crate) fn decode(file: u64, bytes: &Bytes, position: usize) -> Option<Found>
     if body_len > FRAME_BODY_BYTES_MAX {
         return None;
     }
+
+    let body_start = position + FRAME_HEADER_BYTES;
     let end = body_start + body_len;
     let body = bytes.get(body_start..end)?;
     if checksum(file, position as u64, &header[..14], body) != crc {
         return None;
     }
-    Some(Found { frame: Frame::decode_body(kind, bytes.slice(body_start..end))?, synced, end })
+
+    let frame = Frame::decode_body(kind, bytes.slice(body_start..end))?;
+    Some(Found { frame, synced, end })
 }
 
 /// Whether a frame after `position` proves that the byte at `position` had been durable.

@@ -96,12 +96,13 @@ impl LogQueue {
     /// Queues frames after all that were queued before. Waits only while the queue is full; the callback tells the rest.
     pub(crate) async fn push(&self, frames: Vec<Frame>, durability: Durability, callback: Callback) {
         let permit = Arc::clone(&self.capacity).acquire_owned().await.expect("the semaphore is never closed");
-        let start = {
+
+        let was_draining = {
             let mut waiting = self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
             waiting.requests.push_back(Request { frames, durability, callback, _permit: permit });
-            !std::mem::replace(&mut waiting.draining, true)
+            std::mem::replace(&mut waiting.draining, true)
         };
-        if start {
+        if !was_draining {
             let shared = Arc::clone(&self.shared);
             self.threads.run(self.log_dir, Box::new(move || shared.drain()));
         }
@@ -132,6 +133,7 @@ impl Shared {
                 waiting.batches += 1;
                 std::mem::take(&mut waiting.requests)
             };
+
             let result = write_batch(&mut segments, batch.make_contiguous());
             if let Err(error) = &result {
                 tracing::error!(
@@ -139,6 +141,7 @@ impl Shared {
                      the disk, and see docs/recovery.md#a-failed-disk"
                 );
             }
+
             for request in batch {
                 (request.callback)(result.as_ref().map_err(|error| io::Error::other(error.to_string())).copied());
             }
@@ -152,6 +155,7 @@ fn write_batch(segments: &mut Segments, batch: &[Request]) -> Result<(), Metadat
     for request in batch {
         segments.write(&request.frames)?;
     }
+
     if batch.iter().any(|request| request.durability == Durability::Synced) {
         segments.sync()?;
         if batch.iter().flat_map(|request| &request.frames).any(|frame| matches!(frame, Frame::Purge(_))) {

@@ -180,17 +180,7 @@ impl Segments {
         let (chain, file, position) = if let Some(active) = chain.back() {
             let path = segment_path(dir, active.number);
             let file = disk.open(&path, Open::Write).map_err(failed("open", &path))?;
-            if tail.torn {
-                tracing::info!("Truncating an incomplete write from {} at byte {}", path.display(), tail.end);
-                file.truncate(tail.end).map_err(failed("truncate", &path))?;
-            }
-            // What was read may have come from the page cache of a killed process: make it durable before anybody acts on it.
-            if tail.torn || !tail.closed {
-                file.sync_data().map_err(failed("sync", &path))?;
-            }
-            if tail.only_header {
-                disk.sync_dir(dir).map_err(failed("sync", dir))?;
-            }
+            repair_tail(disk.as_ref(), dir, &path, file.as_ref(), &tail)?;
             (chain, file, tail.end)
         } else {
             // The directory's own name must survive, too.
@@ -253,6 +243,7 @@ impl Segments {
                 io::Error::other(format!("an earlier error left the metadata log in an unknown state: {first}"));
             return Err(MetadataLogError::Io { action: "write", path: self.active_path(), source });
         }
+
         let result = action(self);
         self.broken = result.as_ref().err().map(ToString::to_string);
         result
@@ -354,6 +345,29 @@ struct Tail {
     unused: Option<PathBuf>,
 }
 
+/// Truncates a torn tail of the active segment, and makes the rest durable.
+fn repair_tail(
+    disk: &dyn Disk,
+    dir: &Path,
+    path: &Path,
+    file: &dyn DiskFile,
+    tail: &Tail,
+) -> Result<(), MetadataLogError> {
+    if tail.torn {
+        tracing::info!("Truncating an incomplete write from {} at byte {}", path.display(), tail.end);
+        file.truncate(tail.end).map_err(failed("truncate", path))?;
+    }
+
+    // A killed process may have left these frames in the page cache only. They must be durable before the node acts on them.
+    if tail.torn || !tail.closed {
+        file.sync_data().map_err(failed("sync", path))?;
+    }
+    if tail.only_header {
+        disk.sync_dir(dir).map_err(failed("sync", dir))?;
+    }
+    Ok(())
+}
+
 /// Reads the log in `dir`, and changes nothing.
 pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<View, MetadataLogError> {
     let mut view = View::default();
@@ -401,6 +415,7 @@ fn read_segment(path: &Path, bytes: &Bytes, segment: &mut Segment, view: &mut Vi
     let contradiction = |reason: String| MetadataLogError::Contradiction { path: path.to_owned(), reason };
     let mut position = 0;
     let mut tail = Tail::default();
+
     while let Some(found) = frame::decode(segment.number, bytes, position) {
         tail.only_header = matches!(found.frame, Frame::Segment(_));
         if tail.only_header != (position == 0) {
@@ -413,6 +428,7 @@ fn read_segment(path: &Path, bytes: &Bytes, segment: &mut Segment, view: &mut Vi
         view.apply(found.frame).map_err(contradiction)?;
         position = found.end;
     }
+
     tail.end = position as u64;
     tail.torn = position < bytes.len();
     Ok(tail)

@@ -51,7 +51,8 @@ impl Snapshot {
     /// A snapshot as `encode` wrote it, whole; the error is the position of the first byte that is not.
     pub(crate) fn decode(last: LogId, bytes: &Bytes) -> Result<Self, u64> {
         let mut snapshot = None;
-        let (mut frames, mut position) = (0, 0);
+        let mut frames = 0;
+        let mut position = 0;
         while let Some(found) = frame::decode(last.index, bytes, position) {
             match (found.frame, &mut snapshot) {
                 (Frame::SnapshotHead { last: id, membership, membership_at, offset }, None) if id == last => {
@@ -72,9 +73,11 @@ impl Snapshot {
 
 /// Makes `snapshot` the newest one in `dir`; older ones are removed once it is durable. One that was received needs no more room.
 pub(crate) fn write(disk: &dyn Disk, dir: &Path, snapshot: &Snapshot) -> Result<(), MetadataLogError> {
-    let (path, received) = (path_of(dir, snapshot.last, SUFFIX), path_of(dir, snapshot.last, RECEIVED));
+    let path = path_of(dir, snapshot.last, SUFFIX);
+    let received = path_of(dir, snapshot.last, RECEIVED);
     if disk.metadata(&received).is_ok() {
-        disk.rename(&received, &path).and_then(|()| disk.sync_dir(dir)).map_err(failed("rename", &received))?;
+        disk.rename(&received, &path).map_err(failed("rename", &received))?;
+        disk.sync_dir(dir).map_err(failed("rename", &received))?;
     } else {
         write_whole(disk, dir, &path, snapshot)?;
     }
@@ -102,6 +105,7 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Option<LogId>, Meta
     if newest.is_some() {
         disk.sync_dir(dir).map_err(failed("sync", dir))?;
     }
+
     for name in names.iter().filter(|name| name.ends_with(RECEIVED)) {
         remove(disk, &dir.join(name))?;
     }

@@ -140,6 +140,7 @@ impl RaftNode {
             learn_addresses(&peers, &membership);
             Members { voters: membership.voter_ids().collect(), observers: membership.non_write_voter_ids().collect() }
         });
+
         let is_voter = |members: &Members| members.voters.iter().any(|voter| voter.id == peers.me.id);
         // An emptied disk may have received the log as a broker, which tells no start.
         let is_promoted =
@@ -149,6 +150,7 @@ impl RaftNode {
         } else if peers.role == Role::Voter || members.as_ref().is_some_and(is_voter) {
             peers.starts.begin(members.is_none() || catching_up.is_on());
         }
+
         let has_others = members.as_ref().is_some_and(|known| known.voters.len() + known.observers.len() > 1);
         let (member, participation) =
             decide_participation(&peers, &config.beginning, members.clone(), has_joined).await?;
@@ -159,6 +161,7 @@ impl RaftNode {
         if members.is_none() && participation.is_late(peers.has_lost_log || peers.starts.was_reformatted()) {
             catching_up.begin().map_err(failed)?;
         }
+
         let log = RaftLog::new(view, queue);
         peers.history.begin(Arc::clone(&log.view));
         let state_machine = StateMachine::new(Arc::clone(&published), store.clone());
@@ -169,6 +172,7 @@ impl RaftNode {
         let raft = Raft::build(member, Arc::new(raft_config), network, log.clone(), state_machine)
             .await
             .map_err(|error| OpenError::Raft(error.to_string()))?;
+
         // Not earlier: the metadata names the cluster's founder. A node of another cluster must not judge this disk.
         if let Some(members) = &members {
             introduce(&peers, member, members).await?;
@@ -176,6 +180,7 @@ impl RaftNode {
                 return Err(OpenError::OlderCopy);
             }
         }
+
         let node = Self {
             raft,
             log,
@@ -444,11 +449,13 @@ impl Opened {
         let may_lead = node.may_lead();
         node.raft.runtime_config().elect(may_lead);
         node.raft.run();
+
         if let Participation::Founder(voters) = &participation {
             let voters: BTreeMap<NodeId, BasicNode> =
                 voters.iter().map(|(id, endpoints)| (*id, BasicNode::new(endpoints))).collect();
             node.raft.initialize(voters).await.map_err(|error| OpenError::Raft(error.to_string()))?;
         }
+
         let voters: Vec<NodeId> = node
             .raft
             .with_raft_state(|state| state.membership_state.effective().membership().voter_ids().collect())

@@ -80,7 +80,8 @@ pub struct FetchedBatches {
 impl FetchedBatches {
     /// `None` without a whole batch.
     pub fn of(batches: &Replicated<'_>) -> Option<Self> {
-        let (first_offset, newest_epoch) = (batches.first_offset()?, batches.newest_epoch()?);
+        let first_offset = batches.first_offset()?;
+        let newest_epoch = batches.newest_epoch()?;
         Some(Self { first_offset, newest_epoch, has_gap: batches.has_gap() })
     }
 }

@@ -54,6 +54,7 @@ impl Leader {
         for id in self.in_sync.maximal().iter().filter(|id| !registration.isr.contains(id)) {
             self.followers.remove(id);
         }
+
         self.in_sync = InSync::new(&registration.isr);
         self.followers.retain(|id, _| registration.replicas.contains(id));
         for &id in registration.replicas.iter().filter(|id| **id != local) {
@@ -77,8 +78,13 @@ impl Leader {
 
     /// Forgets what a follower has said, unless it may be in sync. Returns whether it did.
     pub(crate) fn forget(&mut self, id: i32, context: &Context<'_>) -> bool {
-        let follower = self.followers.get_mut(&id).filter(|_| !self.in_sync.may_contain(id));
-        follower.map(|follower| *follower = RemoteReplica::new(false, context.now)).is_some()
+        let Some(follower) = self.followers.get_mut(&id) else { return false };
+        if self.in_sync.may_contain(id) {
+            return false;
+        }
+
+        *follower = RemoteReplica::new(false, context.now);
+        true
     }
 
     /// A follower names the bounds of its log, whether it agrees with this one or not.
@@ -162,21 +168,27 @@ impl Leader {
         settings: &Settings,
         context: &Context<'_>,
     ) -> Vec<i32> {
-        let joins = |(id, follower): (&i32, &RemoteReplica)| {
+        let mut joining = Vec::new();
+        for (&id, follower) in &self.followers {
             let is_caught_up = follower.is_caught_up(log_end_offset, context.now, settings.replica_lag_time_max_ms);
-            (is_caught_up && self.may_join(*id, high_watermark, context)).then_some(*id)
-        };
-        self.followers.iter().filter_map(joins).collect()
+            if is_caught_up && self.may_join(id, high_watermark, context) {
+                joining.push(id);
+            }
+        }
+        joining
     }
 
     /// In-sync followers that have not caught up for `replica.lag.time.max.ms`.
     pub(crate) fn lagging(&self, log_end_offset: Offset, settings: &Settings, context: &Context<'_>) -> Vec<i32> {
-        let lags = |id: &&i32| {
-            self.followers.get(id).is_some_and(|follower| {
-                !follower.is_caught_up(log_end_offset, context.now, settings.replica_lag_time_max_ms)
-            })
-        };
-        self.in_sync.committed().iter().filter(lags).copied().collect()
+        let mut lagging = Vec::new();
+        for &id in self.in_sync.committed() {
+            if let Some(follower) = self.followers.get(&id)
+                && !follower.is_caught_up(log_end_offset, context.now, settings.replica_lag_time_max_ms)
+            {
+                lagging.push(id);
+            }
+        }
+        lagging
     }
 
     /// A member of a wanted in-sync set, with the broker epoch that its last fetch named.

@@ -43,6 +43,16 @@ enum Role {
     Deleted,
 }
 
+/// How new metadata changes the leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum EpochChange {
+    None,
+    /// The epoch grows by one.
+    Next,
+    /// The epoch grows by more than one.
+    Skipped,
+}
+
 /// One partition on one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionCore {
@@ -106,7 +116,8 @@ impl PartitionCore {
     /// The caller must call [`PartitionCore::on_broken`] before it publishes.
     pub fn check_order(&self) -> Result<(), BrokenInvariant> {
         let LogPosition { log_start_offset: start, log_end_offset: end, flushed, .. } = self.log;
-        let (high_watermark, cleaned) = (self.high_watermark, self.cleaned_everywhere);
+        let high_watermark = self.high_watermark;
+        let cleaned = self.cleaned_everywhere;
         invariant!(
             (start..=end).contains(&high_watermark),
             "the high watermark {high_watermark} is outside {start} to {end}"
@@ -145,55 +156,79 @@ impl PartitionCore {
             return Effects::default();
         }
 
-        let is_new_epoch = registration.leader_epoch > self.leader_epoch;
-        // A leader that also leads the next epoch has led without a break. Another broker may have led a skipped epoch.
-        let is_next_epoch = registration.leader_epoch == self.leader_epoch + 1;
+        let epoch_change = if registration.leader_epoch <= self.leader_epoch {
+            EpochChange::None
+        } else if registration.leader_epoch == self.leader_epoch + 1 {
+            EpochChange::Next
+        } else {
+            EpochChange::Skipped
+        };
         self.partition_epoch = registration.partition_epoch;
         self.leader_epoch = registration.leader_epoch;
 
-        let mut effects = Effects::default();
         if registration.leader == self.local {
-            if let Role::Led(leader) = &mut self.role
-                && !is_new_epoch
+            self.make_leader(registration, epoch_change, context)
+        } else {
+            self.make_follower(registration, epoch_change);
+            Effects::default()
+        }
+    }
+
+    fn make_leader(
+        &mut self,
+        registration: &PartitionRegistration,
+        epoch_change: EpochChange,
+        context: &Context<'_>,
+    ) -> Effects {
+        let mut effects = Effects::default();
+        if let Role::Led(leader) = &mut self.role
+            && epoch_change == EpochChange::None
+        {
+            leader.on_metadata(registration, self.local, context);
+            self.expand_isr(context, &mut effects);
+        } else {
+            let log_end_offset = self.log.log_end_offset;
+            let mut leader = Leader::new(registration, self.local, log_end_offset, context);
+            // A leader that also leads the next epoch has led without a break. Another broker may have led a skipped epoch.
+            if let Role::Led(before) = &mut self.role
+                && epoch_change == EpochChange::Next
             {
-                leader.on_metadata(registration, self.local, context);
-                self.expand_isr(context, &mut effects);
-            } else {
-                let log_end_offset = self.log.log_end_offset;
-                let mut leader = Leader::new(registration, self.local, log_end_offset, context);
-                if let Role::Led(before) = &mut self.role
-                    && is_next_epoch
-                {
-                    leader.since = before.since;
-                    leader.sequence_gaps = std::mem::take(&mut before.sequence_gaps);
-                } else if self.may_succeed_another(registration) {
-                    leader.sequence_gaps = SequenceGaps::after_change_of_leader(context.now);
-                }
-                self.role = Role::Led(leader);
-                effects.start_leader_epoch = Some(self.leader_epoch);
-                effects.sync = self.is_sync_due();
+                leader.since = before.since;
+                leader.sequence_gaps = std::mem::take(&mut before.sequence_gaps);
+            } else if self.may_succeed_another(registration) {
+                leader.sequence_gaps = SequenceGaps::after_change_of_leader(context.now);
             }
-            self.advance(context, &mut effects);
-            return effects;
+            self.role = Role::Led(leader);
+            effects.start_leader_epoch = Some(self.leader_epoch);
+            effects.sync = self.is_sync_due();
         }
 
-        let membership = |may_be_added: bool| match registration.adding_replicas.contains(&self.local) {
-            _ if registration.is_electable(self.local) => Membership::Electable,
-            true if may_be_added => Membership::Added,
-            _ => Membership::Behind,
+        self.advance(context, &mut effects);
+        effects
+    }
+
+    fn make_follower(&mut self, registration: &PartitionRegistration, epoch_change: EpochChange) {
+        let membership = if registration.is_electable(self.local) {
+            Membership::Electable
+        } else if registration.adding_replicas.contains(&self.local) {
+            Membership::Added
+        } else {
+            Membership::Behind
         };
+
         match &mut self.role {
-            Role::Followed(follower) if !is_new_epoch => {
-                follower.membership = membership(follower.membership == Membership::Added);
+            Role::Followed(follower) if epoch_change == EpochChange::None => {
+                // Within one leader epoch, a follower does not become `Added` again.
+                let is_added_again = membership == Membership::Added && follower.membership != Membership::Added;
+                follower.membership = if is_added_again { Membership::Behind } else { membership };
             }
             role => {
                 let mut follower = Follower::new(registration.leader);
                 // The removal of a replica begins a leader epoch, so this covers a removal that the broker has missed.
-                follower.membership = membership(true);
+                follower.membership = membership;
                 *role = Role::Followed(follower);
             }
         }
-        effects
     }
 
     /// Whether another broker may have led before this election. A reassignment can leave a follower as the only replica.
@@ -255,6 +290,7 @@ impl PartitionCore {
         }
         self.log = log;
         self.cleaned_everywhere = self.cleaned_everywhere.min(log.log_end_offset);
+
         let mut effects = Effects { sync: self.is_sync_due(), ..Effects::default() };
         self.set_high_watermark(self.high_watermark.clamp(log.log_start_offset, log.log_end_offset), &mut effects);
         self.advance(context, &mut effects);
@@ -338,6 +374,7 @@ impl PartitionCore {
         let must_flush = self.log.flushed < end_offset && (self.settings.counts_flushed() || self.is_sync_due());
         let flushed = (acks != 0 && must_flush).then_some(end_offset);
         let high_watermark = (acks == -1 && self.high_watermark < end_offset).then_some(end_offset);
+
         // After a resignation during the append, the wait ends at once, with an error.
         let waits = flushed.is_some() || high_watermark.is_some() || self.has_resigned;
         waits.then_some(AckWait {
@@ -381,8 +418,7 @@ impl PartitionCore {
         let may_differ = fetch.fetch_offset == log.log_start_offset && fetch.log_start_offset < fetch.fetch_offset;
         if position == ReadPosition::Agrees && !may_differ {
             leader.on_fetch(fetch, log.log_end_offset, context);
-            let joins = leader.may_join(fetch.replica_id, self.high_watermark, context);
-            if joins {
+            if leader.may_join(fetch.replica_id, self.high_watermark, context) {
                 let mut wanted = leader.in_sync.committed().to_vec();
                 wanted.push(fetch.replica_id);
                 self.propose(&wanted, context, &mut effects);
@@ -397,10 +433,13 @@ impl PartitionCore {
     pub fn send_back(&mut self, fetch: &FollowerFetch, context: &Context<'_>) -> Option<ReadPosition> {
         self.published().check_leader(fetch.leader_epoch).ok()?;
         let Role::Led(leader) = &mut self.role else { return None };
+        if !leader.accepts(fetch, context) || !leader.forget(fetch.replica_id, context) {
+            return None;
+        }
+
         let end =
             EpochEndOffset { leader_epoch: fetch.last_fetched_epoch.max(0), end_offset: self.log.log_start_offset };
-        (leader.accepts(fetch, context) && leader.forget(fetch.replica_id, context))
-            .then_some(ReadPosition::Diverges(end))
+        Some(ReadPosition::Diverges(end))
     }
 
     /// Whether this broker leads, and knows a fetch of this follower. It forgets the fetch when the controller removes the follower
@@ -447,10 +486,9 @@ impl PartitionCore {
     }
 
     fn propose(&mut self, wanted: &[i32], context: &Context<'_>, effects: &mut Effects) {
-        let (leader_epoch, partition_epoch) = (self.leader_epoch, self.partition_epoch);
         let Role::Led(leader) = &mut self.role else { return };
         let new_isr = wanted.iter().map(|id| leader.member(*id, context)).collect();
-        let change = AlterPartition { leader_epoch, partition_epoch, new_isr };
+        let change = AlterPartition { leader_epoch: self.leader_epoch, partition_epoch: self.partition_epoch, new_isr };
         leader.in_sync.propose(change.clone());
         effects.alter_partition = Some(change);
     }
@@ -517,6 +555,7 @@ impl PartitionCore {
         if leader < 0 || is_held_back {
             return None;
         }
+
         let fetch = FollowerFetch {
             replica_id: self.local,
             broker_epoch: context.broker_epoch,
@@ -560,12 +599,12 @@ impl PartitionCore {
         context: &Context<'_>,
     ) -> (Option<(FollowerAction, B)>, Effects) {
         let mut effects = Effects::default();
-        let (leader_epoch, log) = (self.leader_epoch, self.log);
+        let leader_epoch = self.leader_epoch;
+        let log = self.log;
         let position =
             FetchPosition { leader_epoch, fetch_offset: log.log_end_offset, last_fetched_epoch: log.last_epoch };
-        let (Role::Followed(follower), Some((outcome, batches))) = (&mut self.role, fetched.open(position)) else {
-            return (None, effects);
-        };
+        let Role::Followed(follower) = &mut self.role else { return (None, effects) };
+        let Some((outcome, batches)) = fetched.open(position) else { return (None, effects) };
 
         if let FetchOutcome::Records { cleaned_everywhere, .. } = outcome {
             self.cleaned_everywhere = cleaned_everywhere.min(log.log_end_offset);

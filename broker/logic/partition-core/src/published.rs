@@ -183,14 +183,15 @@ impl AckWait {
     /// The outcome as of `now`; `None` while it still waits. Another leader ends every wait, whatever the high watermark is:
     /// below it, another record may stand where this one was appended.
     pub fn outcome(&self, now: &Published) -> Option<Result<(), AccessError>> {
-        let is_reached = self.high_watermark.is_none_or(|offset| now.high_watermark >= offset)
-            && self.flushed.is_none_or(|offset| now.flushed >= offset);
         match now.standing {
             Standing::Failed => return Some(Err(AccessError::Offline)),
             Standing::Deleted => return Some(Err(AccessError::Deleted)),
             Standing::Led if now.has_led_since(self.leader_epoch) => {}
             Standing::Led | Standing::Followed { .. } | Standing::Stopped => return Some(Err(AccessError::NotLeader)),
         }
+
+        let is_reached = self.high_watermark.is_none_or(|offset| now.high_watermark >= offset)
+            && self.flushed.is_none_or(|offset| now.flushed >= offset);
         if !is_reached {
             return None;
         }

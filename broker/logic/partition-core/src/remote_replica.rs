@@ -78,13 +78,15 @@ impl RemoteReplica {
 
     pub(crate) fn on_fetch(&mut self, fetch: &FollowerFetch, leader_end_offset: Offset, now: Timestamp) {
         if self.broker_epoch != fetch.broker_epoch {
-            (self.last, self.earlier) = (CatchUpTarget::NONE, CatchUpTarget::NONE);
+            self.last = CatchUpTarget::NONE;
+            self.earlier = CatchUpTarget::NONE;
         }
+
         let current = CatchUpTarget { offset: leader_end_offset, time_ms: now };
-        for target in
-            [current, self.last, self.earlier].into_iter().filter(|target| fetch.fetch_offset >= target.offset)
-        {
-            self.last_caught_up_ms = self.last_caught_up_ms.max(target.time_ms);
+        for target in [current, self.last, self.earlier] {
+            if fetch.fetch_offset >= target.offset {
+                self.last_caught_up_ms = self.last_caught_up_ms.max(target.time_ms);
+            }
         }
         self.last = current;
         if fetch.fetch_offset >= self.earlier.offset {

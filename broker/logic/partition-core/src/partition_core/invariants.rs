@@ -17,7 +17,8 @@ impl PartitionCore {
     /// The caller must call [`PartitionCore::on_broken`] before it publishes.
     pub fn check_event(&self, before: Offset) -> Result<(), BrokenInvariant> {
         self.check_order()?;
-        let (after, end) = (self.high_watermark, self.log.log_end_offset);
+        let after = self.high_watermark;
+        let end = self.log.log_end_offset;
         invariant!(
             after >= before.min(end),
             "the high watermark falls from {before} to {after} although the log ends at {end}"
@@ -64,7 +65,8 @@ impl PartitionCore {
 
     fn check_isr_change(&self, leader: &Leader) -> Result<(), BrokenInvariant> {
         let Some(change) = leader.in_sync.pending() else { return Ok(()) };
-        let (committed, leader_epoch) = (leader.in_sync.committed(), self.leader_epoch);
+        let committed = leader.in_sync.committed();
+        let leader_epoch = self.leader_epoch;
         invariant!(
             change.leader_epoch == leader_epoch,
             "the ISR change {change:?} is from another epoch, but is pending in leader epoch {leader_epoch}"
