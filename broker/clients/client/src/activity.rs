@@ -15,10 +15,10 @@ impl Client {
             return Ok(None);
         }
 
-        let answer = self.ask_without_body(To::Node(broker), KEY).await?;
+        let response = self.call_without_body(To::Node(broker), KEY).await?;
         let unreadable =
             |why: String| Error::local("InvalidRequestException", format!("The response cannot be read: {why}"));
-        let (code, json) = answer.split_first_chunk().ok_or_else(|| unreadable("it is empty".to_owned()))?;
+        let (code, json) = response.split_first_chunk().ok_or_else(|| unreadable("it is empty".to_owned()))?;
         check(i16::from_be_bytes(*code), None)?;
         serde_json::from_slice(json).map(Some).map_err(|error| unreadable(error.to_string()))
     }

@@ -19,16 +19,16 @@ pub async fn alive(client: &mut Client) -> Result<BTreeMap<i32, Node>, Error> {
 
 /// The log dirs of a broker, with all their partitions.
 pub async fn log_dirs(client: &mut Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>, Error> {
-    let answer = client.call(To::Node(broker), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
-    check(answer.error_code, None).map(|()| answer.results)
+    let response = client.call(To::Node(broker), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
+    check(response.error_code, None).map(|()| response.results)
 }
 
 /// Removes a broker from the metadata, even if it has the only replica of a partition.
 pub async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
     let done = client.operation("unregisterBroker", async |client| {
         let request = UnregisterBrokerRequest::default().with_broker_id(id.into());
-        let answer = client.call(To::Controller, |_| request).await?;
-        check(answer.error_code, answer.error_message.as_ref())
+        let response = client.call(To::Controller, |_| request).await?;
+        check(response.error_code, response.error_message.as_ref())
     });
     done.await
 }
@@ -36,9 +36,9 @@ pub async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
 /// Makes the cluster forget a controller.
 pub async fn unregister_controller(client: &mut Client, id: i32) -> Result<(), Error> {
     let done = client.operation("unregisterController", async |client| {
-        let answer =
+        let response =
             client.call(To::Controller, |_| UnregisterControllerRequest::default().with_controller_id(id)).await?;
-        check(answer.error_code, answer.error_message.as_ref())
+        check(response.error_code, response.error_message.as_ref())
     });
     done.await
 }
@@ -50,8 +50,8 @@ pub async fn remove_voter(client: &mut Client, id: i32, directory_id: Uuid) -> R
             .with_cluster_id(None)
             .with_voter_id(id)
             .with_voter_directory_id(directory_id);
-        let answer = client.call(To::Controller, |_| request).await?;
-        check(answer.error_code, answer.error_message.as_ref())
+        let response = client.call(To::Controller, |_| request).await?;
+        check(response.error_code, response.error_message.as_ref())
     });
     done.await
 }
@@ -59,7 +59,7 @@ pub async fn remove_voter(client: &mut Client, id: i32, directory_id: Uuid) -> R
 /// The running brokers that lack the listener of this Metadata request. They are in-sync replicas, but not in the list of brokers.
 pub fn without_listener(metadata: &MetadataResponse) -> BTreeSet<i32> {
     let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-    let led = partitions.filter(|row| row.leader_id.0 >= 0 || row.error_code == code::LISTENER_NOT_FOUND);
-    let in_sync: BTreeSet<i32> = led.flat_map(|row| &row.isr_nodes).map(|id| id.0).collect();
+    let led = partitions.filter(|entry| entry.leader_id.0 >= 0 || entry.error_code == code::LISTENER_NOT_FOUND);
+    let in_sync: BTreeSet<i32> = led.flat_map(|entry| &entry.isr_nodes).map(|id| id.0).collect();
     &in_sync - &metadata.brokers.iter().map(|broker| broker.node_id.0).collect()
 }

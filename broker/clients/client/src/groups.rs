@@ -34,10 +34,10 @@ pub async fn list(client: &mut Client, states: &[&str], types: &[&str]) -> Resul
             let request = if version < 4 { request } else { request.with_states_filter(texts(states)) };
             if version < 5 { request } else { request.with_types_filter(texts(types)) }
         };
-        let answer = client.call(To::Node(broker), request).await?;
-        check(answer.error_code, None)?;
+        let response = client.call(To::Node(broker), request).await?;
+        check(response.error_code, None)?;
         check_filters(used_version, states, types)?;
-        groups.extend(answer.groups);
+        groups.extend(response.groups);
     }
     groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
     Ok(groups)
@@ -120,9 +120,9 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
 
 async fn describe_new(client: &mut Client, coordinator: i32, id: &str) -> Result<Group, Error> {
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(id).into()]);
-    let answer = client.call(To::Node(coordinator), |_| request).await?;
-    let row = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
-    check(row.error_code, row.error_message.as_ref())?;
+    let response = client.call(To::Node(coordinator), |_| request).await?;
+    let entry = response.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    check(entry.error_code, entry.error_message.as_ref())?;
     let partitions = |assignment: &Assignment| {
         let topics = assignment.topic_partitions.iter();
         let partitions =
@@ -143,19 +143,19 @@ async fn describe_new(client: &mut Client, coordinator: i32, id: &str) -> Result
     Ok(Group {
         id: id.to_owned(),
         coordinator,
-        state: row.group_state.to_string(),
-        assignor: row.assignor_name.to_string(),
-        epochs: Some(Epochs { group: row.group_epoch, target_assignment: row.assignment_epoch }),
-        members: row.members.iter().map(member).collect(),
+        state: entry.group_state.to_string(),
+        assignor: entry.assignor_name.to_string(),
+        epochs: Some(Epochs { group: entry.group_epoch, target_assignment: entry.assignment_epoch }),
+        members: entry.members.iter().map(member).collect(),
     })
 }
 
 async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Result<Group, Error> {
     let request = DescribeGroupsRequest::default().with_groups(vec![text(id).into()]);
-    let answer = client.call(To::Node(coordinator), |_| request).await?;
-    let row = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
-    check(row.error_code, row.error_message.as_ref())?;
-    let protocol = &*row.protocol_type;
+    let response = client.call(To::Node(coordinator), |_| request).await?;
+    let entry = response.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    check(entry.error_code, entry.error_message.as_ref())?;
+    let protocol = &*entry.protocol_type;
     if !["", "consumer"].contains(&protocol) {
         let message = format!("GroupId {id} is not a consumer group ({protocol}).");
         return Err(Error::of_class("java.lang.IllegalArgumentException", message));
@@ -172,10 +172,10 @@ async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Re
     Ok(Group {
         id: id.to_owned(),
         coordinator,
-        state: row.group_state.to_string(),
-        assignor: row.protocol_data.to_string(),
+        state: entry.group_state.to_string(),
+        assignor: entry.protocol_data.to_string(),
         epochs: None,
-        members: row.members.iter().map(member).collect(),
+        members: entry.members.iter().map(member).collect(),
     })
 }
 
@@ -183,8 +183,8 @@ async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Re
 pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let request = DeleteGroupsRequest::default().with_groups_names(vec![text(id).into()]);
-    let answer = client.call(To::Node(coordinator), |_| request).await?;
-    answer.results.iter().try_for_each(|row| check(row.error_code, None))
+    let response = client.call(To::Node(coordinator), |_| request).await?;
+    response.results.iter().try_for_each(|entry| check(entry.error_code, None))
 }
 
 /// The partitions in an assignment as consumers of the classic protocol exchange it.
@@ -246,8 +246,8 @@ async fn fetch_offsets(client: &mut Client, id: &str, require_stable: bool) -> R
         let group = OffsetFetchRequestGroup::default().with_group_id(text(id).into()).with_topics(None);
         request.with_groups(vec![group])
     };
-    let answer = client.call(To::Node(coordinator), request).await?;
-    check(answer.error_code, None)?;
+    let response = client.call(To::Node(coordinator), request).await?;
+    check(response.error_code, None)?;
     let mut offsets = BTreeMap::new();
     let mut add = |topic: &str, partition: i32, offset: i64, epoch: i32, error: i16| {
         check(error, None)?;
@@ -257,21 +257,27 @@ async fn fetch_offsets(client: &mut Client, id: &str, require_stable: bool) -> R
         }
         Ok::<(), Error>(())
     };
-    for topic in &answer.topics {
-        for row in &topic.partitions {
-            add(&topic.name, row.partition_index, row.committed_offset, row.committed_leader_epoch, row.error_code)?;
+    for topic in &response.topics {
+        for entry in &topic.partitions {
+            add(
+                &topic.name,
+                entry.partition_index,
+                entry.committed_offset,
+                entry.committed_leader_epoch,
+                entry.error_code,
+            )?;
         }
     }
-    for group in &answer.groups {
+    for group in &response.groups {
         check(group.error_code, None)?;
         for topic in &group.topics {
-            for row in &topic.partitions {
+            for entry in &topic.partitions {
                 add(
                     &topic.name,
-                    row.partition_index,
-                    row.committed_offset,
-                    row.committed_leader_epoch,
-                    row.error_code,
+                    entry.partition_index,
+                    entry.committed_offset,
+                    entry.committed_leader_epoch,
+                    entry.error_code,
                 )?;
             }
         }
@@ -289,14 +295,14 @@ pub async fn commit(client: &mut Client, id: &str, offsets: &BTreeMap<TopicParti
 /// An OffsetCommit request that names no member.
 pub(crate) fn commit_request(id: &str, positions: &Positions) -> OffsetCommitRequest {
     let topic = |(name, partitions): (&str, Vec<(i32, &Committed)>)| {
-        let row = |(index, position): (i32, &Committed)| {
+        let entry = |(index, position): (i32, &Committed)| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(index)
                 .with_committed_offset(position.offset)
                 .with_committed_leader_epoch(position.leader_epoch.unwrap_or(-1))
                 .with_committed_metadata(Some(StrBytes::new()))
         };
-        let partitions = partitions.into_iter().map(row).collect();
+        let partitions = partitions.into_iter().map(entry).collect();
         OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
     };
     OffsetCommitRequest::default()
@@ -306,8 +312,8 @@ pub(crate) fn commit_request(id: &str, positions: &Positions) -> OffsetCommitReq
 }
 
 /// The first error in the answer to a commit.
-pub(crate) fn check_commit(answer: &OffsetCommitResponse) -> Result<(), Error> {
-    answer.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))
+pub(crate) fn check_commit(response: &OffsetCommitResponse) -> Result<(), Error> {
+    response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|entry| check(entry.error_code, None))
 }
 
 #[cfg(test)]

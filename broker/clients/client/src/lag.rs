@@ -28,9 +28,10 @@ impl Standing {
             return Ok(Self { positions: committed(client, id).await?, share_lags: None });
         }
 
-        let rows = share_groups::positions(client, id).await?;
-        let positions = rows.iter().filter_map(|(partition, row)| Some((partition.clone(), row.start?))).collect();
-        let lags = rows.into_iter().filter_map(|(partition, row)| Some((partition, row.lag?))).collect();
+        let entries = share_groups::positions(client, id).await?;
+        let positions =
+            entries.iter().filter_map(|(partition, entry)| Some((partition.clone(), entry.start?))).collect();
+        let lags = entries.into_iter().filter_map(|(partition, entry)| Some((partition, entry.lag?))).collect();
         Ok(Self { positions, share_lags: Some(lags) })
     }
 
@@ -81,7 +82,7 @@ pub async fn of_group<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<P
 
 /// The partitions of each member, those with the most partitions first; then the partitions without an owner.
 pub fn combine<'a>(group: &'a Group, committed: &Positions, ends: &BTreeMap<TopicPartition, i64>) -> Vec<Progress<'a>> {
-    let row = |partition: &TopicPartition, owner| Progress {
+    let entry = |partition: &TopicPartition, owner| Progress {
         partition: partition.clone(),
         committed: committed.get(partition).copied(),
         end: ends.get(partition).copied(),
@@ -89,13 +90,15 @@ pub fn combine<'a>(group: &'a Group, committed: &Positions, ends: &BTreeMap<Topi
     };
     let mut members: Vec<&Member> = group.members.iter().collect();
     members.sort_by_key(|member| Reverse(member.partitions.len()));
-    let mut rows = Vec::new();
+    let mut entries = Vec::new();
     for member in members {
         let partitions: BTreeSet<&TopicPartition> = member.partitions.iter().collect();
-        rows.extend(partitions.into_iter().map(|partition| row(partition, Some(member))));
+        entries.extend(partitions.into_iter().map(|partition| entry(partition, Some(member))));
     }
 
     let owned: BTreeSet<&TopicPartition> = group.members.iter().flat_map(|member| &member.partitions).collect();
-    rows.extend(committed.keys().filter(|partition| !owned.contains(partition)).map(|partition| row(partition, None)));
-    rows
+    entries.extend(
+        committed.keys().filter(|partition| !owned.contains(partition)).map(|partition| entry(partition, None)),
+    );
+    entries
 }

@@ -22,18 +22,18 @@ impl Client {
     /// No broker answers, or the client lacks DESCRIBE on the cluster.
     pub async fn mirrors(&mut self, mirror: Option<&str>) -> Result<Vec<Mirror>, Error> {
         let request = Request::DescribeClusterMirrors { mirror: mirror.map(str::to_owned) };
-        let (mut answers, mut silent) = (Vec::new(), Vec::new());
-        for (broker, reply) in self.ask_own_of_all(&encode(&request, DESCRIBE_TIMEOUT)?).await? {
+        let (mut responses, mut silent) = (Vec::new(), Vec::new());
+        for (broker, reply) in self.call_own_on_all(&encode(&request, DESCRIBE_TIMEOUT)?).await? {
             match reply.and_then(|body| body.map(decode).transpose()) {
-                Ok(answer) => answers.push(answer.unwrap_or_default()),
+                Ok(response) => responses.push(response.unwrap_or_default()),
                 Err(error) => silent.push((broker, error)),
             }
         }
-        if answers.is_empty() {
+        if responses.is_empty() {
             return silent.pop().map_or(Ok(Vec::new()), |(_, error)| Err(error));
         }
 
-        let mut mirrors = merge(answers);
+        let mut mirrors = merge(responses);
         for (broker, error) in silent {
             let message =
                 format!("Broker {broker} does not report the mirror state of its partitions and groups: {error}");
@@ -51,7 +51,7 @@ impl Client {
     /// The broker refuses. `UnsupportedVersionException` if it is a Kafka or an older Milena.
     pub async fn call_mirror_api(&mut self, request: &Request) -> Result<Response, Error> {
         let request = encode(request, self.settings().operation_timeout)?;
-        decode(self.ask_own(To::Any, &request).await?.ok_or_else(unsupported)?)
+        decode(self.call_own(To::Any, &request).await?.ok_or_else(unsupported)?)
     }
 
     /// Makes all brokers copy topics, configs, ACLs and group offsets now. Returns the brokers that could not.
@@ -62,7 +62,7 @@ impl Client {
         let request = Request::RefreshClusterMirror { mirror: mirror.to_owned() };
         let request = encode(&request, self.settings().operation_timeout)?;
         let mut failures = BTreeMap::new();
-        for (broker, reply) in self.ask_own_of_all(&request).await? {
+        for (broker, reply) in self.call_own_on_all(&request).await? {
             if let Err(error) = reply.and_then(|body| decode(body.ok_or_else(unsupported)?)) {
                 failures.insert(broker, error);
             }
@@ -102,8 +102,8 @@ fn grouped<K: Ord, T>(values: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K
     groups.into_values().collect()
 }
 
-fn merge(answers: Vec<Response>) -> Vec<Mirror> {
-    let views = answers.into_iter().flat_map(|answer| answer.mirrors);
+fn merge(responses: Vec<Response>) -> Vec<Mirror> {
+    let views = responses.into_iter().flat_map(|response| response.mirrors);
     grouped(views, |mirror| mirror.name.clone()).into_iter().filter_map(merge_mirror).collect()
 }
 

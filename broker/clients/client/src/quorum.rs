@@ -13,10 +13,10 @@ pub async fn describe(client: &mut Client) -> Result<DescribeQuorumResponse, Err
         .with_topic_name(topic_name("__cluster_metadata"))
         .with_partitions(vec![Partition::default().with_partition_index(0)]);
     let to = if client.servers() == Servers::Controllers { To::Controller } else { To::Any };
-    let answer = client.call(to, |_| DescribeQuorumRequest::default().with_topics(vec![topic])).await?;
-    check(answer.error_code, answer.error_message.as_ref())?;
-    for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+    let response = client.call(to, |_| DescribeQuorumRequest::default().with_topics(vec![topic])).await?;
+    check(response.error_code, response.error_message.as_ref())?;
+    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
         check(partition.error_code, partition.error_message.as_ref())?;
     }
-    Ok(answer)
+    Ok(response)
 }

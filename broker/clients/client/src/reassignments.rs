@@ -36,16 +36,17 @@ pub struct Reassignment {
 /// Lists the reassignments under way.
 pub async fn ongoing(client: &mut Client) -> Result<Ongoing, Error> {
     let listed = client.operation("listPartitionReassignments", async |client| {
-        let answer =
+        let response =
             client.call(To::Controller, |_| ListPartitionReassignmentsRequest::default().with_topics(None)).await?;
-        check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.topics)
+        check(response.error_code, response.error_message.as_ref()).map(|()| response.topics)
     });
     let mut ongoing = Ongoing::new();
     for topic in listed.await? {
-        for row in topic.partitions {
-            let [replicas, adding, removing] = [row.replicas, row.adding_replicas, row.removing_replicas].map(ids);
+        for entry in topic.partitions {
+            let [replicas, adding, removing] =
+                [entry.replicas, entry.adding_replicas, entry.removing_replicas].map(ids);
             ongoing.insert(
-                TopicPartition::new(&topic.name, row.partition_index),
+                TopicPartition::new(&topic.name, entry.partition_index),
                 Reassignment { replicas, adding, removing },
             );
         }
@@ -55,12 +56,12 @@ pub async fn ongoing(client: &mut Client) -> Result<Ongoing, Error> {
 
 /// The replicas of those of these topics that exist.
 pub async fn assignment(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, Error> {
-    describe(client, topics, |row| row.replica_nodes).await
+    describe(client, topics, |entry| entry.replica_nodes).await
 }
 
 /// The in-sync replicas of those of these topics that exist.
 pub async fn in_sync_replicas(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, Error> {
-    describe(client, topics, |row| row.isr_nodes).await
+    describe(client, topics, |entry| entry.isr_nodes).await
 }
 
 async fn describe(
@@ -75,8 +76,8 @@ async fn describe(
         for topic in topics.filter(|topic| topic.error_code != code::UNKNOWN_TOPIC_OR_PARTITION) {
             check(topic.error_code, None)?;
             let name = topic.name.unwrap_or_default();
-            for row in topic.partitions {
-                assignment.insert(TopicPartition::new(&name, row.partition_index), ids(brokers(row)));
+            for entry in topic.partitions {
+                assignment.insert(TopicPartition::new(&name, entry.partition_index), ids(brokers(entry)));
             }
         }
         Ok(assignment)
@@ -88,12 +89,12 @@ async fn describe(
 pub fn changes<'a>(
     targets: impl Iterator<Item = (&'a TopicPartition, Option<&'a Vec<i32>>)>,
 ) -> AlterPartitionReassignmentsRequest {
-    let topics = by_topic(targets).into_iter().map(|(name, rows)| {
-        let rows = rows.into_iter().map(|(index, brokers)| {
+    let topics = by_topic(targets).into_iter().map(|(name, entries)| {
+        let entries = entries.into_iter().map(|(index, brokers)| {
             let brokers = brokers.map(|brokers| brokers.iter().copied().map(BrokerId).collect());
             ReassignablePartition::default().with_partition_index(index).with_replicas(brokers)
         });
-        ReassignableTopic::default().with_name(topic_name(name)).with_partitions(rows.collect())
+        ReassignableTopic::default().with_name(topic_name(name)).with_partitions(entries.collect())
     });
     AlterPartitionReassignmentsRequest::default().with_topics(topics.collect())
 }
@@ -104,14 +105,14 @@ pub async fn alter(
     request: AlterPartitionReassignmentsRequest,
 ) -> Result<Vec<(TopicPartition, Error)>, Error> {
     let altered = client.operation("alterPartitionReassignments", async |client| {
-        let answer = client.call(To::Controller, |_| request.clone()).await?;
-        check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.responses)
+        let response = client.call(To::Controller, |_| request.clone()).await?;
+        check(response.error_code, response.error_message.as_ref()).map(|()| response.responses)
     });
     let topics = altered.await?;
     let errors = topics.iter().flat_map(|topic| {
-        topic.partitions.iter().filter_map(|row| {
-            let error = check(row.error_code, row.error_message.as_ref()).err()?;
-            Some((TopicPartition::new(&topic.name, row.partition_index), error))
+        topic.partitions.iter().filter_map(|entry| {
+            let error = check(entry.error_code, entry.error_message.as_ref()).err()?;
+            Some((TopicPartition::new(&topic.name, entry.partition_index), error))
         })
     });
     Ok(errors.collect())
@@ -133,15 +134,15 @@ pub async fn elect_leaders(
     });
     let request =
         ElectLeadersRequest::default().with_election_type(kind).with_topic_partitions(topics).with_timeout_ms(30_000);
-    let answer = client.call(To::Controller, |_| request).await?;
-    check(answer.error_code, None)?;
-    let rows = answer.replica_election_results.iter().flat_map(|topic| {
-        topic.partition_result.iter().map(|row| {
-            let partition = TopicPartition::new(&topic.topic, row.partition_id);
-            (partition, check(row.error_code, row.error_message.as_ref()))
+    let response = client.call(To::Controller, |_| request).await?;
+    check(response.error_code, None)?;
+    let entries = response.replica_election_results.iter().flat_map(|topic| {
+        topic.partition_result.iter().map(|entry| {
+            let partition = TopicPartition::new(&topic.topic, entry.partition_id);
+            (partition, check(entry.error_code, entry.error_message.as_ref()))
         })
     });
-    Ok(rows.collect())
+    Ok(entries.collect())
 }
 
 fn ids(brokers: Vec<BrokerId>) -> Vec<i32> {

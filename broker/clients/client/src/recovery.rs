@@ -24,7 +24,7 @@ impl Client {
         let body = serde_json::to_vec(request).map_err(|error| invalid(error.to_string()))?;
         let request = OwnRequest { key: KEY, body, milena_version: MILENA_VERSION, time: RESPONSE_TIME };
         loop {
-            let Some(response) = self.ask_own(To::Node(broker), &request).await? else {
+            let Some(response) = self.call_own(To::Node(broker), &request).await? else {
                 let message = format!("Broker {broker} runs Apache Kafka or an older Milena.");
                 return Err(Error { is_retriable: true, ..Error::local("UnsupportedVersionException", message) });
             };

@@ -33,9 +33,9 @@ pub struct SharePosition {
 pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let request = ShareGroupDescribeRequest::default().with_group_ids(vec![text(id).into()]);
-    let answer = client.call(To::Node(coordinator), |_| request).await?;
-    let row = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
-    check(row.error_code, row.error_message.as_ref())?;
+    let response = client.call(To::Node(coordinator), |_| request).await?;
+    let entry = response.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    check(entry.error_code, entry.error_message.as_ref())?;
 
     let member = |member: &share_group_describe_response::Member| {
         let topics = member.assignment.topic_partitions.iter();
@@ -54,10 +54,10 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     Ok(Group {
         id: id.to_owned(),
         coordinator,
-        state: row.group_state.to_string(),
-        assignor: row.assignor_name.to_string(),
-        epochs: Some(Epochs { group: row.group_epoch, target_assignment: row.assignment_epoch }),
-        members: row.members.iter().map(member).collect(),
+        state: entry.group_state.to_string(),
+        assignor: entry.assignor_name.to_string(),
+        epochs: Some(Epochs { group: entry.group_epoch, target_assignment: entry.assignment_epoch }),
+        members: entry.members.iter().map(member).collect(),
     })
 }
 
@@ -66,17 +66,17 @@ pub async fn positions(client: &mut Client, id: &str) -> Result<BTreeMap<TopicPa
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let request = DescribeShareGroupOffsetsRequest::default()
         .with_groups(vec![RequestedGroup::default().with_group_id(text(id).into()).with_topics(None)]);
-    let answer = client.call(To::Node(coordinator), |_| request).await?;
+    let response = client.call(To::Node(coordinator), |_| request).await?;
 
     let mut positions = BTreeMap::new();
-    for group in answer.groups {
+    for group in response.groups {
         check_text(group.error_code, group.error_message.as_deref())?;
         for topic in group.topics {
-            for row in topic.partitions.iter().filter(|row| row.error_code == 0) {
-                let leader_epoch = Some(row.leader_epoch).filter(|epoch| *epoch >= 0);
-                let start = (row.start_offset >= 0).then_some(Committed { offset: row.start_offset, leader_epoch });
-                let position = SharePosition { start, lag: start.and(Some(row.lag)).filter(|lag| *lag >= 0) };
-                positions.insert(TopicPartition::new(&topic.topic_name, row.partition_index), position);
+            for entry in topic.partitions.iter().filter(|entry| entry.error_code == 0) {
+                let leader_epoch = Some(entry.leader_epoch).filter(|epoch| *epoch >= 0);
+                let start = (entry.start_offset >= 0).then_some(Committed { offset: entry.start_offset, leader_epoch });
+                let position = SharePosition { start, lag: start.and(Some(entry.lag)).filter(|lag| *lag >= 0) };
+                positions.insert(TopicPartition::new(&topic.topic_name, entry.partition_index), position);
             }
         }
     }
@@ -90,24 +90,24 @@ pub async fn set_start_offsets(
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<(), Error> {
     let topic = |(name, partitions): (&str, Vec<(i32, &i64)>)| {
-        let row = |(index, offset): (i32, &i64)| {
+        let entry = |(index, offset): (i32, &i64)| {
             AlterShareGroupOffsetsRequestPartition::default().with_partition_index(index).with_start_offset(*offset)
         };
-        let partitions = partitions.into_iter().map(row).collect();
+        let partitions = partitions.into_iter().map(entry).collect();
         AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name)).with_partitions(partitions)
     };
     let topics = by_topic(offsets).into_iter().map(topic).collect();
     let request = AlterShareGroupOffsetsRequest::default().with_group_id(text(id).into()).with_topics(topics);
 
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let answer = client.call(To::Node(coordinator), |_| request).await?;
-    check(answer.error_code, answer.error_message.as_ref()).map_err(|error| not_altered(error, offsets.keys()))?;
+    let response = client.call(To::Node(coordinator), |_| request).await?;
+    check(response.error_code, response.error_message.as_ref()).map_err(|error| not_altered(error, offsets.keys()))?;
 
     let mut refused = BTreeMap::new();
-    for topic in &answer.responses {
-        for row in &topic.partitions {
-            if let Err(error) = check(row.error_code, row.error_message.as_ref()) {
-                refused.insert(TopicPartition::new(&topic.topic_name, row.partition_index), error);
+    for topic in &response.responses {
+        for entry in &topic.partitions {
+            if let Err(error) = check(entry.error_code, entry.error_message.as_ref()) {
+                refused.insert(TopicPartition::new(&topic.topic_name, entry.partition_index), error);
             }
         }
     }
@@ -132,8 +132,10 @@ pub async fn delete_offsets(
         .with_topics(topics.iter().map(topic).collect());
 
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let answer = client.call(To::Node(coordinator), |_| request).await?;
-    check(answer.error_code, answer.error_message.as_ref())?;
-    let rows = answer.responses.iter();
-    Ok(rows.map(|row| (row.topic_name.to_string(), check(row.error_code, row.error_message.as_ref()))).collect())
+    let response = client.call(To::Node(coordinator), |_| request).await?;
+    check(response.error_code, response.error_message.as_ref())?;
+    let entries = response.responses.iter();
+    Ok(entries
+        .map(|entry| (entry.topic_name.to_string(), check(entry.error_code, entry.error_message.as_ref())))
+        .collect())
 }

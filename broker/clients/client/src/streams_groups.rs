@@ -25,20 +25,24 @@ pub struct StreamsGroup {
 
 /// Describes a streams group.
 pub async fn describe(client: &mut Client, id: &str) -> Result<StreamsGroup, Error> {
-    ask(client, id, StreamsGroupDescribeRequest::default()).await
+    send_request(client, id, StreamsGroupDescribeRequest::default()).await
 }
 
 /// Also asks for the stored description of the topology. A broker with only version 0 answers as if it had not been asked.
 pub async fn describe_topology(client: &mut Client, id: &str) -> Result<StreamsGroup, Error> {
     let request = StreamsGroupDescribeRequest { include_topology_description: true, ..Default::default() };
-    ask(client, id, request).await
+    send_request(client, id, request).await
 }
 
-async fn ask(client: &mut Client, id: &str, mut request: StreamsGroupDescribeRequest) -> Result<StreamsGroup, Error> {
+async fn send_request(
+    client: &mut Client,
+    id: &str,
+    mut request: StreamsGroupDescribeRequest,
+) -> Result<StreamsGroup, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     request.group_ids.push(id.into());
-    let answer = client.call(To::Node(coordinator), |_| request).await?;
-    let described = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    let response = client.call(To::Node(coordinator), |_| request).await?;
+    let described = response.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
     check_text(described.error_code, described.error_message.as_deref())?;
     Ok(StreamsGroup { coordinator, described })
 }

@@ -47,10 +47,10 @@ pub fn transfers(ongoing: &Ongoing, current: &Assignment, wanted: &Assignment) -
 
 /// Replaces the lists of throttled replicas of the topics that these transfers belong to.
 pub async fn list_replicas(client: &mut Client, transfers: &Transfers) -> Result<(), Error> {
-    for (topic, rows) in by_topic(transfers) {
+    for (topic, entries) in by_topic(transfers) {
         let list = |side: fn(&Transfer) -> &[i32]| {
             let pairs =
-                rows.iter().flat_map(|(index, it)| side(it).iter().map(move |broker| format!("{index}:{broker}")));
+                entries.iter().flat_map(|(index, it)| side(it).iter().map(move |broker| format!("{index}:{broker}")));
             Vec::from_iter(pairs.collect::<BTreeSet<_>>()).join(",")
         };
         let (leaders, followers) = (list(|it| &it.sources), list(|it| &it.destinations));
@@ -101,8 +101,8 @@ pub async fn try_to_alter(
     let resource = AlterConfigsResource::default().with_resource_type(resource_type).with_resource_name(name);
     let request =
         IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(configs.collect())]);
-    let rows = client.call(to, |_| request).await?.responses;
-    rows.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let entries = client.call(to, |_| request).await?.responses;
+    entries.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ pub struct Filter<'a> {
 /// Transactional id, coordinator, producer id and state of all transactions, by transactional id.
 pub async fn list(client: &mut Client, filter: &Filter<'_>) -> Result<Vec<[String; 4]>, Error> {
     let brokers: Vec<i32> = client.cluster().await?.nodes.keys().copied().collect();
-    let mut rows = Vec::new();
+    let mut entries = Vec::new();
     for broker in brokers {
         let request = |version| {
             let producers = filter.producers.iter().map(|id| (*id).into()).collect();
@@ -37,23 +37,23 @@ pub async fn list(client: &mut Client, filter: &Filter<'_>) -> Result<Vec<[Strin
             let request = if version < 1 { request } else { request.with_duration_filter(filter.duration_ms) };
             if version < 2 { request } else { request.with_transactional_id_pattern(filter.pattern.map(text)) }
         };
-        let answer = client.call(To::Node(broker), request).await?;
-        check(answer.error_code, None)?;
-        rows.extend(answer.transaction_states.iter().map(|state| {
+        let response = client.call(To::Node(broker), request).await?;
+        check(response.error_code, None)?;
+        entries.extend(response.transaction_states.iter().map(|state| {
             let (id, state_name) = (state.transactional_id.to_string(), state.transaction_state.to_string());
             [id, broker.to_string(), state.producer_id.0.to_string(), state_name]
         }));
     }
-    rows.sort();
-    Ok(rows)
+    entries.sort();
+    Ok(entries)
 }
 
 /// The state of a transactional id, and its coordinator.
 pub async fn describe(client: &mut Client, id: &str) -> Result<(i32, TransactionState), Error> {
     let coordinator = client.coordinator(Coordinated::Transaction, id).await?;
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
-    let mut answer = client.call(To::Node(coordinator), |_| request).await?;
-    let state = answer.transaction_states.pop().filter(|state| state.error_code != ID_NOT_FOUND);
+    let mut response = client.call(To::Node(coordinator), |_| request).await?;
+    let state = response.transaction_states.pop().filter(|state| state.error_code != ID_NOT_FOUND);
     let state = state.ok_or_else(|| {
         let why = "failed because the ID could not be found";
         Error::new(ID_NOT_FOUND, Some(&format!("DescribeTransactions request for transactionalId `{id}` {why}")))
@@ -86,11 +86,11 @@ pub async fn producers(client: &mut Client, of: &[TopicPartition], broker: Optio
         };
         let request = DescribeProducersRequest::default().with_topics(topics.into_iter().map(topic).collect());
         for topic in client.call(To::Node(broker), |_| request).await?.topics {
-            for row in topic.partitions {
-                check(row.error_code, row.error_message.as_ref())?;
-                let mut producers = row.active_producers;
+            for entry in topic.partitions {
+                check(entry.error_code, entry.error_message.as_ref())?;
+                let mut producers = entry.active_producers;
                 producers.sort_by_key(|producer| producer.producer_id);
-                found.insert(TopicPartition::new(&topic.name, row.partition_index), producers);
+                found.insert(TopicPartition::new(&topic.name, entry.partition_index), producers);
             }
         }
     }

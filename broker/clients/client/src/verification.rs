@@ -9,7 +9,7 @@ use crate::client::{Client, Error, OwnRequest, To};
 /// The first `milena.version` with this request.
 const MILENA_VERSION: i16 = 5;
 /// A broker answers after ten seconds at the latest.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
     /// Begins the comparison, or waits for it. Returns `None` while it goes on; without another call it ends.
@@ -20,13 +20,13 @@ impl Client {
         let invalid =
             |why: String| Error::local("InvalidRequestException", format!("The response cannot be read: {why}"));
         let body = serde_json::to_vec(request).map_err(|error| invalid(error.to_string()))?;
-        let request = OwnRequest { key: KEY, body, milena_version: MILENA_VERSION, time: ANSWER_TIME };
-        let Some(answer) = self.ask_own(To::Node(leader), &request).await? else {
+        let request = OwnRequest { key: KEY, body, milena_version: MILENA_VERSION, time: RESPONSE_TIMEOUT };
+        let Some(response) = self.call_own(To::Node(leader), &request).await? else {
             let message = format!("Broker {leader} cannot compare replicas: it runs Apache Kafka or an older Milena.");
             return Err(Error::local("UnsupportedVersionException", message));
         };
 
-        let (code, rest) = answer.split_first_chunk().ok_or_else(|| invalid("it is empty".to_owned()))?;
+        let (code, rest) = response.split_first_chunk().ok_or_else(|| invalid("it is empty".to_owned()))?;
         match i16::from_be_bytes(*code) {
             0 => serde_json::from_slice(rest).map_err(|error| invalid(error.to_string())),
             code => Err(Error::new(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),

@@ -45,7 +45,7 @@ pub(crate) struct Connector {
     /// Each key of the config, and its value unless that may be a secret.
     pub(crate) config: BTreeMap<String, Option<String>>,
     /// What the worker has sent, with all secrets.
-    answer: Value,
+    response: Value,
 }
 
 /// The state of a connector or a task. The variants are ordered from worst to best.
@@ -121,10 +121,11 @@ impl Connect {
 
     /// Returns all connectors, sorted by their state and their name. They show only the values that cannot be secrets.
     pub(crate) async fn connectors(&self) -> Result<Vec<Connector>, Error> {
-        let answer = self.send("GET", "/connectors?expand=status&expand=info", READ_TIME).await?;
-        let all =
-            answer.as_object().ok_or_else(|| failure("The response does not come from Kafka Connect 2.3 or later."))?;
-        let mut connectors: Vec<_> = all.iter().map(|(name, answer)| Connector::read(name, answer, None)).collect();
+        let response = self.send("GET", "/connectors?expand=status&expand=info", READ_TIME).await?;
+        let all = response
+            .as_object()
+            .ok_or_else(|| failure("The response does not come from Kafka Connect 2.3 or later."))?;
+        let mut connectors: Vec<_> = all.iter().map(|(name, response)| Connector::read(name, response, None)).collect();
         connectors.sort_by_cached_key(|it| (it.state(), it.name.clone()));
         Ok(connectors)
     }
@@ -135,9 +136,9 @@ impl Connect {
     }
 
     /// Returns the connector with only its secrets hidden, or the reason why these are unknown.
-    pub(crate) async fn reveal(&self, Connector { name, answer, .. }: &Connector) -> Result<Connector, &'static str> {
+    pub(crate) async fn reveal(&self, Connector { name, response, .. }: &Connector) -> Result<Connector, &'static str> {
         const NO_TYPES: &str = "The Kafka Connect worker does not report which config keys are passwords.";
-        let config = Config::new(&answer["info"]["config"], None);
+        let config = Config::new(&response["info"]["config"], None);
         if config.names_provider() {
             return Err(
                 "The connector uses a config provider, so the console cannot tell which parts of the connector's \
@@ -153,7 +154,7 @@ impl Connect {
                 passwords.extend((kind == "PASSWORD").then(|| format!("{prefix}{name}")));
             }
         }
-        Ok(Connector::read(name, answer, Some(&passwords)))
+        Ok(Connector::read(name, response, Some(&passwords)))
     }
 
     pub(crate) async fn order(&self, name: &str, order: Order) -> Result<(), Error> {
@@ -172,9 +173,9 @@ impl Connect {
         for index in (first..self.urls.len()).chain(0..first) {
             let (url, body) = (&self.urls[index], (method != "GET").then(String::new));
             match self.service.send(method, &format!("{url}{path}"), body, time).await {
-                Ok((200..300, answer)) => {
+                Ok((200..300, response)) => {
                     self.first.store(index, Ordering::Relaxed);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Ok((401 | 403, _)) => {
                     return Err(failure("The worker rejects the credentials in connect.basic.auth.user.info."));
@@ -195,8 +196,8 @@ impl Connector {
     }
 
     /// `passwords` is that of [`Config::new`].
-    fn read(name: &str, answer: &Value, passwords: Option<&BTreeSet<String>>) -> Self {
-        let (config, status) = (Config::new(&answer["info"]["config"], passwords), &answer["status"]);
+    fn read(name: &str, response: &Value, passwords: Option<&BTreeSet<String>>) -> Self {
+        let (config, status) = (Config::new(&response["info"]["config"], passwords), &response["status"]);
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let read = |status: &Value| Status {
             state: State::parse(&text(&status["state"])),
@@ -214,7 +215,7 @@ impl Connector {
             tasks: tasks.filter_map(|task| Some((task["id"].as_i64()?, read(task)))).collect(),
             group: config_values.get(own_group).cloned().flatten().unwrap_or_else(|| format!("connect-{name}")),
             config: config_values,
-            answer: answer.clone(),
+            response: response.clone(),
         }
     }
 }

@@ -82,7 +82,7 @@ impl Gate {
         }
     }
 
-    pub(crate) async fn answer(self: Rc<Self>, request: Request) -> Response {
+    pub(crate) async fn respond(self: Rc<Self>, request: Request) -> Response {
         self.admit(&request)
             .await
             .with_header("content-security-policy", CONTENT_SECURITY_POLICY)
@@ -199,7 +199,7 @@ impl Gate {
             return Response::text(403, "This console is read-only.\n");
         }
         let _turn = self.pages.acquire().await;
-        pages::answer(&visit).await
+        pages::respond(&visit).await
     }
 
     async fn log_in(&self, request: &Request, fields: &Fields, mechanisms: &[&str]) -> Response {

@@ -126,7 +126,7 @@ fn serve(keys: &Keys, entry: Entry, tls: Option<Arc<Tls>>, cluster: Cluster) -> 
     let server = bound.serve("console", Limits { body_bytes: FORM_BYTES_MAX, ..Limits::default() }, move || {
         let gate = Rc::new(Gate::new(policy, cluster));
         tokio::task::spawn_local(Rc::clone(&gate).tidy());
-        move |request| Rc::clone(&gate).answer(request)
+        move |request| Rc::clone(&gate).respond(request)
     })?;
     Ok(Console { server, url })
 }

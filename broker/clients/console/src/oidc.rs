@@ -114,18 +114,18 @@ impl Oidc {
     }
 
     /// Checks what the browser brings back from the provider, and exchanges its code for tokens.
-    pub(crate) async fn finish(&self, link: &str, secret: &str, answer: &Request) -> Result<Rc<Grant>, Failure> {
-        let text = |name| answer.parameter(name).unwrap_or_default();
+    pub(crate) async fn finish(&self, link: &str, secret: &str, response: &Request) -> Result<Rc<Grant>, Failure> {
+        let text = |name| response.parameter(name).unwrap_or_default();
         if secret.is_empty() || !is_same(&state_of(secret), &text("state")) {
             return Err(Failure::refused(
                 "it was not started in this browser, or it took too long; start the sign-in again",
             ));
         }
         let provider = Provider::discover(self).await?;
-        if answer.parameter("iss").map_or(provider.names_itself, |issuer| issuer != self.issuer) {
+        if response.parameter("iss").map_or(provider.names_itself, |issuer| issuer != self.issuer) {
             return Err(Failure::refused("the response comes from a different issuer than console.oidc.issuer"));
         }
-        if let Some(error) = answer.parameter("error") {
+        if let Some(error) = response.parameter("error") {
             return Err(provider::refusal(&error, &text("error_description")));
         }
 

@@ -92,13 +92,16 @@ impl Pool {
     }
 
     /// Like [`Self::client`], but with the short time limit of a read.
-    pub(crate) fn impatient_client(&self) -> Client {
+    pub(crate) fn client_with_read_timeout(&self) -> Client {
         let settings = Settings { request_timeout: READ_TIME, operation_timeout: READ_TIME, ..self.settings.clone() };
         Client::new(settings, self.bootstrap.borrow().clone(), Servers::Brokers, |_| ())
     }
 
     /// Runs requests that change nothing. Retries on a new client if the connection of a reused client fails.
-    pub(crate) async fn read<T>(&self, ask: impl AsyncFn(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
+    pub(crate) async fn read<T>(
+        &self,
+        send_request: impl AsyncFn(&mut Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         self.expire(Instant::now());
         let attempts = async {
             loop {
@@ -106,7 +109,7 @@ impl Pool {
                 let is_new = used.is_none();
                 let (made, mut client) = used.unwrap_or_else(|| (Instant::now(), self.client()));
 
-                let outcome = Box::pin(ask(&mut client)).await;
+                let outcome = Box::pin(send_request(&mut client)).await;
                 let is_stale = outcome.as_ref().is_err_and(|error| error.is_retriable && error.code.is_none());
                 if is_stale && !is_new {
                     self.idle.borrow_mut().clear();
@@ -150,16 +153,19 @@ impl Pool {
     pub(crate) async fn read_each<T>(
         &self,
         brokers: impl IntoIterator<Item = i32>,
-        ask: impl AsyncFn(&mut Client, i32) -> Result<T, Error>,
+        send_request: impl AsyncFn(&mut Client, i32) -> Result<T, Error>,
     ) -> BTreeMap<i32, Result<T, Error>> {
-        let ask = &ask;
-        let one = |broker| async move { (broker, self.read(async |client| ask(client, broker).await).await) };
+        let send_request = &send_request;
+        let one = |broker| async move { (broker, self.read(async |client| send_request(client, broker).await).await) };
         stream::iter(brokers).map(one).buffer_unordered(IDLE_CLIENTS_MAX).collect().await
     }
 
     /// Runs requests once, on a newly authenticated client.
-    pub(crate) async fn once<T>(&self, ask: impl AsyncFnOnce(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
-        let outcome = timeout(CHANGE_TIME * 2, Box::pin(ask(&mut self.client()))).await;
+    pub(crate) async fn once<T>(
+        &self,
+        send_request: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let outcome = timeout(CHANGE_TIME * 2, Box::pin(send_request(&mut self.client()))).await;
         self.note(
             outcome
                 .unwrap_or_else(|_| Err(timed_out("The broker does not respond. The change may have been applied."))),

@@ -97,7 +97,7 @@ pub(crate) async fn call(
     time: Duration,
 ) -> Result<Json, Error> {
     match timeout(time, of(visit)?.call(method, path, body)).await {
-        Ok(answer) => answer.map_err(|error| failure(&error)),
+        Ok(response) => response.map_err(|error| failure(&error)),
         Err(_) => Err(Error::local("SchemaRegistryException", "The registry did not respond in time.")),
     }
 }
@@ -126,8 +126,8 @@ pub(crate) async fn visible<'a>(visit: &Visit<'_>, mut subjects: Vec<&'a str>) -
     let allowing = [0, code::UNKNOWN_TOPIC_OR_PARTITION, code::LEADER_NOT_AVAILABLE, INVALID_TOPIC];
     let mut allowed: BTreeSet<String> = BTreeSet::new();
     for names in topics.chunks(TOPICS_PER_REQUEST) {
-        let answer = visit.pool().read(async |client| client.metadata(Some(names)).await).await?;
-        let rows = answer.topics.iter().filter(|topic| allowing.contains(&topic.error_code));
+        let response = visit.pool().read(async |client| client.metadata(Some(names)).await).await?;
+        let rows = response.topics.iter().filter(|topic| allowing.contains(&topic.error_code));
         allowed.extend(rows.filter_map(|topic| Some(topic.name.as_ref()?.to_string())));
     }
     subjects.retain(|subject| allowed.contains(topic_of(subject)));

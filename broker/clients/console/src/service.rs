@@ -51,8 +51,9 @@ impl Service {
             let rest = self.rest.within(deadline.saturating_duration_since(Instant::now()));
             let sent = spawn_blocking(move || {
                 let _turn = turn;
-                let answer = rest.send(method, &url, authorization.as_deref(), body.as_deref(), RESPONSE_BYTES_MAX)?;
-                Ok((answer.status().as_u16(), serde_json::from_slice(answer.body()).unwrap_or_default()))
+                let response =
+                    rest.send(method, &url, authorization.as_deref(), body.as_deref(), RESPONSE_BYTES_MAX)?;
+                Ok((response.status().as_u16(), serde_json::from_slice(response.body()).unwrap_or_default()))
             });
             sent.await.map_err(|error| error.to_string())?
         };

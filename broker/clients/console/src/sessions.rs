@@ -92,11 +92,11 @@ impl Attempts {
     pub(crate) fn admit(&mut self, peer: IpAddr, now: Instant) -> bool {
         self.0.retain(|(began, _)| now.duration_since(*began) < FAILURE_WINDOW);
         let own = self.0.iter().filter(|(_, address)| *address == peer).count();
-        let has_room = own < FAILURES_PER_ADDRESS_MAX && self.0.len() < FAILURES_MAX;
-        if has_room {
+        let has_capacity = own < FAILURES_PER_ADDRESS_MAX && self.0.len() < FAILURES_MAX;
+        if has_capacity {
             self.0.push_back((now, peer));
         }
-        has_room
+        has_capacity
     }
 
     /// Removes one attempt from the count, because it has not failed.

@@ -164,10 +164,10 @@ impl Visit<'_> {
     pub(crate) async fn change<T>(
         &self,
         action: &str,
-        ask: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,
+        send_request: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.announce(action);
-        let outcome = self.pool().once(ask).await;
+        let outcome = self.pool().once(send_request).await;
         if let Err(error) = &outcome {
             tracing::info!(target: LOGGER, "{} failed to {}: {}", self.who(), Text(action), error.class);
         }

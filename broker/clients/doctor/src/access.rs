@@ -75,8 +75,8 @@ pub(crate) async fn examine(client: &mut Client, principal: &str, application: &
 /// Checks the permissions that an admin tool, such as the doctor, needs on the cluster.
 pub(crate) async fn examine_cluster(client: &mut Client, principal: &str, report: &mut Report) {
     let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let allowed = client.call(To::Any, |_| request).await.and_then(|answer| {
-        check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.cluster_authorized_operations)
+    let allowed = client.call(To::Any, |_| request).await.and_then(|response| {
+        check(response.error_code, response.error_message.as_ref()).map(|()| response.cluster_authorized_operations)
     });
 
     let findings = allowed.map(|allowed| {
@@ -118,13 +118,13 @@ async fn topic_access(client: &mut Client, name: &str) -> Result<TopicAccess, Er
             .with_allow_auto_topic_creation(false)
             .with_include_topic_authorized_operations(true)
     };
-    let answer = client.call(To::Any, request).await?;
+    let response = client.call(To::Any, request).await?;
 
-    let row = answer.topics.first().ok_or_else(|| Error::new(code::UNSUPPORTED_VERSION, None))?;
-    match row.error_code {
+    let entry = response.topics.first().ok_or_else(|| Error::new(code::UNSUPPORTED_VERSION, None))?;
+    match entry.error_code {
         TOPIC_AUTHORIZATION_FAILED => Ok(TopicAccess::Hidden),
         code::UNKNOWN_TOPIC_OR_PARTITION | INVALID_TOPIC => Ok(TopicAccess::Missing),
-        other => check(other, None).map(|()| TopicAccess::Operations(row.topic_authorized_operations)),
+        other => check(other, None).map(|()| TopicAccess::Operations(entry.topic_authorized_operations)),
     }
 }
 

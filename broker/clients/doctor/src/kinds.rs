@@ -436,7 +436,7 @@ kinds! {
         cure: "Enlarge the disk, or remove files that do not belong to the broker. If topics fill the disk, you can \
             lower their retention, which permanently deletes their oldest records. Never delete segment files.",
     }
-    RECORDS_ASIDE "records-aside" Note {
+    RECORDS_QUARANTINED "records-aside" Note {
         title: "A log dir has quarantined records",
         consequence: "The broker took these records out of a partition's log, and keeps them in separate files. The \
             records use disk space, and consumers cannot read them. There may be no other copy of them.",

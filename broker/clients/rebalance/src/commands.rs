@@ -81,7 +81,7 @@ impl Rebalance {
                 if cancel { plan_cancellation(client).await } else { plan_rebalance(client, options.keep_free).await }?;
             options.show(&plan, &plan.summary());
             if plan.is_empty() {
-                say(if cancel || plan.lacks_room { "Nothing was changed." } else { "The cluster is balanced." });
+                say(if cancel || plan.lacks_space { "Nothing was changed." } else { "The cluster is balanced." });
             } else if options.is_confirmed()? {
                 let moved = metered(async |report| execute(client, &plan, options.throttle, report).await).await?;
                 say(format!("Done: {} changed.", counted(moved + plan.cancelled.len(), "partition")));
@@ -110,7 +110,7 @@ impl Options {
             say("This was a dry run. Nothing was changed.");
             return Ok(false);
         }
-        if !self.yes && !terminal::ask("Continue?") {
+        if !self.yes && !terminal::confirm("Continue?") {
             return Err(refusal("Nothing was changed. Add --yes to skip the confirmation."));
         }
         say(
@@ -173,7 +173,7 @@ async fn connect(
     properties.entry("client.id".to_owned()).or_insert_with(|| client_id.to_owned());
     let settings = Settings::read(&properties).map_err(|error| failed(error.message))?;
 
-    let mut trouble = Vec::new();
+    let mut errors = Vec::new();
     for (index, server) in servers.iter().enumerate() {
         let first = address(server).ok_or_else(|| refusal(format!("'{server}' is not of the form host:port")))?;
         match settings.connector.open(&first.host, first.port).await {
@@ -182,12 +182,12 @@ async fn connect(
                 return Ok(Client::new(settings, addresses, Servers::Brokers, |_| ()));
             }
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                trouble.push(format!("{server} rejected the login: {error}"));
+                errors.push(format!("{server} rejected the login: {error}"));
             }
-            Err(error) => trouble.push(format!("{server} does not respond: {error}")),
+            Err(error) => errors.push(format!("{server} does not respond: {error}")),
         }
     }
-    Err(refusal(trouble.join("; ")))
+    Err(refusal(errors.join("; ")))
 }
 
 fn address(server: &str) -> Option<Address> {

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// How long the other voters have to show that they are alive.
-const VOTER_PATIENCE: Duration = Duration::from_secs(5);
+const VOTER_TIMEOUT: Duration = Duration::from_secs(5);
 const SETTLING: Duration = Duration::from_secs(10);
 const BROKER_ID_NOT_REGISTERED: i16 = 102;
 const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
@@ -225,14 +225,14 @@ async fn voters(client: &mut Client) -> Result<Vec<ReplicaState>, Error> {
 /// Waits until the leader hears from a majority of the other voters. Earlier contact does not count, because a voter
 /// may have died a moment ago.
 async fn await_majority(client: &mut Client, id: i32) -> Result<(), Error> {
-    let give_up = Instant::now() + VOTER_PATIENCE;
+    let give_up = Instant::now() + VOTER_TIMEOUT;
     let mut since = None;
     loop {
         let voters = voters(client).await?;
         // The leader's own timestamp is its current time. An answer without the leader has no timestamps.
         since = since.or(voters.iter().map(|voter| voter.last_fetch_timestamp).max().filter(|now| *now >= 0));
         match check_majority(&voters, id, since.unwrap_or(i64::MAX)) {
-            Err(_) if voters.len() > 1 && Instant::now() < give_up => sleep(VOTER_PATIENCE / 25).await,
+            Err(_) if voters.len() > 1 && Instant::now() < give_up => sleep(VOTER_TIMEOUT / 25).await,
             outcome => return outcome,
         }
     }

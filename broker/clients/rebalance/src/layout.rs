@@ -17,7 +17,7 @@ pub(crate) struct Broker {
     pub(crate) rack: Option<String>,
     pub(crate) state: State,
     /// The exclusive limit for the bytes that a plan copies to this broker.
-    pub(crate) room_bytes: u64,
+    pub(crate) available_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl Layout {
             id,
             rack: (rack != '-').then(|| rack.to_string()),
             state: State::Open,
-            room_bytes: u64::MAX,
+            available_bytes: u64::MAX,
         };
         let partition = |(index, replicas): (i32, &&[i32])| Partition {
             name: TopicPartition::new("t", index),

@@ -27,7 +27,7 @@ pub struct Plan {
     /// Brokers with a throttled rate that no topic uses. It is removed at the end.
     pub throttled_brokers: Vec<i32>,
     /// Whether a rebalance copies nothing only because the disks lack room.
-    pub lacks_room: bool,
+    pub lacks_space: bool,
     /// Messages about the limitations of the plan.
     pub notes: Vec<String>,
 }

@@ -78,7 +78,7 @@ struct Broker {
     rack: Option<usize>,
     is_open: bool,
     /// Free bytes after the planned copies. A departing replica frees no space, because it may be the last to move.
-    room_bytes: u64,
+    available_bytes: u64,
     held: BTreeSet<usize>,
     /// How many replicas of each topic it holds.
     by_topic: Vec<i64>,
@@ -111,7 +111,7 @@ impl Model {
                 id,
                 rack: known.and_then(|broker| broker.rack.as_ref()).map(|rack| racks[rack]),
                 is_open: known.is_some_and(|broker| broker.state == State::Open),
-                room_bytes: known.map_or(0, |broker| broker.room_bytes),
+                available_bytes: known.map_or(0, |broker| broker.available_bytes),
                 by_topic: vec![0; topics.len()],
                 leaders_by_topic: vec![0; topics.len()],
                 ..Broker::default()
@@ -160,10 +160,10 @@ impl Model {
             let copied = if partition.before.contains(id) { 0 } else { partition.bytes };
             if sign > 0 {
                 broker.held.insert(index);
-                broker.room_bytes -= copied;
+                broker.available_bytes -= copied;
             } else {
                 broker.held.remove(&index);
-                broker.room_bytes += copied;
+                broker.available_bytes += copied;
             }
         }
     }
@@ -180,7 +180,7 @@ impl Model {
 
     fn can_take(&self, to: usize, partition: usize) -> bool {
         let (broker, partition) = (&self.brokers[to], &self.partitions[partition]);
-        let fits = partition.bytes < broker.room_bytes || partition.before.contains(&to);
+        let fits = partition.bytes < broker.available_bytes || partition.before.contains(&to);
         broker.is_open && fits && !partition.replicas.contains(&to)
     }
 

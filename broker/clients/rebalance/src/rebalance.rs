@@ -49,7 +49,7 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
                     "Broker {id} is excluded from the plan: its log dirs are offline or in cordoned.log.dirs."
                 ));
             }
-            (State::Open, _) if broker.room_bytes == 0 => {
+            (State::Open, _) if broker.available_bytes == 0 => {
                 notes.push(format!("Broker {id} has too little free disk space for more replicas."));
             }
             (State::Open, _) => {}
@@ -62,8 +62,8 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
     }
 
     let mut plan = Plan::new(layout, &planner::rebalance(layout));
-    plan.lacks_room = plan.copies() == 0 && would_copy_with_room(layout);
-    if plan.lacks_room {
+    plan.lacks_space = plan.copies() == 0 && would_copy_with_space(layout);
+    if plan.lacks_space {
         notes.push(
             "No replica can move, because there is not enough disk space. Free some space, or lower --keep-free."
                 .to_owned(),
@@ -73,10 +73,10 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
     Ok(plan)
 }
 
-fn would_copy_with_room(layout: &Layout) -> bool {
+fn would_copy_with_space(layout: &Layout) -> bool {
     let mut roomy = layout.clone();
     for broker in &mut roomy.brokers {
-        broker.room_bytes = u64::MAX;
+        broker.available_bytes = u64::MAX;
     }
     Plan::new(&roomy, &planner::rebalance(&roomy)).copies() > 0
 }
@@ -87,11 +87,13 @@ mod tests {
 
     #[test]
     fn a_cluster_without_room_does_not_count_as_balanced() {
-        for (second_holder, room_bytes, lacks_room) in [(1, 0, true), (1, 50, true), (1, 500, false), (2, 0, false)] {
+        for (second_holder, available_bytes, lacks_space) in
+            [(1, 0, true), (1, 50, true), (1, 500, false), (2, 0, false)]
+        {
             let mut layout = Layout::of("--", &[&[1], &[second_holder]]);
             layout.partitions.iter_mut().for_each(|partition| partition.bytes = 100);
-            layout.brokers[1].room_bytes = room_bytes;
-            assert_eq!(decide(&layout).unwrap().lacks_room, lacks_room, "{second_holder} {room_bytes}");
+            layout.brokers[1].available_bytes = available_bytes;
+            assert_eq!(decide(&layout).unwrap().lacks_space, lacks_space, "{second_holder} {available_bytes}");
         }
     }
 
@@ -99,7 +101,7 @@ mod tests {
     fn a_plan_that_only_changes_leaders_names_the_lack_of_room() {
         let mut layout = Layout::of("---", &[&[1, 2], &[1, 2], &[1, 2]]);
         layout.partitions.iter_mut().for_each(|partition| partition.bytes = 100);
-        layout.brokers[2].room_bytes = 50;
+        layout.brokers[2].available_bytes = 50;
 
         let summary = decide(&layout).unwrap().summary();
         assert!(

@@ -54,8 +54,8 @@ async fn attempt(
             let largest = sizes.entry(name).or_default();
             *largest = bytes.max(*largest);
         }
-        match room(&dirs, &cordoned(client, broker.id).await?, keep_free_percent) {
-            Some(bytes) => broker.room_bytes = bytes,
+        match available_space(&dirs, &cordoned(client, broker.id).await?, keep_free_percent) {
+            Some(bytes) => broker.available_bytes = bytes,
             None => broker.state = State::Cordoned,
         }
     }
@@ -70,15 +70,15 @@ async fn attempt(
             partition.replicas =
                 reassignment.replicas.iter().copied().filter(|id| !reassignment.removing.contains(id)).collect();
             for broker in layout.brokers.iter_mut().filter(|broker| reassignment.adding.contains(&broker.id)) {
-                broker.room_bytes = broker.room_bytes.saturating_sub(partition.bytes);
+                broker.available_bytes = broker.available_bytes.saturating_sub(partition.bytes);
             }
         }
     }
 
     // The remaining logs belong to topics that are new, deleted or hidden by ACLs.
     let unlisted: BTreeSet<&str> = sizes.keys().map(|name| &*name.topic).collect();
-    let rows = client.metadata(Some(&Vec::from_iter(unlisted))).await?.topics;
-    Ok(Survey { layout, has_hidden_topics: rows.iter().any(|row| row.error_code == TOPIC_AUTHORIZATION_FAILED) })
+    let entries = client.metadata(Some(&Vec::from_iter(unlisted))).await?.topics;
+    Ok(Survey { layout, has_hidden_topics: entries.iter().any(|entry| entry.error_code == TOPIC_AUTHORIZATION_FAILED) })
 }
 
 /// Marks the brokers that accept no new replicas, as far as this user may see that.
@@ -86,7 +86,7 @@ pub(crate) async fn note_cordons(client: &mut Client, layout: &mut Layout) {
     for broker in &mut layout.brokers {
         if let (Ok(dirs), Ok(cordoned)) =
             (brokers::log_dirs(client, broker.id).await, cordoned(client, broker.id).await)
-            && room(&dirs, &cordoned, 0).is_none()
+            && available_space(&dirs, &cordoned, 0).is_none()
         {
             broker.state = State::Cordoned;
         }
@@ -102,16 +102,16 @@ pub(crate) async fn refresh_brokers(client: &mut Client) -> Result<Vec<i32>, Err
 /// Builds a layout from Metadata alone: the running brokers have unlimited room, and the partitions have size 0.
 pub(crate) fn layout_of(metadata: &MetadataResponse) -> Layout {
     let mut layout = Layout::default();
-    for row in &metadata.brokers {
-        let rack = row.rack.as_ref().map(ToString::to_string);
-        layout.brokers.push(Broker { id: row.node_id.0, rack, state: State::Open, room_bytes: u64::MAX });
+    for entry in &metadata.brokers {
+        let rack = entry.rack.as_ref().map(ToString::to_string);
+        layout.brokers.push(Broker { id: entry.node_id.0, rack, state: State::Open, available_bytes: u64::MAX });
     }
     for topic in &metadata.topics {
         let name = topic.name.clone().unwrap_or_default();
-        layout.partitions.extend(topic.partitions.iter().map(|row| Partition {
-            name: TopicPartition::new(&name, row.partition_index),
-            replicas: row.replica_nodes.iter().map(|id| id.0).collect(),
-            leader: Some(row.leader_id.0).filter(|id| *id >= 0),
+        layout.partitions.extend(topic.partitions.iter().map(|entry| Partition {
+            name: TopicPartition::new(&name, entry.partition_index),
+            replicas: entry.replica_nodes.iter().map(|id| id.0).collect(),
+            leader: Some(entry.leader_id.0).filter(|id| *id >= 0),
             bytes: 0,
             is_moving: false,
             adding: Vec::new(),
@@ -132,10 +132,10 @@ async fn add_absent_brokers(client: &mut Client, layout: &mut Layout) -> Result<
 
     let mut racks: BTreeMap<i32, Option<String>> =
         layout.partitions.iter().flat_map(|partition| &partition.replicas).map(|id| (*id, None)).collect();
-    racks.extend(registered.iter().map(|row| (row.broker_id.0, row.rack.as_ref().map(ToString::to_string))));
+    racks.extend(registered.iter().map(|entry| (entry.broker_id.0, entry.rack.as_ref().map(ToString::to_string))));
     for (id, rack) in racks {
         if layout.broker(id).is_none() {
-            layout.brokers.push(Broker { id, rack, state: State::Down, room_bytes: 0 });
+            layout.brokers.push(Broker { id, rack, state: State::Down, available_bytes: 0 });
         }
     }
     layout.brokers.sort_by_key(|broker| broker.id);
@@ -151,8 +151,9 @@ pub(crate) async fn serves(client: &mut Client, key: ApiKey, version: i16) -> Re
 /// Returns the sizes of the replicas in the log dirs of one broker.
 pub(crate) fn replica_sizes(dirs: &[DescribeLogDirsResult]) -> impl Iterator<Item = (TopicPartition, u64)> {
     dirs.iter().flat_map(|dir| &dir.topics).flat_map(|topic| {
-        let rows = topic.partitions.iter().filter(|row| !row.is_future_key);
-        rows.map(|row| (TopicPartition::new(&topic.name, row.partition_index), row.partition_size.max(0) as u64))
+        let entries = topic.partitions.iter().filter(|entry| !entry.is_future_key);
+        entries
+            .map(|entry| (TopicPartition::new(&topic.name, entry.partition_index), entry.partition_size.max(0) as u64))
     })
 }
 
@@ -172,14 +173,19 @@ pub(crate) async fn configs(
         .with_resource_type(4)
         .with_resource_name(text(&id.to_string()))
         .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()));
-    let answer =
+    let response =
         client.call(To::Node(id), |_| DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
-    answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))?;
-    Ok(answer.results.into_iter().flat_map(|row| row.configs).filter(|entry| keys.contains(&&*entry.name)).collect())
+    response.results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_ref()))?;
+    Ok(response
+        .results
+        .into_iter()
+        .flat_map(|result| result.configs)
+        .filter(|entry| keys.contains(&&*entry.name))
+        .collect())
 }
 
 /// Returns how many bytes a broker may receive, or `None` if none of its log dirs accepts new replicas.
-fn room(dirs: &[DescribeLogDirsResult], cordoned: &str, keep_free_percent: u8) -> Option<u64> {
+fn available_space(dirs: &[DescribeLogDirsResult], cordoned: &str, keep_free_percent: u8) -> Option<u64> {
     let is_cordoned = |dir: &DescribeLogDirsResult| {
         cordoned.split(',').map(str::trim).any(|entry| entry == "*" || Path::new(entry) == Path::new(&*dir.log_dir))
     };
@@ -207,10 +213,10 @@ mod tests {
         };
         let dirs = [dir("/a", 300), dir("/b", 900), dir("/c", 900), dir("/failed", 0).with_error_code(56)];
 
-        assert_eq!(room(&dirs, "", 10), Some(400));
-        assert_eq!(room(&dirs, "/x, /a/", 10), Some(800));
-        assert_eq!(room(&dirs, "", 50), Some(0));
-        assert_eq!(room(&dirs, "*", 10), None);
-        assert_eq!(room(&[dir("/a", -1)], "", 10), Some(u64::MAX));
+        assert_eq!(available_space(&dirs, "", 10), Some(400));
+        assert_eq!(available_space(&dirs, "/x, /a/", 10), Some(800));
+        assert_eq!(available_space(&dirs, "", 50), Some(0));
+        assert_eq!(available_space(&dirs, "*", 10), None);
+        assert_eq!(available_space(&[dir("/a", -1)], "", 10), Some(u64::MAX));
     }
 }

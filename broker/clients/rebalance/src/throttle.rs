@@ -136,12 +136,13 @@ async fn throttled(client: &mut Client) -> Result<Throttled, Error> {
 
     // A topic that is deleted, or that this user may not see, has no entries.
     let mut throttled = Throttled::default();
-    for row in described.await?.results {
-        let lists: Vec<&str> = row.configs.iter().filter_map(|entry| entry.value.as_deref()).map(str::trim).collect();
+    for result in described.await?.results {
+        let lists: Vec<&str> =
+            result.configs.iter().filter_map(|entry| entry.value.as_deref()).map(str::trim).collect();
         if lists.contains(&"*") {
-            throttled.lasting.push(row.resource_name.to_string());
+            throttled.lasting.push(result.resource_name.to_string());
         } else if lists.iter().any(|list| !list.is_empty()) {
-            throttled.listed.push(row.resource_name.to_string());
+            throttled.listed.push(result.resource_name.to_string());
         }
     }
     Ok(throttled)

@@ -14,7 +14,7 @@ pub(crate) struct JsonFile {
 /// An entry of a list in the file.
 pub(crate) struct Entry<'a> {
     json: &'a Value,
-    place: String,
+    location: String,
 }
 
 impl JsonFile {
@@ -54,7 +54,7 @@ impl JsonFile {
             Value::Null => &[],
             _ => return Err(self.error(&format!("\"{name}\" must be a list"))),
         };
-        let entry = |(json, number)| Entry { json, place: format!("{}: entry {number} of \"{name}\"", self.path) };
+        let entry = |(json, number)| Entry { json, location: format!("{}: entry {number} of \"{name}\"", self.path) };
         Ok(list.iter().zip(1_usize..).map(entry).collect())
     }
 
@@ -74,8 +74,8 @@ impl<'a> Entry<'a> {
 
     /// The value of a field. `read` gets null for a missing one, and returns `None` for a value that is not `expected`.
     pub(crate) fn field<T>(&self, name: &str, expected: &str, read: fn(&'a Value) -> Option<T>) -> Result<T, End> {
-        let Self { json, place } = self;
-        read(&json[name]).ok_or_else(|| End::failed(format!("{place} needs {expected} as \"{name}\": {json}")))
+        let Self { json, location } = self;
+        read(&json[name]).ok_or_else(|| End::failed(format!("{location} needs {expected} as \"{name}\": {json}")))
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) type Plan = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Row {
     /// The file and the line, for messages.
-    pub(crate) place: String,
+    pub(crate) location: String,
     pub(crate) group: String,
     pub(crate) partition: TopicPartition,
     pub(crate) offset: i64,
@@ -52,12 +52,12 @@ pub(crate) fn read(path: &str, groups: &[String]) -> Result<Vec<Row>, End> {
 }
 
 fn parse(path: &str, text: &str, groups: &[String]) -> Result<Vec<Row>, End> {
-    let place = |line| format!("{path}, line {line}");
+    let location = |line| format!("{path}, line {line}");
     let rows =
-        csv::rows(text).map_err(|line| End::failed(format!("{}: a quote is misplaced or missing", place(line))))?;
+        csv::rows(text).map_err(|line| End::failed(format!("{}: a quote is misplaced or missing", location(line))))?;
     let row = |(line, mut fields): (usize, Vec<String>)| {
-        let place = place(line);
-        let wrong = |what| End::failed(format!("{place}: {what}"));
+        let location = location(line);
+        let wrong = |what| End::failed(format!("{location}: {what}"));
         fields.pop_if(|last| last.is_empty());
         let (([topic, partition, offset], [group]) | ([group, topic, partition, offset], _)) = (&fields[..], groups)
         else {
@@ -67,7 +67,7 @@ fn parse(path: &str, text: &str, groups: &[String]) -> Result<Vec<Row>, End> {
         let no_number = |name, text| wrong(format!("the {name} {text:?} of topic {topic} is not a number"));
         let partition = partition.trim().parse().map_err(|_| no_number("partition", partition))?;
         let offset = offset.trim().parse().map_err(|_| no_number("offset", offset))?;
-        Ok(Row { place, group: group.clone(), partition: TopicPartition::new(topic, partition), offset })
+        Ok(Row { location, group: group.clone(), partition: TopicPartition::new(topic, partition), offset })
     };
     rows.into_iter().map(row).collect()
 }

@@ -25,7 +25,7 @@ pub(crate) fn interruption() -> Result<impl Future<Output = End>, End> {
 
 /// Resolves at a second signal while a tool finishes its work. It ignores the first second, because `timeout` sends
 /// its signal twice, to the process and to its group.
-pub(crate) async fn impatience() -> Result<End, End> {
+pub(crate) async fn second_signal() -> Result<End, End> {
     tokio::time::sleep(Duration::from_secs(1)).await;
     Ok(interruption()?.await)
 }

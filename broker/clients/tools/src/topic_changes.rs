@@ -13,8 +13,12 @@ pub(crate) async fn create(client: &mut Client, topic: &CreatableTopic) -> Resul
     let created = client.operation("createTopics", async |client| {
         let request =
             CreateTopicsRequest::default().with_topics(vec![topic.clone()]).with_timeout_ms(CHANGE_TIMEOUT_MS);
-        let answer = client.call(To::Controller, |_| request).await?;
-        answer.topics.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref())).map_err(unless_moved)
+        let response = client.call(To::Controller, |_| request).await?;
+        response
+            .topics
+            .iter()
+            .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+            .map_err(unless_moved)
     });
     created.await
 }
@@ -30,8 +34,8 @@ pub(crate) async fn delete(client: &mut Client, names: &[impl AsRef<str>]) -> Re
             }
             request.with_topics(names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect())
         };
-        let answer = client.call(To::Controller, request).await?;
-        answer
+        let response = client.call(To::Controller, request).await?;
+        response
             .responses
             .iter()
             .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))

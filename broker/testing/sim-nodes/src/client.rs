@@ -98,7 +98,7 @@ impl Client {
     }
 
     /// The same for a request that only Milena has. Returns the body of the answer.
-    pub(crate) async fn ask_own(&mut self, broker: i32, key: i16, body: &[u8]) -> io::Result<Bytes> {
+    pub(crate) async fn call_own(&mut self, broker: i32, key: i16, body: &[u8]) -> io::Result<Bytes> {
         let mut frame = self.begin_frame(key, 0, 1)?;
         frame.extend_from_slice(body);
         self.exchange(broker, &frame, 0, OWN_REQUEST_TIMEOUT).await

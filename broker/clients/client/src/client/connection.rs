@@ -68,7 +68,7 @@ impl Connection {
     }
 
     /// Sends version 0 of a request of Milena's own, and returns the body of its answer.
-    pub(super) async fn ask_own(&mut self, key: i16, body: &[u8], time: Duration) -> Result<Bytes, Error> {
+    pub(super) async fn call_own(&mut self, key: i16, body: &[u8], time: Duration) -> Result<Bytes, Error> {
         self.call_encoded(key, 0, body, time).await
     }
 

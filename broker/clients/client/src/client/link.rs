@@ -41,9 +41,9 @@ impl Link {
     ) -> Result<R::Response, Error> {
         let mut connection = self.take().await?;
         let version = connection.version::<R>()?.min(version_max);
-        let answer = connection.call(&request(version), version, self.settings.request_timeout + wait).await?;
+        let response = connection.call(&request(version), version, self.settings.request_timeout + wait).await?;
         self.connection = Some(connection);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Makes sure that there is a connection.
@@ -52,13 +52,13 @@ impl Link {
         Ok(())
     }
 
-    /// Sends all requests before it reads an answer. `answers` gets those that arrived before an error; it is `None`
+    /// Sends all requests before it reads an answer. `responses` gets those that arrived before an error; it is `None`
     /// with `acks=0`.
     pub(crate) async fn produce(
         &mut self,
         version_max: i16,
         requests: &[ProduceRequest],
-        answers: Option<&mut Vec<ProduceResponse>>,
+        responses: Option<&mut Vec<ProduceResponse>>,
     ) -> Result<(), Error> {
         let mut connection = self.take().await?;
         let (version, time) = (connection.version::<ProduceRequest>()?.min(version_max), self.settings.request_timeout);
@@ -66,11 +66,11 @@ impl Link {
         for request in requests {
             correlation_ids.push(connection.send(request, version, time + self.throttle).await?);
         }
-        if let Some(answers) = answers {
+        if let Some(responses) = responses {
             for id in correlation_ids {
-                let answer = connection.receive::<ProduceRequest>(id, version, time + self.throttle).await?;
-                self.throttle = Duration::from_millis(answer.throttle_time_ms.max(0) as u64);
-                answers.push(answer);
+                let response = connection.receive::<ProduceRequest>(id, version, time + self.throttle).await?;
+                self.throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64);
+                responses.push(response);
             }
         }
         self.connection = Some(connection);

@@ -255,12 +255,12 @@ impl Client {
     ) -> BoxFuture<'_, Result<Bytes, Error>> {
         Box::pin(async move {
             let (address, mut connection) = self.connection_to(&address).await?;
-            let answer = connection.call_encoded(key, version, &body, self.settings.request_timeout).await;
+            let response = connection.call_encoded(key, version, &body, self.settings.request_timeout).await;
             // One that broke in the middle of an answer is dropped.
-            if answer.as_ref().err().is_none_or(|error| !error.is_retriable) {
+            if response.as_ref().err().is_none_or(|error| !error.is_retriable) {
                 self.connections.insert(address, connection);
             }
-            answer
+            response
         })
     }
 
@@ -270,10 +270,10 @@ impl Client {
     /// The node cannot be reached or does not answer.
     pub async fn api_versions(&mut self, to: To) -> Result<ApiVersionsResponse, Error> {
         let (address, mut connection) = self.connection(to).await?;
-        let answer = connection.api_versions(self.settings.request_timeout).await?;
+        let response = connection.api_versions(self.settings.request_timeout).await?;
         self.connections.insert(address, connection);
-        check(answer.error_code, None)?;
-        Ok(answer)
+        check(response.error_code, None)?;
+        Ok(response)
     }
 
     /// The cluster's nodes, as they were when the current operation first asked.
@@ -285,12 +285,12 @@ impl Client {
             let cluster = match self.servers {
                 Servers::Brokers => cluster_of(&self.metadata(Some(&[])).await?),
                 Servers::Controllers => {
-                    let answer = self.describe_cluster(false).await?;
+                    let response = self.describe_cluster(false).await?;
                     let nodes =
-                        answer.brokers.iter().map(|it| node(it.broker_id.0, &it.host, it.port, it.rack.as_ref()));
+                        response.brokers.iter().map(|it| node(it.broker_id.0, &it.host, it.port, it.rack.as_ref()));
                     Cluster {
-                        id: Some(answer.cluster_id.to_string()),
-                        controller: Some(answer.controller_id.0).filter(|id| *id >= 0),
+                        id: Some(response.cluster_id.to_string()),
+                        controller: Some(response.controller_id.0).filter(|id| *id >= 0),
                         nodes: nodes.map(|node| (node.id, node)).collect(),
                     }
                 }
@@ -305,10 +305,10 @@ impl Client {
     /// # Errors
     /// No server answers. Errors of single topics stand in their rows.
     pub async fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, Error> {
-        self.ask_metadata(topics, false).await
+        self.fetch_metadata(topics, false).await
     }
 
-    async fn ask_metadata(&mut self, topics: Option<&[&str]>, may_create: bool) -> Result<MetadataResponse, Error> {
+    async fn fetch_metadata(&mut self, topics: Option<&[&str]>, may_create: bool) -> Result<MetadataResponse, Error> {
         let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = topics.map(|names| names.iter().map(topic).collect::<Vec<_>>());
         self.call(To::Any, |version| {
@@ -327,9 +327,9 @@ impl Client {
         let kind = self.servers as i8;
         let request =
             |_| DescribeClusterRequest::default().with_endpoint_type(kind).with_include_fenced_brokers(with_fenced);
-        let answer = self.call(To::Any, request).await?;
-        check(answer.error_code, answer.error_message.as_ref())?;
-        Ok(answer)
+        let response = self.call(To::Any, request).await?;
+        check(response.error_code, response.error_message.as_ref())?;
+        Ok(response)
     }
 
     /// The node that coordinates a group or transaction.
@@ -342,10 +342,10 @@ impl Client {
             let request = FindCoordinatorRequest::default().with_key_type(of as i8);
             if version < 4 { request.with_key(key) } else { request.with_coordinator_keys(vec![key]) }
         };
-        let answer = self.call(To::Any, request).await?;
-        let (code, message, id) = match answer.coordinators.first() {
-            Some(row) => (row.error_code, row.error_message.as_ref(), row.node_id),
-            None => (answer.error_code, answer.error_message.as_ref(), answer.node_id),
+        let response = self.call(To::Any, request).await?;
+        let (code, message, id) = match response.coordinators.first() {
+            Some(entry) => (entry.error_code, entry.error_message.as_ref(), entry.node_id),
+            None => (response.error_code, response.error_message.as_ref(), response.node_id),
         };
         check(code, message)?;
         Ok(id.0)
@@ -386,14 +386,14 @@ impl Client {
         }
         let known = self.cluster.iter().flat_map(|cluster| cluster.nodes.values().map(|node| node.address.clone()));
         let addresses: Vec<Address> = known.chain(self.bootstrap.iter().cloned()).collect();
-        let mut trouble = Error::disconnected("no server is known");
+        let mut last_error = Error::disconnected("no server is known");
         for address in &addresses {
             match self.connection_to(address).await {
                 Ok(connection) => return Ok(connection),
-                Err(error) => trouble = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(trouble)
+        Err(last_error)
     }
 
     async fn connection_to(&mut self, address: &Address) -> Result<(Address, Connection), Error> {
@@ -410,11 +410,11 @@ fn timed_out(operation: &str) -> Error {
     Error::local("TimeoutException", format!("Timed out waiting for a node assignment. Call: {operation}"))
 }
 
-fn cluster_of(answer: &MetadataResponse) -> Cluster {
-    let nodes = answer.brokers.iter().map(|it| node(it.node_id.0, &it.host, it.port, it.rack.as_ref()));
+fn cluster_of(response: &MetadataResponse) -> Cluster {
+    let nodes = response.brokers.iter().map(|it| node(it.node_id.0, &it.host, it.port, it.rack.as_ref()));
     Cluster {
-        id: answer.cluster_id.as_ref().map(ToString::to_string),
-        controller: Some(answer.controller_id.0).filter(|id| *id >= 0),
+        id: response.cluster_id.as_ref().map(ToString::to_string),
+        controller: Some(response.controller_id.0).filter(|id| *id >= 0),
         nodes: nodes.map(|node| (node.id, node)).collect(),
     }
 }

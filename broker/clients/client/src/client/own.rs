@@ -23,40 +23,40 @@ type Reply = Result<Option<Bytes>, Error>;
 
 impl Client {
     /// Sends a request without a body to a server that is known to have it.
-    pub(crate) async fn ask_without_body(&mut self, to: To, key: i16) -> Result<Bytes, Error> {
+    pub(crate) async fn call_without_body(&mut self, to: To, key: i16) -> Result<Bytes, Error> {
         let (address, mut connection) = self.connection(to).await?;
-        let answer = connection.ask_own(key, &[], self.settings.request_timeout).await?;
+        let response = connection.call_own(key, &[], self.settings.request_timeout).await?;
         self.connections.insert(address, connection);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Asks one broker.
-    pub(crate) async fn ask_own(&mut self, to: To, request: &OwnRequest) -> Reply {
+    pub(crate) async fn call_own(&mut self, to: To, request: &OwnRequest) -> Reply {
         let (address, mut connection) = self.connection(to).await?;
-        let answer = request.send(&mut connection).await?;
+        let response = request.send(&mut connection).await?;
         self.connections.insert(address, connection);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Asks all running brokers at once.
-    pub(crate) async fn ask_own_of_all(&mut self, request: &OwnRequest) -> Result<BTreeMap<i32, Reply>, Error> {
+    pub(crate) async fn call_own_on_all(&mut self, request: &OwnRequest) -> Result<BTreeMap<i32, Reply>, Error> {
         // This renews the list of brokers.
         self.topics(Some(&[]), false).await?;
         let nodes = self.cluster().await?.nodes.clone();
 
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         for node in nodes.values() {
             let open = self.connections.remove(&node.address).filter(Connection::is_usable);
-            asked.push(timeout(request.time, Box::pin(request.send_to(&node.address, open, &self.settings))));
+            requests.push(timeout(request.time, Box::pin(request.send_to(&node.address, open, &self.settings))));
         }
-        let outcomes = join_all(asked).await;
+        let outcomes = join_all(requests).await;
 
         let mut replies = BTreeMap::new();
         for (node, outcome) in nodes.into_values().zip(outcomes) {
             let outcome = outcome.unwrap_or_else(|_| Err(Error::disconnected("The request has timed out")));
-            let reply = outcome.map(|(connection, answer)| {
+            let reply = outcome.map(|(connection, response)| {
                 self.connections.insert(node.address.clone(), connection);
-                answer
+                response
             });
             replies.insert(node.id, reply);
         }
@@ -69,7 +69,7 @@ impl OwnRequest {
         if connection.milena_version() < self.milena_version {
             return Ok(None);
         }
-        connection.ask_own(self.key, &self.body, self.time).await.map(Some)
+        connection.call_own(self.key, &self.body, self.time).await.map(Some)
     }
 
     async fn send_to(
@@ -82,7 +82,7 @@ impl OwnRequest {
             Some(connection) => connection,
             None => Connection::open(address, settings).await?,
         };
-        let answer = self.send(&mut connection).await?;
-        Ok((connection, answer))
+        let response = self.send(&mut connection).await?;
+        Ok((connection, response))
     }
 }

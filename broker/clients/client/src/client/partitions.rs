@@ -107,10 +107,10 @@ impl Client {
         if topics.is_empty() {
             return Ok((leaders, None));
         }
-        let answer = self.metadata(Some(&topics)).await?;
+        let response = self.metadata(Some(&topics)).await?;
         let mut without = None;
         for partition in partitions {
-            match leader_in(&answer, partition) {
+            match leader_in(&response, partition) {
                 Ok(leader) => leaders.entry(leader).or_default().push(partition),
                 Err(error) => without = Some(error),
             }
@@ -167,7 +167,7 @@ impl Client {
                 *passing = Some(error);
                 Ok(None)
             }
-            answer => answer.map(Some),
+            response => response.map(Some),
         }
     }
 
@@ -192,15 +192,15 @@ impl Client {
                 .with_replica_id((-1).into())
                 .with_isolation_level(isolation_level)
                 .with_topics(topics.into_iter().map(topic).collect());
-            let Some(answer) = self.call_leader(leader, request, &mut passing).await? else { continue };
-            for topic in answer.topics {
-                for row in &topic.partitions {
-                    match check(row.error_code, None) {
+            let Some(response) = self.call_leader(leader, request, &mut passing).await? else { continue };
+            for topic in response.topics {
+                for entry in &topic.partitions {
+                    match check(entry.error_code, None) {
                         Err(error) if error.is_retriable => passing = Some(error),
                         outcome => {
-                            let partition = TopicPartition::new(&topic.name, row.partition_index);
+                            let partition = TopicPartition::new(&topic.name, entry.partition_index);
                             left.remove(&partition);
-                            offsets.insert(partition, outcome.map(|()| row.offset));
+                            offsets.insert(partition, outcome.map(|()| entry.offset));
                         }
                     }
                 }
@@ -211,9 +211,10 @@ impl Client {
 }
 
 fn leader_in(metadata: &MetadataResponse, partition: &TopicPartition) -> Result<i32, Error> {
-    let topic = metadata.topics.iter().find(|row| row.name.as_ref().is_some_and(|name| ***name == *partition.topic));
+    let topic =
+        metadata.topics.iter().find(|entry| entry.name.as_ref().is_some_and(|name| ***name == *partition.topic));
     check(topic.map_or(code::UNKNOWN_TOPIC_OR_PARTITION, |topic| topic.error_code), None)?;
-    let mut rows = topic.into_iter().flat_map(|topic| &topic.partitions);
-    let row = rows.find(|row| row.partition_index == partition.partition);
-    leader(row.ok_or_else(|| Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, None))?)
+    let mut entries = topic.into_iter().flat_map(|topic| &topic.partitions);
+    let entry = entries.find(|entry| entry.partition_index == partition.partition);
+    leader(entry.ok_or_else(|| Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, None))?)
 }

@@ -32,8 +32,8 @@ pub struct Leader {
 impl Client {
     /// Describes these topics, or all, and learns the current nodes with the same answer.
     pub async fn topics(&mut self, names: Option<&[&str]>, may_create: bool) -> Result<Topics, Error> {
-        let answer = self.ask_metadata(names, may_create).await?;
-        let cluster = cluster_of(&answer);
+        let response = self.fetch_metadata(names, may_create).await?;
+        let cluster = cluster_of(&response);
         // A long-running tool must outlive the brokers that it was started with.
         for node in cluster.nodes.values() {
             if !self.bootstrap.contains(&node.address) {
@@ -41,13 +41,13 @@ impl Client {
             }
         }
         self.cluster = Some(cluster);
-        let topics = answer.topics.into_iter().map(|mut row| {
-            let name = row.name.map(|name| name.to_string()).unwrap_or_default();
-            row.partitions.sort_by_key(|partition| partition.partition_index);
-            let leaders = row.partitions.iter().map(|it| Leader { node: it.leader_id.0, epoch: it.leader_epoch });
+        let topics = response.topics.into_iter().map(|mut entry| {
+            let name = entry.name.map(|name| name.to_string()).unwrap_or_default();
+            entry.partitions.sort_by_key(|partition| partition.partition_index);
+            let leaders = entry.partitions.iter().map(|it| Leader { node: it.leader_id.0, epoch: it.leader_epoch });
             let leaders = leaders.map(|leader| (leader.node >= 0).then_some(leader)).collect();
-            let topic = Topic { id: row.topic_id, is_internal: row.is_internal, leaders };
-            let topic = check(row.error_code, None).map(|()| topic).map_err(|error| error.about_topic(&name));
+            let topic = Topic { id: entry.topic_id, is_internal: entry.is_internal, leaders };
+            let topic = check(entry.error_code, None).map(|()| topic).map_err(|error| error.about_topic(&name));
             (name, topic)
         });
         Ok(topics.collect())

@@ -30,13 +30,13 @@ pub(super) struct Wanted {
 pub(super) struct Fetched {
     pub(super) node: i32,
     pub(super) link: Link,
-    pub(super) asked: Positions,
-    pub(super) answer: Result<FetchResponse, Error>,
+    pub(super) requested: Positions,
+    pub(super) response: Result<FetchResponse, Error>,
 }
 
 pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config: Config) -> Fetched {
     let request = |version| {
-        let row = |it: &Wanted| {
+        let partition_response = |it: &Wanted| {
             FetchPartition::default()
                 .with_partition(it.partition.partition)
                 .with_current_leader_epoch(it.leader_epoch)
@@ -44,11 +44,12 @@ pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config
                 .with_last_fetched_epoch(it.position.leader_epoch.filter(|_| version == VERSION_MAX).unwrap_or(-1))
                 .with_partition_max_bytes(config.partition_bytes_max)
         };
-        let topics = wanted.chunk_by(|one, next| one.partition.topic == next.partition.topic).map(|rows| {
-            FetchTopic::default()
-                .with_topic(topic_name(&rows[0].partition.topic))
-                .with_partitions(rows.iter().map(row).collect())
-        });
+        let topics =
+            wanted.chunk_by(|one, next| one.partition.topic == next.partition.topic).map(|partition_responses| {
+                FetchTopic::default()
+                    .with_topic(topic_name(&partition_responses[0].partition.topic))
+                    .with_partitions(partition_responses.iter().map(partition_response).collect())
+            });
         FetchRequest::default()
             .with_max_wait_ms(config.fetch_wait.as_millis() as i32)
             .with_min_bytes(config.fetch_bytes_min)
@@ -56,24 +57,24 @@ pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config
             .with_isolation_level(config.reads_committed.into())
             .with_topics(topics.collect())
     };
-    let answer = link.call(VERSION_MAX, config.fetch_wait, request).await;
-    let answer = answer.and_then(|answer| check(answer.error_code, None).map(|()| answer));
-    Fetched { node, link, asked: wanted.into_iter().map(|it| (it.partition, it.position)).collect(), answer }
+    let response = link.call(VERSION_MAX, config.fetch_wait, request).await;
+    let response = response.and_then(|response| check(response.error_code, None).map(|()| response));
+    Fetched { node, link, requested: wanted.into_iter().map(|it| (it.partition, it.position)).collect(), response }
 }
 
 /// Gives `take` the records from `position` on, without markers and aborted transactions, and moves `position` past
 /// each of them.
 pub(super) fn read(
-    row: &PartitionData,
+    partition_response: &PartitionData,
     position: &mut Committed,
     config: &Config,
     mut take: impl FnMut(&Record<'_>) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, Error> {
     let mut aborts_ahead: Vec<_> =
-        row.aborted_transactions.iter().flatten().filter(|_| config.reads_committed).collect();
+        partition_response.aborted_transactions.iter().flatten().filter(|_| config.reads_committed).collect();
     aborts_ahead.sort_by_key(|aborted| Reverse(aborted.first_offset));
     let mut aborted_producers = BTreeSet::new();
-    let (mut bytes, mut scratch) = (row.records.as_deref().unwrap_or_default(), Vec::new());
+    let (mut bytes, mut scratch) = (partition_response.records.as_deref().unwrap_or_default(), Vec::new());
     while let Some(batch) = Batch::parse(bytes)? {
         let header = batch.header();
         bytes = &bytes[header.size_in_bytes()..];
@@ -128,17 +129,18 @@ mod tests {
             [data(7), data(8), marker(TransactionResult::Abort), data(7), marker(TransactionResult::Commit), data(8)];
         (0..).zip(&mut log).for_each(|(offset, batch)| set_base_offset(batch, offset));
         log[5].truncate(30);
-        let row = PartitionData::default()
+        let partition_response = PartitionData::default()
             .with_records(Some(log.concat().into()))
             .with_aborted_transactions(Some(vec![AbortedTransaction::default().with_producer_id(7.into())]));
         for (level, expected) in
             [("isolation.level=read_committed", &[1, 3][..]), ("isolation.level=read_uncommitted", &[0, 1, 3])]
         {
             let (mut position, mut offsets) = (Committed::at(0), Vec::new());
-            let flow = read(&row, &mut position, &Config::read(&Properties::of(&[level])).unwrap(), |record| {
-                offsets.push(record.offset);
-                ControlFlow::Continue(())
-            });
+            let flow =
+                read(&partition_response, &mut position, &Config::read(&Properties::of(&[level])).unwrap(), |record| {
+                    offsets.push(record.offset);
+                    ControlFlow::Continue(())
+                });
             assert_eq!((flow, &offsets[..], position.offset), (Ok(ControlFlow::Continue(())), expected, 5));
         }
     }

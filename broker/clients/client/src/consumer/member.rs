@@ -160,7 +160,8 @@ impl Member {
             .with_generation_id_or_member_epoch(self.epoch)
             .with_member_id(self.id.clone())
             .with_group_instance_id(self.instance_id());
-        let committed = self.call(client, Duration::ZERO, |_| request).await.and_then(|answer| check_commit(&answer));
+        let committed =
+            self.call(client, Duration::ZERO, |_| request).await.and_then(|response| check_commit(&response));
         if committed.as_ref().is_err_and(|error| error.is_retriable) {
             self.coordinator = None;
         }

@@ -287,10 +287,10 @@ impl Consumer {
         fetched: Fetched,
         mut take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        let Fetched { node, link, asked, answer } = fetched;
-        let Some(answer) = self.tolerate(answer)? else {
+        let Fetched { node, link, requested, response } = fetched;
+        let Some(response) = self.tolerate(response)? else {
             self.links.remove(&node);
-            self.paused.extend(asked.into_keys());
+            self.paused.extend(requested.into_keys());
             return Ok(());
         };
         self.links.insert(node, Some(link));
@@ -301,24 +301,27 @@ impl Consumer {
             let is_due = deadline.is_some_and(|deadline| Instant::now() >= deadline);
             if is_due { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
-        for (topic, row) in answer.responses.iter().flat_map(|it| it.partitions.iter().map(move |row| (&it.topic, row)))
+        for (topic, partition_response) in response
+            .responses
+            .iter()
+            .flat_map(|it| it.partitions.iter().map(move |partition_response| (&it.topic, partition_response)))
         {
-            let partition = TopicPartition::new(topic, row.partition_index);
+            let partition = TopicPartition::new(topic, partition_response.partition_index);
             // A rebalance may have taken the partition away or moved its position.
             let position =
-                self.positions.get_mut(&partition).filter(|position| asked.get(&partition) == Some(position));
+                self.positions.get_mut(&partition).filter(|position| requested.get(&partition) == Some(position));
             let Some(position) = position else { continue };
-            let (offset, diverging) = (position.offset, row.diverging_epoch.end_offset);
-            if row.error_code == code::OFFSET_OUT_OF_RANGE {
+            let (offset, diverging) = (position.offset, partition_response.diverging_epoch.end_offset);
+            if partition_response.error_code == code::OFFSET_OUT_OF_RANGE {
                 let message = format!("Fetch position {offset} is out of range for partition {partition}");
                 self.reset(partition, "OffsetOutOfRangeException", message)?;
-            } else if let Err(error) = check(row.error_code, None) {
+            } else if let Err(error) = check(partition_response.error_code, None) {
                 self.tolerate::<()>(Err(error.about_topic(topic)))?;
                 self.paused.insert(partition);
             } else if diverging >= 0 {
                 // An unclean election has replaced the end of the log (KIP-320).
                 *position = Committed::at(diverging.min(offset));
-            } else if read(row, position, &self.config, |record| take(&partition, record))?.is_break() {
+            } else if read(partition_response, position, &self.config, |record| take(&partition, record))?.is_break() {
                 self.last_served.insert(node, partition);
                 break;
             } else if position.offset > offset {

@@ -79,9 +79,9 @@ pub struct ShareConsumer {
     /// How many more records the caller accepts; `None` without a limit.
     records_left: Option<i64>,
     /// The record limit of the ShareFetch in flight to each node.
-    asked: BTreeMap<i32, i32>,
+    requested: BTreeMap<i32, i32>,
     /// The leader of the last fetch. Leaders take turns when `records_left` is too small for all of them.
-    asked_last: i32,
+    last_requested: i32,
 }
 
 impl ShareConsumer {
@@ -114,8 +114,8 @@ impl ShareConsumer {
             paused: BTreeSet::new(),
             fetches: FuturesUnordered::new(),
             records_left: None,
-            asked: BTreeMap::new(),
-            asked_last: i32::MIN,
+            requested: BTreeMap::new(),
+            last_requested: i32::MIN,
         })
     }
 
@@ -227,15 +227,15 @@ impl ShareConsumer {
         let request = self
             .heartbeat_request(self.member_epoch)
             .with_subscribed_topic_names(Some(vec![topic_name(&self.topic_name)]));
-        let answer = self.client.call(To::Node(coordinator), |_| request).await?;
-        check(answer.error_code, answer.error_message.as_ref())?;
+        let response = self.client.call(To::Node(coordinator), |_| request).await?;
+        check(response.error_code, response.error_message.as_ref())?;
 
-        self.member_epoch = answer.member_epoch;
-        if let Some(assignment) = answer.assignment {
+        self.member_epoch = response.member_epoch;
+        if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.iter();
             self.assignment = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect();
         }
-        let interval = Duration::from_millis(answer.heartbeat_interval_ms.max(0) as u64);
+        let interval = Duration::from_millis(response.heartbeat_interval_ms.max(0) as u64);
         self.next_heartbeat =
             Instant::now() + if self.assignment.is_empty() { interval.min(UNASSIGNED_PAUSE_MAX) } else { interval };
         Ok(())
@@ -261,10 +261,10 @@ impl ShareConsumer {
         }
 
         by_leader.retain(|node, _| !self.paused.contains(node));
-        let later = by_leader.split_off(&self.asked_last.saturating_add(1));
+        let later = by_leader.split_off(&self.last_requested.saturating_add(1));
         for (node, wanted) in later.into_iter().chain(by_leader) {
             let spare =
-                self.records_left.unwrap_or(i64::MAX) - self.asked.values().copied().map(i64::from).sum::<i64>();
+                self.records_left.unwrap_or(i64::MAX) - self.requested.values().copied().map(i64::from).sum::<i64>();
             if spare <= 0 {
                 break;
             }
@@ -277,8 +277,8 @@ impl ShareConsumer {
             if let Some(session) = session {
                 let records_max = spare.min(self.terms.records_max.into()) as i32;
                 self.sessions.insert(node, None);
-                self.asked.insert(node, records_max);
-                self.asked_last = node;
+                self.requested.insert(node, records_max);
+                self.last_requested = node;
                 self.fetches.push(Box::pin(session.fetch(node, wanted, records_max)));
             }
         }
@@ -287,12 +287,12 @@ impl ShareConsumer {
 
     fn deliver(
         &mut self,
-        Fetched { node, session, answer }: Fetched,
+        Fetched { node, session, response }: Fetched,
         mut take: impl FnMut(&Delivery<'_>) -> ControlFlow<Acknowledge, Acknowledge>,
     ) -> Result<(), Error> {
         self.sessions.remove(&node);
-        self.asked.remove(&node);
-        let Some(answer) = self.tolerate(answer)? else {
+        self.requested.remove(&node);
+        let Some(response) = self.tolerate(response)? else {
             self.paused.insert(node);
             return Ok(());
         };
@@ -300,16 +300,25 @@ impl ShareConsumer {
         let session = self.sessions.entry(node).or_default().insert(session);
         let (mut refusals, mut errors) = (Vec::new(), Vec::new());
         let mut flow = Ok(ControlFlow::Continue(()));
-        for (topic_id, row) in answer.responses.iter().flat_map(|it| it.partitions.iter().map(|row| (it.topic_id, row)))
+        for (topic_id, partition_response) in response
+            .responses
+            .iter()
+            .flat_map(|it| it.partitions.iter().map(|partition_response| (it.topic_id, partition_response)))
         {
-            refusals.extend(check_text(row.acknowledge_error_code, row.acknowledge_error_message.as_deref()).err());
-            errors.extend(check_text(row.error_code, row.error_message.as_deref()).err());
+            refusals.extend(
+                check_text(
+                    partition_response.acknowledge_error_code,
+                    partition_response.acknowledge_error_message.as_deref(),
+                )
+                .err(),
+            );
+            errors.extend(check_text(partition_response.error_code, partition_response.error_message.as_deref()).err());
 
-            let mut acquired = acquired::Acquired::of(row);
+            let mut acquired = acquired::Acquired::of(partition_response);
             if flow == Ok(ControlFlow::Continue(())) {
                 flow = acquired.deliver(self.terms.config.checks_crcs, &mut take);
             }
-            session.acknowledge((topic_id, row.partition_index), acquired.finish());
+            session.acknowledge((topic_id, partition_response.partition_index), acquired.finish());
         }
 
         for refusal in refusals {

@@ -17,7 +17,7 @@ const VERSION_MAX: i16 = 11;
 /// The batches for each partition.
 pub(super) type Windows = BTreeMap<usize, Vec<Bytes>>;
 /// An answer for each of these batches.
-pub(super) type Answers = BTreeMap<usize, Vec<Result<(), Error>>>;
+pub(super) type Outcomes = BTreeMap<usize, Vec<Result<(), Error>>>;
 
 /// Sends the first batch of every partition in one request, the second in the next, and so on. `Err` means that nothing
 /// was sent.
@@ -27,14 +27,15 @@ pub(super) async fn exchange(
     windows: &Windows,
     config: &Config,
     timeout: Duration,
-) -> Result<Answers, Error> {
+) -> Result<Outcomes, Error> {
     link.connect().await?;
-    let request = |place: usize| {
-        let rows = windows.iter().filter_map(|(partition, window)| {
-            let row = PartitionProduceData::default().with_index(*partition as i32);
-            Some(row.with_records(Some(window.get(place)?.clone())))
+    let request = |position: usize| {
+        let partition_responses = windows.iter().filter_map(|(partition, window)| {
+            let partition_response = PartitionProduceData::default().with_index(*partition as i32);
+            Some(partition_response.with_records(Some(window.get(position)?.clone())))
         });
-        let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(rows.collect());
+        let topic =
+            TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(partition_responses.collect());
         ProduceRequest::default()
             .with_transactional_id(config.transactional_id.as_deref().map(|id| text(id).into()))
             .with_acks(config.acks)
@@ -44,15 +45,19 @@ pub(super) async fn exchange(
     let requests: Vec<_> = (0..windows.values().map(Vec::len).max().unwrap_or_default()).map(request).collect();
     let mut responses = Vec::new();
     let sent = link.produce(VERSION_MAX, &requests, (config.acks != 0).then_some(&mut responses)).await;
-    let answers = windows.iter().map(|(partition, window)| {
-        let answer = |place| responses.get(place).map_or_else(|| sent.clone(), |it| answer_in(it, topic, *partition));
-        (*partition, (0..window.len()).map(answer).collect())
+    let results = windows.iter().map(|(partition, window)| {
+        let response =
+            |position| responses.get(position).map_or_else(|| sent.clone(), |it| result_in(it, topic, *partition));
+        (*partition, (0..window.len()).map(response).collect())
     });
-    Ok(answers.collect())
+    Ok(results.collect())
 }
 
-fn answer_in(response: &ProduceResponse, topic: &str, partition: usize) -> Result<(), Error> {
-    let mut rows = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let row = rows.find(|row| row.index == partition as i32).ok_or_else(|| Error::new(-1, None))?;
-    check(row.error_code, row.error_message.as_ref()).map_err(|error| error.about_topic(topic))
+fn result_in(response: &ProduceResponse, topic: &str, partition: usize) -> Result<(), Error> {
+    let mut partition_responses = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let partition_response = partition_responses
+        .find(|partition_response| partition_response.index == partition as i32)
+        .ok_or_else(|| Error::new(-1, None))?;
+    check(partition_response.error_code, partition_response.error_message.as_ref())
+        .map_err(|error| error.about_topic(topic))
 }

@@ -30,9 +30,9 @@ impl Identity {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(config.transactional_id.as_deref().map(|id| text(id).into()))
             .with_transaction_timeout_ms(config.transaction_timeout.as_millis() as i32);
-        let answer = client.call(to, |_| request).await?;
-        check(answer.error_code, None)?;
-        Ok(Self { id: answer.producer_id.0, epoch: answer.producer_epoch })
+        let response = client.call(to, |_| request).await?;
+        check(response.error_code, None)?;
+        Ok(Self { id: response.producer_id.0, epoch: response.producer_epoch })
     }
 
     /// Adds partitions to the transaction, and begins one if none is open.
@@ -49,10 +49,10 @@ impl Identity {
             .with_v3_and_below_producer_id(self.id.into())
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(vec![topic]);
-        let answer =
+        let response =
             coordinator(client, id).await?.call(ADD_PARTITIONS_VERSION_MAX, Duration::ZERO, |_| request).await?;
-        let mut rows = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
-        rows.try_for_each(|row| check(row.partition_error_code, None))
+        let mut entries = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+        entries.try_for_each(|entry| check(entry.partition_error_code, None))
     }
 
     /// Commits the open transaction.
@@ -62,8 +62,8 @@ impl Identity {
             .with_producer_id(self.id.into())
             .with_producer_epoch(self.epoch)
             .with_committed(true);
-        let answer = coordinator(client, id).await?.call(END_TXN_VERSION_MAX, Duration::ZERO, |_| request).await?;
-        check(answer.error_code, None)
+        let response = coordinator(client, id).await?.call(END_TXN_VERSION_MAX, Duration::ZERO, |_| request).await?;
+        check(response.error_code, None)
     }
 }
 

@@ -263,12 +263,12 @@ impl Producer {
     /// Sends a window of every partition. A retriable error asks for a pause and new metadata.
     async fn round(&mut self) -> Result<(), Error> {
         self.prepare().await?;
-        let mut trouble = Ok(());
+        let mut last_failure = Ok(());
         let mut by_leader: BTreeMap<i32, Windows> = BTreeMap::new();
         let mut request_bytes: BTreeMap<i32, usize> = BTreeMap::new();
         for (partition, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.len() > 0) {
             let Some(Some(leader)) = self.leaders.get(*partition) else {
-                trouble = Err(Error::new(code::LEADER_NOT_AVAILABLE, None));
+                last_failure = Err(Error::new(code::LEADER_NOT_AVAILABLE, None));
                 continue;
             };
             if let Entry::Vacant(entry) = self.links.entry(leader.node) {
@@ -289,13 +289,13 @@ impl Producer {
             .links
             .iter_mut()
             .filter_map(|(node, link)| Some(exchange(link, &self.topic, by_leader.get(node)?, &self.config, time)));
-        for answers in join_all(exchanges).await {
-            for (partition, answers) in answers.map_err(|error| trouble = Err(error)).unwrap_or_default() {
-                if let Some(passing) = answers.iter().find(|it| it.as_ref().is_err_and(|error| error.is_retriable)) {
-                    trouble.clone_from(passing);
+        for responses in join_all(exchanges).await {
+            for (partition, responses) in responses.map_err(|error| last_failure = Err(error)).unwrap_or_default() {
+                if let Some(passing) = responses.iter().find(|it| it.as_ref().is_err_and(|error| error.is_retriable)) {
+                    last_failure.clone_from(passing);
                 }
                 let queue = self.queues.entry(partition).or_default();
-                queue.settle(answers, &self.config, &mut self.outcomes);
+                queue.settle(responses, &self.config, &mut self.outcomes);
                 if queue.identity.is_none() {
                     self.identity = None;
                 }
@@ -305,7 +305,7 @@ impl Producer {
         if self.config.transactional_id.is_some() {
             self.outcomes.iter().try_for_each(|outcome| outcome.result.clone().map_err(Error::at_once))?;
         }
-        trouble
+        last_failure
     }
 
     /// Gets what a round needs: leaders, a producer id, and the partitions' place in the transaction.

@@ -106,9 +106,9 @@ impl Queue {
     }
 
     /// Takes the answers to the last window. Batches that are to be sent again stay in the queue.
-    pub(super) fn settle(&mut self, answers: Vec<Result<(), Error>>, config: &Config, outcomes: &mut Vec<Outcome>) {
+    pub(super) fn settle(&mut self, responses: Vec<Result<(), Error>>, config: &Config, outcomes: &mut Vec<Outcome>) {
         let (mut kept, mut has_gap) = (0, false);
-        for result in answers {
+        for result in responses {
             let follows_a_retry = config.is_idempotent && kept > 0;
             let batch = &mut self.batches[kept];
             let stays = match &result {
@@ -206,15 +206,15 @@ mod tests {
             queue.append(&Record::new(None, Some(vec![0; length])), &config);
         }
         while queue.len() > 0 {
-            let answer = |bytes: Bytes| {
+            let response = |bytes: Bytes| {
                 check(if bytes.len() > 200 { MESSAGE_TOO_LARGE } else { 0 }, None)?;
                 let batch = BatchView::parse(&bytes).unwrap();
                 let all = records(batch.record_bytes(), batch.header().records_count).flatten();
                 delivered.extend(all.map(|record| record.value.unwrap().len()));
                 Ok(())
             };
-            let answers = queue.window(&config).into_iter().take(1).map(answer).collect();
-            queue.settle(answers, &config, &mut outcomes);
+            let responses = queue.window(&config).into_iter().take(1).map(response).collect();
+            queue.settle(responses, &config, &mut outcomes);
         }
         assert_eq!(delivered, [1, 2, 3, 60, 70, 80]);
         let failed = outcomes.iter().filter(|outcome| outcome.result.is_err());

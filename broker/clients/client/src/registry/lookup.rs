@@ -32,7 +32,7 @@ impl Lookup {
 
     /// Returns the schema, and the size of all texts that it was made of.
     pub(super) fn run(&self, get: Get<'_>) -> Result<(Arc<Schema>, usize), RegistryError> {
-        let answer = match self.id {
+        let response = match self.id {
             SchemaId::Guid(guid) => get(&format!("/schemas/guids/{}", uuid::Uuid::from_bytes(guid)))?,
             SchemaId::Id(id) => {
                 if self.is_doubtful && !self.may_use(&get(&format!("/schemas/ids/{id}/subjects?deleted=true"))?) {
@@ -41,11 +41,11 @@ impl Lookup {
                 // Some registries find a schema only in the named subject.
                 match get(&format!("/schemas/ids/{id}?subject={}", escaped(&self.subject))) {
                     Err(error) if matches!(error.status, Some(403 | 404)) => get(&format!("/schemas/ids/{id}"))?,
-                    answer => answer?,
+                    response => response?,
                 }
             }
         };
-        resolve(&answer, get)
+        resolve(&response, get)
     }
 
     /// Whether one of these subjects is the expected one, or is not named after a topic.
@@ -89,15 +89,15 @@ struct Unparsed {
 }
 
 impl Unparsed {
-    fn read(path: String, answer: &Json) -> Result<Self, RegistryError> {
-        let text = |key: &str| answer.get(key).and_then(Json::as_str);
+    fn read(path: String, response: &Json) -> Result<Self, RegistryError> {
+        let text = |key: &str| response.get(key).and_then(Json::as_str);
         let reference = |reference: &Json| {
             let subject = referred(text("subject").unwrap_or_default(), reference.get("subject")?.as_str()?);
             let version: i32 = reference.get("version")?.as_number()?;
             let path = format!("/subjects/{}/versions/{version}?deleted=true", escaped(&subject));
             Some((reference.get("name")?.as_str()?.to_owned(), path))
         };
-        let listed = answer.get("references").and_then(Json::as_array).unwrap_or_default();
+        let listed = response.get("references").and_then(Json::as_array).unwrap_or_default();
         let references: Option<Vec<_>> = listed.iter().take(REFERENCES_MAX + 1).map(reference).collect();
 
         match (text("schemaType").map_or(Some(Format::Avro), Format::named), text("schema"), references) {
@@ -114,8 +114,8 @@ impl Unparsed {
 }
 
 /// Parses each schema after those that it refers to, and requests each of them once.
-fn resolve(answer: &Json, get: Get<'_>) -> Result<(Arc<Schema>, usize), RegistryError> {
-    let mut current = Unparsed::read(String::new(), answer)?;
+fn resolve(response: &Json, get: Get<'_>) -> Result<(Arc<Schema>, usize), RegistryError> {
+    let mut current = Unparsed::read(String::new(), response)?;
     let mut text_bytes = current.size();
     let mut waiting: Vec<Unparsed> = Vec::new();
     let mut parsed: BTreeMap<String, Arc<Schema>> = BTreeMap::new();
@@ -127,10 +127,10 @@ fn resolve(answer: &Json, get: Get<'_>) -> Result<(Arc<Schema>, usize), Registry
             if waiting.len() + parsed.len() >= REFERENCES_MAX || text_bytes > TEXT_BYTES_MAX {
                 return Err(RegistryError::unusable("the references of the schema are too many or too large"));
             }
-            let answer = get(path).map_err(|error| {
+            let response = get(path).map_err(|error| {
                 RegistryError::new(error.status, format!("a reference of the schema cannot be read: {error}"))
             })?;
-            let next = Unparsed::read(path.clone(), &answer)?;
+            let next = Unparsed::read(path.clone(), &response)?;
             text_bytes += next.size();
             waiting.push(std::mem::replace(&mut current, next));
             continue;

@@ -195,7 +195,7 @@ impl Registry {
             // The slash keeps a path from naming another host.
             let url = format!("{}/{}", urls[index], path.trim_start_matches('/'));
             outcome = match rest.send(method, &url, authorization, body, bytes_max) {
-                Ok(answer) => Self::read(answer.status().as_u16(), answer.body(), login.as_ref()),
+                Ok(response) => Self::read(response.status().as_u16(), response.body(), login.as_ref()),
                 Err(reason) => Err(RegistryError::new(None, format!("no response from {}: {reason}", urls[index]))),
             };
             if !outcome.as_ref().is_err_and(|error| error.status.is_none_or(|status| status >= 500)) {
@@ -206,9 +206,9 @@ impl Registry {
         outcome
     }
 
-    fn read(status: u16, answer: &[u8], login: Option<&Login>) -> Result<Json, RegistryError> {
+    fn read(status: u16, response: &[u8], login: Option<&Login>) -> Result<Json, RegistryError> {
         let failure = |message: &str| RegistryError::new(Some(status), message);
-        let json = if answer.is_empty() { Ok(Json::Null) } else { Json::from_bytes(answer) };
+        let json = if response.is_empty() { Ok(Json::Null) } else { Json::from_bytes(response) };
         match status {
             200..300 => json.map_err(|_| failure("the response is not JSON, so this may not be a schema registry")),
             300..400 => Err(failure(

@@ -65,28 +65,28 @@ impl Layout {
         Self::read(pool, Some(&names)).await
     }
 
-    fn of(answer: MetadataResponse) -> Self {
-        let brokers = answer.brokers.iter().map(|broker| {
+    fn of(response: MetadataResponse) -> Self {
+        let brokers = response.brokers.iter().map(|broker| {
             let address = Address { host: broker.host.to_string(), port: broker.port.try_into().unwrap_or_default() };
             let (id, rack) = (broker.node_id.0, broker.rack.as_ref().map(ToString::to_string));
             (id, Node { id, address, rack })
         });
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
-        let topics = answer.topics.iter().filter(|topic| topic.error_code == 0).filter_map(|topic| {
-            let partitions = topic.partitions.iter().map(|row| {
-                let leader = Some(row.leader_id.0).filter(|id| *id >= 0);
-                let (replicas, in_sync_replicas) = (ids(&row.replica_nodes), ids(&row.isr_nodes));
-                (row.partition_index, Partition { leader, replicas, in_sync_replicas })
+        let topics = response.topics.iter().filter(|topic| topic.error_code == 0).filter_map(|topic| {
+            let partitions = topic.partitions.iter().map(|entry| {
+                let leader = Some(entry.leader_id.0).filter(|id| *id >= 0);
+                let (replicas, in_sync_replicas) = (ids(&entry.replica_nodes), ids(&entry.isr_nodes));
+                (entry.partition_index, Partition { leader, replicas, in_sync_replicas })
             });
             let (name, partitions) = (topic.name.as_ref()?.to_string(), partitions.collect());
             Some((name.clone(), Topic { name, id: topic.topic_id, is_internal: topic.is_internal, partitions }))
         });
 
         Self {
-            cluster_id: answer.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default(),
+            cluster_id: response.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default(),
             brokers: brokers.collect(),
             topics: topics.collect(),
-            refusal: answer.topics.iter().find_map(|topic| check(topic.error_code, None).err()),
+            refusal: response.topics.iter().find_map(|topic| check(topic.error_code, None).err()),
         }
     }
 
@@ -102,18 +102,18 @@ impl Layout {
 
     /// Returns the log dirs of each broker, with the replicas of the given topics or of all topics.
     pub(crate) async fn log_dirs(&self, pool: &Pool, topics: Option<&[&Topic]>) -> Each<Vec<DescribeLogDirsResult>> {
-        let row = |topic: &&Topic| {
+        let entry = |topic: &&Topic| {
             DescribableLogDirTopic::default()
                 .with_topic(topic_name(&topic.name))
                 .with_partitions(topic.partitions.keys().copied().collect())
         };
-        let request = DescribeLogDirsRequest::default().with_topics(topics.map(|it| it.iter().map(row).collect()));
-        let ask = async |client: &mut Client, broker| {
+        let request = DescribeLogDirsRequest::default().with_topics(topics.map(|it| it.iter().map(entry).collect()));
+        let send_request = async |client: &mut Client, broker| {
             may_describe_cluster(pool)?;
-            let answer = client.call(To::Node(broker), |_| request.clone()).await?;
-            check(answer.error_code, None).map(|()| answer.results)
+            let response = client.call(To::Node(broker), |_| request.clone()).await?;
+            check(response.error_code, None).map(|()| response.results)
         };
-        pool.read_each(self.brokers.keys().copied(), ask).await
+        pool.read_each(self.brokers.keys().copied(), send_request).await
     }
 
     /// Returns the size in bytes of the largest replica of each partition.
@@ -133,11 +133,11 @@ impl Layout {
     /// Returns the activity of each broker. The result is an error for a broker that is not Milena.
     pub(crate) async fn activities(&self, pool: &Pool) -> Each<Activity> {
         let absent = || Error::local("UnsupportedVersionException", "Only Milena reports rates and connections.");
-        let ask = async |client: &mut Client, broker| {
+        let send_request = async |client: &mut Client, broker| {
             may_describe_cluster(pool)?;
             client.activity(broker).await?.ok_or_else(absent)
         };
-        pool.read_each(self.brokers.keys().copied(), ask).await
+        pool.read_each(self.brokers.keys().copied(), send_request).await
     }
 
     /// Describes one topic. Fails if it does not exist.
@@ -223,20 +223,24 @@ async fn list_offsets(pool: &Pool, partitions: impl Iterator<Item = (i32, TopicP
         led.entry(leader).or_default().push(partition);
     }
 
-    let ask = async |client: &mut Client, leader| {
-        let topics = by_topic(led[&leader].iter().map(|partition| (partition, ()))).into_iter().map(|(name, rows)| {
-            let row = |(index, ())| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(time);
-            ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(rows.into_iter().map(row).collect())
-        });
+    let send_request = async |client: &mut Client, leader| {
+        let topics =
+            by_topic(led[&leader].iter().map(|partition| (partition, ()))).into_iter().map(|(name, entries)| {
+                let entry =
+                    |(index, ())| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(time);
+                ListOffsetsTopic::default()
+                    .with_name(topic_name(name))
+                    .with_partitions(entries.into_iter().map(entry).collect())
+            });
         let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
         client.call(To::Node(leader), |_| request.with_timeout_ms(5000)).await
     };
-    let answers = pool.read_each(led.keys().copied(), ask).await;
+    let responses = pool.read_each(led.keys().copied(), send_request).await;
 
     let mut offsets = Offsets::new();
-    for topic in answers.values().flatten().flat_map(|answer| &answer.topics) {
-        let rows = topic.partitions.iter().filter(|row| row.error_code == 0);
-        offsets.extend(rows.map(|row| (TopicPartition::new(&topic.name, row.partition_index), row.offset)));
+    for topic in responses.values().flatten().flat_map(|response| &response.topics) {
+        let entries = topic.partitions.iter().filter(|entry| entry.error_code == 0);
+        offsets.extend(entries.map(|entry| (TopicPartition::new(&topic.name, entry.partition_index), entry.offset)));
     }
     offsets
 }

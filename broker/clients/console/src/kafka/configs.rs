@@ -58,10 +58,10 @@ async fn describe_resource(pool: &Pool, (to, kind, name): (To, i8, String)) -> R
             .with_resources(vec![resource.clone()])
             .with_include_documentation(version >= 3)
     };
-    let answer = pool.read(async |client| client.call(to, request).await).await?;
+    let response = pool.read(async |client| client.call(to, request).await).await?;
 
     let mut configs = Vec::new();
-    for result in answer.results {
+    for result in response.results {
         check(result.error_code, result.error_message.as_ref())?;
         configs.extend(result.configs);
     }
@@ -80,6 +80,7 @@ pub(crate) async fn alter(client: &mut Client, owner: Owner<'_>, key: &str, valu
         .with_resource_type(kind)
         .with_resource_name(text(&name))
         .with_configs(vec![config]);
-    let answer = client.call(to, |_| IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await?;
-    answer.responses.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response =
+        client.call(to, |_| IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await?;
+    response.responses.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
 }

@@ -36,14 +36,14 @@ pub(crate) struct Listing {
 }
 
 pub(crate) async fn list(pool: &Pool) -> Result<Listing, Error> {
-    let ask = async |client: &mut Client, broker| {
-        let answer = client.call(To::Node(broker), |_| ListGroupsRequest::default()).await?;
-        check(answer.error_code, None).map(|()| answer.groups)
+    let send_request = async |client: &mut Client, broker| {
+        let response = client.call(To::Node(broker), |_| ListGroupsRequest::default()).await?;
+        check(response.error_code, None).map(|()| response.groups)
     };
     let brokers = Layout::read(pool, Some(&[])).await?.brokers;
 
     let mut listing = Listing { groups: Vec::new(), failures: Vec::new() };
-    for (broker, outcome) in pool.read_each(brokers.into_keys(), ask).await {
+    for (broker, outcome) in pool.read_each(brokers.into_keys(), send_request).await {
         match outcome {
             Ok(groups) => listing.groups.extend(groups),
             Err(error) => listing.failures.push((broker, error)),
@@ -66,9 +66,9 @@ pub(crate) async fn find(pool: &Pool, id: &str) -> Result<ListedGroup, Error> {
 async fn read<T>(
     pool: &Pool,
     group: &ListedGroup,
-    ask: impl AsyncFn(&mut Client) -> Result<T, Error>,
+    send_request: impl AsyncFn(&mut Client) -> Result<T, Error>,
 ) -> Result<T, Error> {
-    pool.unless_denied(&format!("group {}", &**group.group_id), pool.read(ask)).await
+    pool.unless_denied(&format!("group {}", &**group.group_id), pool.read(send_request)).await
 }
 
 pub(crate) async fn standing(pool: &Pool, group: &ListedGroup) -> Result<Standing, Error> {
@@ -86,13 +86,13 @@ pub(crate) async fn describe_classic(pool: &Pool, group: &ListedGroup) -> Result
         let request = DescribeGroupsRequest::default().with_groups(vec![group.group_id.clone()]);
         request.with_include_authorized_operations(version >= 3)
     };
-    let ask = async |client: &mut Client| {
+    let send_request = async |client: &mut Client| {
         let coordinator = client.coordinator(Coordinated::Group, &group.group_id).await?;
-        let mut answer = client.call_up_to(To::Node(coordinator), 5, request).await?;
-        let row = answer.groups.pop().ok_or_else(|| missing("The group no longer exists."))?;
-        check(row.error_code, None).map(|()| row)
+        let mut response = client.call_up_to(To::Node(coordinator), 5, request).await?;
+        let entry = response.groups.pop().ok_or_else(|| missing("The group no longer exists."))?;
+        check(entry.error_code, None).map(|()| entry)
     };
-    read(pool, group, ask).await
+    read(pool, group, send_request).await
 }
 
 /// The columns of a group in the list of groups.

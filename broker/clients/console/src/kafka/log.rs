@@ -30,9 +30,9 @@ const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 pub(super) const TOPIC_ID_VERSION: i16 = 13;
 const HEADERS_MAX: usize = 10_000;
 /// How long a page waits for a partition's new leader.
-const PAGE_PATIENCE: Duration = Duration::from_secs(3);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a reader waits for its quota without getting a record.
-const QUOTA_PATIENCE: Duration = Duration::from_mins(1);
+const QUOTA_TIMEOUT: Duration = Duration::from_mins(1);
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 /// The marker in the place of a batch whose records cannot be read.
 const UNREADABLE: &str = "batch too large or corrupt";
@@ -81,7 +81,7 @@ pub(crate) struct Reader<'a> {
     pub(crate) failures: BTreeMap<i32, (i64, Error)>,
     pub(crate) partition_bytes: i32,
     /// How long it waits for a new leader.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
     /// The decompressed size of the batches read so far.
     pub(crate) bytes_read: usize,
     pub(crate) was_throttled: bool,
@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
             progressed: Instant::now(),
             failures: BTreeMap::new(),
             partition_bytes: 256 << 10,
-            patience: PAGE_PATIENCE,
+            timeout: PAGE_TIMEOUT,
             bytes_read: 0,
             was_throttled: false,
         }
@@ -122,20 +122,21 @@ impl<'a> Reader<'a> {
     pub(crate) async fn step(&mut self, pool: &Pool, mut take: impl FnMut(&Entry<'_>) -> Flow) {
         let way = |index: &i32| (self.leaders.get(index).copied(), self.unstable.contains(index));
         let Some(first @ (leader, is_unstable)) = self.left.keys().next().map(way) else { return };
-        let asked: Vec<i32> = self.left.keys().copied().filter(|index| way(index) == first).collect();
+        let requested: Vec<i32> = self.left.keys().copied().filter(|index| way(index) == first).collect();
 
-        let answer = match self.fetch(pool, leader, is_unstable, &asked).await {
-            Ok(answer) => answer,
+        let response = match self.fetch(pool, leader, is_unstable, &requested).await {
+            Ok(response) => response,
             Err(error) => {
-                return self.on_errors(pool, asked.iter().map(|index| (*index, error.clone())).collect()).await;
+                return self.on_errors(pool, requested.iter().map(|index| (*index, error.clone())).collect()).await;
             }
         };
-        let rows: Vec<&PartitionData> = answer.responses.iter().flat_map(|topic| &topic.partitions).collect();
+        let partition_responses: Vec<&PartitionData> =
+            response.responses.iter().flat_map(|topic| &topic.partitions).collect();
         let (before, bytes_max, mut errors) = (self.left.clone(), self.bytes_read + DECOMPRESSED_BYTES_MAX, Vec::new());
-        for row in &rows {
-            let index = row.partition_index;
+        for partition_response in &partition_responses {
+            let index = partition_response.partition_index;
             let Some(mut range) = self.left.remove(&index) else { continue };
-            let flow = self.read(row, &mut range, bytes_max, &mut take);
+            let flow = self.read(partition_response, &mut range, bytes_max, &mut take);
             self.left.extend((!range.is_empty() && flow != Ok(Flow::NextPartition)).then_some((index, range)));
             match flow {
                 Err(error) => errors.push((index, error)),
@@ -146,31 +147,32 @@ impl<'a> Reader<'a> {
 
         if self.left != before {
             self.progressed = Instant::now();
-        } else if rows.is_empty() {
+        } else if partition_responses.is_empty() {
             // A throttled answer has no partitions.
-            if answer.throttle_time_ms <= 0 || self.progressed.elapsed() > QUOTA_PATIENCE {
-                for index in &asked {
+            if response.throttle_time_ms <= 0 || self.progressed.elapsed() > QUOTA_TIMEOUT {
+                for index in &requested {
                     self.fail(*index, Error::new(code::THROTTLING_QUOTA_EXCEEDED, None));
                 }
             }
         } else if errors.is_empty() {
-            errors.extend(rows.iter().filter_map(|row| self.on_empty(row)));
+            errors
+                .extend(partition_responses.iter().filter_map(|partition_response| self.on_empty(partition_response)));
         }
-        if answer.throttle_time_ms > 0 {
+        if response.throttle_time_ms > 0 {
             self.was_throttled = true;
-            sleep(Duration::from_millis(answer.throttle_time_ms as u64).min(QUOTA_PATIENCE)).await;
+            sleep(Duration::from_millis(response.throttle_time_ms as u64).min(QUOTA_TIMEOUT)).await;
         }
         self.on_errors(pool, errors).await;
     }
 
     /// Handles one partition of an answer that had no records. Returns an error if the partition must be fetched again.
-    fn on_empty(&mut self, row: &PartitionData) -> Option<(i32, Error)> {
-        let index = row.partition_index;
+    fn on_empty(&mut self, partition_response: &PartitionData) -> Option<(i32, Error)> {
+        let index = partition_response.partition_index;
         let end = self.left.get(&index)?.end;
-        if row.last_stable_offset < end && self.unstable.insert(index) {
+        if partition_response.last_stable_offset < end && self.unstable.insert(index) {
             return None;
         }
-        if row.high_watermark < end {
+        if partition_response.high_watermark < end {
             return Some((
                 index,
                 Error::new(code::LEADER_NOT_AVAILABLE, Some("These offsets are not yet readable on the leader.")),
@@ -183,7 +185,7 @@ impl<'a> Reader<'a> {
 
     /// Asks for the leaders again, or gives up.
     async fn on_errors(&mut self, pool: &Pool, errors: Vec<(i32, Error)>) {
-        let is_late = self.progressed.elapsed() > self.patience;
+        let is_late = self.progressed.elapsed() > self.timeout;
         let (passing, lasting): (Vec<_>, Vec<_>) = errors
             .into_iter()
             .partition(|(_, error)| !is_late && (error.is_retriable || error.class.ends_with("TimeoutException")));
@@ -213,13 +215,13 @@ impl<'a> Reader<'a> {
     ) -> Result<FetchResponse, Error> {
         let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
         let request = |version| {
-            let row = |index: &i32| {
+            let partition_response = |index: &i32| {
                 FetchPartition::default()
                     .with_partition(*index)
                     .with_fetch_offset(self.left[index].start)
                     .with_partition_max_bytes(self.partition_bytes)
             };
-            let topic = FetchTopic::default().with_partitions(partitions.iter().map(row).collect());
+            let topic = FetchTopic::default().with_partitions(partitions.iter().map(partition_response).collect());
             let topic = if version < TOPIC_ID_VERSION {
                 topic.with_topic(topic_name(&self.topic.name))
             } else {
@@ -231,24 +233,28 @@ impl<'a> Reader<'a> {
                 .with_topics(vec![topic])
         };
 
-        let answer = pool.read(async |client| client.call(To::Node(leader), request).await).await?;
-        check(answer.error_code, None).map(|()| answer)
+        let response = pool.read(async |client| client.call(To::Node(leader), request).await).await?;
+        check(response.error_code, None).map(|()| response)
     }
 
     /// Passes the entries in `range` to `take`, and advances the start of `range` past each one.
     fn read(
         &mut self,
-        row: &PartitionData,
+        partition_response: &PartitionData,
         range: &mut Range<i64>,
         bytes_max: usize,
         take: &mut dyn FnMut(&Entry<'_>) -> Flow,
     ) -> Result<Flow, Error> {
-        check(row.error_code, None)?;
+        check(partition_response.error_code, None)?;
         let (partition, mut bytes, mut scratch) =
-            (row.partition_index, row.records.as_deref().unwrap_or_default(), Vec::new());
+            (partition_response.partition_index, partition_response.records.as_deref().unwrap_or_default(), Vec::new());
         // The producers and first offsets of the aborted transactions whose markers are still to come.
-        let mut aborted: BTreeSet<_> =
-            row.aborted_transactions.iter().flatten().map(|it| (it.producer_id.0, it.first_offset)).collect();
+        let mut aborted: BTreeSet<_> = partition_response
+            .aborted_transactions
+            .iter()
+            .flatten()
+            .map(|it| (it.producer_id.0, it.first_offset))
+            .collect();
         while let Some(batch) = Batch::parse(bytes)?.filter(|_| !range.is_empty()) {
             let header = batch.header();
             bytes = bytes.get(header.size_in_bytes()..).unwrap_or_default();

@@ -33,9 +33,10 @@ pub(crate) async fn produce(
     let headers = content.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() });
     let mut batch = BatchBuilder::new();
     let batch = batch.append(now_ms(), content.key.as_deref(), content.value.as_deref(), headers).build();
-    let row = PartitionProduceData::default().with_index(index).with_records(Some(batch.map_err(corrupt)?.freeze()));
+    let partition_response =
+        PartitionProduceData::default().with_index(index).with_records(Some(batch.map_err(corrupt)?.freeze()));
     let request = |version| {
-        let data = TopicProduceData::default().with_partition_data(vec![row]);
+        let data = TopicProduceData::default().with_partition_data(vec![partition_response]);
         let data = if version < TOPIC_ID_VERSION {
             data.with_name(topic_name(&topic.name))
         } else {
@@ -47,8 +48,9 @@ pub(crate) async fn produce(
             .with_topic_data(vec![data])
     };
 
-    let answer = client.call(To::Node(leader), request).await?;
-    let row = answer.responses.iter().flat_map(|topic| &topic.partition_responses).next();
-    let row = row.ok_or_else(|| Error::new(-1, None))?;
-    check(row.error_code, row.error_message.as_ref()).map(|()| (index, row.base_offset))
+    let response = client.call(To::Node(leader), request).await?;
+    let partition_response = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
+    let partition_response = partition_response.ok_or_else(|| Error::new(-1, None))?;
+    check(partition_response.error_code, partition_response.error_message.as_ref())
+        .map(|()| (index, partition_response.base_offset))
 }

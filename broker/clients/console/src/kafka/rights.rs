@@ -23,7 +23,7 @@ const OPERATIONS_VERSION: i16 = 8;
 /// How long automatic page refreshes use the cached rights of the user.
 const KNOWN_FOR: Duration = Duration::from_mins(5);
 /// How long a page waits for the user's rights.
-const ASK_TIME: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Fetches the user's rights on the cluster. A page refresh uses the cached rights until they expire.
 pub(crate) async fn renew(pool: &Pool, is_refresh: bool) {
@@ -65,8 +65,8 @@ impl Rights {
     }
 }
 
-async fn briefly(asked: impl Future<Output = Result<Allowed, Error>>) -> Allowed {
-    timeout(ASK_TIME, Box::pin(asked)).await.ok().and_then(Result::ok).unwrap_or_default()
+async fn briefly(request: impl Future<Output = Result<Allowed, Error>>) -> Allowed {
+    timeout(REQUEST_TIMEOUT, Box::pin(request)).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Fails unless the user may do this on the cluster. A broker tells that only to a user with Describe.
@@ -81,8 +81,9 @@ pub(crate) async fn check_topic(pool: &Pool, name: &str, operation: Operation) -
 
 async fn on_cluster(pool: &Pool) -> Result<Allowed, Error> {
     let request = |_| DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let answer = pool.read(async |client| client.call(To::Any, request).await).await?;
-    check(answer.error_code, answer.error_message.as_ref()).map(|()| Allowed(answer.cluster_authorized_operations))
+    let response = pool.read(async |client| client.call(To::Any, request).await).await?;
+    check(response.error_code, response.error_message.as_ref())
+        .map(|()| Allowed(response.cluster_authorized_operations))
 }
 
 /// Returns the operations that the user may perform on the given topic, or else on at least one topic.
@@ -98,12 +99,12 @@ async fn on_topics(pool: &Pool, name: Option<&str>) -> Result<Allowed, Error> {
             .with_allow_auto_topic_creation(false)
             .with_include_topic_authorized_operations(true)
     };
-    let answer = pool.read(async |client| client.call(To::Any, request).await).await?;
+    let response = pool.read(async |client| client.call(To::Any, request).await).await?;
     // Without a topic, nothing shows what the user may do.
-    Ok(answer
+    Ok(response
         .topics
         .iter()
-        .map(|row| row.topic_authorized_operations)
+        .map(|entry| entry.topic_authorized_operations)
         .reduce(|all, it| all | it)
         .map(Allowed)
         .unwrap_or_default())

@@ -21,12 +21,12 @@ use crate::pool::Pool;
 pub(crate) async fn users(pool: &Pool) -> Result<Vec<(String, Vec<ScramMechanism>)>, Error> {
     may_describe_cluster(pool)?;
     let request = |_| DescribeUserScramCredentialsRequest::default().with_users(None);
-    let answer = pool.read(async |client| client.call(To::Any, request).await).await?;
-    check(answer.error_code, answer.error_message.as_ref())?;
+    let response = pool.read(async |client| client.call(To::Any, request).await).await?;
+    check(response.error_code, response.error_message.as_ref())?;
 
-    let users = answer.results.iter().map(|row| {
-        let mechanisms = row.credential_infos.iter().filter_map(|info| ScramMechanism::from_id(info.mechanism));
-        (row.user.to_string(), mechanisms.collect())
+    let users = response.results.iter().map(|entry| {
+        let mechanisms = entry.credential_infos.iter().filter_map(|info| ScramMechanism::from_id(info.mechanism));
+        (entry.user.to_string(), mechanisms.collect())
     });
     let mut users: Vec<(String, Vec<_>)> = users.collect();
     users.sort_by(|one, other| one.0.cmp(&other.0));
@@ -54,18 +54,18 @@ pub(crate) async fn set_password(
         request.deletions.push(ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(mechanism.id()));
     }
 
-    let answer = client.call(To::Controller, |_| request).await?;
-    answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response = client.call(To::Controller, |_| request).await?;
+    response.results.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
 }
 
 /// Returns all ACLs, sorted by principal.
 pub(crate) async fn acls(pool: &Pool) -> Result<Vec<Acl>, Error> {
     may_describe_cluster(pool)?;
     let request = |_| acl::request_for_all();
-    let answer = pool.read(async |client| client.call(To::Any, request).await).await?;
-    check(answer.error_code, answer.error_message.as_ref())?;
+    let response = pool.read(async |client| client.call(To::Any, request).await).await?;
+    check(response.error_code, response.error_message.as_ref())?;
 
-    let acls = answer.resources.iter().flat_map(|resource| {
+    let acls = response.resources.iter().flat_map(|resource| {
         resource.acls.iter().map(|acl| Acl {
             resource_type: ResourceType::from_id(resource.resource_type),
             resource_name: resource.resource_name.as_str().into(),
@@ -92,8 +92,8 @@ pub(crate) async fn create_acls(client: &mut Client, acls: &[Acl]) -> Result<(),
             .with_operation(acl.operation.id())
             .with_permission_type(acl.permission.id())
     });
-    let answer = client.call(To::Any, |_| CreateAclsRequest::default().with_creations(creations.collect())).await?;
-    answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response = client.call(To::Any, |_| CreateAclsRequest::default().with_creations(creations.collect())).await?;
+    response.results.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
 }
 
 pub(crate) async fn delete_acl(client: &mut Client, acl: &Acl) -> Result<(), Error> {
@@ -105,8 +105,8 @@ pub(crate) async fn delete_acl(client: &mut Client, acl: &Acl) -> Result<(), Err
         .with_host_filter(Some(text(&acl.host)))
         .with_operation(acl.operation.id())
         .with_permission_type(acl.permission.id());
-    let answer = client.call(To::Any, |_| DeleteAclsRequest::default().with_filters(vec![filter])).await?;
-    answer.filter_results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response = client.call(To::Any, |_| DeleteAclsRequest::default().with_filters(vec![filter])).await?;
+    response.filter_results.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
 }
 
 /// A quota entity: pairs of a type, such as `user`, and a name. The name `None` means the default entity.
@@ -120,14 +120,14 @@ pub(crate) struct Quota {
 }
 
 pub(crate) async fn quotas(pool: &Pool) -> Result<Vec<Quota>, Error> {
-    let ask = async |client: &mut Client| {
-        let answer = client.call(To::Any, |_| DescribeClientQuotasRequest::default()).await?;
-        check(answer.error_code, answer.error_message.as_ref()).map(|()| answer)
+    let send_request = async |client: &mut Client| {
+        let response = client.call(To::Any, |_| DescribeClientQuotasRequest::default()).await?;
+        check(response.error_code, response.error_message.as_ref()).map(|()| response)
     };
-    let answer = pool.unless_denied("quotas", pool.read(ask)).await?;
+    let response = pool.unless_denied("quotas", pool.read(send_request)).await?;
 
     let mut quotas = Vec::new();
-    for entry in answer.entries.iter().flatten() {
+    for entry in response.entries.iter().flatten() {
         let parts = entry.entity.iter();
         let mut entity: Entity =
             parts.map(|it| (it.entity_type.to_string(), it.entity_name.as_ref().map(ToString::to_string))).collect();
@@ -152,6 +152,7 @@ pub(crate) async fn set_quota(
     let change =
         OpData::default().with_key(text(key)).with_value(value.unwrap_or_default()).with_remove(value.is_none());
     let entry = EntryData::default().with_entity(entity.iter().map(part).collect()).with_ops(vec![change]);
-    let answer = client.call(To::Controller, |_| AlterClientQuotasRequest::default().with_entries(vec![entry])).await?;
-    answer.entries.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response =
+        client.call(To::Controller, |_| AlterClientQuotasRequest::default().with_entries(vec![entry])).await?;
+    response.entries.iter().try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
 }

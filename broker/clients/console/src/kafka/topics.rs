@@ -33,15 +33,15 @@ pub(crate) async fn create(
         .with_replication_factor(replicas.unwrap_or(-1) as i16)
         .with_configs(configs.iter().map(config).collect());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let answer = client.call(To::Controller, |_| request).await?;
-    answer.topics.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response = client.call(To::Controller, |_| request).await?;
+    response.topics.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
 }
 
 pub(crate) async fn add_partitions(client: &mut Client, name: &str, count: i32) -> Result<(), Error> {
     let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
     let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let answer = client.call(To::Controller, |_| request).await?;
-    answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response = client.call(To::Controller, |_| request).await?;
+    response.results.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
 }
 
 pub(crate) async fn delete(client: &mut Client, name: &str) -> Result<(), Error> {
@@ -52,8 +52,8 @@ pub(crate) async fn delete(client: &mut Client, name: &str) -> Result<(), Error>
         }
         request.with_topics(vec![DeleteTopicState::default().with_name(Some(topic_name(name)))])
     };
-    let answer = client.call(To::Controller, request).await?;
-    answer.responses.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response = client.call(To::Controller, request).await?;
+    response.responses.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
 }
 
 /// Deletes the records before the given offset in each partition.
@@ -65,15 +65,19 @@ pub(crate) async fn delete_records(
     let mut led: BTreeMap<i32, Vec<DeleteRecordsPartition>> = BTreeMap::new();
     for (index, offset) in offsets {
         let leader = topic.partitions.get(index).and_then(|partition| partition.leader);
-        let row = DeleteRecordsPartition::default().with_partition_index(*index).with_offset(*offset);
-        led.entry(leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?).or_default().push(row);
+        let entry = DeleteRecordsPartition::default().with_partition_index(*index).with_offset(*offset);
+        led.entry(leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?).or_default().push(entry);
     }
 
-    for (leader, rows) in led {
-        let topic = DeleteRecordsTopic::default().with_name(topic_name(&topic.name)).with_partitions(rows);
+    for (leader, entries) in led {
+        let topic = DeleteRecordsTopic::default().with_name(topic_name(&topic.name)).with_partitions(entries);
         let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-        let answer = client.call(To::Node(leader), |_| request).await?;
-        answer.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))?;
+        let response = client.call(To::Node(leader), |_| request).await?;
+        response
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .try_for_each(|entry| check(entry.error_code, None))?;
     }
     Ok(())
 }

@@ -156,15 +156,15 @@ impl Provider {
             None => fields.push(("client_id", client_id)),
         }
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        let answer = service.send("POST", url, Some(form), REQUEST_TIME).await;
+        let response = service.send("POST", url, Some(form), REQUEST_TIME).await;
         let login = service.authorization.as_deref().and_then(|header| header.strip_prefix("Basic "));
-        match answer
+        match response
             .as_ref()
             .ok()
             .and_then(|(status, json)| refusal_in(*status, json, secrets.into_iter().chain(login)))
         {
             Some(refusal) => Err(refusal),
-            None => read(url, answer),
+            None => read(url, response),
         }
     }
 }
@@ -173,9 +173,9 @@ fn encoded(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
-fn read(url: &str, answer: Result<(u16, Value), String>) -> Result<Value, Failure> {
+fn read(url: &str, response: Result<(u16, Value), String>) -> Result<Value, Failure> {
     let outage = |reason: &str| Failure { reason: format!("no response from {url}: {reason}"), is_outage: true };
-    match answer.map_err(|reason| outage(&with_truststore(reason, "console.oidc.ssl.truststore.location")))? {
+    match response.map_err(|reason| outage(&with_truststore(reason, "console.oidc.ssl.truststore.location")))? {
         (200, json) => Ok(json),
         (status, _) => Err(outage(&format!("HTTP status {status}"))),
     }

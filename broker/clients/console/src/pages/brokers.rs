@@ -51,7 +51,7 @@ impl Nodes {
         Self {
             registered: ids.map(|id| (id, layout.brokers.contains_key(&id))).collect(),
             is_quorum_lost: matches!(&quorum, Some(Err(error)) if error.is(code::NOT_LEADER_OR_FOLLOWER)),
-            quorum: quorum.and_then(|answer| answer.ok()?.topics.pop()?.partitions.pop()),
+            quorum: quorum.and_then(|response| response.ok()?.topics.pop()?.partitions.pop()),
             log_dirs: log_dirs.unwrap_or_default(),
             activities: activities.unwrap_or_default(),
         }
@@ -165,11 +165,11 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let dirs = dirs.remove(&id).unwrap_or_else(|| Ok(Vec::new()));
     let scrubbing = activities.remove(&id).and_then(Result::ok).unwrap_or_default().scrubbing;
     let dirs = dirs.map_or_else(|error| view::card("", view::failure(&error)), |dirs| log_dirs(&dirs));
-    Ok(live(visit, &title, html! { (top) (damage(&scrubbing)) (dirs) }))
+    Ok(live(visit, &title, html! { (top) (corruption(&scrubbing)) (dirs) }))
 }
 
 /// Damage that waits for healing, and the last repairs. Nothing if the broker has had none.
-fn damage(Scrubbing { corrupt, repairs, .. }: &Scrubbing) -> Markup {
+fn corruption(Scrubbing { corrupt, repairs, .. }: &Scrubbing) -> Markup {
     let rows = html! {
         @for it in corrupt { tr {
             td { (Text(&it.topic)) } td.number { (it.partition) }

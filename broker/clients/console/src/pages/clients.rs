@@ -44,9 +44,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
 
 /// Renders the brokers' answers as a list, with a notice for each broker that failed.
 fn from_brokers<T>(outcomes: &Each<T>, list: impl FnOnce(&[(i32, &T)]) -> Markup) -> Markup {
-    let answers: Vec<_> = outcomes.iter().filter_map(|(id, outcome)| Some((*id, outcome.as_ref().ok()?))).collect();
+    let responses: Vec<_> = outcomes.iter().filter_map(|(id, outcome)| Some((*id, outcome.as_ref().ok()?))).collect();
     let mut failures = outcomes.iter().filter_map(|(id, outcome)| Some((id, outcome.as_ref().err()?)));
-    if answers.is_empty() {
+    if responses.is_empty() {
         return view::card("", failures.next().map(|(_, error)| view::failure(error)).unwrap_or_default());
     }
     html! {
@@ -57,7 +57,7 @@ fn from_brokers<T>(outcomes: &Each<T>, list: impl FnOnce(&[(i32, &T)]) -> Markup
                 p.notice.warn { "Node " (id) " is missing: " (Lines(&error.message)) }
             }
         }
-        (view::card("", list(&answers)))
+        (view::card("", list(&responses)))
     }
 }
 
@@ -134,7 +134,7 @@ fn refusals(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
 }
 
 async fn transactions(visit: &Visit<'_>, layout: &Layout) -> Markup {
-    let ask = async |client: &mut Client, broker| {
+    let send_request = async |client: &mut Client, broker| {
         let request = ListTransactionsRequest::default().with_state_filters(OPEN_STATES.map(text).into());
         let listed = client.call(To::Node(broker), |_| request).await?;
         check(listed.error_code, None)?;
@@ -144,8 +144,8 @@ async fn transactions(visit: &Visit<'_>, layout: &Layout) -> Markup {
         Ok(client.call(To::Node(broker), |_| request).await?.transaction_states)
     };
 
-    from_brokers(&visit.pool().read_each(layout.brokers.keys().copied(), ask).await, |answers| {
-        let all = answers.iter().flat_map(|(_, states)| *states).filter(|state| state.error_code == 0);
+    from_brokers(&visit.pool().read_each(layout.brokers.keys().copied(), send_request).await, |responses| {
+        let all = responses.iter().flat_map(|(_, states)| *states).filter(|state| state.error_code == 0);
         let mut all: Vec<_> = all.filter(|state| view::is_wanted(visit, &[&state.transactional_id])).collect();
         all.sort_by_key(|state| state.transaction_start_time_ms);
 

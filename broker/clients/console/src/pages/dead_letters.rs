@@ -107,9 +107,9 @@ fn choose_partition(id: &str, problem: &str) -> Markup {
 fn row(topic: &Topic, row: &Row) -> Markup {
     let letter = &row.letter;
     let own = record_link(&topic.name, &row.partition.to_string(), &row.offset.to_string());
-    let place = letter.topic.as_deref().zip(letter.partition).zip(letter.offset);
+    let location = letter.topic.as_deref().zip(letter.partition).zip(letter.offset);
     let source =
-        place.map(|((name, partition), offset)| record_link(name, &partition.to_string(), &offset.to_string()));
+        location.map(|((name, partition), offset)| record_link(name, &partition.to_string(), &offset.to_string()));
     html! {
         tr {
             td { a href=(own) { (text::time(row.timestamp)) } }

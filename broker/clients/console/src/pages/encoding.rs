@@ -80,12 +80,12 @@ impl Encoding {
 
         let key = Choice::add_fields(form, &KEY, &key.unwrap_or_default());
         let value = Choice::add_fields(form, &VALUE, &value.unwrap_or_default());
-        let place = form.choice(
+        let location = form.choice(
             "id_place",
             "Location of the schema id",
             [("prefix", "Before the data"), ("header", "In a header")],
         );
-        Self { key, value, has_id_in_header: place == "header" }
+        Self { key, value, has_id_in_header: location == "header" }
     }
 
     pub(super) fn is_plain(&self) -> bool {
@@ -139,10 +139,10 @@ impl Choice {
         registry::check_visible(visit, &self.subject).await.map_err(of_subject)?;
         let version = self.version.map_or_else(|| "latest".to_owned(), |version| version.to_string());
         let path = format!("/subjects/{}/versions/{version}", escaped(&self.subject));
-        let answer = registry::get(visit, &path).await.map_err(of_subject)?;
-        let id: Option<i32> = answer.get("id").and_then(Json::as_number);
+        let response = registry::get(visit, &path).await.map_err(of_subject)?;
+        let id: Option<i32> = response.get("id").and_then(Json::as_number);
         let id = id.ok_or_else(|| of_subject(missing("The registry returned no id for this version.")))?;
-        let guid = answer.get("guid").and_then(Json::as_str).and_then(|guid| Uuid::parse_str(guid).ok());
+        let guid = response.get("guid").and_then(Json::as_str).and_then(|guid| Uuid::parse_str(guid).ok());
 
         let lookup = Lookup { id: SchemaId::Id(id), subject: self.subject.clone(), is_doubtful: false };
         let schema = registry::of(visit).map_err(of_subject)?.schema_within(&lookup, LOOKUP_TIME).await;

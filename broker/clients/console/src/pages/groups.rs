@@ -40,13 +40,13 @@ pub(super) async fn table(visit: &Visit<'_>, topic: Option<&str>) -> Result<Mark
     let listing = groups::list(visit.pool()).await?;
     let mut wanted: Vec<_> = listing.groups.iter().filter(|group| view::is_wanted(visit, &[&group.group_id])).collect();
     let is_by_lag = visit.text("sort") == "lag";
-    let asked = match (topic, is_by_lag) {
+    let requested = match (topic, is_by_lag) {
         (None, false) if visit.wants_all() => view::paged(visit, &wanted).0,
         (None, false) => &[],
         _ => &wanted,
     };
-    let summaries = groups::summaries(visit.pool(), asked, topic).await;
-    let unanswered = if topic.is_some() || is_by_lag { asked.len() - summaries.len() } else { 0 };
+    let summaries = groups::summaries(visit.pool(), requested, topic).await;
+    let unavailable = if topic.is_some() || is_by_lag { requested.len() - summaries.len() } else { 0 };
     if let Some(topic) = topic {
         wanted.retain(|group| {
             summaries.get(group.group_id.as_str()).is_some_and(|it| it.topics.iter().any(|it| it == topic))
@@ -76,7 +76,7 @@ pub(super) async fn table(visit: &Visit<'_>, topic: Option<&str>) -> Result<Mark
     let table = view::table(&["Group", "State", "Protocol", "Topics", ">Members", ">Lag"], rows, none);
     Ok(html! {
         (view::filter(visit, "Filter groups", view::select(visit, "sort", &[("", "By name"), ("lag", "By lag")])))
-        @if unanswered > 0 { p.notice.warn { "The console could not read " (counted(unanswered, "group")) ", so this list may be inaccurate." } }
+        @if unavailable > 0 { p.notice.warn { "The console could not read " (counted(unavailable, "group")) ", so this list may be inaccurate." } }
         @for (broker, error) in &listing.failures {
             p.notice.warn { "The groups of node " (broker) " are missing: " (Lines(&error.message)) }
         }
@@ -117,8 +117,8 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             td.number { (partition) }
             td.number { @if let Some(position) = it.committed {
                 @let at = position.offset.to_string();
-                @let place = [("name", &**topic), ("partition", &partition), ("from", "offset"), ("at", &at)];
-                a href=(link("topic", &place)) { (count(position.offset)) }
+                @let location = [("name", &**topic), ("partition", &partition), ("from", "offset"), ("at", &at)];
+                a href=(link("topic", &location)) { (count(position.offset)) }
             } }
             td.number { (cell(visit, it.end.map(count))) }
             td.number { (cell(visit, lag.map(count))) }

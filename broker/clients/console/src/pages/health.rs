@@ -38,7 +38,7 @@ pub(super) async fn examine(account: &Account, connect: Option<&Connect>) -> Hea
 /// Without these rights, brokers would deny and log most of the doctor's requests.
 async fn doctor(pool: &Pool) -> Result<Report, Error> {
     may_watch(pool)?;
-    Ok(Box::pin(milena_doctor::examine(&mut pool.impatient_client())).await)
+    Ok(Box::pin(milena_doctor::examine(&mut pool.client_with_read_timeout())).await)
 }
 
 fn may_watch(pool: &Pool) -> Result<(), Error> {
@@ -57,7 +57,7 @@ async fn connectors(pool: &Pool, connect: Option<&Connect>) -> Result<Vec<(Strin
 async fn registry(registry: Option<&Registry>) -> Result<(), Error> {
     let Some(registry) = registry else { return Ok(()) };
     let late = |_| Error::local("SchemaRegistryException", "The registry did not respond in time.");
-    let answer = timeout(REGISTRY_TIME, registry.call("GET", "/schemas/types", None)).await.map_err(late)?;
+    let response = timeout(REGISTRY_TIME, registry.call("GET", "/schemas/types", None)).await.map_err(late)?;
     // An older registry lacks this path.
-    answer.map(drop).or_else(|error| if error.status == Some(404) { Ok(()) } else { Err(registry::failure(&error)) })
+    response.map(drop).or_else(|error| if error.status == Some(404) { Ok(()) } else { Err(registry::failure(&error)) })
 }

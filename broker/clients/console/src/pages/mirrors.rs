@@ -102,7 +102,7 @@ fn tone(topic: &Topic) -> &'static str {
 fn details(visit: &Visit<'_>, mirror: &Mirror) -> Markup {
     let topics: Vec<_> = mirror.topics.iter().filter(|topic| view::is_wanted(visit, &[&topic.name])).collect();
     let groups: Vec<_> = mirror.groups.iter().filter(|group| view::is_wanted(visit, &[&group.name])).collect();
-    let (errors, more_troubles) = view::first(&mirror.errors);
+    let (errors, more_errors) = view::first(&mirror.errors);
     // The tables show records and single groups.
     let mut unseen = mirror.unseen();
     unseen.retain(|it| it.subject != Subject::Records && (it.subject != Subject::Groups || it.name.is_none()));
@@ -116,7 +116,7 @@ fn details(visit: &Visit<'_>, mirror: &Mirror) -> Markup {
             @for error in errors {
                 p.notice.warn { @if let Some(topic) = &error.topic { (Text(topic)) ": " } (Lines(&error.message)) }
             }
-            (more_troubles)
+            (more_errors)
             @for unseen in unseen { p.notice { (badge("warn", "unverified")) " " (Text(&unseen.to_string())) } }
             (more_unseen)
             @if !mirror.missing_users.is_empty() {

@@ -99,7 +99,7 @@ pub(crate) fn is_page(route: &str) -> bool {
     PAGES.iter().any(|(name, _)| *name == route)
 }
 
-pub(crate) async fn answer(visit: &Visit<'_>) -> Response {
+pub(crate) async fn respond(visit: &Visit<'_>) -> Response {
     let find = |routes: &[(&str, Handler)]| routes.iter().find(|(name, _)| *name == visit.route).map(|route| route.1);
     let outcome = match (find(PAGES), find(ACTIONS)) {
         (Some(_), _) if visit.is_post() => return Response::text(405, "Use GET.\n").with_header("allow", "GET, HEAD"),

@@ -28,8 +28,9 @@ const LONG_HEADERS_MAX: usize = 8;
 /// Reads the record that the parameters `name`, `partition` and `offset` identify.
 pub(super) async fn read(visit: &Visit<'_>) -> Result<Stored, Error> {
     let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
-    let place = visit.text("partition").parse().ok().zip(visit.text("offset").parse().ok());
-    let (partition, offset) = place.ok_or_else(|| missing("The link does not specify a partition and an offset."))?;
+    let location = visit.text("partition").parse().ok().zip(visit.text("offset").parse().ok());
+    let (partition, offset) =
+        location.ok_or_else(|| missing("The link does not specify a partition and an offset."))?;
     log::one(visit.pool(), &topic, partition, offset).await
 }
 
@@ -47,9 +48,9 @@ async fn decode(visit: &Visit<'_>, Content { key, value, headers }: &Content) ->
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     visit.rights.learn_any_topic(visit.pool()).await;
     let Stored { content, timestamp, marker } = read(visit).await?;
-    let place = ["name", "partition", "offset"].map(|parameter| (parameter, visit.text(parameter)));
-    let [(_, name), (_, partition), (_, offset)] = place;
-    let to = |route, more: &[(&str, &str)]| link(route, &[&place, more].concat());
+    let location = ["name", "partition", "offset"].map(|parameter| (parameter, visit.text(parameter)));
+    let [(_, name), (_, partition), (_, offset)] = location;
+    let to = |route, more: &[(&str, &str)]| link(route, &[&location, more].concat());
     let format = visit.text("format");
     let decoded = if marker.is_none() { decode(visit, &content).await } else { Decoded::default() };
 

@@ -39,9 +39,9 @@ use crate::{
 const PARTITIONS_MAX: usize = 500;
 const EXPORT_CHUNK_BYTES: usize = 2 << 20;
 /// How long an export waits for a new leader.
-const EXPORT_PATIENCE: Duration = Duration::from_mins(1);
+const EXPORT_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long an export waits for leaders before it begins. Meanwhile the browser shows nothing.
-const EXPORT_START_PATIENCE: Duration = Duration::from_secs(15);
+const EXPORT_START_TIMEOUT: Duration = Duration::from_secs(15);
 const UNDECODED: &str = "Some records are shown and searched without their schemas: ";
 static EXPORTS: Semaphore = Semaphore::const_new(4);
 
@@ -91,8 +91,8 @@ impl Query {
 
     /// Intersects the query's ranges with the ranges in a parameter.
     fn within(&self, parameter: &str) -> Ranges {
-        let shared = read_ranges(parameter).into_iter().filter_map(|(index, asked)| {
-            self.ranges.get(&index).map(|range| (index, asked.start.max(range.start)..asked.end.min(range.end)))
+        let shared = read_ranges(parameter).into_iter().filter_map(|(index, requested)| {
+            self.ranges.get(&index).map(|range| (index, requested.start.max(range.start)..requested.end.min(range.end)))
         });
         shared.collect()
     }
@@ -247,14 +247,14 @@ pub(super) async fn export(visit: &Visit<'_>) -> Outcome {
     let (topic, mut query) = loop {
         let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
         let query = Query::read(visit, &topic).await.map_err(invalid)?;
-        if query.failures.is_empty() || began.elapsed() > EXPORT_START_PATIENCE {
+        if query.failures.is_empty() || began.elapsed() > EXPORT_START_TIMEOUT {
             break (topic, query);
         }
         sleep(RETRY).await;
     };
     // Read once before streaming, so that a denial appears as an error page instead of a broken download.
     let mut probe = Reader::new(&topic, query.ranges.clone());
-    probe.patience = EXPORT_PATIENCE;
+    probe.timeout = EXPORT_TIMEOUT;
     probe.step(visit.pool(), |_| Flow::Pause).await;
     if let Some(error) = probe
         .failures
@@ -275,7 +275,7 @@ pub(super) async fn export(visit: &Visit<'_>) -> Outcome {
 
 async fn write_lines(account: Rc<Account>, topic: Topic, query: Query, chunks: Chunks, _turn: SemaphorePermit<'_>) {
     let mut reader = Reader::new(&topic, query.ranges);
-    reader.patience = EXPORT_PATIENCE;
+    reader.timeout = EXPORT_TIMEOUT;
     let mut decoder = Decoder::new(account.registry.clone(), &topic.name, Budget::EXPORT);
     while !reader.is_done() {
         let (mut lines, position) = (String::new(), reader.position());
@@ -311,12 +311,12 @@ fn write_line(lines: &mut String, Entry { partition, record, marker, outcome }: 
         Some(Err(bytes)) => format!(r#""{name}Base64":"{}""#, STANDARD.encode(bytes)),
     };
     let (offset, timestamp) = (record.offset, record.timestamp);
-    let place = format!(r#"{{"partition":{partition},"offset":{offset},"timestamp":{timestamp},"#);
+    let location = format!(r#"{{"partition":{partition},"offset":{offset},"timestamp":{timestamp},"#);
     if let Some(reason) = marker {
-        return lines.extend([&*place, r#""unread":""#, reason, "\"}\n"]);
+        return lines.extend([&*location, r#""unread":""#, reason, "\"}\n"]);
     }
     let kind = outcome.map(|outcome| format!(r#""transactional":true,"outcome":"{outcome}","#)).unwrap_or_default();
-    lines.extend([&*place, &kind, &field("key", record.key), ",", &field("value", record.value)]);
+    lines.extend([&*location, &kind, &field("key", record.key), ",", &field("value", record.value)]);
     for (name, reading) in [("key", &decoded.key), ("value", &decoded.value)] {
         lines.extend(reading.as_ref().and_then(|reading| schema_fields(name, reading)));
     }

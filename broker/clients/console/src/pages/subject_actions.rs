@@ -78,9 +78,9 @@ async fn judge_and_register(
     let body =
         Json::parse(&body.to_string()).map_err(|error| Error::local("InvalidRequestException", error.to_string()))?;
     let path = format!("/subjects/{}/versions", escaped(subject));
-    let asked =
+    let outcome =
         registry::call(visit, "POST", &format!("/compatibility{path}?verbose=true"), Some(&body), READ_TIME).await;
-    let is_compatible = match asked {
+    let is_compatible = match outcome {
         Ok(verdict) => {
             let is_compatible = verdict.get("is_compatible").and_then(Json::as_bool) == Some(true);
             form.effect(describe(is_compatible, &verdict));

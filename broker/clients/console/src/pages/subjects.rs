@@ -35,8 +35,8 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
     if let Ok(id) = visit.text("schema").parse() {
         return uses(visit, id).await;
     }
-    let answer = registry::get(visit, "/subjects").await?;
-    let names = items(&answer).iter().filter_map(Json::as_str).filter(|name| view::is_wanted(visit, &[*name]));
+    let response = registry::get(visit, "/subjects").await?;
+    let names = items(&response).iter().filter_map(Json::as_str).filter(|name| view::is_wanted(visit, &[*name]));
     let mut names = registry::visible(visit, names.collect()).await?;
     names.sort_unstable();
 
@@ -53,8 +53,8 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
 }
 
 async fn uses(visit: &Visit<'_>, id: i32) -> Outcome {
-    let answer = registry::get(visit, &format!("/schemas/ids/{id}/versions")).await?;
-    let mut versions: Vec<_> = items(&answer).iter().filter_map(subject_and_version).collect();
+    let response = registry::get(visit, &format!("/schemas/ids/{id}/versions")).await?;
+    let mut versions: Vec<_> = items(&response).iter().filter_map(subject_and_version).collect();
     let visible = registry::visible(visit, versions.iter().map(|(name, _)| *name).collect()).await?;
     let visible: BTreeSet<&str> = visible.into_iter().collect();
     versions.retain(|(name, _)| visible.contains(name));
@@ -87,15 +87,15 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let mut versions: Vec<i32> = items(&listed).iter().filter_map(Json::as_number).collect();
     versions.sort_unstable();
 
-    let asked = |parameter: &str| visit.text(parameter).parse::<i32>().ok().filter(|version| *version > 0);
-    let version = asked("version").or(versions.last().copied()).ok_or_else(|| missing("The subject is empty."))?;
+    let requested = |parameter: &str| visit.text(parameter).parse::<i32>().ok().filter(|version| *version > 0);
+    let version = requested("version").or(versions.last().copied()).ok_or_else(|| missing("The subject is empty."))?;
     let previous = versions.iter().rev().copied().find(|other| *other < version);
-    let against = if visit.fields.get("against").is_some() { asked("against") } else { previous };
+    let against = if visit.fields.get("against").is_some() { requested("against") } else { previous };
     let (own, config) = (format!("{path}/{version}?deleted=true"), config + "?defaultToGlobal=true");
     let read_other = async { Some(registry::get(visit, &format!("{path}/{}?deleted=true", against?)).await) };
-    let (answer, other, config) =
+    let (response, other, config) =
         Box::pin(join3(registry::get(visit, &own), read_other, registry::get(visit, &config))).await;
-    let (shown, config) = (Version::read(name, &answer?), config.unwrap_or(Json::Null));
+    let (shown, config) = (Version::read(name, &response?), config.unwrap_or(Json::Null));
     let level = config.get("compatibilityLevel").and_then(Json::as_str).unwrap_or("–");
 
     let select = |parameter: &str, chosen: Option<i32>, prefix: &str| {
@@ -159,9 +159,9 @@ struct Version {
 }
 
 impl Version {
-    fn read(subject: &str, answer: &Json) -> Self {
-        let format = answer.get("schemaType").and_then(Json::as_str).map_or(Some(Format::Avro), Format::named);
-        let stored = answer.get("schema").and_then(Json::as_str).unwrap_or_default();
+    fn read(subject: &str, response: &Json) -> Self {
+        let format = response.get("schemaType").and_then(Json::as_str).map_or(Some(Format::Avro), Format::named);
+        let stored = response.get("schema").and_then(Json::as_str).unwrap_or_default();
         let mut text = Limited::default();
         _ = match Json::parse(stored) {
             Ok(json) => write!(text, "{json:#}"),
@@ -172,9 +172,9 @@ impl Version {
             let (other, version) = subject_and_version(reference)?;
             Some((reference.get("name")?.as_str()?.to_owned(), referred(subject, other), version))
         };
-        let references = answer.get("references").map(items).unwrap_or_default().iter().filter_map(reference);
+        let references = response.get("references").map(items).unwrap_or_default().iter().filter_map(reference);
         Self {
-            id: answer.get("id").map(Json::to_string).unwrap_or_default(),
+            id: response.get("id").map(Json::to_string).unwrap_or_default(),
             format: format.map_or("Unknown", format_name),
             text,
             references: references.take(milena_schema::REFERENCES_MAX).collect(),

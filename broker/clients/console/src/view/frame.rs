@@ -84,7 +84,7 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
     // A record's partition and offset follow the action, as in `produce.3.17`.
     let mut done = visit.text("done").split('.');
     let report = done.next().and_then(|done| REPORTS.iter().find(|(action, _)| *action == done));
-    let place: Vec<i64> = done.take(2).filter_map(|number| number.parse().ok()).collect();
+    let location: Vec<i64> = done.take(2).filter_map(|number| number.parse().ok()).collect();
     let sections = SECTIONS.into_iter().filter(|(route, ..)| match *route {
         "subjects" => visit.account.registry.is_some(),
         "connectors" => visit.connect.is_some(),
@@ -118,7 +118,7 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
         (main)
         @if let Some((_, report)) = report { p.toast role="status" {
             (report)
-            @if let [partition, offset] = place[..] { " It has offset " (offset) " in partition " (partition) "." }
+            @if let [partition, offset] = location[..] { " It has offset " (offset) " in partition " (partition) "." }
         } }
         p.toast.stale role="alert" hidden { "The console does not respond. This page is out of date." }
         dialog {}

@@ -6,7 +6,7 @@ use milena_client::{
     activity::{Activity, QuarantineUsage, RefusedClient, Subject},
 };
 
-use super::{ask_brokers, dead_letters, disks::size, joined, layout::Layout, schemas, scrubbing, store};
+use super::{dead_letters, disks::size, joined, layout::Layout, query_brokers, schemas, scrubbing, store};
 use crate::{
     CLIENT_ID, kinds,
     report::{Finding, Observations, Report, list, tool, word},
@@ -26,9 +26,9 @@ pub(super) async fn examine(
     unfit: &[dead_letters::Unfit],
     report: &mut Report,
 ) -> Vec<(i32, Activity)> {
-    let (answers, mut gaps) = ask_brokers(client, layout, async |client, id| client.activity(id).await).await;
-    let kafka: Vec<i32> = answers.iter().filter(|(_, activity)| activity.is_none()).map(|(id, _)| *id).collect();
-    let brokers: Vec<_> = answers.into_iter().filter_map(|(id, activity)| Some((id, activity?))).collect();
+    let (responses, mut gaps) = query_brokers(client, layout, async |client, id| client.activity(id).await).await;
+    let kafka: Vec<i32> = responses.iter().filter(|(_, activity)| activity.is_none()).map(|(id, _)| *id).collect();
+    let brokers: Vec<_> = responses.into_iter().filter_map(|(id, activity)| Some((id, activity?))).collect();
     if !kafka.is_empty() {
         let others = if brokers.is_empty() { String::new() } else { format!(" (left out: broker {})", list(&kafka)) };
         gaps.push(format!("{ONLY_MILENA}{others}"));
@@ -36,7 +36,7 @@ pub(super) async fn examine(
 
     report.add("certificates", judge_certificates(&brokers), gaps.clone());
     report.add("refusals", judge_refusals(&brokers), gaps.clone());
-    report.add("aside", judge_aside(&brokers), gaps.clone());
+    report.add("aside", judge_quarantined(&brokers), gaps.clone());
     let mut health = judge_health(layout, &brokers, &kafka);
     health.extend(judge_retention(&brokers));
     health.extend(joined::judge(&brokers, &kafka));
@@ -87,10 +87,10 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)], kafka: &[i32]) -> 
             seen.add(&kinds::DEFAULT_PASSWORD, format!("listener {listener} of broker {id}"), []);
         }
         // If this client cannot reach the leader either, another finding reports that.
-        let answers = |leader: &i32| {
+        let responses = |leader: &i32| {
             layout.unlisted.contains(leader) || kafka.contains(leader) || brokers.iter().any(|(id, _)| id == leader)
         };
-        for (leader, error) in activity.unreachable_leaders.iter().filter(|(leader, _)| answers(leader)) {
+        for (leader, error) in activity.unreachable_leaders.iter().filter(|(leader, _)| responses(leader)) {
             seen.add(&kinds::LEADER_UNREACHABLE, format!("broker {id} cannot fetch from broker {leader}: {error}"), []);
         }
     }
@@ -115,7 +115,7 @@ fn judge_retention(brokers: &[(i32, Activity)]) -> Vec<Finding> {
     seen.findings()
 }
 
-fn judge_aside(brokers: &[(i32, Activity)]) -> Vec<Finding> {
+fn judge_quarantined(brokers: &[(i32, Activity)]) -> Vec<Finding> {
     let mut seen = Observations::default();
     for (id, activity) in brokers {
         for QuarantineUsage { log_dir, count, bytes } in &activity.quarantined {
@@ -126,7 +126,7 @@ fn judge_aside(brokers: &[(i32, Activity)]) -> Vec<Finding> {
             };
             let items = if *count == 1 { "item" } else { "items" };
             seen.add(
-                &kinds::RECORDS_ASIDE,
+                &kinds::RECORDS_QUARANTINED,
                 format!("{log_dir} on broker {id} has {count} quarantined {items} ({size})"),
                 [],
             );

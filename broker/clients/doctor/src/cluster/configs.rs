@@ -14,10 +14,10 @@ use milena_client::{
 use super::{
     SHORT,
     application::{self, Application},
-    ask_brokers, dead_letters, growth,
+    dead_letters, growth,
     layout::{Layout, Topic},
     partitions::replicate,
-    within,
+    query_brokers, within,
 };
 use crate::{
     kinds,
@@ -88,9 +88,9 @@ pub(super) async fn examine(
 ) -> Known {
     let own = [LEADER_RATE, FOLLOWER_RATE, DEFAULT_FACTOR, ON_DEMAND[0].1, ON_DEMAND[1].1, ON_DEMAND[2].1];
     let keys = [&own[..], application::BROKER_KEYS, dead_letters::BROKER_KEYS].concat();
-    let (brokers, mut gaps) = ask_brokers(client, layout, async |client, id| {
-        let rows = describe(client, To::Node(id), BROKER, [&id.to_string()], &keys).await?;
-        rows.first().map_or(Ok(Configs::new()), configs)
+    let (brokers, mut gaps) = query_brokers(client, layout, async |client, id| {
+        let entries = describe(client, To::Node(id), BROKER, [&id.to_string()], &keys).await?;
+        entries.first().map_or(Ok(Configs::new()), configs)
     })
     .await;
 
@@ -102,15 +102,15 @@ pub(super) async fn examine(
     let mut known = Known { brokers, topics: BTreeMap::new() };
     let keys =
         [&[MIN_ISR, LEADER_REPLICAS, FOLLOWER_REPLICAS, TIERED], application::TOPIC_KEYS, growth::TOPIC_KEYS].concat();
-    let rows = within(SHORT, describe(client, To::Any, TOPIC, layout.topics.keys(), &keys)).await;
-    for row in rows.inspect_err(|error| gaps.push(format!("topics: {error}"))).unwrap_or_default() {
-        match (configs(&row), layout.topics.get(&*row.resource_name)) {
+    let entries = within(SHORT, describe(client, To::Any, TOPIC, layout.topics.keys(), &keys)).await;
+    for entry in entries.inspect_err(|error| gaps.push(format!("topics: {error}"))).unwrap_or_default() {
+        match (configs(&entry), layout.topics.get(&*entry.resource_name)) {
             (Ok(configs), Some(topic)) => {
-                judge_topic(&mut seen, layout, &row.resource_name, topic, &configs);
-                known.topics.insert(row.resource_name.to_string(), configs);
+                judge_topic(&mut seen, layout, &entry.resource_name, topic, &configs);
+                known.topics.insert(entry.resource_name.to_string(), configs);
             }
             (Ok(_), None) => {}
-            (Err(error), _) => gaps.push(format!("topic {}: {error}", row.resource_name)),
+            (Err(error), _) => gaps.push(format!("topic {}: {error}", entry.resource_name)),
         }
     }
     application.judge(&mut seen, layout, &known);
@@ -142,9 +142,9 @@ pub(super) async fn values(
     if names.is_empty() {
         return BTreeMap::new();
     }
-    let read = |row: &DescribeConfigsResult| configs(row).map(|it| value(&it, key).unwrap_or("").trim().to_owned());
+    let read = |entry: &DescribeConfigsResult| configs(entry).map(|it| value(&it, key).unwrap_or("").trim().to_owned());
     match within(SHORT, describe(client, To::Any, resource_type, names, &[key])).await {
-        Ok(rows) => rows.iter().map(|row| (row.resource_name.to_string(), read(row))).collect(),
+        Ok(entries) => entries.iter().map(|entry| (entry.resource_name.to_string(), read(entry))).collect(),
         Err(error) => names.iter().map(|name| (name.clone(), Err(error.clone()))).collect(),
     }
 }
@@ -166,9 +166,9 @@ async fn describe(
     Ok(client.call(to, |_| request).await?.results)
 }
 
-fn configs(row: &DescribeConfigsResult) -> Result<Configs, Error> {
-    check(row.error_code, None)?;
-    let values = row.configs.iter().map(|config| {
+fn configs(entry: &DescribeConfigsResult) -> Result<Configs, Error> {
+    check(entry.error_code, None)?;
+    let values = entry.configs.iter().map(|config| {
         let value = Value { text: config.value.as_ref().map(ToString::to_string), source: config.config_source };
         (config.name.to_string(), value)
     });

@@ -9,7 +9,7 @@ use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_client::{Client, brokers, check};
 use tokio::time::Instant;
 
-use super::{ask_brokers, layout::Layout};
+use super::{layout::Layout, query_brokers};
 use crate::{
     kinds,
     report::{Observations, Report, tool, word},
@@ -21,12 +21,12 @@ const FULL_BYTES: i64 = 1 << 30;
 /// The log dirs of the brokers at one moment.
 pub(super) struct Sample {
     pub(super) taken: Instant,
-    pub(super) answers: Vec<(i32, Vec<DescribeLogDirsResult>)>,
+    pub(super) responses: Vec<(i32, Vec<DescribeLogDirsResult>)>,
 }
 
 impl Sample {
     pub(super) fn log_dirs(&self) -> impl Iterator<Item = (i32, &DescribeLogDirsResult)> {
-        self.answers.iter().flat_map(|(id, log_dirs)| log_dirs.iter().map(|log_dir| (*id, log_dir)))
+        self.responses.iter().flat_map(|(id, log_dirs)| log_dirs.iter().map(|log_dir| (*id, log_dir)))
     }
 }
 
@@ -37,10 +37,11 @@ pub(super) async fn examine(
     free_percent: u8,
     report: &mut Report,
 ) -> Sample {
-    let (answers, mut gaps) = ask_brokers(client, layout, async |client, id| brokers::log_dirs(client, id).await).await;
+    let (responses, mut gaps) =
+        query_brokers(client, layout, async |client, id| brokers::log_dirs(client, id).await).await;
 
     let mut seen = Observations::default();
-    for (id, log_dirs) in &answers {
+    for (id, log_dirs) in &responses {
         if log_dirs.iter().any(|log_dir| log_dir.error_code == 0 && log_dir.total_bytes <= 0) {
             gaps.push(format!("broker {id} does not report the size of its disks"));
         }
@@ -49,7 +50,7 @@ pub(super) async fn examine(
         }
     }
     report.add("disks", seen.findings(), gaps);
-    Sample { taken: Instant::now(), answers }
+    Sample { taken: Instant::now(), responses }
 }
 
 fn judge(
@@ -60,9 +61,9 @@ fn judge(
     mirrored: &BTreeSet<String>,
     free_percent: u8,
 ) {
-    let place = format!("{} on broker {broker}", log_dir.log_dir);
+    let location = format!("{} on broker {broker}", log_dir.log_dir);
     if let Err(error) = check(log_dir.error_code, None) {
-        return seen.add(&kinds::LOG_DIR_OFFLINE, format!("{place}: {error}"), []);
+        return seen.add(&kinds::LOG_DIR_OFFLINE, format!("{location}: {error}"), []);
     }
 
     let (free, total) = (log_dir.usable_bytes, log_dir.total_bytes);
@@ -88,7 +89,7 @@ fn judge(
         let key = if tiered.contains(topic) { "local.retention.ms" } else { "retention.ms" };
         tool("configs", format_args!("--alter --topic {} --add-config {key}=MILLISECONDS", word(topic)))
     });
-    seen.add(kind, format!("{place} has {} of {} free{hint}", size(free), size(total)), command);
+    seen.add(kind, format!("{location} has {} of {} free{hint}", size(free), size(total)), command);
 }
 
 /// Returns the largest topic and its size. Ignores internal topics, whose retention must not change.

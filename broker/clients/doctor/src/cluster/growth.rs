@@ -10,10 +10,10 @@ use tokio::time::{Instant, sleep_until};
 use super::{
     Scope,
     application::{POLICY, RETENTION, number},
-    ask_brokers,
     configs::Known,
     disks::{Sample, size},
     layout::Layout,
+    query_brokers,
 };
 use crate::{
     kinds::symptoms as kinds,
@@ -40,7 +40,7 @@ struct Growth {
 
 impl Growth {
     fn after(&self, seconds: f64) -> f64 {
-        self.partitions.iter().map(|(rate, room)| room.min(rate * seconds)).sum()
+        self.partitions.iter().map(|(rate, available_space)| available_space.min(rate * seconds)).sum()
     }
 }
 
@@ -58,8 +58,9 @@ pub(super) async fn examine(
 
     for look in LOOKS.into_iter().filter(|look| *look <= scope.watch) {
         sleep_until(first.taken + look).await;
-        let (answers, _) = ask_brokers(client, layout, async |client, id| brokers::log_dirs(client, id).await).await;
-        let second = Sample { taken: Instant::now(), answers };
+        let (responses, _) =
+            query_brokers(client, layout, async |client, id| brokers::log_dirs(client, id).await).await;
+        let second = Sample { taken: Instant::now(), responses };
         let mut filling = Observations::default();
         for (id, log_dir) in second.log_dirs() {
             let before = first.log_dirs().find(|(other, it)| *other == id && it.log_dir == log_dir.log_dir);
@@ -100,9 +101,10 @@ fn limit(configs: &Known, topic: &str, key: &str) -> Option<i64> {
 }
 
 fn sizes(log_dir: &DescribeLogDirsResult) -> BTreeMap<(&str, i32), i64> {
-    let rows = log_dir.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |row| (topic, row)));
-    rows.filter(|(_, row)| !row.is_future_key)
-        .map(|(topic, row)| ((topic.name.as_str(), row.partition_index), row.partition_size))
+    let entries = log_dir.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |entry| (topic, entry)));
+    entries
+        .filter(|(_, entry)| !entry.is_future_key)
+        .map(|(topic, entry)| ((topic.name.as_str(), entry.partition_index), entry.partition_size))
         .collect()
 }
 
@@ -163,9 +165,9 @@ fn judge_growth(
     let largest =
         growths.iter().max_by(|one, other| one.1.after(seconds(hours)).total_cmp(&other.1.after(seconds(hours))));
     if let Some((topic, growth)) = largest {
-        let (place, rate) = (format!("{} on broker {broker}", log_dir.log_dir), size(growth.after(60.0) as i64));
+        let (location, rate) = (format!("{} on broker {broker}", log_dir.log_dir), size(growth.after(60.0) as i64));
         let evidence = format!(
-            "{place} has {} free, enough for less than {hours} h; topic {topic} grows fastest, by {rate} per minute",
+            "{location} has {} free, enough for less than {hours} h; topic {topic} grows fastest, by {rate} per minute",
             size(free)
         );
         seen.add(&kinds::DISK_FILLING, evidence, []);
@@ -178,10 +180,15 @@ mod tests {
 
     #[test]
     fn a_disk_fills_only_if_retention_allows_it() {
-        let check = |rate: f64, room: f64| {
+        let check = |rate: f64, available_space: f64| {
             let (mut seen, log_dir) =
                 (Observations::default(), DescribeLogDirsResult::default().with_usable_bytes(86_400));
-            judge_growth(&mut seen, 1, &log_dir, &[("orders", Growth { partitions: vec![(rate, room); 2] })].into());
+            judge_growth(
+                &mut seen,
+                1,
+                &log_dir,
+                &[("orders", Growth { partitions: vec![(rate, available_space); 2] })].into(),
+            );
             seen.findings().pop().map(|mut finding| finding.evidence.remove(0))
         };
         assert_eq!(check(0.5, f64::INFINITY), None);

@@ -24,7 +24,7 @@ const CURES: [(&str, &str); 6] = [
     (kinds::LOG_DIR_MISSING.id, ELECTION),
     (kinds::PARTITIONS_OFFLINE.id, ELECTION),
     (
-        scrubbing::PARTITION_DAMAGED.id,
+        scrubbing::PARTITION_CORRUPT.id,
         "A joined broker does not repair replicas automatically. If another replica is in sync, reassign the damaged \
          replica to another broker. If no replica is intact, the last resort is milena repair on the stopped broker.",
     ),
@@ -86,7 +86,7 @@ mod tests {
     fn only_a_joined_cluster_gets_no_advice_to_verify() {
         let mut seen = Observations::default();
         seen.add(
-            &scrubbing::PARTITION_DAMAGED,
+            &scrubbing::PARTITION_CORRUPT,
             String::new(),
             [tool("verify", "--topic t"), tool("recover-partitions", "")],
         );

@@ -53,13 +53,13 @@ impl Layout {
         let (unlisted, mut topics) = (brokers::without_listener(&metadata), BTreeMap::new());
         for mut topic in metadata.topics {
             let name = topic.name.unwrap_or_default().to_string();
-            topic.partitions.sort_by_key(|row| row.partition_index);
-            let partitions = topic.partitions.iter().map(|row| Partition {
-                name: TopicPartition::new(&name, row.partition_index),
-                leader: Some(row.leader_id.0).filter(|id| *id >= 0),
-                is_online: row.leader_id.0 >= 0 || row.error_code == code::LISTENER_NOT_FOUND,
-                replicas: ids(&row.replica_nodes),
-                in_sync_replicas: ids(&row.isr_nodes),
+            topic.partitions.sort_by_key(|entry| entry.partition_index);
+            let partitions = topic.partitions.iter().map(|entry| Partition {
+                name: TopicPartition::new(&name, entry.partition_index),
+                leader: Some(entry.leader_id.0).filter(|id| *id >= 0),
+                is_online: entry.leader_id.0 >= 0 || entry.error_code == code::LISTENER_NOT_FOUND,
+                replicas: ids(&entry.replica_nodes),
+                in_sync_replicas: ids(&entry.isr_nodes),
             });
             let topic = Topic { id: topic.topic_id, is_internal: topic.is_internal, partitions: partitions.collect() };
             topics.insert(name, topic);
@@ -67,8 +67,8 @@ impl Layout {
         Ok(Self { nodes, unlisted, topics, ..Self::default() })
     }
 
-    pub(super) fn note_fenced(&mut self, answer: &DescribeClusterResponse) {
-        let fenced = answer.brokers.iter().filter(|broker| broker.is_fenced);
+    pub(super) fn note_fenced(&mut self, response: &DescribeClusterResponse) {
+        let fenced = response.brokers.iter().filter(|broker| broker.is_fenced);
         self.fenced = fenced.map(|it| (it.broker_id.0, it.rack.as_ref().map(ToString::to_string))).collect();
     }
 
@@ -87,8 +87,8 @@ impl Layout {
 
     /// Returns the partitions whose leader answers this client.
     pub(super) fn served(&self) -> impl Iterator<Item = &TopicPartition> {
-        let answers = |id: i32| self.nodes.contains_key(&id) && !self.silent.contains(&id);
-        self.partitions().filter(move |it| it.leader.is_some_and(answers)).map(|partition| &partition.name)
+        let responses = |id: i32| self.nodes.contains_key(&id) && !self.silent.contains(&id);
+        self.partitions().filter(move |it| it.leader.is_some_and(responses)).map(|partition| &partition.name)
     }
 
     /// Like [`Self::served`], without the mirrored topics.

@@ -21,7 +21,7 @@ pub(super) async fn examine(client: &mut Client, layout: &mut Layout, report: &m
     // A description waits for every broker, but any broker knows whether there is a mirror.
     if !layout.silent.is_empty() {
         let request = Request::DescribeClusterMirrors { mirror: None };
-        if within(SHORT, client.call_mirror_api(&request)).await.is_ok_and(|answer| answer.mirrors.is_empty()) {
+        if within(SHORT, client.call_mirror_api(&request)).await.is_ok_and(|response| response.mirrors.is_empty()) {
             return;
         }
     }
@@ -41,7 +41,7 @@ fn judge(mirrors: &[Mirror]) -> Vec<Finding> {
     for mirror in mirrors {
         for error in &mirror.errors {
             let topic = error.topic.as_ref().map(|topic| format!(", topic {topic}")).unwrap_or_default();
-            seen.add(&kinds::MIRROR_TROUBLE, format!("mirror {}{topic}: {}", mirror.name, error.message), []);
+            seen.add(&kinds::MIRROR_ERROR, format!("mirror {}{topic}: {}", mirror.name, error.message), []);
         }
         // Records, and the configs of paused and failed topics, have findings of their own.
         let held: BTreeSet<_> = mirror.topics.iter().filter(|it| !it.is_copied()).map(|it| &it.name).collect();
@@ -58,7 +58,7 @@ fn judge(mirrors: &[Mirror]) -> Vec<Finding> {
 }
 
 fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
-    let place = format!("mirror {mirror}, topic {}", topic.name);
+    let location = format!("mirror {mirror}, topic {}", topic.name);
     let command = |action: &str| {
         // `--topics` takes a regular expression.
         let pattern = word(&topic.name.replace('.', r"\."));
@@ -68,26 +68,26 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
     match topic.state {
         State::Failed => {
             let reason = topic.reason.as_deref().unwrap_or("the reason is unknown");
-            seen.add(&kinds::MIRROR_FAILED, format!("{place}: {reason}"), command("--resume"));
+            seen.add(&kinds::MIRROR_FAILED, format!("{location}: {reason}"), command("--resume"));
         }
         State::Stopping => {
             let (count, ending) =
                 (topic.unstopped().count(), if topic.is_ending { " and cannot be resumed" } else { "" });
-            let evidence = format!("{place} is STOPPING{ending}; partitions that reject producers: {count}");
+            let evidence = format!("{location} is STOPPING{ending}; partitions that reject producers: {count}");
             seen.add(&kinds::MIRROR_STOPPING, evidence, command("--stop"));
         }
-        State::Paused => seen.add(&kinds::MIRROR_PAUSED, place.clone(), command("--verify")),
+        State::Paused => seen.add(&kinds::MIRROR_PAUSED, location.clone(), command("--verify")),
         State::Mirroring | State::Stopped => {}
     }
 
     if let Some((index, error)) = topic.errors().next() {
         let more = topic.errors().count() - 1;
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        seen.add(&kinds::MIRROR_TROUBLE, format!("{place}, partition {index}{more}: {error}"), []);
+        seen.add(&kinds::MIRROR_ERROR, format!("{location}, partition {index}{more}: {error}"), []);
     }
     let unknown = list(topic.with_unknown_lag().map(|partition| partition.index));
     if !unknown.is_empty() {
-        seen.add(&kinds::MIRROR_LAG_UNKNOWN, format!("{place}, partitions {unknown}"), command("--describe"));
+        seen.add(&kinds::MIRROR_LAG_UNKNOWN, format!("{location}, partitions {unknown}"), command("--describe"));
     }
 
     let lags = topic.unstopped().filter_map(|partition| {
@@ -95,14 +95,16 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
         Some((progress.lag_ms?, progress.lag_records.filter(|records| *records > 0)?, partition.index))
     });
     if let Some((ms, records, index)) = lags.max().filter(|(ms, ..)| topic.is_copied() && *ms > LAG_MAX_MS) {
-        let evidence =
-            format!("{place}: partition {index} is {} s and {records} offsets behind the source cluster", ms / 1_000);
+        let evidence = format!(
+            "{location}: partition {index} is {} s and {records} offsets behind the source cluster",
+            ms / 1_000
+        );
         seen.add(&kinds::MIRROR_BEHIND, evidence, command("--describe"));
     }
     if let Some(late) = topic.late_records().filter(|late| *late > 0) {
         seen.add(
             &kinds::MIRROR_LATE_RECORDS,
-            format!("{place}: the source has {late} more offsets than were copied before the cutover"),
+            format!("{location}: the source has {late} more offsets than were copied before the cutover"),
             command("--describe"),
         );
     }

@@ -78,7 +78,7 @@ async fn run_checks(client: &mut Client, scope: &Scope<'_>, report: &mut Report)
         }
     }
 
-    let fenced = within(SHORT, client.describe_cluster(true)).await.map(|answer| layout.note_fenced(&answer));
+    let fenced = within(SHORT, client.describe_cluster(true)).await.map(|response| layout.note_fenced(&response));
     let gaps = fenced.err().map(|error| {
         format!("cannot list fenced brokers, so a fenced broker without replicas is not reported: {error}")
     });
@@ -120,9 +120,9 @@ async fn run_checks(client: &mut Client, scope: &Scope<'_>, report: &mut Report)
 }
 
 /// Limits the time of a request: the client's own timeouts may be long, and some of its functions retry.
-async fn within<T>(limit: Duration, asked: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let late = |_| Err(Error::local("TimeoutException", format!("no response within {} seconds", limit.as_secs())));
-    match timeout(limit, asked).await.unwrap_or_else(late) {
+    match timeout(limit, request).await.unwrap_or_else(late) {
         // Apache Kafka's own message prints the whole request.
         Err(error) if error.is(CLUSTER_AUTHORIZATION_FAILED) => Err(Error::new(CLUSTER_AUTHORIZATION_FAILED, None)),
         outcome => outcome,
@@ -130,12 +130,12 @@ async fn within<T>(limit: Duration, asked: impl Future<Output = Result<T, Error>
 }
 
 /// Asks each reachable broker. Returns the answers, and a reason for each broker that gave none.
-async fn ask_brokers<T>(
+async fn query_brokers<T>(
     client: &mut Client,
     layout: &Layout,
-    mut ask: impl AsyncFnMut(&mut Client, i32) -> Result<T, Error>,
+    mut send_request: impl AsyncFnMut(&mut Client, i32) -> Result<T, Error>,
 ) -> (Vec<(i32, T)>, Vec<String>) {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     let mut gaps: Vec<_> =
         layout.unlisted.iter().map(|id| format!("broker {id} does not have this client's listener")).collect();
     for id in layout.nodes.keys().copied() {
@@ -143,10 +143,10 @@ async fn ask_brokers<T>(
             gaps.push(format!("broker {id} does not respond"));
             continue;
         }
-        match within(SHORT, ask(client, id)).await {
-            Ok(answer) => answers.push((id, answer)),
+        match within(SHORT, send_request(client, id)).await {
+            Ok(response) => responses.push((id, response)),
             Err(error) => gaps.push(format!("broker {id}: {error}")),
         }
     }
-    (answers, gaps)
+    (responses, gaps)
 }

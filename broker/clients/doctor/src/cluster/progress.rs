@@ -29,7 +29,7 @@ use crate::{
 
 const MINUTE_MS: i64 = 60_000;
 /// How long a record may wait: at least, at most, and if the pace of the group's commits is unknown.
-const PATIENCE_MS: (i64, i64, i64) = (30_000, 5 * MINUTE_MS, 2 * MINUTE_MS);
+const STALL_TIMEOUT_MS: (i64, i64, i64) = (30_000, 5 * MINUTE_MS, 2 * MINUTE_MS);
 const RECENT_MS: i64 = 15 * MINUTE_MS;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -72,7 +72,8 @@ pub(super) async fn examine(
         |topic: &str| brokers.iter().flat_map(|it| &it.1.topics).any(|it| it.topic == topic && it.messages_in > 0.0);
 
     // One request spares a look at most partitions of a busy cluster.
-    let recent = client.offsets(&offsets.ends.keys().map(|it| (it.clone(), now - PATIENCE_MS.0)).collect()).await?;
+    let recent =
+        client.offsets(&offsets.ends.keys().map(|it| (it.clone(), now - STALL_TIMEOUT_MS.0)).collect()).await?;
     let is_recent = |partition: &TopicPartition, offset: i64| {
         recent.get(partition).is_some_and(|it| it.as_ref().is_ok_and(|it| (0..=offset).contains(it)))
     };
@@ -101,7 +102,7 @@ pub(super) async fn examine(
                 continue;
             }
             let unread = unread::find(client, layout, &partition, committed, end).await?;
-            if let Some(unread) = unread.filter(|it| (0..now - patience_ms(pace)).contains(&it.timestamp)) {
+            if let Some(unread) = unread.filter(|it| (0..now - stall_timeout_ms(pace)).contains(&it.timestamp)) {
                 waiting.push(Waiting { partition, committed, end, owner, unread });
             }
         }
@@ -131,8 +132,10 @@ fn pace(brokers: &[(i32, Activity)], group: &str) -> Option<Pace> {
     paces.min_by_key(|pace| pace.still_ms)
 }
 
-fn patience_ms(pace: Option<Pace>) -> i64 {
-    pace.map_or(PATIENCE_MS.2, |pace| pace.commit_ms.saturating_mul(3).clamp(PATIENCE_MS.0, PATIENCE_MS.1))
+fn stall_timeout_ms(pace: Option<Pace>) -> i64 {
+    pace.map_or(STALL_TIMEOUT_MS.2, |pace| {
+        pace.commit_ms.saturating_mul(3).clamp(STALL_TIMEOUT_MS.0, STALL_TIMEOUT_MS.1)
+    })
 }
 
 /// A group that commits too rarely for the watch counts as healthy as long as it keeps its pace.
@@ -140,9 +143,9 @@ fn is_worth_a_look(pace: Option<Pace>, has_members: bool, watch: Duration) -> bo
     match pace {
         None => has_members && !watch.is_zero(),
         // A consumer that assigns its partitions itself commits without being a member.
-        Some(Pace { still_ms, .. }) if !has_members => (patience_ms(pace)..4 * RECENT_MS).contains(&still_ms),
+        Some(Pace { still_ms, .. }) if !has_members => (stall_timeout_ms(pace)..4 * RECENT_MS).contains(&still_ms),
         Some(Pace { still_ms, commit_ms }) => {
-            still_ms >= patience_ms(pace) || i128::from(commit_ms.max(0)) * 2 < watch.as_millis() as i128
+            still_ms >= stall_timeout_ms(pace) || i128::from(commit_ms.max(0)) * 2 < watch.as_millis() as i128
         }
     }
 }

@@ -16,8 +16,8 @@ const SILENCE_MAX_MS: i64 = 5_000;
 pub(super) async fn examine(client: &mut Client, layout: &Layout) -> Result<Vec<Finding>, Error> {
     let mut seen = Observations::default();
     match within(SHORT, quorum::describe(client)).await {
-        Ok(answer) => {
-            let quorum = answer.topics.first().and_then(|topic| topic.partitions.first());
+        Ok(response) => {
+            let quorum = response.topics.first().and_then(|topic| topic.partitions.first());
             let quorum = quorum.ok_or_else(|| Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, None))?;
             judge(&mut seen, quorum, layout.broker_count());
         }

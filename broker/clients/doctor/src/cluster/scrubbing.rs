@@ -35,7 +35,7 @@ pub(super) fn judge(brokers: &[(i32, Activity)]) -> Vec<Finding> {
             let (kind, more) = match verdict {
                 Verdict::Equal => continue,
                 Verdict::NotSeen => (&kinds::NOT_VERIFIED, ""),
-                Verdict::Corrupt => (&kinds::PARTITION_DAMAGED, ""),
+                Verdict::Corrupt => (&kinds::PARTITION_CORRUPT, ""),
                 Verdict::Different => (&kinds::REPLICAS_DIFFER, " --prefer BROKER"),
             };
             let last = verified_ms.map_or("never verified".to_owned(), |it| format!("last verified {}", time(it)));
@@ -43,7 +43,7 @@ pub(super) fn judge(brokers: &[(i32, Activity)]) -> Vec<Finding> {
         }
         for LogProblem { topic, partition, reason } in &scrubbing.corrupt {
             let evidence = format!("{topic}-{partition} on broker {id}: {reason}");
-            seen.add(&kinds::PARTITION_DAMAGED, evidence, [tool("recover-partitions", "")]);
+            seen.add(&kinds::PARTITION_CORRUPT, evidence, [tool("recover-partitions", "")]);
         }
         for LogProblem { topic, partition, reason } in &scrubbing.kept {
             seen.add(&kinds::OLD_LOG_KEPT, format!("on broker {id}, {reason}"), verify(topic, *partition, ""));

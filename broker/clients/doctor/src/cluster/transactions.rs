@@ -36,8 +36,8 @@ fn judge(hanging: &[(TopicPartition, ProducerState)], now: i64) -> Vec<Finding> 
         let minutes = now.saturating_sub(producer.last_timestamp) / MINUTE_MS;
         let evidence = format!("{partition}: open since offset {start}, producer {id}, idle for {minutes} minutes");
 
-        let place = format!("--topic {} --partition {}", word(&partition.topic), partition.partition);
-        let abort = tool("transactions", format_args!("abort {place} --start-offset {start}"));
+        let location = format!("--topic {} --partition {}", word(&partition.topic), partition.partition);
+        let abort = tool("transactions", format_args!("abort {location} --start-offset {start}"));
         seen.add(&kinds::TRANSACTION_HANGING, evidence, [abort]);
     }
     seen.findings()

@@ -39,8 +39,8 @@ pub(super) async fn find(
         if !(0..end).contains(&position) {
             break;
         }
-        let (row, before) = (fetch(client, layout, partition, position, is_stable).await?, position);
-        if let Some(unread) = first_of(&row, &mut position)? {
+        let (entry, before) = (fetch(client, layout, partition, position, is_stable).await?, position);
+        if let Some(unread) = first_of(&entry, &mut position)? {
             return Ok(Some(unread));
         }
         if position == before && !std::mem::take(&mut is_stable) {
@@ -51,9 +51,9 @@ pub(super) async fn find(
 }
 
 /// Advances `position` past the batches that no consumer gets.
-fn first_of(row: &PartitionData, position: &mut i64) -> Result<Option<Unread>, Error> {
-    let mut aborted: Vec<_> = row.aborted_transactions.iter().flatten().collect();
-    let mut bytes = row.records.as_deref().unwrap_or_default();
+fn first_of(entry: &PartitionData, position: &mut i64) -> Result<Option<Unread>, Error> {
+    let mut aborted: Vec<_> = entry.aborted_transactions.iter().flatten().collect();
+    let mut bytes = entry.records.as_deref().unwrap_or_default();
     while let Some(batch) = Batch::parse(bytes)? {
         let header = batch.header();
         bytes = bytes.get(header.size_in_bytes()..).unwrap_or_default();
@@ -63,7 +63,7 @@ fn first_of(row: &PartitionData, position: &mut i64) -> Result<Option<Unread>, E
         if header.attributes.is_control() {
             _ = begun.map(|index| aborted.remove(index));
         } else if header.next_offset() > *position && header.records_count != 0 && begun.is_none() {
-            let is_open = header.attributes.is_transactional() && header.base_offset == row.last_stable_offset;
+            let is_open = header.attributes.is_transactional() && header.base_offset == entry.last_stable_offset;
             let transaction = is_open.then_some((header.producer_id, header.base_offset));
             return Ok(Some(Unread { timestamp: header.max_timestamp, transaction }));
         }
@@ -84,8 +84,8 @@ async fn fetch(
     let leader =
         known.partitions.iter().find(|it| it.name == *partition).and_then(|it| it.leader).ok_or_else(unknown)?;
     let request = |version| {
-        let row = FetchPartition::default().with_partition(partition.partition).with_fetch_offset(offset);
-        let topic = FetchTopic::default().with_partitions(vec![row.with_partition_max_bytes(FETCH_BYTES)]);
+        let entry = FetchPartition::default().with_partition(partition.partition).with_fetch_offset(offset);
+        let topic = FetchTopic::default().with_partitions(vec![entry.with_partition_max_bytes(FETCH_BYTES)]);
         let topic = if version < TOPIC_ID_VERSION {
             topic.with_topic(topic_name(&partition.topic))
         } else {
@@ -94,10 +94,10 @@ async fn fetch(
         FetchRequest::default().with_isolation_level(is_stable.into()).with_topics(vec![topic])
     };
 
-    let answer = client.call(To::Node(leader), request).await?;
-    check(answer.error_code, None)?;
+    let response = client.call(To::Node(leader), request).await?;
+    check(response.error_code, None)?;
     // A throttled answer has no partitions.
-    let row = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
-    let row = row.ok_or_else(|| Error::new(code::THROTTLING_QUOTA_EXCEEDED, None))?;
-    check(row.error_code, None).map(|()| row)
+    let entry = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+    let entry = entry.ok_or_else(|| Error::new(code::THROTTLING_QUOTA_EXCEEDED, None))?;
+    check(entry.error_code, None).map(|()| entry)
 }

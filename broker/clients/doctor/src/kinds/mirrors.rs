@@ -19,7 +19,7 @@ kinds! {
             the late records, produce them again to this cluster. The doctor checks for late records until you delete \
             the mirror.",
     }
-    MIRROR_TROUBLE "mirror-trouble" Warning {
+    MIRROR_ERROR "mirror-trouble" Warning {
         title: "A mirror gets errors while it copies from the source cluster",
         consequence: "Records, configs, ACLs or group offsets in this cluster may be out of date.",
         cure: "Correct the cause shown above. The mirror keeps retrying. If the source cluster was removed after the \

@@ -11,7 +11,7 @@ kinds! {
             right. Pass that broker's id to milena verify --prefer. The other replicas then copy its records, and move \
             their own to quarantine files. The command \"milena storage aside\" lists these files.",
     }
-    PARTITION_DAMAGED "partition-damaged" Error {
+    PARTITION_CORRUPT "partition-damaged" Error {
         title: "A replica or a partition's remote storage is corrupt or incomplete, and is not repaired yet",
         consequence: "The affected records have fewer intact copies, or none. A replica goes offline when a read \
             reaches the corrupt data.",

@@ -26,7 +26,7 @@ pub(crate) struct Way {
     /// The results for the addresses that the first usable bootstrap server advertises, by broker id.
     advertised: BTreeMap<i32, Walk>,
     /// The id of the broker that answers at each broker's address. Empty if the cluster has only one broker.
-    answering: BTreeMap<i32, Result<i32, Error>>,
+    responding: BTreeMap<i32, Result<i32, Error>>,
 }
 
 impl Way {
@@ -39,9 +39,9 @@ impl Way {
         let advertised: BTreeMap<i32, Walk> = nodes.into_keys().zip(advertised).collect();
 
         let usable = advertised.iter().filter(|(_, walk)| walk.end.is_ok() && advertised.len() > 1);
-        let asked = usable.map(|(id, walk)| Box::pin(async { (*id, identify(settings, &walk.address, *id).await) }));
-        let answering = stream::iter(asked).buffered(WALKS_AT_ONCE).collect().await;
-        Self { bootstrap, advertised, answering }
+        let request = usable.map(|(id, walk)| Box::pin(async { (*id, identify(settings, &walk.address, *id).await) }));
+        let responding = stream::iter(request).buffered(WALKS_AT_ONCE).collect().await;
+        Self { bootstrap, advertised, responding }
     }
 
     pub(crate) fn report(&self, report: &mut Report) {
@@ -51,9 +51,9 @@ impl Way {
         }
 
         let (mut seen, mut gaps) = (Observations::default(), Vec::new());
-        for (id, answering) in &self.answering {
+        for (id, responding) in &self.responding {
             let address = &self.advertised[id].address;
-            match answering {
+            match responding {
                 Ok(other) if other == id => {}
                 Ok(other) => {
                     let evidence =
@@ -79,7 +79,8 @@ impl Way {
         if self.shared_addresses().next().is_some() {
             return Some("several brokers advertise the same address");
         }
-        let is_wrong = self.answering.iter().any(|(id, answering)| answering.as_ref().is_ok_and(|other| other != id));
+        let is_wrong =
+            self.responding.iter().any(|(id, responding)| responding.as_ref().is_ok_and(|other| other != id));
         is_wrong.then_some("an advertised address leads to another broker")
     }
 
@@ -199,7 +200,7 @@ mod tests {
         let way = Way {
             bootstrap: vec![bootstrap],
             advertised: BTreeMap::from([(1, advertised)]),
-            answering: BTreeMap::new(),
+            responding: BTreeMap::new(),
         };
         assert_eq!(ids(&way.findings()), expected);
     }

@@ -93,12 +93,12 @@ pub(super) async fn identify(settings: &Settings, address: &Address, expected: i
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let mut client = Port { settings, address }.client(settings.connector.clone());
 
-    for row in client.call(To::Any, |_| request).await?.results {
-        let rest = row.error_message.as_ref().and_then(|it| it.strip_prefix("Unexpected broker id, expected "));
+    for entry in client.call(To::Any, |_| request).await?.results {
+        let rest = entry.error_message.as_ref().and_then(|it| it.strip_prefix("Unexpected broker id, expected "));
         if let Some(id) = rest.and_then(|rest| rest.split([' ', ',']).next()?.parse().ok()) {
             return Ok(id);
         }
-        check(row.error_code, None)?;
+        check(entry.error_code, None)?;
     }
     Ok(expected)
 }
@@ -130,19 +130,19 @@ impl Port<'_> {
                 own.log_in().await.err().map(|error| Stop::Credentials(error.to_string()))
             }
             (Ok(mechanisms), _) => (!mechanisms.is_empty()).then_some(Stop::OnlySasl(mechanisms)),
-            (Err(_), Some(_)) => self.answers_plain_text().await.then_some(Stop::OnlyPlainText),
-            (Err(_), None) => self.answers_tls().await.then_some(Stop::OnlyTls),
+            (Err(_), Some(_)) => self.accepts_plain_text().await.then_some(Stop::OnlyPlainText),
+            (Err(_), None) => self.accepts_tls().await.then_some(Stop::OnlyTls),
         };
         stop.unwrap_or(Stop::NoResponse(error.message))
     }
 
-    async fn answers_plain_text(&self) -> bool {
+    async fn accepts_plain_text(&self) -> bool {
         let connector = Connector { tls: None, sasl: None, setup: self.settings.connector.setup.clone() };
         self.mechanisms(connector).await.is_ok()
     }
 
     /// Returns whether the port speaks TLS. A refused certificate also proves that it does.
-    async fn answers_tls(&self) -> bool {
+    async fn accepts_tls(&self) -> bool {
         let properties = BTreeMap::from([("security.protocol".to_owned(), "SSL".to_owned())]);
         let Ok(Settings { connector, .. }) = Settings::read(&properties) else { return false };
 

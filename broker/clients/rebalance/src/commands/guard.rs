@@ -35,9 +35,9 @@ impl Guard {
             let mut client =
                 connect("milena-guard", &self.bootstrap_server, self.command_config.as_deref(), read).await?;
             let updated = client.operation("updateFeatures", async |client| {
-                let answer = client.call(To::Controller, |_| request.clone()).await?;
-                check(answer.error_code, answer.error_message.as_ref())?;
-                answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+                let response = client.call(To::Controller, |_| request.clone()).await?;
+                check(response.error_code, response.error_message.as_ref())?;
+                response.results.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
             });
             if let Err(error) = updated.await {
                 return Err(client.explain_if_joined("milena guard", error).await);

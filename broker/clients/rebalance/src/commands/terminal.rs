@@ -24,14 +24,14 @@ pub(super) fn say(line: impl Display) {
 }
 
 /// Asks a question, and returns whether the user answers yes.
-pub(super) fn ask(question: &str) -> bool {
-    let mut answer = String::new();
+pub(super) fn confirm(question: &str) -> bool {
+    let mut input = String::new();
     let _ = write!(io::stdout(), "{question} [y/N] ").and_then(|()| io::stdout().flush());
-    let _ = io::stdin().lock().take(100).read_line(&mut answer);
-    if !io::stdin().is_terminal() || answer.is_empty() {
+    let _ = io::stdin().lock().take(100).read_line(&mut input);
+    if !io::stdin().is_terminal() || input.is_empty() {
         say("");
     }
-    ["y", "yes"].contains(&&*answer.trim().to_lowercase())
+    ["y", "yes"].contains(&&*input.trim().to_lowercase())
 }
 
 /// Formats a table of each broker's load before and after a plan.

@@ -48,16 +48,16 @@ fn on_three(racks: &str, count: usize) -> Layout {
 /// Generates up to seven brokers in any state, and up to forty partitions of very different sizes.
 fn layouts() -> impl Strategy<Value = Layout> {
     let state = prop_oneof![6 => Just(State::Open), 1 => Just(State::Cordoned), 1 => Just(State::Down)];
-    let room = prop_oneof![3 => Just(u64::MAX), 1 => 0..3000 * MIB];
-    vec((prop::sample::select(&['-', 'a', 'a', 'b', 'c'][..]), state, room), 1..8).prop_flat_map(|brokers| {
+    let available_space = prop_oneof![3 => Just(u64::MAX), 1 => 0..3000 * MIB];
+    vec((prop::sample::select(&['-', 'a', 'a', 'b', 'c'][..]), state, available_space), 1..8).prop_flat_map(|brokers| {
         let ids: Vec<i32> = (1..=brokers.len() as i32).collect();
         let replicas = subsequence(ids, 1..=brokers.len().min(4)).prop_shuffle();
         let bytes = prop_oneof![Just(0), 0..50 * MIB, 0..2000 * MIB];
         vec((replicas, bytes, 0..12), 0..40).prop_map(move |partitions| {
             let replicas: Vec<&[i32]> = partitions.iter().map(|(replicas, ..)| &replicas[..]).collect();
             let mut layout = Layout::of(&brokers.iter().map(|(rack, ..)| rack).collect::<String>(), &replicas);
-            for (broker, (_, state, room)) in layout.brokers.iter_mut().zip(&brokers) {
-                (broker.state, broker.room_bytes) = (*state, *room);
+            for (broker, (_, state, available_space)) in layout.brokers.iter_mut().zip(&brokers) {
+                (broker.state, broker.available_bytes) = (*state, *available_space);
             }
             for (partition, (_, bytes, kind)) in layout.partitions.iter_mut().zip(&partitions) {
                 (partition.bytes, partition.is_moving) = (*bytes, *kind == 0);
@@ -83,7 +83,7 @@ fn check_safety(layout: &Layout, target: &Target) {
         let incoming = layout.partitions.iter().zip(target);
         let incoming = incoming.filter(|(it, to)| to.contains(&broker.id) && !it.replicas.contains(&broker.id));
         let sizes: Vec<u64> = incoming.map(|(partition, _)| partition.bytes).collect();
-        let fits = broker.state == State::Open && sizes.iter().sum::<u64>() < broker.room_bytes;
+        let fits = broker.state == State::Open && sizes.iter().sum::<u64>() < broker.available_bytes;
         assert!(sizes.is_empty() || fits, "{broker:?} gets {sizes:?}");
     }
 }
@@ -101,7 +101,7 @@ proptest! {
     #[test]
     fn a_balanced_cluster_gives_an_empty_plan(mut layout in layouts()) {
         // Room that the first plan frees could allow further moves.
-        layout.brokers.iter_mut().for_each(|broker| broker.room_bytes = u64::MAX);
+        layout.brokers.iter_mut().for_each(|broker| broker.available_bytes = u64::MAX);
         let target = rebalance(&layout);
         prop_assert_eq!(rebalance(&applied(layout, &target)), target);
     }
@@ -109,7 +109,7 @@ proptest! {
     #[test]
     fn a_decommission_replaces_the_replicas_of_one_broker(layout in layouts()) {
         let others = |partition: &crate::layout::Partition| {
-            let free = layout.brokers.iter().filter(|it| it.state == State::Open && it.room_bytes == u64::MAX);
+            let free = layout.brokers.iter().filter(|it| it.state == State::Open && it.available_bytes == u64::MAX);
             free.filter(|it| !partition.replicas.contains(&it.id)).map(|it| it.id).collect::<Vec<_>>()
         };
         match empty(&layout, 1) {

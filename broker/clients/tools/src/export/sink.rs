@@ -116,8 +116,8 @@ async fn check_is_not_compacted(client: &mut Client, topic: &str) -> Result<(), 
         .with_resource_name(text(topic))
         .with_configuration_keys(Some(vec![text("cleanup.policy")]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let answer = client.operation("describeConfigs", async |client| client.call(To::Any, |_| request.clone()).await);
-    for row in Box::pin(answer).await?.results {
+    let response = client.operation("describeConfigs", async |client| client.call(To::Any, |_| request.clone()).await);
+    for row in Box::pin(response).await?.results {
         if row.error_code == ResponseError::UnknownTopicOrPartition.code() {
             return Err(End::failed(format!("The topic {topic} does not exist. Create it first.")));
         }

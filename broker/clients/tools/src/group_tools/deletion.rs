@@ -92,7 +92,7 @@ pub(crate) async fn delete_offsets(
         }
     }
 
-    let answer = client.operation("deleteConsumerGroupOffsets", async |client| {
+    let response = client.operation("deleteConsumerGroupOffsets", async |client| {
         let coordinator = client.coordinator(Coordinated::Group, group).await?;
         let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
             let row = |(index, ())| OffsetDeleteRequestPartition::default().with_partition_index(index);
@@ -103,9 +103,9 @@ pub(crate) async fn delete_offsets(
         let request = OffsetDeleteRequest::default()
             .with_group_id(text(group).into())
             .with_topics(topics.into_iter().map(topic).collect());
-        let answer = client.call(To::Node(coordinator), |_| request).await?;
-        check(answer.error_code, None)?;
-        let rows = answer.topics.iter().flat_map(|topic| {
+        let response = client.call(To::Node(coordinator), |_| request).await?;
+        check(response.error_code, None)?;
+        let rows = response.topics.iter().flat_map(|topic| {
             topic
                 .partitions
                 .iter()
@@ -113,7 +113,7 @@ pub(crate) async fn delete_offsets(
         });
         Ok(rows.collect::<BTreeMap<_, _>>())
     });
-    let (mut outcomes, refused) = match answer.await {
+    let (mut outcomes, refused) = match response.await {
         Ok(outcomes) => (outcomes, None),
         Err(error) => (partitions.iter().map(|it| (it.clone(), Err(error.clone()))).collect(), Some(error)),
     };

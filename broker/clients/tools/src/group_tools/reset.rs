@@ -30,7 +30,7 @@ pub(crate) const TO_CURRENT: Opt =
     flag(&["to-current"], "Keep the committed offsets; partitions without a committed offset get the latest offset.");
 
 /// The names of these options.
-pub(crate) const PLACES: [&str; 8] =
+pub(crate) const TARGET_OPTIONS: [&str; 8] =
     ["to-offset", "shift-by", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "from-file"];
 
 pub(crate) const EXECUTE_AND_DRY_RUN: &str = "Option [reset-offsets] only accepts one of [execute] and [dry-run]";
@@ -40,7 +40,7 @@ pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Where offsets are moved to.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum ResetTarget {
     Offset(i64),
     Shifted(i64),
     /// The first offset since then; also `timestamp::EARLIEST` and `LATEST`.
@@ -50,32 +50,31 @@ pub(crate) enum Place {
 }
 
 /// Refuses two of these options together.
-pub(crate) fn check_places(options: &Options, places: &[&str]) -> Result<(), End> {
-    places.iter().try_for_each(|place| {
-        let others: Vec<&str> = places.iter().copied().filter(|other| other != place).collect();
-        options.excludes(place, &others)
+pub(crate) fn check_target_options(options: &Options, target_options: &[&str]) -> Result<(), End> {
+    target_options.iter().try_for_each(|option| {
+        let others: Vec<&str> = target_options.iter().copied().filter(|other| other != option).collect();
+        options.excludes(option, &others)
     })
 }
 
-/// Reads the one of `places` that was given.
-pub(crate) fn place(options: &Options, places: &[&str], groups: &[String]) -> Result<Place, End> {
-    let Some(place) = options.only_one_of(places) else {
-        let places = places.iter().map(|place| format!("[{place}]")).collect::<Vec<_>>().join(", ");
-        return Err(
-            options.usage(format!("Option '[reset-offsets]' requires one of the following scenarios: {places}"))
-        );
+/// Reads the one of `target_options` that was given.
+pub(crate) fn reset_target(options: &Options, target_options: &[&str], groups: &[String]) -> Result<ResetTarget, End> {
+    let Some(option) = options.only_one_of(target_options) else {
+        let target_options = target_options.iter().map(|option| format!("[{option}]")).collect::<Vec<_>>().join(", ");
+        return Err(options
+            .usage(format!("Option '[reset-offsets]' requires one of the following scenarios: {target_options}")));
     };
-    let text = options.value(place)?.unwrap_or_default();
-    let wrong = || End::failed(format!("Cannot parse argument '{text}' of option {place}"));
-    Ok(match place {
-        "to-offset" => Place::Offset(text.parse().map_err(|_| wrong())?),
-        "shift-by" => Place::Shifted(text.parse().map_err(|_| wrong())?),
-        "to-datetime" => Place::Time(time(text).ok_or_else(wrong)?),
-        "by-duration" => Place::Time(time_before(text).ok_or_else(wrong)?),
-        "to-earliest" => Place::Time(timestamp::EARLIEST),
-        "to-latest" => Place::Time(timestamp::LATEST),
-        "to-current" => Place::Committed,
-        _ => Place::These(offsets_file::read(text, groups)?),
+    let text = options.value(option)?.unwrap_or_default();
+    let wrong = || End::failed(format!("Cannot parse argument '{text}' of option {option}"));
+    Ok(match option {
+        "to-offset" => ResetTarget::Offset(text.parse().map_err(|_| wrong())?),
+        "shift-by" => ResetTarget::Shifted(text.parse().map_err(|_| wrong())?),
+        "to-datetime" => ResetTarget::Time(time(text).ok_or_else(wrong)?),
+        "by-duration" => ResetTarget::Time(time_before(text).ok_or_else(wrong)?),
+        "to-earliest" => ResetTarget::Time(timestamp::EARLIEST),
+        "to-latest" => ResetTarget::Time(timestamp::LATEST),
+        "to-current" => ResetTarget::Committed,
+        _ => ResetTarget::These(offsets_file::read(text, groups)?),
     })
 }
 
@@ -142,13 +141,13 @@ fn missing<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> Option<E
 async fn check_rows(client: &mut Client, rows: &[&offsets_file::Row]) -> Result<(), Error> {
     let names: BTreeSet<&str> = rows.iter().map(|row| &*row.partition.topic).collect();
     let topics = client.topics(Some(&Vec::from_iter(names)), false).await?;
-    for offsets_file::Row { place, partition, .. } in rows {
+    for offsets_file::Row { location, partition, .. } in rows {
         let error = match topics.get(&partition.topic) {
             Some(Ok(topic)) if topic.leaders.get(partition.partition as usize).is_some() => continue,
             Some(Err(error)) if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => error.clone(),
             _ => missing([partition].into_iter()).expect("one partition is missing"),
         };
-        return Err(Error { message: format!("{error} ({place})"), ..error });
+        return Err(Error { message: format!("{error} ({location})"), ..error });
     }
     Ok(())
 }
@@ -157,7 +156,7 @@ async fn check_rows(client: &mut Client, rows: &[&offsets_file::Row]) -> Result<
 pub(crate) struct Reset<'a> {
     pub(crate) kind: GroupKind,
     pub(crate) options: &'a Options,
-    pub(crate) place: Place,
+    pub(crate) target: ResetTarget,
 }
 
 impl Reset<'_> {
@@ -184,7 +183,7 @@ impl Reset<'_> {
         shell: &mut Shell,
     ) -> Result<Offsets, End> {
         let lacking = wanted.iter().find(|partition| !present.contains_key(partition));
-        if let (Place::Shifted(_), Some(partition)) = (&self.place, lacking) {
+        if let (ResetTarget::Shifted(_), Some(partition)) = (&self.target, lacking) {
             let why = "since there is no current committed offset";
             return Err(self.options.usage(format!("Cannot shift offset for partition {partition} {why}")));
         }
@@ -213,18 +212,18 @@ impl Reset<'_> {
     ) -> Result<Offsets, Error> {
         let kept = present.iter().filter(|(partition, _)| wanted.contains(partition));
         let mut kept: Offsets = kept.map(|(partition, offset)| (partition.clone(), *offset)).collect();
-        let asked = match &self.place {
-            Place::Time(time) => return at(client, wanted, *time, shell).await,
-            Place::Committed => {
+        let requested = match &self.target {
+            ResetTarget::Time(time) => return at(client, wanted, *time, shell).await,
+            ResetTarget::Committed => {
                 let new = wanted.into_iter().filter(|partition| !kept.contains_key(partition)).collect();
                 kept.extend(at(client, new, timestamp::LATEST, shell).await?);
                 return Ok(kept);
             }
-            Place::Offset(offset) => wanted.into_iter().map(|partition| (partition, *offset)).collect(),
-            Place::Shifted(by) => {
+            ResetTarget::Offset(offset) => wanted.into_iter().map(|partition| (partition, *offset)).collect(),
+            ResetTarget::Shifted(by) => {
                 kept.into_iter().map(|(partition, offset)| (partition, offset.saturating_add(*by))).collect()
             }
-            Place::These(rows) => {
+            ResetTarget::These(rows) => {
                 let rows: Vec<_> = rows.iter().filter(|row| row.group == group).collect();
                 if rows.is_empty() {
                     shell.say(error_text(&format!("No reset plan for group {group} found.")));
@@ -234,7 +233,7 @@ impl Reset<'_> {
                 rows.iter().map(|row| (row.partition.clone(), row.offset)).collect()
             }
         };
-        within_range(client, asked, shell).await
+        within_range(client, requested, shell).await
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) async fn show(client: &mut Client, shell: &mut Shell) -> Result<(), E
     for node in nodes.await? {
         let (id, address) = (node.id, &node.address);
         let versions = match client.api_versions(To::Node(id)).await {
-            Ok(answer) => described(&answer),
+            Ok(response) => described(&response),
             Err(error) => format!("ERROR: {}", error.with_class()),
         };
         let rack = node.rack.as_deref().unwrap_or("null");
@@ -37,10 +37,10 @@ pub(super) async fn show(client: &mut Client, shell: &mut Shell) -> Result<(), E
 }
 
 /// A line for each API that the broker or Kafka 4.4.0's clients know.
-fn described(answer: &ApiVersionsResponse) -> String {
+fn described(response: &ApiVersionsResponse) -> String {
     let mut lines: BTreeMap<i16, String> =
         APIS.iter().map(|api| (api.key, format!("{}({}): UNSUPPORTED", api.name, api.key))).collect();
-    lines.extend(answer.api_keys.iter().map(|served| (served.api_key, line(served, find(served.api_key)))));
+    lines.extend(response.api_keys.iter().map(|served| (served.api_key, line(served, find(served.api_key)))));
     format!("(\n\t{}\n)", lines.into_values().collect::<Vec<_>>().join(",\n\t"))
 }
 

@@ -216,9 +216,9 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
     session.say(describe::problems(&mirror));
     session.say(failure.clone());
 
-    let troubled = mirror.errors.iter().filter_map(|error| error.topic.as_deref());
+    let failing = mirror.errors.iter().filter_map(|error| error.topic.as_deref());
     let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed).map(|topic| &*topic.name);
-    let refused = troubled.filter(|name| !mirrored.contains(name)).chain(failed);
+    let refused = failing.filter(|name| !mirrored.contains(name)).chain(failed);
     let refused = refused.chain(mirror.diverged.iter().map(|diverged| &*diverged.topic));
     let refused: BTreeSet<&str> = refused.filter(|name| !exclude.matches(name)).collect();
     if !refused.is_empty() {

@@ -194,8 +194,8 @@ pub(super) async fn alter(client: &mut Client, entity: &Entity, changes: &Change
     let node = node(client, entity);
     client
         .operation("incrementalAlterConfigs", async |client| {
-            let answer = client.call(node, |_| request.clone()).await?;
-            let rows = answer.responses.iter().map(|row| check(row.error_code, row.error_message.as_ref()));
+            let response = client.call(node, |_| request.clone()).await?;
+            let rows = response.responses.iter().map(|row| check(row.error_code, row.error_message.as_ref()));
             rows.collect::<Result<(), Error>>().map_err(Error::at_once)
         })
         .await
@@ -242,10 +242,10 @@ pub(super) async fn names(client: &mut Client, kind: Kind) -> Result<Vec<String>
             let request = ListConfigResourcesRequest::default().with_resource_types(vec![kind.resource()]);
             // Version 0 knows only client metrics.
             let request = |version| if version == 0 { ListConfigResourcesRequest::default() } else { request };
-            let answer = client.call(To::Any, request).await?;
-            check(answer.error_code, None)?;
+            let response = client.call(To::Any, request).await?;
+            check(response.error_code, None)?;
             let mut names: Vec<String> =
-                answer.config_resources.iter().map(|it| it.resource_name.to_string()).collect();
+                response.config_resources.iter().map(|it| it.resource_name.to_string()).collect();
             if kind == Kind::Groups {
                 names.extend(groups::list(client, &[], &[]).await?.into_iter().map(|group| group.group_id.to_string()));
                 names.sort();

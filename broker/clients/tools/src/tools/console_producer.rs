@@ -21,7 +21,7 @@ use tokio::sync::{
 use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, Opt, Options, flag, optional, value},
     shell::{End, Shell},
-    signals::{impatience, interruption},
+    signals::{interruption, second_signal},
 };
 use reader::LineReader;
 
@@ -119,7 +119,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     drop(sender);
     tokio::select! {
         sent = sending => sent.and(ended),
-        Ok(end) = impatience() => Err(End { stderr: "Some records are not acknowledged.".to_owned(), ..end }),
+        Ok(end) = second_signal() => Err(End { stderr: "Some records are not acknowledged.".to_owned(), ..end }),
     }
 }
 

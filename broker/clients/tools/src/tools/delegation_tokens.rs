@@ -93,7 +93,7 @@ async fn create(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
         request.owner_principal_type = Some(text(owner.principal_type()));
         request.owner_principal_name = Some(text(owner.name()));
     }
-    let token = ask(client, "createDelegationToken", request, |answer| answer.error_code).await?;
+    let token = send_request(client, "createDelegationToken", request, |response| response.error_code).await?;
     shell.say(format_args!("Created delegation token with tokenId : {}", token.token_id));
     shell.say(row(HEADERS));
     shell.say(row([
@@ -116,10 +116,12 @@ async fn renew_or_expire(client: &mut Client, action: &str, options: &Options, s
     let hmac = BASE64_STANDARD.decode(hmac).map_err(|_| End::failed("The value of --hmac is not base64"))?.into();
     let expiry = if action == "renew" {
         let request = RenewDelegationTokenRequest::default().with_hmac(hmac).with_renew_period_ms(period_ms);
-        ask(client, "renewDelegationToken", request, |answer| answer.error_code).await?.expiry_timestamp_ms
+        send_request(client, "renewDelegationToken", request, |response| response.error_code).await?.expiry_timestamp_ms
     } else {
         let request = ExpireDelegationTokenRequest::default().with_hmac(hmac).with_expiry_time_period_ms(period_ms);
-        ask(client, "expireDelegationToken", request, |answer| answer.error_code).await?.expiry_timestamp_ms
+        send_request(client, "expireDelegationToken", request, |response| response.error_code)
+            .await?
+            .expiry_timestamp_ms
     };
     shell.say(format_args!("Completed {action} operation. New expiry date : {}", date(expiry)));
     Ok(())
@@ -134,7 +136,7 @@ async fn describe(client: &mut Client, owners: &[Principal], shell: &mut Shell) 
             .with_principal_name(text(owner.name()))
     });
     let request = DescribeDelegationTokenRequest::default().with_owners((!owners.is_empty()).then(|| wanted.collect()));
-    let tokens = ask(client, "describeDelegationToken", request, |answer| answer.error_code).await?.tokens;
+    let tokens = send_request(client, "describeDelegationToken", request, |response| response.error_code).await?.tokens;
     shell.say(format_args!("Total number of tokens : {}{}", tokens.len(), row(HEADERS)));
     for token in tokens {
         let renewers = token.renewers.iter().map(|one| Principal::new(&one.principal_type, &one.principal_name));
@@ -152,17 +154,17 @@ async fn describe(client: &mut Client, owners: &[Principal], shell: &mut Shell) 
     Ok(())
 }
 
-async fn ask<R: Request + Clone>(
+async fn send_request<R: Request + Clone>(
     client: &mut Client,
     call: &str,
     request: R,
     error_code: impl Fn(&R::Response) -> i16,
 ) -> Result<R::Response, End> {
-    let answer = client.operation(call, async |client| {
-        let answer = client.call(To::Any, |_| request.clone()).await?;
-        check(error_code(&answer), None).map(|()| answer)
+    let response = client.operation(call, async |client| {
+        let response = client.call(To::Any, |_| request.clone()).await?;
+        check(error_code(&response), None).map(|()| response)
     });
-    answer.await.map_err(End::of_class)
+    response.await.map_err(End::of_class)
 }
 
 fn milliseconds(options: &Options, name: &str) -> Result<i64, End> {

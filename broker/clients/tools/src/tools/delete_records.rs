@@ -71,8 +71,8 @@ async fn delete(
     left: &mut BTreeMap<TopicPartition, i64>,
     done: &mut BTreeMap<TopicPartition, Result<i64, Error>>,
 ) -> Result<(), Error> {
-    let asked = left.clone();
-    let (leaders, mut passing) = client.find_leaders(asked.keys()).await?;
+    let requested = left.clone();
+    let (leaders, mut passing) = client.find_leaders(requested.keys()).await?;
     for (leader, partitions) in leaders {
         let topic = |(name, partitions): (&str, Vec<(i32, i64)>)| {
             let row =
@@ -80,12 +80,12 @@ async fn delete(
             let partitions = partitions.into_iter().map(row).collect();
             DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
         };
-        let topics = by_topic(partitions.into_iter().map(|partition| (partition, asked[partition])));
+        let topics = by_topic(partitions.into_iter().map(|partition| (partition, requested[partition])));
         let request = DeleteRecordsRequest::default()
             .with_topics(topics.into_iter().map(topic).collect())
             .with_timeout_ms(30_000);
-        let Some(answer) = client.call_leader(leader, request, &mut passing).await? else { continue };
-        for topic in answer.topics {
+        let Some(response) = client.call_leader(leader, request, &mut passing).await? else { continue };
+        for topic in response.topics {
             for row in &topic.partitions {
                 let partition = TopicPartition::new(&topic.name, row.partition_index);
                 match check(row.error_code, None) {

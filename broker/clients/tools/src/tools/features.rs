@@ -52,8 +52,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
                 None => To::Any,
             };
             let mut client = shell.client_of_either(&options)?;
-            let answer = client.operation("describeFeatures", async |client| client.api_versions(node).await).await?;
-            shell.say(described(&answer));
+            let response = client.operation("describeFeatures", async |client| client.api_versions(node).await).await?;
+            shell.say(described(&response));
         }
         _ => {
             let mut client = shell.client_of_either(&options)?;
@@ -82,17 +82,17 @@ fn level(feature: &str, level: i16) -> String {
     MetadataVersion::of_level(level).map_or_else(|| format!("UNKNOWN {level}"), |version| version.name.to_owned())
 }
 
-fn described(answer: &ApiVersionsResponse) -> String {
-    let epoch = match answer.finalized_features_epoch {
+fn described(response: &ApiVersionsResponse) -> String {
+    let epoch = match response.finalized_features_epoch {
         ..0 => "-".to_owned(),
         epoch => epoch.to_string(),
     };
-    let mut lines: Vec<String> = answer
+    let mut lines: Vec<String> = response
         .supported_features
         .iter()
         .map(|feature| {
             let name = &*feature.name;
-            let finalized = answer.finalized_features.iter().find(|it| it.name == feature.name);
+            let finalized = response.finalized_features.iter().find(|it| it.name == feature.name);
             let finalized = finalized.map_or(0, |feature| feature.max_version_level);
             format!(
                 "Feature: {name:<40}  SupportedMinVersion: {:<15}  SupportedMaxVersion: {:<15}  \
@@ -194,15 +194,15 @@ impl Update<'_> {
             .with_timeout_ms(30_000)
             .with_feature_updates(updates.collect())
             .with_validate_only(self.dry_run);
-        let answer = client.operation("updateFeatures", async |client| {
-            let answer = client.call(To::Controller, |_| request.clone()).await?;
-            check(answer.error_code, answer.error_message.as_ref())?;
-            Ok(answer)
+        let response = client.operation("updateFeatures", async |client| {
+            let response = client.call(To::Controller, |_| request.clone()).await?;
+            check(response.error_code, response.error_message.as_ref())?;
+            Ok(response)
         });
-        match answer.await {
+        match response.await {
             Err(error) => self.changes.keys().map(|name| (name.clone(), error.clone())).collect(),
-            Ok(answer) => {
-                let outcomes = answer
+            Ok(response) => {
+                let outcomes = response
                     .results
                     .iter()
                     .map(|row| (row.feature.to_string(), check(row.error_code, row.error_message.as_ref())));

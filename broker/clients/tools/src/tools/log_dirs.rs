@@ -61,9 +61,9 @@ fn list(ids: &BTreeSet<i32>) -> String {
 async fn describe(client: &mut Client, ids: &BTreeSet<i32>) -> Result<BTreeMap<i32, DescribeLogDirsResponse>, Error> {
     let mut found = BTreeMap::new();
     for id in ids {
-        let answer = client.call(To::Node(*id), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
-        check(answer.error_code, None)?;
-        found.insert(*id, answer);
+        let response = client.call(To::Node(*id), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
+        check(response.error_code, None)?;
+        found.insert(*id, response);
     }
     Ok(found)
 }
@@ -71,8 +71,8 @@ async fn describe(client: &mut Client, ids: &BTreeSet<i32>) -> Result<BTreeMap<i
 /// One line of JSON, its keys in the order that scripts have seen so far.
 fn json(brokers: &BTreeMap<i32, DescribeLogDirsResponse>, topics: &BTreeSet<&str>) -> String {
     let quoted = |text: &str| Value::from(text).to_string();
-    let dirs = |answer: &DescribeLogDirsResponse| {
-        let dirs = answer.results.iter().map(|dir| {
+    let dirs = |response: &DescribeLogDirsResponse| {
+        let dirs = response.results.iter().map(|dir| {
             let wanted = dir.topics.iter().filter(|topic| topics.is_empty() || topics.contains(&**topic.name));
             let partitions = wanted.flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.name, partition)));
             let partitions = partitions.map(|(topic, partition)| {
@@ -91,7 +91,7 @@ fn json(brokers: &BTreeMap<i32, DescribeLogDirsResponse>, topics: &BTreeSet<&str
         });
         dirs.collect::<Vec<_>>().join(",")
     };
-    let brokers = brokers.iter().map(|(id, answer)| format!("{{\"broker\":{id},\"logDirs\":[{}]}}", dirs(answer)));
+    let brokers = brokers.iter().map(|(id, response)| format!("{{\"broker\":{id},\"logDirs\":[{}]}}", dirs(response)));
     format!("{{\"brokers\":[{}],\"version\":1}}", brokers.collect::<Vec<_>>().join(","))
 }
 
@@ -112,9 +112,9 @@ mod tests {
         let dir =
             DescribeLogDirsResult::default().with_log_dir(text("/a\"b")).with_topics(vec![topic("a"), topic("b")]);
         let broken = DescribeLogDirsResult::default().with_error_code(56);
-        let answer = DescribeLogDirsResponse::default().with_results(vec![dir, broken]);
+        let response = DescribeLogDirsResponse::default().with_results(vec![dir, broken]);
         assert_eq!(
-            json(&BTreeMap::from([(1, answer)]), &BTreeSet::from(["a"])),
+            json(&BTreeMap::from([(1, response)]), &BTreeSet::from(["a"])),
             "{\"brokers\":[{\"broker\":1,\"logDirs\":[\
              {\"partitions\":[{\"partition\":\"a-0\",\"size\":5,\"offsetLag\":0,\"isFuture\":false}],\
              \"error\":null,\"logDir\":\"/a\\\"b\"},\

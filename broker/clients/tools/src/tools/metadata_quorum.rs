@@ -60,10 +60,10 @@ async fn describe(client: &mut Client, options: &Options, shell: &mut Shell) -> 
         }
         _ => {}
     }
-    let answer =
+    let response =
         client.operation("describeMetadataQuorum", async |client| milena_client::quorum::describe(client).await).await;
-    let answer = answer.map_err(End::of_class)?;
-    let Some(quorum) = answer.topics.first().and_then(|topic| topic.partitions.first()) else {
+    let response = response.map_err(End::of_class)?;
+    let Some(quorum) = response.topics.first().and_then(|topic| topic.partitions.first()) else {
         return refuse("the response does not describe a quorum");
     };
     if options.has("replication") {
@@ -73,7 +73,7 @@ async fn describe(client: &mut Client, options: &Options, shell: &mut Shell) -> 
     }
     let id = client.operation("describeCluster", async |client| Ok(client.cluster().await?.id.clone())).await;
     let id = id.map_err(End::of_class)?;
-    shell.say(status(&id.unwrap_or_default(), quorum, &answer));
+    shell.say(status(&id.unwrap_or_default(), quorum, &response));
     Ok(())
 }
 
@@ -108,7 +108,7 @@ fn replication(quorum: &PartitionData, now: Option<i64>) -> String {
     tabbed(&headers, &rows)
 }
 
-fn status(cluster_id: &str, quorum: &PartitionData, answer: &DescribeQuorumResponse) -> String {
+fn status(cluster_id: &str, quorum: &PartitionData, response: &DescribeQuorumResponse) -> String {
     let leader = leader(quorum);
     let last = quorum.current_voters.iter().min_by_key(|voter| voter.log_end_offset);
     let (lag, lag_ms) = match leader.zip(last) {
@@ -120,7 +120,7 @@ fn status(cluster_id: &str, quorum: &PartitionData, answer: &DescribeQuorumRespo
         _ => (0, 0),
     };
     let nodes = |replicas: &[ReplicaState]| {
-        let nodes = replicas.iter().map(|replica| node(replica, answer)).collect::<Vec<_>>();
+        let nodes = replicas.iter().map(|replica| node(replica, response)).collect::<Vec<_>>();
         format!("[{}]", nodes.join(", "))
     };
     format!(
@@ -135,13 +135,13 @@ fn status(cluster_id: &str, quorum: &PartitionData, answer: &DescribeQuorumRespo
     )
 }
 
-fn node(replica: &ReplicaState, answer: &DescribeQuorumResponse) -> String {
+fn node(replica: &ReplicaState, response: &DescribeQuorumResponse) -> String {
     let directory = match replica.replica_directory_id {
         id if id.is_nil() => String::new(),
         id => format!(", \"directoryId\": \"{}\"", kafka_uuid::encode(id)),
     };
     let listeners =
-        answer.nodes.iter().filter(|node| node.node_id == replica.replica_id).flat_map(|node| &node.listeners);
+        response.nodes.iter().filter(|node| node.node_id == replica.replica_id).flat_map(|node| &node.listeners);
     let end_points: Vec<String> =
         listeners.map(|listener| format!("\"{}\"", end_point(&listener.name, &listener.host, listener.port))).collect();
     let end_points = match &end_points[..] {
@@ -189,8 +189,8 @@ mod tests {
     fn a_summary_names_the_lag_and_the_end_points() {
         let listener = Listener::default().with_name(text("CONTROLLER")).with_host(text("::1")).with_port(9093);
         let node = Node::default().with_node_id(1.into()).with_listeners(vec![listener]);
-        let answer = DescribeQuorumResponse::default().with_nodes(vec![node]);
-        let status = status("c", &quorum(), &answer);
+        let response = DescribeQuorumResponse::default().with_nodes(vec![node]);
+        let status = status("c", &quorum(), &response);
         assert!(status.contains("MaxFollowerLag:         10\nMaxFollowerLagTimeMs:   200\n"), "{status}");
         assert!(
             status.contains("[{\"id\": 1, \"endpoints\": [\"CONTROLLER://[::1]:9093\"]}, {\"id\": 2}]"),

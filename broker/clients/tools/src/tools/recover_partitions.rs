@@ -123,7 +123,8 @@ async fn plan_all(
     let shared = RefCell::new((shell, Vec::new()));
     let work = async |client: &mut Client| {
         while let Some(name) = names.get(next.replace(next.get() + 1)) {
-            let response = ask(client, broker, name, None).await.map_err(|error| End::failed(error.message))?;
+            let response =
+                send_request(client, broker, name, None).await.map_err(|error| End::failed(error.message))?;
             let (state, plan) = match response {
                 Response::Planned(state, plan) => (state, plan),
                 Response::Failed(reason) => return Err(End::failed(format!("{name} has no plan: {reason}"))),
@@ -150,7 +151,7 @@ async fn execute_all(clients: &mut [Client], broker: i32, partitions: &[&Waiting
     let shell = RefCell::new(shell);
     let work = async |client: &mut Client| {
         while let Some(Waiting { name, plan, .. }) = partitions.get(next.replace(next.get() + 1)) {
-            let response = ask(client, broker, name, Some(plan.clone())).await;
+            let response = send_request(client, broker, name, Some(plan.clone())).await;
             let response = response.unwrap_or_else(|error| Response::Failed(error.message));
             match response {
                 Response::Done { leader: Some(_), needs_next_plan: false, .. } => recovered.set(recovered.get() + 1),
@@ -167,7 +168,7 @@ async fn execute_all(clients: &mut [Client], broker: i32, partitions: &[&Waiting
     recovered.get()
 }
 
-async fn ask(
+async fn send_request(
     client: &mut Client,
     broker: i32,
     name: &TopicPartition,

@@ -97,10 +97,10 @@ impl Verification {
         let (mut topic_ids, mut replicas) = (BTreeMap::new(), BTreeMap::<_, Vec<i32>>::new());
         for topic in client.operation("listTopics", async |client| client.metadata(None).await).await?.topics {
             let Some(name) = topic.name.filter(|name| filter.allows(name)) else { continue };
-            for row in &topic.partitions {
+            for partition_response in &topic.partitions {
                 replicas.insert(
-                    TopicPartition::new(&name, row.partition_index),
-                    row.replica_nodes.iter().map(|id| id.0).collect(),
+                    TopicPartition::new(&name, partition_response.partition_index),
+                    partition_response.replica_nodes.iter().map(|id| id.0).collect(),
                 );
             }
             topic_ids.insert(name.to_string(), topic.topic_id);
@@ -164,18 +164,18 @@ impl Verification {
     /// Asks all brokers at once.
     async fn fetch(&mut self, mut warn: impl FnMut(String)) -> BTreeMap<TopicPartition, Copies> {
         let wanted = &self.wanted;
-        let asked = self
+        let requested = self
             .clients
             .iter_mut()
             .map(async |(broker, client)| (*broker, Box::pin(wanted.fetch(client, *broker)).await));
 
         let mut copies: BTreeMap<TopicPartition, Copies> = BTreeMap::new();
-        for (broker, rows) in join_all(asked).await {
-            let rows =
-                rows.inspect_err(|error| warn(format!("WARN The replicas on broker {broker} cannot be read: {error}")));
-            for (partition, row) in rows.unwrap_or_default() {
-                match check(row.error_code, None) {
-                    Ok(()) => _ = copies.entry(partition).or_default().insert(broker, row),
+        for (broker, partition_responses) in join_all(requested).await {
+            let partition_responses = partition_responses
+                .inspect_err(|error| warn(format!("WARN The replicas on broker {broker} cannot be read: {error}")));
+            for (partition, partition_response) in partition_responses.unwrap_or_default() {
+                match check(partition_response.error_code, None) {
+                    Ok(()) => _ = copies.entry(partition).or_default().insert(broker, partition_response),
                     Err(error) => warn(format!("WARN Replica {broker} of {partition} cannot be read: {error}")),
                 }
             }
@@ -187,7 +187,7 @@ impl Verification {
 impl Wanted {
     async fn fetch(&self, client: &mut Client, broker: i32) -> Result<Vec<(TopicPartition, PartitionData)>, Error> {
         let topic = |(name, partitions): (&str, Vec<(i32, &i64)>)| {
-            let row = |(index, offset): (i32, &i64)| {
+            let partition_response = |(index, offset): (i32, &i64)| {
                 FetchPartition::default()
                     .with_partition(index)
                     .with_fetch_offset(*offset)
@@ -197,7 +197,7 @@ impl Wanted {
             FetchTopic::default()
                 .with_topic(topic_name(name))
                 .with_topic_id(id)
-                .with_partitions(partitions.into_iter().map(row).collect())
+                .with_partitions(partitions.into_iter().map(partition_response).collect())
         };
         let here = self
             .positions
@@ -214,16 +214,18 @@ impl Wanted {
 
         // This renews the addresses, so that a broker is found after its restart.
         client.topics(Some(&[]), false).await?;
-        let answer = client.call(To::Node(broker), request).await?;
-        check(answer.error_code, None)?;
+        let response = client.call(To::Node(broker), request).await?;
+        check(response.error_code, None)?;
 
-        let mut rows = Vec::new();
-        for topic in answer.responses {
+        let mut partition_responses = Vec::new();
+        for topic in response.responses {
             let by_id = self.topic_ids.iter().find(|(_, id)| topic.topic.is_empty() && **id == topic.topic_id);
             let name = by_id.map_or(topic.topic.as_str(), |(name, _)| name);
-            rows.extend(topic.partitions.into_iter().map(|row| (TopicPartition::new(name, row.partition_index), row)));
+            partition_responses.extend(topic.partitions.into_iter().map(|partition_response| {
+                (TopicPartition::new(name, partition_response.partition_index), partition_response)
+            }));
         }
-        Ok(rows)
+        Ok(partition_responses)
     }
 }
 
@@ -235,8 +237,12 @@ fn compare(
     position: &mut i64,
     mut report: impl FnMut(String),
 ) -> Result<(), String> {
-    let mut unread: Vec<_> =
-        copies.iter().map(|(id, row)| (*id, row.high_watermark, row.records.as_deref().unwrap_or_default())).collect();
+    let mut unread: Vec<_> = copies
+        .iter()
+        .map(|(id, partition_response)| {
+            (*id, partition_response.high_watermark, partition_response.records.as_deref().unwrap_or_default())
+        })
+        .collect();
     loop {
         let mut headers = Vec::new();
         for (id, high_watermark, bytes) in &mut unread {

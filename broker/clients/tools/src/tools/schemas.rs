@@ -109,7 +109,7 @@ async fn import(target: &Registry, old: &Contents, new: &mut Contents, shell: &m
         )));
     }
 
-    let missing = old.versions.keys().filter(|place| !new.versions.contains_key(*place)).count();
+    let missing = old.versions.keys().filter(|subject_version| !new.versions.contains_key(*subject_version)).count();
     send(target, &copy::versions(old, new), shell).await?;
     // A subject loses its config and its mode when its last version is deleted.
     new.read_settings(target, shell).await.map_err(|error| unfinished(&error.to_string()))?;

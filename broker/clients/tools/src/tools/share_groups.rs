@@ -14,7 +14,7 @@ use milena_client::{
 use crate::{
     group_tools::{
         self, assignment, deletion, error_text, or_missing, requires_one_of,
-        reset::{self, Offsets, Place, Reset},
+        reset::{self, Offsets, Reset, ResetTarget},
     },
     offsets_file::Plan,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, optional, value},
@@ -67,7 +67,7 @@ const OPTIONS: &[Opt] = &[
 
 const KIND: GroupKind = GroupKind::Share;
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
-const PLACES: [&str; 6] = ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
+const TARGET_OPTIONS: [&str; 6] = ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
 /// The options that select the partitions of a reset.
 const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
 const STATES: [&str; 3] = ["Stable", "Dead", "Empty"];
@@ -123,8 +123,8 @@ fn check_options(options: &Options) -> Result<(), End> {
         options.excludes("topic", &["from-file"])?;
         options.excludes("all-topics", &["from-file"])?;
     }
-    requires_one_of(options, "reset-offsets", &PLACES)?;
-    reset::check_places(options, &PLACES)?;
+    requires_one_of(options, "reset-offsets", &TARGET_OPTIONS)?;
+    reset::check_target_options(options, &TARGET_OPTIONS)?;
     options.excludes("group", &["all-groups", "list"])?;
     options.excludes("topic", &["list", "describe"])
 }
@@ -228,7 +228,8 @@ fn members_table(group: &Group, hidden: &[&str]) -> String {
 
 async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let group = options.required("group")?;
-    let reset = Reset { kind: KIND, options, place: reset::place(options, &PLACES, &[group.to_owned()])? };
+    let reset =
+        Reset { kind: KIND, options, target: reset::reset_target(options, &TARGET_OPTIONS, &[group.to_owned()])? };
     match group_tools::describe(client, KIND, group).await {
         Ok(described) if !["Empty", "Dead"].contains(&&*described.state) => {
             return Err(End::failed(format!("Share group '{group}' is not empty.")));
@@ -248,16 +249,16 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
 }
 
 async fn reset_group(client: &mut Client, reset: &Reset<'_>, group: &str, shell: &mut Shell) -> Result<Offsets, End> {
-    let (topics, keeps_offsets) = (reset.options.values("topic"), reset.place == Place::Committed);
+    let (topics, keeps_offsets) = (reset.options.values("topic"), reset.target == ResetTarget::Committed);
     let known = if keeps_offsets || reset.options.has("all-topics") {
         positions(client, group).await?
     } else {
         Positions::new()
     };
-    let wanted = match reset.place {
-        Place::These(_) => Ok(BTreeSet::new()),
+    let wanted = match reset.target {
+        ResetTarget::These(_) => Ok(BTreeSet::new()),
         _ if !topics.is_empty() => reset::partitions(client, &topics).await,
-        Place::Committed => Ok(known.keys().cloned().collect()),
+        ResetTarget::Committed => Ok(known.keys().cloned().collect()),
         _ => all_partitions(client, &known).await,
     };
 
@@ -296,8 +297,8 @@ async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shel
     let status = |outcome: Result<(), Error>| {
         outcome.map_or_else(|error| format!("Error: {error}"), |()| "Successful".to_owned())
     };
-    let rows = outcomes.into_iter().map(|(topic, outcome)| vec![topic, status(outcome)]);
-    shell.say(format_args!("\n{}", columns(&[("TOPIC", 15), ("STATUS", 0)], rows)));
+    let entries = outcomes.into_iter().map(|(topic, outcome)| vec![topic, status(outcome)]);
+    shell.say(format_args!("\n{}", columns(&[("TOPIC", 15), ("STATUS", 0)], entries)));
     Ok(())
 }
 

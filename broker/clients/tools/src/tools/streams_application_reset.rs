@@ -14,7 +14,7 @@ use milena_client::{
 use crate::{
     group_tools::{
         self,
-        reset::{self, Offsets, Place, list_offsets},
+        reset::{self, Offsets, ResetTarget, list_offsets},
     },
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Opt, Options, flag, value},
     shell::{End, Shell},
@@ -46,7 +46,7 @@ const PURPOSE: &str = "This tool helps to quickly reset an application in order 
     It resets the offsets of input topics and deletes the internal topics. This cannot be undone: try --dry-run first.\n\
     Afterwards call KafkaStreams#cleanUp() or delete the state.dir of each instance, or the results will be wrong.";
 
-const PLACES: [&str; 7] =
+const TARGET_OPTIONS: [&str; 7] =
     ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
 const UNKNOWN_MEMBER_ID: i16 = 25;
 
@@ -55,14 +55,14 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     if !options.has("application-id") {
         return Err(options.usage("Missing required option(s) [application-id]"));
     }
-    reset::check_places(&options, &PLACES)?;
+    reset::check_target_options(&options, &TARGET_OPTIONS)?;
     options.excludes("config-file", &["command-config"])?;
     shell.rename(&mut options, &[("config-file", "command-config")], Deprecation::USUAL)?;
 
     let id = options.required("application-id")?;
-    let place = match options.only_one_of(&PLACES) {
-        Some(_) => reset::place(&options, &PLACES, &[id.to_owned()])?,
-        None => Place::Time(timestamp::EARLIEST),
+    let reset_target = match options.only_one_of(&TARGET_OPTIONS) {
+        Some(_) => reset::reset_target(&options, &TARGET_OPTIONS, &[id.to_owned()])?,
+        None => ResetTarget::Time(timestamp::EARLIEST),
     };
     let mut properties = shell.file_of(&options, "command-config")?;
     properties.set("bootstrap.servers", "localhost:9092");
@@ -74,7 +74,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         (list("input-topics"), list("intermediate-topics"), list("internal-topics"));
     let mut application =
         Application { client, shell, id, inputs, intermediates, internals, is_dry: options.has("dry-run") };
-    match Box::pin(application.reset(&place, options.has("force"))).await {
+    match Box::pin(application.reset(&reset_target, options.has("force"))).await {
         Ok(true) => Ok(()),
         Ok(false) => Err(End::failed("")),
         Err(error) => Err(End::failed(format!("ERROR: {}", error.with_class()))),
@@ -105,7 +105,7 @@ struct Application<'a> {
 
 impl Application<'_> {
     /// Returns whether all named topics exist.
-    async fn reset(&mut self, place: &Place, is_forced: bool) -> Result<bool, Error> {
+    async fn reset(&mut self, reset_target: &ResetTarget, is_forced: bool) -> Result<bool, Error> {
         self.require_no_members(is_forced).await?;
         let topics = self.client.operation("listTopics", async |client| client.topics(None, false).await).await?;
         let topics: BTreeSet<String> = topics.into_keys().filter(|name| !is_internal(name)).collect();
@@ -120,7 +120,7 @@ impl Application<'_> {
         };
         let (inputs, intermediates) = (existing(&self.inputs), existing(&self.intermediates));
         if !inputs.is_empty() || !intermediates.is_empty() {
-            self.reset_offsets(&inputs, &intermediates, place).await?;
+            self.reset_offsets(&inputs, &intermediates, reset_target).await?;
         }
         self.delete_internal_topics(&topics).await?;
         Ok(is_complete)
@@ -193,13 +193,18 @@ impl Application<'_> {
         is_complete
     }
 
-    async fn reset_offsets(&mut self, inputs: &[String], intermediates: &[String], place: &Place) -> Result<(), Error> {
+    async fn reset_offsets(
+        &mut self,
+        inputs: &[String],
+        intermediates: &[String],
+        reset_target: &ResetTarget,
+    ) -> Result<(), Error> {
         let (id, mut offsets) = (self.id, Offsets::new());
         if !inputs.is_empty() {
             let partitions =
                 reset::partitions(&mut self.client, &inputs.iter().map(String::as_str).collect::<Vec<_>>()).await?;
             self.shell.say(format_args!("Following input topics offsets will be reset to (for consumer group {id})"));
-            offsets = self.new_offsets(&partitions, place).await?;
+            offsets = self.new_offsets(&partitions, reset_target).await?;
             for (TopicPartition { topic, partition }, offset) in &offsets {
                 self.shell.say(format_args!("Topic: {topic} Partition: {partition} Offset: {offset}"));
             }
@@ -225,28 +230,32 @@ impl Application<'_> {
         Ok(())
     }
 
-    async fn new_offsets(&mut self, partitions: &BTreeSet<TopicPartition>, place: &Place) -> Result<Offsets, Error> {
+    async fn new_offsets(
+        &mut self,
+        partitions: &BTreeSet<TopicPartition>,
+        reset_target: &ResetTarget,
+    ) -> Result<Offsets, Error> {
         let starts = list_offsets(&mut self.client, partitions, timestamp::EARLIEST).await?;
         let mut offsets = list_offsets(&mut self.client, partitions, timestamp::LATEST).await?;
-        let found = match place {
-            Place::Time(time) => list_offsets(&mut self.client, partitions, *time).await?,
-            Place::These(rows) => {
+        let found = match reset_target {
+            ResetTarget::Time(time) => list_offsets(&mut self.client, partitions, *time).await?,
+            ResetTarget::These(rows) => {
                 rows.iter().filter(|row| row.group == self.id).map(|row| (row.partition.clone(), row.offset)).collect()
             }
-            Place::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect(),
-            Place::Shifted(_) | Place::Committed => reset::committed(&mut self.client, self.id).await?,
+            ResetTarget::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect(),
+            ResetTarget::Shifted(_) | ResetTarget::Committed => reset::committed(&mut self.client, self.id).await?,
         };
 
         for (partition, offset) in &mut offsets {
             let (start, end) = (starts.get(partition).copied().unwrap_or(0), *offset);
-            let (new, note) = match (place, found.get(partition).copied()) {
-                (Place::Time(_), Some(found @ 0..)) => (found, None),
-                (Place::Time(_), _) => {
+            let (new, note) = match (reset_target, found.get(partition).copied()) {
+                (ResetTarget::Time(_), Some(found @ 0..)) => (found, None),
+                (ResetTarget::Time(_), _) => {
                     let TopicPartition { topic, partition } = partition;
                     let why = "is empty, without a committed record. Falling back to latest known offset.";
                     (end, Some(format!("Partition {partition} from topic {topic} {why}")))
                 }
-                (Place::Shifted(by), found) => limited(found.unwrap_or(end).saturating_add(*by), start, end),
+                (ResetTarget::Shifted(by), found) => limited(found.unwrap_or(end).saturating_add(*by), start, end),
                 (_, Some(found)) => limited(found, start, end),
                 (_, None) => return Err(illegal_argument(format!("The reset plan has no offset for {partition}"))),
             };
@@ -311,10 +320,10 @@ async fn remove_members(client: &mut Client, group: &Group) -> Result<(), Error>
     let members = group.members.iter().map(identity).collect();
     let request = LeaveGroupRequest::default().with_group_id(text(&group.id).into()).with_members(members);
 
-    let answer = client.call(To::Node(group.coordinator), |_| request).await?;
-    check(answer.error_code, None)?;
+    let response = client.call(To::Node(group.coordinator), |_| request).await?;
+    check(response.error_code, None)?;
     // An unknown member has left in the meantime.
-    answer
+    response
         .members
         .iter()
         .filter(|row| row.error_code != UNKNOWN_MEMBER_ID)

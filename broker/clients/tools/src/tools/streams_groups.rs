@@ -17,7 +17,7 @@ use super::streams_application_reset::is_named_as_internal;
 use crate::{
     group_tools::{
         self, deletion, error_text, requires_one_of,
-        reset::{self, Offsets, PLACES, Place, Reset},
+        reset::{self, Offsets, Reset, ResetTarget, TARGET_OPTIONS},
     },
     offsets_file::Plan,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, optional, value},
@@ -126,7 +126,7 @@ fn check_options(options: &Options) -> Result<(), End> {
         }
     }
 
-    reset::check_places(options, &PLACES)?;
+    reset::check_target_options(options, &TARGET_OPTIONS)?;
     options.excludes("group", &["all-groups", "list"])?;
     options.excludes("input-topic", &["list", "describe"])
 }
@@ -214,7 +214,7 @@ async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shel
 
 async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let groups = group_tools::chosen(client, KIND, options).await?;
-    let reset = Reset { kind: KIND, options, place: reset::place(options, &PLACES, &groups)? };
+    let reset = Reset { kind: KIND, options, target: reset::reset_target(options, &TARGET_OPTIONS, &groups)? };
     let mut plan = Plan::new();
     for id in groups {
         let is_inactive = reset.is_inactive(client, &id, shell).await?;
@@ -242,7 +242,7 @@ async fn reset_group(
     shell: &mut Shell,
 ) -> Result<Option<Offsets>, End> {
     let (present, topics) = (reset::committed(client, id).await.map_err(failed)?, reset.options.values("input-topic"));
-    let wanted = if matches!(reset.place, Place::These(_)) {
+    let wanted = if matches!(reset.target, ResetTarget::These(_)) {
         BTreeSet::new()
     } else if reset.options.has("all-input-topics") {
         input_partitions(client, id, &present).await?

@@ -265,8 +265,8 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), End> {
                 }
             }
             let request = CreatePartitionsRequest::default().with_topics(topics).with_timeout_ms(CHANGE_TIMEOUT_MS);
-            let answer = client.call(To::Controller, |_| request).await?;
-            answer
+            let response = client.call(To::Controller, |_| request).await?;
+            response
                 .results
                 .iter()
                 .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))

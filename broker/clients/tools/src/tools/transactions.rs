@@ -204,8 +204,8 @@ async fn abort(client: &mut Client, options: &Options) -> Result<(), End> {
     let aborted = client.operation("abortTransaction", async |client| {
         let leaders = client.leaders([&partition]).await?;
         for leader in leaders.into_keys() {
-            let answer = client.call(To::Node(leader), |_| request.clone()).await?;
-            let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
+            let response = client.call(To::Node(leader), |_| request.clone()).await?;
+            let topics = response.markers.iter().flat_map(|marker| &marker.topics);
             topics.flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))?;
         }
         Ok(())
@@ -221,8 +221,8 @@ async fn fence(client: &mut Client, id: &str) -> Result<(), Error> {
         .with_transaction_timeout_ms(30_000)
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
-    let answer = client.call(To::Node(coordinator), |_| request).await?;
-    check(answer.error_code, None)
+    let response = client.call(To::Node(coordinator), |_| request).await?;
+    check(response.error_code, None)
 }
 
 #[cfg(test)]

@@ -175,7 +175,8 @@ impl Commands {
 
     async fn call(&mut self, broker: i32, request: &Request) -> Result<Response, String> {
         let body = serde_json::to_vec(request).expect("a request can be written");
-        let answer = at(self.site, self.client.ask_own(broker, KEY, &body)).await.map_err(|error| error.to_string())?;
+        let answer =
+            at(self.site, self.client.call_own(broker, KEY, &body)).await.map_err(|error| error.to_string())?;
         let (code, rest) = answer.split_first_chunk().expect("an answer has an error code");
         match i16::from_be_bytes(*code) {
             0 => Ok(serde_json::from_slice(rest).expect("an answer is JSON")),

@@ -96,7 +96,7 @@ impl Sweep {
             verification::Request { id: rand::random(), topic, partition: case.index, prefer: Some(preferred) };
         let body = serde_json::to_vec(&request).expect("a request can be written");
         loop {
-            let response = self.client.ask_own(leader, verification::KEY, &body).await.ok()?;
+            let response = self.client.call_own(leader, verification::KEY, &body).await.ok()?;
             let json = response.strip_prefix(&0_i16.to_be_bytes())?;
             if let Some(Verification { verdict, .. }) = serde_json::from_slice(json).expect("a response is JSON") {
                 return Some(verdict);
@@ -151,7 +151,7 @@ impl Sweep {
         let broker = BROKERS.into_iter().find(|id| self.cluster.machine(*id).node().is_some())?;
         let body = serde_json::to_vec(request).expect("a request can be written");
         loop {
-            let response = self.client.ask_own(broker, KEY, &body).await.ok()?;
+            let response = self.client.call_own(broker, KEY, &body).await.ok()?;
             let (code, rest) = response.split_first_chunk().expect("a response has an error code");
             assert_eq!(i16::from_be_bytes(*code), 0, "{request:?} is refused: {}", String::from_utf8_lossy(rest));
             match serde_json::from_slice(rest).expect("a response is JSON") {

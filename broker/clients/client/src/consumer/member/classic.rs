@@ -126,10 +126,12 @@ impl Member {
         self.divided = partition_counts(client, subscriptions.iter().flatten()).await?;
         let shares =
             joined.members.iter().zip(assignor.assign(&subscriptions, &self.divided)).map(|(member, share)| {
-                let topics = by_topic(share.iter().map(|partition| (partition, ()))).into_iter().map(|(name, rows)| {
-                    let topic = consumer_protocol_assignment::TopicPartition::default().with_topic(topic_name(name));
-                    topic.with_partitions(rows.into_iter().map(|(index, ())| index).collect())
-                });
+                let topics =
+                    by_topic(share.iter().map(|partition| (partition, ()))).into_iter().map(|(name, entries)| {
+                        let topic =
+                            consumer_protocol_assignment::TopicPartition::default().with_topic(topic_name(name));
+                        topic.with_partitions(entries.into_iter().map(|(index, ())| index).collect())
+                    });
                 let assignment =
                     embed(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))?;
                 Ok(SyncGroupRequestAssignment::default()

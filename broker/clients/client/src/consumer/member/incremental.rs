@@ -39,11 +39,11 @@ impl Member {
             .with_subscribed_topic_names(Some(self.topics.iter().map(|topic| topic_name(topic)).collect()))
             .with_server_assignor(self.config.remote_assignor.as_deref().map(text))
             .with_topic_partitions(Some(owned.collect()));
-        let answer = self.call(client, Duration::ZERO, |_| request).await?;
-        check(answer.error_code, answer.error_message.as_ref())?;
-        self.epoch = answer.member_epoch;
-        self.next_heartbeat = Instant::now() + Duration::from_millis(answer.heartbeat_interval_ms.max(0) as u64);
-        if let Some(assignment) = answer.assignment {
+        let response = self.call(client, Duration::ZERO, |_| request).await?;
+        check(response.error_code, response.error_message.as_ref())?;
+        self.epoch = response.member_epoch;
+        self.next_heartbeat = Instant::now() + Duration::from_millis(response.heartbeat_interval_ms.max(0) as u64);
+        if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();
             self.target = topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect();
         }

@@ -43,11 +43,11 @@ pub(super) struct Acquired {
 }
 
 impl Acquired {
-    pub(super) fn of(row: &FetchedPartition) -> Self {
+    pub(super) fn of(partition_response: &FetchedPartition) -> Self {
         Self {
-            partition: row.partition_index,
-            batches: row.records.in_memory().unwrap_or_default(),
-            open: row.acquired_records.iter().cloned().collect(),
+            partition: partition_response.partition_index,
+            batches: partition_response.records.in_memory().unwrap_or_default(),
+            open: partition_response.acquired_records.iter().cloned().collect(),
             acknowledgements: Vec::new(),
         }
     }

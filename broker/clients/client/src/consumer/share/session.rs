@@ -38,7 +38,7 @@ pub(super) struct Terms {
 pub(super) struct Fetched {
     pub(super) node: i32,
     pub(super) session: Session,
-    pub(super) answer: Result<ShareFetchResponse, Error>,
+    pub(super) response: Result<ShareFetchResponse, Error>,
 }
 
 pub(super) struct Session {
@@ -66,8 +66,8 @@ impl Session {
 
     /// Sends the acknowledgements and asks for records of `wanted`. Without partitions it only closes the session.
     pub(super) async fn fetch(mut self, node: i32, wanted: Partitions, records_max: i32) -> Fetched {
-        let answer = self.try_fetch(wanted, records_max).await;
-        Fetched { node, session: self, answer }
+        let response = self.try_fetch(wanted, records_max).await;
+        Fetched { node, session: self, response }
     }
 
     async fn try_fetch(&mut self, wanted: Partitions, records_max: i32) -> Result<ShareFetchResponse, Error> {
@@ -94,11 +94,11 @@ impl Session {
             topics,
             ..ShareFetchRequest::default()
         };
-        let answer = self.link.call(i16::MAX, config.fetch_wait, |_| request).await?;
-        check_text(answer.error_code, answer.error_message.as_deref())?;
+        let response = self.link.call(i16::MAX, config.fetch_wait, |_| request).await?;
+        check_text(response.error_code, response.error_message.as_deref())?;
 
         self.epoch = epoch.checked_add(1).unwrap_or(1);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Sends the acknowledgements and ends the session.
@@ -109,7 +109,7 @@ impl Session {
         }
 
         topics.retain_mut(|topic| {
-            topic.partitions.retain(|row| !row.acknowledgement_batches.is_empty());
+            topic.partitions.retain(|partition_response| !partition_response.acknowledgement_batches.is_empty());
             !topic.partitions.is_empty()
         });
         let request = ShareAcknowledgeRequest {
@@ -119,12 +119,14 @@ impl Session {
             is_renew_ack: false,
             topics,
         };
-        let answer = self.link.call(i16::MAX, Duration::ZERO, |_| request).await?;
-        check_text(answer.error_code, answer.error_message.as_deref())?;
+        let response = self.link.call(i16::MAX, Duration::ZERO, |_| request).await?;
+        check_text(response.error_code, response.error_message.as_deref())?;
 
         // The records of a refused acknowledgement come again, so the consumer can go on.
-        let mut rows = answer.responses.iter().flat_map(|topic| &topic.partitions);
-        let acknowledged = rows.try_for_each(|row| check_text(row.error_code, row.error_message.as_deref()));
+        let mut partition_responses = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let acknowledged = partition_responses.try_for_each(|partition_response| {
+            check_text(partition_response.error_code, partition_response.error_message.as_deref())
+        });
         acknowledged.map_err(|error| Error { is_retriable: true, ..error })
     }
 

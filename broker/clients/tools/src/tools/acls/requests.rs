@@ -24,8 +24,10 @@ pub(super) async fn describe(client: &mut Client, filter: &Pattern) -> Result<Bi
         .with_host_filter(None)
         .with_operation(AclOperation::Any.id())
         .with_permission_type(Permission::Any.id());
-    let answer = ask(client, "describeAcls", request, |answer| check(answer.error_code, answer.error_message.as_ref()));
-    let resources = answer.await?.resources.into_iter().map(|resource| {
+    let response = send_request(client, "describeAcls", request, |response| {
+        check(response.error_code, response.error_message.as_ref())
+    });
+    let resources = response.await?.resources.into_iter().map(|resource| {
         let entries = resource.acls.iter().map(|acl| Entry {
             principal: acl.principal.to_string(),
             host: acl.host.to_string(),
@@ -50,10 +52,10 @@ pub(super) async fn create(client: &mut Client, pattern: &Pattern, entries: &BTr
             .with_permission_type(entry.permission.id())
     });
     let request = CreateAclsRequest::default().with_creations(creations.collect());
-    let answer = ask(client, "createAcls", request, |answer| {
-        answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response = send_request(client, "createAcls", request, |response| {
+        response.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
     });
-    answer.await.map(drop)
+    response.await.map(drop)
 }
 
 /// Without entries, deletes all ACLs of the resources that match.
@@ -69,14 +71,14 @@ pub(super) async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTr
             .with_permission_type(entry.map_or(Permission::Any, |entry| entry.permission).id())
     };
     let filters = if entries.is_empty() { vec![filter(None)] } else { entries.iter().map(Some).map(filter).collect() };
-    let answer = ask(client, "deleteAcls", DeleteAclsRequest::default().with_filters(filters), |answer| {
-        answer.filter_results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    let response = send_request(client, "deleteAcls", DeleteAclsRequest::default().with_filters(filters), |response| {
+        response.filter_results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
     });
-    answer.await.map(drop)
+    response.await.map(drop)
 }
 
 /// Asks any broker, or the active controller. Asks again while `verdict` finds an error that may pass.
-async fn ask<R: Request + Clone>(
+async fn send_request<R: Request + Clone>(
     client: &mut Client,
     name: &str,
     request: R,
@@ -84,8 +86,8 @@ async fn ask<R: Request + Clone>(
 ) -> Result<R::Response, Error> {
     let to = if client.servers() == Servers::Controllers { To::Controller } else { To::Any };
     let attempt = async |client: &mut Client| {
-        let answer = client.call(to, |_| request.clone()).await?;
-        verdict(&answer).map(|()| answer)
+        let response = client.call(to, |_| request.clone()).await?;
+        verdict(&response).map(|()| response)
     };
     client.operation(name, attempt).await
 }

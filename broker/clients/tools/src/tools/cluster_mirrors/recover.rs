@@ -24,7 +24,7 @@ use crate::options::Options;
 /// The most topics in one request.
 const TOPICS_PER_REQUEST: usize = 50;
 /// How long the command waits for the brokers to hear of a change.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(250);
 
 /// A topic to recover.
@@ -76,8 +76,8 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     }
     if !options.has("yes") {
         session.say(["Delete them? (y/n)".to_owned()]);
-        let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
-        if !["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()) {
+        let response = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+        if !["y", "yes"].contains(&response.trim().to_ascii_lowercase().as_str()) {
             return Err(refusal("Nothing was deleted. Add --yes to skip the confirmation."));
         }
     }
@@ -245,7 +245,7 @@ async fn close_diverged(session: &mut Session<'_>, topics: &[Doomed]) -> Result<
         session.call(&Request::FailDivergedTopics { mirror: session.name().to_owned(), topics: some.to_vec() }).await?;
     }
 
-    let give_up = Instant::now() + PATIENCE;
+    let give_up = Instant::now() + TIMEOUT;
     loop {
         let described = session.mirror().await?.topics;
         let ready: BTreeSet<&str> = described.iter().filter(|it| may_recover(it)).map(|topic| &*topic.name).collect();

@@ -118,11 +118,12 @@ fn select<'a>(
     findings: &mut Findings,
 ) -> Result<Vec<&'a Topic>, Error> {
     let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
-    for trouble in &mirror.errors {
+    for mirror_error in &mirror.errors {
         if let Some(name) =
-            trouble.topic.as_deref().filter(|name| session.topics.matches(name) && !mirrored.contains(name))
+            mirror_error.topic.as_deref().filter(|name| session.topics.matches(name) && !mirrored.contains(name))
         {
-            findings.push((name.to_owned(), Finding::Different(format!("it is not mirrored: {}", trouble.message))));
+            findings
+                .push((name.to_owned(), Finding::Different(format!("it is not mirrored: {}", mirror_error.message))));
         }
     }
 

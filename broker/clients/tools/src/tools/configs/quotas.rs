@@ -80,8 +80,8 @@ pub(super) async fn alter(client: &mut Client, entities: &[Entity], changes: &Ch
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
     client
         .operation("alterClientQuotas", async |client| {
-            let answer = client.call(To::Controller, |_| request.clone()).await?;
-            answer
+            let response = client.call(To::Controller, |_| request.clone()).await?;
+            response
                 .entries
                 .iter()
                 .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
@@ -106,12 +106,12 @@ pub(super) async fn of(client: &mut Client, entities: &[Entity]) -> Result<Vec<Q
     let request = DescribeClientQuotasRequest::default()
         .with_components(entities.iter().map(component).collect())
         .with_strict(true);
-    let answer = client.operation("describeClientQuotas", async |client| {
-        let answer = client.call(To::Any, |_| request.clone()).await?;
-        check(answer.error_code, answer.error_message.as_ref())?;
-        Ok(answer.entries.unwrap_or_default())
+    let response = client.operation("describeClientQuotas", async |client| {
+        let response = client.call(To::Any, |_| request.clone()).await?;
+        check(response.error_code, response.error_message.as_ref())?;
+        Ok(response.entries.unwrap_or_default())
     });
-    answer.await
+    response.await
 }
 
 pub(super) fn print(quotas: &[Quotas], shell: &mut Shell) {

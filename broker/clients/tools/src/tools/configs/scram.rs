@@ -80,22 +80,22 @@ fn iterations_and_password(value: &str) -> Option<(i32, &str)> {
 }
 
 pub(super) async fn alter(client: &mut Client, request: AlterUserScramCredentialsRequest) -> Result<(), Error> {
-    let answer = client.operation("alterUserScramCredentials", async |client| {
+    let response = client.operation("alterUserScramCredentials", async |client| {
         let rows = client.call(To::Controller, |_| request.clone()).await?.results;
         rows.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
     });
-    answer.await
+    response.await
 }
 
 /// Prints the credentials of one user, or of all.
 pub(super) async fn describe(client: &mut Client, user: Option<&str>, shell: &mut Shell) -> Result<(), Error> {
     let users = user.iter().map(|name| UserName::default().with_name(text(name)));
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users.collect()));
-    let answer = client.operation("describeUserScramCredentials", async |client| {
-        let answer = client.call(To::Any, |_| request.clone()).await?;
-        check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.results)
+    let response = client.operation("describeUserScramCredentials", async |client| {
+        let response = client.call(To::Any, |_| request.clone()).await?;
+        check(response.error_code, response.error_message.as_ref()).map(|()| response.results)
     });
-    for row in answer.await?.iter().filter(|row| row.error_code != ResponseError::ResourceNotFound.code()) {
+    for row in response.await?.iter().filter(|row| row.error_code != ResponseError::ResourceNotFound.code()) {
         check(row.error_code, row.error_message.as_ref())?;
         shell.say(line(row));
     }

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     options::{Opt, Options, flag, value},
     shell::{End, Shell},
-    signals::{impatience, interruption},
+    signals::{interruption, second_signal},
 };
 
 /// The options of both console consumers.
@@ -143,7 +143,7 @@ impl Printer {
         // A second Ctrl-C does not wait for a coordinator that is gone.
         tokio::select! {
             () = reader.close() => {}
-            Ok(_) = impatience() => {}
+            Ok(_) = second_signal() => {}
         }
 
         shell.complain(format_args!("Processed a total of {} messages", self.count));

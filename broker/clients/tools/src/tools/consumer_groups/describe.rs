@@ -33,10 +33,10 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
                 shell.say(state(group, coordinator.as_ref(), verbose));
             }
         } else {
-            let rows = client.operation("listOffsets", async |client| lag::of_group(client, group).await).await;
-            let rows = rows.map_err(failed)?;
-            if note(group, shell) && !rows.is_empty() {
-                shell.say(offsets(&group.id, &rows, verbose));
+            let entries = client.operation("listOffsets", async |client| lag::of_group(client, group).await).await;
+            let entries = entries.map_err(failed)?;
+            if note(group, shell) && !entries.is_empty() {
+                shell.say(offsets(&group.id, &entries, verbose));
             }
         }
     }
@@ -70,8 +70,8 @@ fn offsets(group: &str, rows: &[Progress<'_>], verbose: bool) -> String {
     let group_width = group.len().max(15);
     let topic_width = width(|row| row.partition.topic.len());
     let (id_width, host_width) = (width(|row| owner(row)[0].len()), width(|row| owner(row)[1].len()));
-    let line = |group: &str, place: [&str; 2], epoch: &str, numbers: [&str; 3], owner: [&str; 3]| {
-        let ([topic, partition], [current, end, lag], [id, host, client]) = (place, numbers, owner);
+    let line = |group: &str, topic_partition: [&str; 2], epoch: &str, numbers: [&str; 3], owner: [&str; 3]| {
+        let ([topic, partition], [current, end, lag], [id, host, client]) = (topic_partition, numbers, owner);
         let epoch = if verbose { format!("{epoch:<15} ") } else { String::new() };
         format!(
             "\n{group:<group_width$} {topic:<topic_width$} {partition:<10} {epoch}{current:<15} {end:<15} {lag:<15} \

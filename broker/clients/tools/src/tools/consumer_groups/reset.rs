@@ -8,7 +8,7 @@ use super::{KIND, failed};
 use crate::{
     group_tools::{
         self,
-        reset::{self, Offsets, PLACES, Place, Reset},
+        reset::{self, Offsets, Reset, ResetTarget, TARGET_OPTIONS},
     },
     offsets_file::Plan,
     options::Options,
@@ -19,7 +19,7 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
     if options.has("execute") && options.has("dry-run") {
         return Err(options.usage(reset::EXECUTE_AND_DRY_RUN));
     }
-    reset::check_places(options, &PLACES)?;
+    reset::check_target_options(options, &TARGET_OPTIONS)?;
     if !options.has("execute") && !options.has("dry-run") {
         shell.complain(
             "WARN: No action will be performed as the --execute option is missing. Add --dry-run to confirm that you \
@@ -28,7 +28,7 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
     }
 
     let groups = group_tools::chosen(client, KIND, options).await?;
-    let reset = Reset { kind: KIND, options, place: reset::place(options, &PLACES, &groups)? };
+    let reset = Reset { kind: KIND, options, target: reset::reset_target(options, &TARGET_OPTIONS, &groups)? };
     let mut plan = Plan::new();
     for group in groups {
         let is_inactive = reset.is_inactive(client, &group, shell).await?;
@@ -45,7 +45,7 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
 }
 
 async fn reset_group(client: &mut Client, reset: &Reset<'_>, group: &str, shell: &mut Shell) -> Result<Offsets, End> {
-    if matches!(reset.place, Place::These(_)) {
+    if matches!(reset.target, ResetTarget::These(_)) {
         return reset.apply(client, group, BTreeSet::new(), &Offsets::new(), shell).await;
     }
 

@@ -38,8 +38,8 @@ pub(super) async fn add(client: &mut Client, options: &Options, shell: &mut Shel
                 .with_voter_id(id)
                 .with_voter_directory_id(directory_id)
                 .with_listeners(listeners.clone());
-            let answer = client.call(To::Controller, |_| request).await?;
-            check(answer.error_code, answer.error_message.as_ref())
+            let response = client.call(To::Controller, |_| request).await?;
+            check(response.error_code, response.error_message.as_ref())
         });
         done.await.map_err(End::of_class)?;
     }

@@ -109,11 +109,11 @@ async fn start_move(client: &mut Client, replica: &Replica, dir: &str) -> Result
     let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(topic)).with_partitions(vec![*partition]);
     let dir = AlterReplicaLogDir::default().with_path(text(dir)).with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-    let answer = client.operation("alterReplicaLogDirs", async |client| {
+    let response = client.operation("alterReplicaLogDirs", async |client| {
         client.call(To::Node(replica.broker), |_| request.clone()).await
     });
-    let started = answer.await.and_then(|answer| {
-        answer.results.iter().flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))
+    let started = response.await.and_then(|response| {
+        response.results.iter().flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))
     });
     match started {
         Err(error) if !error.is(REPLICA_NOT_AVAILABLE) => {

@@ -22,7 +22,7 @@ const BYTES_MAX: usize = 1 << 30;
 const PARTS: [&str; 4] = ["schema", "references", "metadata", "ruleSet"];
 
 /// A subject and a version.
-pub(super) type Place = (String, i32);
+pub(super) type SubjectVersion = (String, i32);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Version {
@@ -32,13 +32,13 @@ pub(super) struct Version {
     pub(super) is_deleted: bool,
     /// The object that registers the schema or looks it up.
     pub(super) body: Json,
-    pub(super) references: Vec<Place>,
+    pub(super) references: Vec<SubjectVersion>,
 }
 
 #[derive(Default)]
 pub(super) struct Contents {
     /// All versions, including the soft-deleted ones. A subject outside the default context begins with `:.context:`.
-    pub(super) versions: BTreeMap<Place, Version>,
+    pub(super) versions: BTreeMap<SubjectVersion, Version>,
     /// What can have a config and a mode: [`GLOBAL`], each `:.context:`, and each subject.
     pub(super) scopes: BTreeSet<String>,
     pub(super) configs: BTreeMap<String, Json>,
@@ -46,21 +46,21 @@ pub(super) struct Contents {
 }
 
 impl Version {
-    fn parse(subject: &str, answer: &Json, is_deleted: bool) -> Option<Self> {
-        answer.get("schema")?.as_str()?;
-        let format = answer.get("schemaType").and_then(Json::as_str).unwrap_or("AVRO");
+    fn parse(subject: &str, response: &Json, is_deleted: bool) -> Option<Self> {
+        response.get("schema")?.as_str()?;
+        let format = response.get("schemaType").and_then(Json::as_str).unwrap_or("AVRO");
         let mut members = vec![("schemaType".to_owned(), Json::from(format))];
-        members.extend(PARTS.into_iter().filter_map(|key| Some((key.to_owned(), answer.get(key)?.clone()))));
+        members.extend(PARTS.into_iter().filter_map(|key| Some((key.to_owned(), response.get(key)?.clone()))));
 
-        let reference = |it: &Json| -> Option<Place> {
+        let reference = |it: &Json| -> Option<SubjectVersion> {
             // `:.:` names the default context.
             let name = referred(subject, it.get("subject")?.as_str()?);
             Some((name.strip_prefix(":.:").unwrap_or(&name).to_owned(), it.get("version")?.as_number()?))
         };
-        let references = answer.get("references").and_then(Json::as_array).unwrap_or_default();
+        let references = response.get("references").and_then(Json::as_array).unwrap_or_default();
         let references = references.iter().map(reference).collect::<Option<Vec<_>>>()?;
-        let guid = answer.get("guid").and_then(Json::as_str).map(str::to_owned);
-        Some(Self { id: answer.get("id")?.as_number()?, guid, is_deleted, body: comparable(members), references })
+        let guid = response.get("guid").and_then(Json::as_str).map(str::to_owned);
+        Some(Self { id: response.get("id")?.as_number()?, guid, is_deleted, body: comparable(members), references })
     }
 }
 
@@ -86,23 +86,23 @@ impl Contents {
             contents.scopes.extend([prefix, ALL_CONTEXTS.to_owned()]);
         }
 
-        let mut places = Vec::new();
-        let mut lists = stream::iter(&subjects).map(|it| places_of(registry, it)).buffered(REQUESTS_AT_ONCE);
+        let mut subject_versions = Vec::new();
+        let mut lists = stream::iter(&subjects).map(|it| versions_of(registry, it)).buffered(REQUESTS_AT_ONCE);
         while let Some(list) = lists.next().await {
-            places.extend(list?);
-            within(places.len(), VERSIONS_MAX)?;
+            subject_versions.extend(list?);
+            within(subject_versions.len(), VERSIONS_MAX)?;
         }
 
         let mut bytes = 0;
-        let mut versions = stream::iter(&places)
-            .map(|(place, is_deleted)| version(registry, place, *is_deleted))
+        let mut versions = stream::iter(&subject_versions)
+            .map(|(subject_version, is_deleted)| version(registry, subject_version, *is_deleted))
             .buffered(REQUESTS_AT_ONCE);
         while let Some(found) = versions.next().await {
-            let (place, version) = found?;
+            let (subject_version, version) = found?;
             bytes += version.body.to_string().len();
             within(bytes, BYTES_MAX)?;
-            contents.add(place, version);
-            shell.progress(contents.versions.len() as u64, places.len() as u64, "versions");
+            contents.add(subject_version, version);
+            shell.progress(contents.versions.len() as u64, subject_versions.len() as u64, "versions");
         }
 
         contents.scopes.insert(GLOBAL.to_owned());
@@ -116,9 +116,10 @@ impl Contents {
         self.configs.clear();
         self.modes.clear();
         let (mut done, mut bytes) = (0, 0);
-        let mut answers = stream::iter(&self.scopes).map(|scope| settings(registry, scope)).buffered(REQUESTS_AT_ONCE);
-        while let Some(answer) = answers.next().await {
-            let (scope, config, mode) = answer?;
+        let mut responses =
+            stream::iter(&self.scopes).map(|scope| settings(registry, scope)).buffered(REQUESTS_AT_ONCE);
+        while let Some(response) = responses.next().await {
+            let (scope, config, mode) = response?;
             bytes += config.as_ref().map_or(0, |it| it.to_string().len()) + mode.as_ref().map_or(0, String::len);
             within(bytes, BYTES_MAX)?;
             self.configs.extend(config.map(|config| (scope.to_owned(), config)));
@@ -129,9 +130,9 @@ impl Contents {
         Ok(())
     }
 
-    fn add(&mut self, place: Place, version: Version) {
-        self.scopes.extend([context_of(&place.0), place.0.clone()]);
-        self.versions.insert(place, version);
+    fn add(&mut self, subject_version: SubjectVersion, version: Version) {
+        self.scopes.extend([context_of(&subject_version.0), subject_version.0.clone()]);
+        self.versions.insert(subject_version, version);
     }
 
     /// The mode that applies to a scope.
@@ -150,9 +151,10 @@ impl Contents {
             let words: Vec<&str> = line.split(' ').collect();
             let referenced = words[4..].iter().filter(|word| **word != "deleted");
             let references: Vec<_> = referenced.map(|it| format!(r#"{{"subject":"{it}","version":1}}"#)).collect();
-            let answer =
+            let response =
                 format!(r#"{{"id":{},"schema":"{}","references":[{}]}}"#, words[2], words[3], references.join(","));
-            let version = Version::parse(words[0], &Json::parse(&answer).unwrap(), words.contains(&"deleted")).unwrap();
+            let version =
+                Version::parse(words[0], &Json::parse(&response).unwrap(), words.contains(&"deleted")).unwrap();
             contents.add((words[0].to_owned(), words[1].parse().unwrap()), version);
         }
         contents
@@ -188,8 +190,8 @@ async fn add_subjects(registry: &Registry, path: &str, subjects: &mut BTreeSet<S
         let offset = listed.len();
         let page = if offset == 0 { path.to_owned() } else { format!("{path}&offset={offset}") };
         // A 404 is an error here: a wrong URL must not look like an empty registry.
-        let answer = registry.call("GET", &page, None).await.map_err(|error| about(&page, error))?;
-        listed.extend(items(&page, &answer, |it| it.as_str().map(str::to_owned))?);
+        let response = registry.call("GET", &page, None).await.map_err(|error| about(&page, error))?;
+        listed.extend(items(&page, &response, |it| it.as_str().map(str::to_owned))?);
         within(listed.iter().chain(subjects.iter()).map(String::len).sum(), BYTES_MAX)?;
         if listed.len() == offset {
             subjects.append(&mut listed);
@@ -199,23 +201,30 @@ async fn add_subjects(registry: &Registry, path: &str, subjects: &mut BTreeSet<S
 }
 
 /// The versions of a subject, and whether each is deleted.
-async fn places_of(registry: &Registry, subject: &str) -> Result<Vec<(Place, bool)>, RegistryError> {
+async fn versions_of(registry: &Registry, subject: &str) -> Result<Vec<(SubjectVersion, bool)>, RegistryError> {
     let path = versions_path(subject);
     let live = BTreeSet::from_iter(list(registry, &path, Json::as_number::<i32>).await?);
     let path = format!("{path}?deleted=true");
     // Another 404 must not hide the subject. A proxy that decodes `%2F` causes one.
     let all = match registry.call("GET", &path, None).await {
-        Ok(answer) => items(&path, &answer, Json::as_number::<i32>)?,
+        Ok(response) => items(&path, &response, Json::as_number::<i32>)?,
         Err(error) if error.error_code == Some(SUBJECT_NOT_FOUND) => Vec::new(),
         Err(error) => return Err(about(&path, error)),
     };
     Ok(all.into_iter().map(|number| ((subject.to_owned(), number), !live.contains(&number))).collect())
 }
 
-async fn version(registry: &Registry, place: &Place, is_deleted: bool) -> Result<(Place, Version), RegistryError> {
-    let path = format!("{}/{}?deleted=true", versions_path(&place.0), place.1);
-    let answer = registry.call("GET", &path, None).await.map_err(|error| about(&path, error))?;
-    Ok((place.clone(), Version::parse(&place.0, &answer, is_deleted).ok_or_else(|| malformed(&path))?))
+async fn version(
+    registry: &Registry,
+    subject_version: &SubjectVersion,
+    is_deleted: bool,
+) -> Result<(SubjectVersion, Version), RegistryError> {
+    let path = format!("{}/{}?deleted=true", versions_path(&subject_version.0), subject_version.1);
+    let response = registry.call("GET", &path, None).await.map_err(|error| about(&path, error))?;
+    Ok((
+        subject_version.clone(),
+        Version::parse(&subject_version.0, &response, is_deleted).ok_or_else(|| malformed(&path))?,
+    ))
 }
 
 /// The scope with its own config and mode.
@@ -231,17 +240,17 @@ async fn settings<'a>(
 
 /// A 404 counts as an empty list.
 async fn list<T>(registry: &Registry, path: &str, item: fn(&Json) -> Option<T>) -> Result<Vec<T>, RegistryError> {
-    get(registry, path).await?.map_or(Ok(Vec::new()), |answer| items(path, &answer, item))
+    get(registry, path).await?.map_or(Ok(Vec::new()), |response| items(path, &response, item))
 }
 
-fn items<T>(path: &str, answer: &Json, item: fn(&Json) -> Option<T>) -> Result<Vec<T>, RegistryError> {
-    answer.as_array().and_then(|all| all.iter().map(item).collect::<Option<Vec<T>>>()).ok_or_else(|| malformed(path))
+fn items<T>(path: &str, response: &Json, item: fn(&Json) -> Option<T>) -> Result<Vec<T>, RegistryError> {
+    response.as_array().and_then(|all| all.iter().map(item).collect::<Option<Vec<T>>>()).ok_or_else(|| malformed(path))
 }
 
 /// Returns `None` for a 404.
 async fn get(registry: &Registry, path: &str) -> Result<Option<Json>, RegistryError> {
     match registry.call("GET", path, None).await {
-        Ok(answer) => Ok(Some(answer)),
+        Ok(response) => Ok(Some(response)),
         Err(error) if error.status == Some(404) => Ok(None),
         Err(error) => Err(about(path, error)),
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_schema::{Json, REFERENCES_MAX};
 
 use super::{
-    contents::{Contents, GLOBAL, Place, Version, context_of, setting_path, versions_path},
+    contents::{Contents, GLOBAL, SubjectVersion, Version, context_of, setting_path, versions_path},
     verify::line,
 };
 
@@ -29,42 +29,43 @@ pub(super) fn aliases(old: &Contents) -> Vec<String> {
 /// The versions of the new registry that contradict the old one.
 pub(super) fn conflicts(old: &Contents, new: &Contents) -> Vec<String> {
     let bodies: BTreeMap<_, _> =
-        old.versions.iter().map(|(place, it)| ((context_of(&place.0), it.id), &it.body)).collect();
-    let conflict = |(place, here): (&Place, &Version)| {
-        let is_taken = || bodies.get(&(context_of(&place.0), here.id)).is_some_and(|body| **body != here.body);
-        let problem = match old.versions.get(place) {
+        old.versions.iter().map(|(subject_version, it)| ((context_of(&subject_version.0), it.id), &it.body)).collect();
+    let conflict = |(subject_version, here): (&SubjectVersion, &Version)| {
+        let is_taken =
+            || bodies.get(&(context_of(&subject_version.0), here.id)).is_some_and(|body| **body != here.body);
+        let problem = match old.versions.get(subject_version) {
             Some(there) if there.id != here.id => format!("it has the id {}, not {}", here.id, there.id),
             Some(there) if here.is_deleted && !there.is_deleted => "it is deleted only in the new registry".to_owned(),
             None if is_taken() => format!("its id {} belongs to a different schema in the old registry", here.id),
             _ => return None,
         };
-        Some(line(place, &problem))
+        Some(line(subject_version, &problem))
     };
     new.versions.iter().filter_map(conflict).collect()
 }
 
 /// Imports the missing versions, and deletes those that are soft-deleted. The new registry is left in IMPORT mode.
 pub(super) fn versions(old: &Contents, new: &Contents) -> Vec<Step> {
-    let referenced: BTreeSet<&Place> = old.versions.values().flat_map(|version| &version.references).collect();
+    let referenced: BTreeSet<&SubjectVersion> = old.versions.values().flat_map(|version| &version.references).collect();
     let (mut changes, mut last_deletions, mut subjects) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for (place, there) in references_first(old) {
-        let (here, path) = (new.versions.get(place), versions_path(&place.0));
+    for (subject_version, there) in references_first(old) {
+        let (here, path) = (new.versions.get(subject_version), versions_path(&subject_version.0));
         if here.is_some_and(|here| here.is_deleted == there.is_deleted) {
             continue;
         }
-        subjects.insert(place.0.as_str());
+        subjects.insert(subject_version.0.as_str());
 
         if here.is_none() {
             let mut members = there.body.as_object().unwrap_or_default().to_vec();
-            let numbers = [("id", there.id), ("version", place.1)];
+            let numbers = [("id", there.id), ("version", subject_version.1)];
             members.extend(numbers.map(|(key, number)| (key.to_owned(), Json::from(i64::from(number)))));
             members.extend(there.guid.as_deref().map(|guid| ("guid".to_owned(), guid.into())));
             changes.push(Step { method: "POST", path: path.clone(), body: Some(Json::Object(members)) });
         }
         if there.is_deleted {
             // Delete at once, because a later version may have the same schema. Only a referenced version is deleted at the end.
-            let steps = if referenced.contains(place) { &mut last_deletions } else { &mut changes };
-            steps.push(Step { method: "DELETE", path: format!("{path}/{}", place.1), body: None });
+            let steps = if referenced.contains(subject_version) { &mut last_deletions } else { &mut changes };
+            steps.push(Step { method: "DELETE", path: format!("{path}/{}", subject_version.1), body: None });
         }
     }
     let opening = open(&mut new.modes.clone(), subjects);
@@ -125,15 +126,15 @@ fn set_mode(scope: &str, mode: Option<&str>) -> Step {
 
 /// All versions, each after those that it refers to.
 /// Versions with cyclic references come last, and the new registry refuses them.
-fn references_first(old: &Contents) -> Vec<(&Place, &Version)> {
-    let mut waiting: BTreeMap<&Place, &Version> = old.versions.iter().collect();
+fn references_first(old: &Contents) -> Vec<(&SubjectVersion, &Version)> {
+    let mut waiting: BTreeMap<&SubjectVersion, &Version> = old.versions.iter().collect();
     let mut ordered = Vec::new();
     for _ in 0..=REFERENCES_MAX {
         let count = ordered.len();
-        for (place, version) in waiting.clone() {
+        for (subject_version, version) in waiting.clone() {
             if !version.references.iter().any(|reference| waiting.contains_key(reference)) {
-                waiting.remove(place);
-                ordered.push((place, version));
+                waiting.remove(subject_version);
+                ordered.push((subject_version, version));
             }
         }
         if ordered.len() == count {

@@ -6,36 +6,36 @@ use futures_util::{StreamExt, stream};
 use milena_client::registry::{Registry, RegistryError, escaped};
 use milena_schema::Json;
 
-use super::contents::{Contents, GLOBAL, Place, REQUESTS_AT_ONCE, Version};
+use super::contents::{Contents, GLOBAL, REQUESTS_AT_ONCE, SubjectVersion, Version};
 use crate::shell::Shell;
 
 /// The versions that only the new registry has.
 pub(super) fn additions(old: &Contents, new: &Contents) -> Vec<String> {
-    let added = new.versions.keys().filter(|place| !old.versions.contains_key(*place));
-    added.map(|place| line(place, "only the new registry has it")).collect()
+    let added = new.versions.keys().filter(|subject_version| !old.versions.contains_key(*subject_version));
+    added.map(|subject_version| line(subject_version, "only the new registry has it")).collect()
 }
 
 /// What the old registry has, and the new one lacks or has in another way. Texts are left to [`look_up`].
 pub(super) fn differences(old: &Contents, new: &Contents) -> Vec<String> {
     let mut lines = Vec::new();
-    for (place, there) in &old.versions {
-        let Some(here) = new.versions.get(place) else {
-            lines.push(line(place, "it is missing from the new registry"));
+    for (subject_version, there) in &old.versions {
+        let Some(here) = new.versions.get(subject_version) else {
+            lines.push(line(subject_version, "it is missing from the new registry"));
             continue;
         };
         if there.id != here.id {
-            lines.push(line(place, &both("the id", &there.id.to_string(), &here.id.to_string())));
+            lines.push(line(subject_version, &both("the id", &there.id.to_string(), &here.id.to_string())));
         }
         if let Some((old, new)) = there.guid.as_ref().zip(here.guid.as_ref()).filter(|(old, new)| old != new) {
-            lines.push(line(place, &both("the GUID", old, new)));
+            lines.push(line(subject_version, &both("the GUID", old, new)));
         }
         if there.is_deleted != here.is_deleted {
             let which = if there.is_deleted { "old" } else { "new" };
-            lines.push(line(place, &format!("it is deleted only in the {which} registry")));
+            lines.push(line(subject_version, &format!("it is deleted only in the {which} registry")));
         }
         for key in ["schemaType", "references", "metadata", "ruleSet"] {
             if there.body.get(key) != here.body.get(key) {
-                lines.push(line(place, &both(key, &shown(there.body.get(key)), &shown(here.body.get(key)))));
+                lines.push(line(subject_version, &both(key, &shown(there.body.get(key)), &shown(here.body.get(key)))));
             }
         }
     }
@@ -62,40 +62,44 @@ pub(super) async fn look_up(
     is_chosen: fn(&Version, &Version) -> bool,
     shell: &mut Shell,
 ) -> Result<Vec<String>, RegistryError> {
-    let shared = old.versions.iter().filter_map(|(place, there)| Some((place, there, new.versions.get(place)?)));
+    let shared = old
+        .versions
+        .iter()
+        .filter_map(|(subject_version, there)| Some((subject_version, there, new.versions.get(subject_version)?)));
     let chosen: Vec<_> = shared.filter(|&(_, there, here)| there.id == here.id && is_chosen(there, here)).collect();
     let (mut lines, mut done) = (Vec::new(), 0);
-    let mut answers = stream::iter(&chosen)
-        .map(|&(place, there, here)| ask(target, old, place, there, here))
+    let mut responses = stream::iter(&chosen)
+        .map(|&(subject_version, there, here)| send_request(target, old, subject_version, there, here))
         .buffered(REQUESTS_AT_ONCE);
-    while let Some(answer) = answers.next().await {
-        lines.extend(answer?);
+    while let Some(response) = responses.next().await {
+        lines.extend(response?);
         done += 1;
         shell.progress(done, chosen.len() as u64, "lookups");
     }
     Ok(lines)
 }
 
-async fn ask(
+async fn send_request(
     target: &Registry,
     old: &Contents,
-    place: &Place,
+    subject_version: &SubjectVersion,
     there: &Version,
     here: &Version,
 ) -> Result<Option<String>, RegistryError> {
-    let subject = escaped(&place.0);
+    let subject = escaped(&subject_version.0);
     let (text_path, id_path) = (
         format!("/subjects/{subject}?deleted={}", there.is_deleted),
         format!("/schemas/ids/{}?subject={subject}", there.id),
     );
-    let answers = (target.call("POST", &text_path, Some(&there.body)).await, target.call("GET", &id_path, None).await);
-    let problem = match answers {
-        (Ok(by_text), Ok(by_id)) => judge(old, &place.0, there, here, &by_text, &by_id),
+    let responses =
+        (target.call("POST", &text_path, Some(&there.body)).await, target.call("GET", &id_path, None).await);
+    let problem = match responses {
+        (Ok(by_text), Ok(by_id)) => judge(old, &subject_version.0, there, here, &by_text, &by_id),
         (Err(error), _) | (_, Err(error)) if !matches!(error.status, Some(404 | 422)) => return Err(error),
         (Err(error), _) => Some(format!("the new registry does not find this schema by its text: {error}")),
         (_, Err(error)) => Some(format!("the new registry does not find this schema by its id: {error}")),
     };
-    Ok(problem.map(|problem| line(place, &problem)))
+    Ok(problem.map(|problem| line(subject_version, &problem)))
 }
 
 fn judge(
@@ -122,7 +126,7 @@ fn judge(
 }
 
 /// A line about a version.
-pub(super) fn line((subject, version): &Place, problem: &str) -> String {
+pub(super) fn line((subject, version): &SubjectVersion, problem: &str) -> String {
     format!("{subject}, version {version}: {problem}")
 }
 

@@ -127,7 +127,7 @@ async fn offsets(client: &mut Client, group: &Group, hidden: &[&str]) -> Result<
         ("LOG-END-OFFSET", 15),
         ("OFFSET-LAG", 0),
     ];
-    let rows = ends.iter().map(|(partition, end)| {
+    let entries = ends.iter().map(|(partition, end)| {
         let position = committed.get(partition);
         let offset = position.map(|position| position.offset);
         vec![
@@ -140,5 +140,5 @@ async fn offsets(client: &mut Client, group: &Group, hidden: &[&str]) -> Result<
             or_missing(offset.or(starts.get(partition).copied()).map(|offset| end.saturating_sub(offset))),
         ]
     });
-    Ok(columns_without(hidden, &headers, rows))
+    Ok(columns_without(hidden, &headers, entries))
 }

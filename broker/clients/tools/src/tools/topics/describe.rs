@@ -23,7 +23,7 @@ use crate::{
 const TOPIC_RESOURCE: i8 = 2;
 /// The source of a config that nobody set.
 const DEFAULT_CONFIG: i8 = 5;
-const PARTITIONS_PER_ANSWER: i32 = 2_000;
+const PARTITIONS_PER_RESPONSE: i32 = 2_000;
 /// Topics whose configs are asked for in one request: an answer has room for some thousand.
 const TOPICS_AT_ONCE: usize = 500;
 
@@ -64,7 +64,7 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
         by_id(client, id, options).await?
     } else {
         let names = existing(client, options).await?;
-        let limit = options.parsed("partition-size-limit-per-response")?.unwrap_or(PARTITIONS_PER_ANSWER);
+        let limit = options.parsed("partition-size-limit-per-response")?.unwrap_or(PARTITIONS_PER_RESPONSE);
         client.operation("describeTopics", async |client| by_name(client, &names, limit).await).await?
     };
     if topics.is_empty() {
@@ -122,13 +122,13 @@ async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Ve
             .with_topics(left)
             .with_response_partition_limit(limit)
             .with_cursor(place);
-        let answer = match client.call(To::Any, |_| request).await {
+        let response = match client.call(To::Any, |_| request).await {
             Err(error) if error.class.ends_with("UnsupportedVersionException") => {
                 return by_metadata(client, names).await;
             }
-            answer => answer?,
+            response => response?,
         };
-        for row in answer.topics {
+        for row in response.topics {
             check(row.error_code, None).map_err(Error::at_once)?;
             let name = row.name.map(|name| name.to_string()).unwrap_or_default();
             let partitions = row.partitions.into_iter().map(|partition| Partition {
@@ -152,7 +152,7 @@ async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Ve
                 }
             }
         }
-        match answer.next_cursor {
+        match response.next_cursor {
             Some(next) => cursor = Some((next.topic_name.to_string(), next.partition_index)),
             None => return Ok(sorted(topics)),
         }
@@ -224,16 +224,16 @@ async fn add_changes(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
     let request = ListPartitionReassignmentsRequest::default()
         .with_timeout_ms(30_000)
         .with_topics(Some(topics.iter().map(all).collect()));
-    let answer = match client.call(To::Controller, |_| request).await {
+    let response = match client.call(To::Controller, |_| request).await {
         // Who may not see them still sees the topics.
         Err(error) if !error.is_retriable => return Ok(()),
-        answer => answer?,
+        response => response?,
     };
-    if check(answer.error_code, None).is_err_and(|error| !error.is_retriable) {
+    if check(response.error_code, None).is_err_and(|error| !error.is_retriable) {
         return Ok(());
     }
-    check(answer.error_code, answer.error_message.as_ref())?;
-    let changes: BTreeMap<(&str, i32), &OngoingPartitionReassignment> = answer
+    check(response.error_code, response.error_message.as_ref())?;
+    let changes: BTreeMap<(&str, i32), &OngoingPartitionReassignment> = response
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|it| ((&**topic.name, it.partition_index), it)))

@@ -89,7 +89,7 @@ impl<'a> Comparison<'a> {
                     sources.remove(&topic.name).unwrap_or_else(missing),
                     copies.remove(&topic.name).unwrap_or_else(missing),
                 );
-                if [&source, &copy].into_iter().flatten().any(|rows| is_compacted(&configs::described(rows))) {
+                if [&source, &copy].into_iter().flatten().any(|entries| is_compacted(&configs::described(entries))) {
                     compacted.insert(topic.name.clone());
                 }
                 let findings = match (&source, &copy) {
@@ -186,8 +186,9 @@ impl<'a> Comparison<'a> {
     async fn check_coordinators(&mut self) -> Option<Finding> {
         let named = MetadataRequestTopic::default().with_name(Some(topic_name(OFFSETS_TOPIC)));
         let request = MetadataRequest::default().with_topics(Some(vec![named])).with_allow_auto_topic_creation(false);
-        let answer = self.source.operation("metadata", async |client| client.call(To::Any, |_| request.clone()).await);
-        match Box::pin(answer).await.as_ref().map(Coordinators::of) {
+        let response =
+            self.source.operation("metadata", async |client| client.call(To::Any, |_| request.clone()).await);
+        match Box::pin(response).await.as_ref().map(Coordinators::of) {
             Ok(Coordinators::All(_)) => None,
             Ok(Coordinators::Hidden) => Some(Finding::Hidden(Coordinators::HIDDEN.to_owned())),
             Ok(Coordinators::Lacking(index)) => {
@@ -284,20 +285,20 @@ async fn describe_configs(client: &mut Client, topics: &[&Topic]) -> Result<Desc
             .with_configuration_keys(None)
     };
     let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
-    let answer = client.operation("describeConfigs", async |client| client.call(To::Any, |_| request.clone()).await);
-    let rows = Box::pin(answer).await?.results.into_iter();
+    let response = client.operation("describeConfigs", async |client| client.call(To::Any, |_| request.clone()).await);
+    let rows = Box::pin(response).await?.results.into_iter();
     Ok(rows.map(|row| (row.resource_name.to_string(), check(row.error_code, None).map(|()| row.configs))).collect())
 }
 
 /// A cluster without an authorizer has none.
 async fn describe_acls(client: &mut Client) -> Result<Vec<Acl>, Error> {
     let request = acl::request_for_all();
-    let answer = client.operation("describeAcls", async |client| {
-        let answer = client.call(To::Any, |_| request.clone()).await?;
-        check(answer.error_code, None).map(|()| answer)
+    let response = client.operation("describeAcls", async |client| {
+        let response = client.call(To::Any, |_| request.clone()).await?;
+        check(response.error_code, None).map(|()| response)
     });
-    match Box::pin(answer).await {
-        Ok(answer) => acls::described(&answer.resources).map_err(refusal),
+    match Box::pin(response).await {
+        Ok(response) => acls::described(&response.resources).map_err(refusal),
         Err(error) if error.is(SECURITY_DISABLED) || error.is_unsupported_version() => Ok(Vec::new()),
         Err(error) => Err(error),
     }

@@ -68,23 +68,24 @@ impl Side {
             };
             let leader = topic.leaders.get(partition.partition as usize).copied().flatten();
             let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
-            let row = FetchPartition::default()
+            let partition_response = FetchPartition::default()
                 .with_partition(partition.partition)
                 .with_fetch_offset(offset)
                 .with_partition_max_bytes(bytes_max);
             let wanted = FetchTopic::default()
                 .with_topic(topic_name(&partition.topic))
                 .with_topic_id(topic.id)
-                .with_partitions(vec![row]);
+                .with_partitions(vec![partition_response]);
             let request = FetchRequest::default().with_isolation_level(isolation as i8).with_topics(vec![wanted]);
 
-            let answer = client.call(To::Node(leader.node), |_| request).await?;
-            check(answer.error_code, None)?;
+            let response = client.call(To::Node(leader.node), |_| request).await?;
+            check(response.error_code, None)?;
             *known = Some((partition.topic.clone(), topic));
             // A broker that throttles leaves out the partition.
-            let row = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
-            let row = row.unwrap_or_else(|| PartitionData::default().with_last_stable_offset(-1));
-            check(row.error_code, None).inspect_err(|_| *known = None).map(|()| row)
+            let partition_response = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+            let partition_response =
+                partition_response.unwrap_or_else(|| PartitionData::default().with_last_stable_offset(-1));
+            check(partition_response.error_code, None).inspect_err(|_| *known = None).map(|()| partition_response)
         });
         let fetched = Box::pin(fetched).await;
         fetched.map_err(|error| Error { message: format!("{} cannot be read: {error}", self.name), ..error })
@@ -94,9 +95,9 @@ impl Side {
     pub(super) async fn stable_end(&mut self, partition: &TopicPartition, offset: i64) -> Result<i64, Error> {
         let give_up = Instant::now() + EMPTY_TIMEOUT;
         loop {
-            let row = self.fetch(partition, offset, 1, Isolation::Committed).await?;
-            if row.last_stable_offset >= 0 {
-                return Ok(row.last_stable_offset);
+            let partition_response = self.fetch(partition, offset, 1, Isolation::Committed).await?;
+            if partition_response.last_stable_offset >= 0 {
+                return Ok(partition_response.last_stable_offset);
             }
             self.pause(offset, give_up).await?;
         }
@@ -224,14 +225,15 @@ impl<'a> Reader<'a> {
     /// The next batch; `None` at the end.
     pub(super) async fn batch(&mut self) -> Result<Option<RawBatch>, Error> {
         let (give_up, mut has_fetched) = (Instant::now() + EMPTY_TIMEOUT, false);
-        let mut empty_answers = EmptyResponses::default();
+        let mut empty_responses = EmptyResponses::default();
         while !self.offsets.is_empty() {
             let Some(header) = Batch::parse(&self.bytes)?.map(|batch| batch.header()) else {
                 if has_fetched {
                     self.side.pause(self.offsets.start, give_up).await?;
                 }
                 let end = self.fetch().await?;
-                if self.side.is_compacted && self.bytes.is_empty() && empty_answers.show_gap(self.offsets.start, end) {
+                if self.side.is_compacted && self.bytes.is_empty() && empty_responses.show_gap(self.offsets.start, end)
+                {
                     (self.offsets.start, self.has_gap) = (end, true);
                 }
                 has_fetched = true;
@@ -274,18 +276,23 @@ impl<'a> Reader<'a> {
 
     /// Returns up to where the answer could have had batches.
     async fn fetch(&mut self) -> Result<i64, Error> {
-        let row = self.side.fetch(self.partition, self.offsets.start, self.fetch_bytes, self.isolation).await?;
-        if self.is_tail && row.last_stable_offset >= 0 {
-            self.offsets.end = row.last_stable_offset;
+        let partition_response =
+            self.side.fetch(self.partition, self.offsets.start, self.fetch_bytes, self.isolation).await?;
+        if self.is_tail && partition_response.last_stable_offset >= 0 {
+            self.offsets.end = partition_response.last_stable_offset;
         }
-        self.aborts_ahead =
-            row.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id.0)).collect();
+        self.aborts_ahead = partition_response
+            .aborted_transactions
+            .iter()
+            .flatten()
+            .map(|it| (it.first_offset, it.producer_id.0))
+            .collect();
         self.aborts_ahead.sort_by_key(|abort| Reverse(*abort));
         self.aborted_producers.clear();
-        self.bytes = row.records.unwrap_or_default();
+        self.bytes = partition_response.records.unwrap_or_default();
         Ok(match self.isolation {
-            Isolation::Uncommitted => row.high_watermark,
-            Isolation::Committed => row.last_stable_offset,
+            Isolation::Uncommitted => partition_response.high_watermark,
+            Isolation::Committed => partition_response.last_stable_offset,
         })
     }
 }
