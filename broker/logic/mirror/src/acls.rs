@@ -21,7 +21,7 @@ const ACLS_MAX: usize = 200_000;
 
 /// This cluster as one mirror sees it.
 #[derive(Debug, Default)]
-pub struct Here<'a> {
+pub struct TargetCluster<'a> {
     /// The topics that do not belong to the mirror, without Kafka's internal ones.
     pub own: BTreeSet<&'a str>,
     /// The mirror's topics before the end of their cut-over, including the new ones.
@@ -73,7 +73,7 @@ pub fn described(resources: &[DescribeAclsResource]) -> Result<Vec<Acl>, String>
 }
 
 /// Decides which ACLs of the source to copy. Fails if a DENY cannot be stored here, because the other ACLs would allow too much.
-pub fn decide(source: &[Acl], settings: &Settings, here: &Here<'_>) -> Result<Wanted, String> {
+pub fn decide(source: &[Acl], settings: &Settings, here: &TargetCluster<'_>) -> Result<Wanted, String> {
     // Clients here cannot perform an operation that this release does not know, so its ACLs are skipped.
     let known = source.iter().filter(|acl| COPIED_TYPES.contains(&acl.resource_type));
     let (allows, denies): (Vec<&Acl>, Vec<&Acl>) =
@@ -118,7 +118,12 @@ pub fn decide(source: &[Acl], settings: &Settings, here: &Here<'_>) -> Result<Wa
 /// The ACLs of this cluster that follow the source once the `joining` topics are mirrored. `here.own` still has those topics.
 ///
 /// A DENY that the source lacks stays, unless it is the fence: the source may never have copied it.
-pub fn adopted<'a>(source: &[Acl], settings: &Settings, here: &Here<'a>, joining: &BTreeSet<&str>) -> Vec<&'a Acl> {
+pub fn adopted<'a>(
+    source: &[Acl],
+    settings: &Settings,
+    here: &TargetCluster<'a>,
+    joining: &BTreeSet<&str>,
+) -> Vec<&'a Acl> {
     let source: BTreeSet<&Acl> = source.iter().collect();
     let follows = |acl: &&Acl| {
         let (_, name, is_prefix) = scope(acl);
@@ -155,7 +160,7 @@ impl Wanted {
         self.acls.iter().filter_map(|acl| acl.principal.strip_prefix("User:")).filter(|user| *user != WILDCARD)
     }
 
-    fn add_of_topics(&mut self, acl: &Acl, is_chosen: bool, here: &Here<'_>) -> Result<(), String> {
+    fn add_of_topics(&mut self, acl: &Acl, is_chosen: bool, here: &TargetCluster<'_>) -> Result<(), String> {
         let (_, _, is_prefix) = scope(acl);
         let reaches_own = !(is_chosen && is_prefix) && covered(acl, &here.own).next().is_some();
         let reaches_ended = covered(acl, &here.ended).next().is_some();
@@ -173,7 +178,7 @@ impl Wanted {
     }
 
     /// Keeps an ACL for ended and lost topics. An ALLOW that the source has revoked must not stay on the mirrored ones.
-    fn keep(&mut self, acl: &Acl, here: &Here<'_>) -> Result<(), String> {
+    fn keep(&mut self, acl: &Acl, here: &TargetCluster<'_>) -> Result<(), String> {
         let is_allow = acl.permission == Permission::Allow;
         let lost = covered(acl, &here.lost).take_while(|_| !is_allow || here.allows_everyone);
         let mut topics = covered(acl, &here.ended).chain(lost).peekable();
@@ -190,7 +195,7 @@ impl Wanted {
 
     /// Copies a DENY of Write to everybody that is older than the copy.
     /// A topic gets it at creation, and keeps it until one of the clusters removes it.
-    fn add_if_older_than_the_copy(&mut self, acl: &Acl, here: &Here<'_>) {
+    fn add_if_older_than_the_copy(&mut self, acl: &Acl, here: &TargetCluster<'_>) {
         for topic in covered(acl, &here.mirrored) {
             let literal = narrowed(acl, topic);
             if here.new.contains(topic) || here.acls.contains(&literal) {
@@ -213,7 +218,7 @@ fn check_count(count: usize) -> Result<(), String> {
     Ok(())
 }
 
-fn check_deny(acl: &Acl, here: &Here<'_>) -> Result<(), String> {
+fn check_deny(acl: &Acl, here: &TargetCluster<'_>) -> Result<(), String> {
     if acl.permission == Permission::Allow {
         Ok(())
     } else if acl.permission != Permission::Deny
@@ -284,13 +289,13 @@ mod tests {
         texts.iter().copied().map(acl).collect()
     }
 
-    fn mirroring<'a>() -> Here<'a> {
-        Here { mirrored: ["a1", "a2"].into(), ..Here::default() }
+    fn mirroring<'a>() -> TargetCluster<'a> {
+        TargetCluster { mirrored: ["a1", "a2"].into(), ..TargetCluster::default() }
     }
 
     /// Returns how many ACLs are held back.
     #[track_caller]
-    fn check(source: &[&str], settings: &str, here: &Here<'_>, expected: &[&str]) -> usize {
+    fn check(source: &[&str], settings: &str, here: &TargetCluster<'_>, expected: &[&str]) -> usize {
         let wanted = decide(&acls(source), &of_lines(settings).unwrap(), here).unwrap();
         assert_eq!(wanted.acls, acls(expected).into_iter().collect::<BTreeSet<_>>());
         wanted.held_back
@@ -309,13 +314,13 @@ mod tests {
         let source = [&wide[..], &["ALLOW al WRITE TOPIC a3"][..]].concat();
         let narrow =
             ["ALLOW al READ TOPIC a1", "ALLOW al READ TOPIC a2", "DENY bo READ TOPIC a1", "DENY bo READ TOPIC a2"];
-        let here = Here { own: ["a3"].into(), ..mirroring() };
+        let here = TargetCluster { own: ["a3"].into(), ..mirroring() };
         assert_eq!(check(&source, "", &here, &narrow), 3);
         assert_eq!(check(&source, "mirror.acl.include=*", &here, &wide), 0);
 
         // The ACLs existed before this cluster's own topic did.
         let present = acls(&wide);
-        assert_eq!(check(&source, "", &Here { acls: present.iter().collect(), ..here }, &wide), 0);
+        assert_eq!(check(&source, "", &TargetCluster { acls: present.iter().collect(), ..here }, &wide), 0);
     }
 
     #[test]
@@ -330,9 +335,9 @@ mod tests {
         let others = ["DENY bo WRITE TOPIC a1", "DENY * READ TOPIC a1"];
         check(&[FENCE, "DENY * WRITE TOPIC *", others[0], others[1]], "", &mirroring(), &others);
 
-        check(&["DENY * WRITE TOPIC a+"], "", &Here { new: ["a1"].into(), ..mirroring() }, &[FENCE]);
+        check(&["DENY * WRITE TOPIC a+"], "", &TargetCluster { new: ["a1"].into(), ..mirroring() }, &[FENCE]);
         let present = acl(FENCE);
-        let here = Here { acls: [&present].into(), ..mirroring() };
+        let here = TargetCluster { acls: [&present].into(), ..mirroring() };
         check(&["DENY * WRITE TOPIC a+"], "", &here, &[FENCE]);
         check(&[], "", &here, &[]);
     }
@@ -340,7 +345,7 @@ mod tests {
     #[test]
     fn the_acls_of_a_topic_stay_as_they_are_after_its_cut_over() {
         let present = acls(&["ALLOW al WRITE TOPIC done", "ALLOW al WRITE TOPIC a1"]);
-        let here = Here { ended: ["done"].into(), acls: present.iter().collect(), ..mirroring() };
+        let here = TargetCluster { ended: ["done"].into(), acls: present.iter().collect(), ..mirroring() };
         let expected = ["ALLOW al WRITE TOPIC done", "DENY al ALL TOPIC a1", "DENY al ALL TOPIC a2"];
         check(&["DENY al ALL TOPIC *"], "mirror.acl.include=*", &here, &expected);
     }
@@ -350,7 +355,7 @@ mod tests {
         let texts = ["ALLOW al READ TOPIC *", "ALLOW bo READ TOPIC do+", "ALLOW operator READ TOPIC *"];
         let present = acls(&texts);
         let copied = present[..2].iter().collect();
-        let here = Here { ended: ["done"].into(), acls: present.iter().collect(), copied, ..mirroring() };
+        let here = TargetCluster { ended: ["done"].into(), acls: present.iter().collect(), copied, ..mirroring() };
         check(&texts[..2], "", &here, &texts);
         check(&[], "", &here, &["ALLOW al READ TOPIC done", texts[1], texts[2]]);
     }
@@ -360,23 +365,25 @@ mod tests {
         let texts = ["DENY bo READ TOPIC a1", "ALLOW al READ TOPIC a1", "DENY bo READ TOPIC a2"];
         let present = acls(&texts);
         let copied: BTreeSet<&Acl> = present.iter().collect();
-        let here = Here { lost: ["a1"].into(), acls: copied.clone(), copied, ..mirroring() };
+        let here = TargetCluster { lost: ["a1"].into(), acls: copied.clone(), copied, ..mirroring() };
         check(&[], "", &here, &texts[..1]);
-        check(&[], "", &Here { allows_everyone: true, ..here }, &texts[..2]);
+        check(&[], "", &TargetCluster { allows_everyone: true, ..here }, &texts[..2]);
     }
 
     #[test]
     fn nothing_is_copied_if_a_deny_cannot_be_stored() {
         let source = [acl("ALLOW * READ TOPIC a1"), Acl { host: "192.0.2.0/24".into(), ..acl("DENY * READ TOPIC a1") }];
         let count = |takes_networks| {
-            decide(&source, &Settings::default(), &Here { takes_networks, ..mirroring() }).ok().map(|it| it.acls.len())
+            decide(&source, &Settings::default(), &TargetCluster { takes_networks, ..mirroring() })
+                .ok()
+                .map(|it| it.acls.len())
         };
         assert_eq!([count(false), count(true)], [None, Some(2)]);
     }
 
     #[test]
     fn the_copy_of_a_deleted_topic_gets_no_new_reader() {
-        let here = Here { lost: ["a1"].into(), ..mirroring() };
+        let here = TargetCluster { lost: ["a1"].into(), ..mirroring() };
         let source = ["ALLOW al READ TOPIC a1", "ALLOW bo READ TOPIC a+", "DENY cy READ TOPIC a1"];
         check(&source, "", &here, &["ALLOW bo READ TOPIC a2", "DENY cy READ TOPIC a1"]);
     }
@@ -387,13 +394,14 @@ mod tests {
         let stay =
             ["DENY cy READ TOPIC a1", "ALLOW ed READ TOPIC a+", "ALLOW al READ TOPIC *", "ALLOW al READ TOPIC b"];
         let (present, source) = (acls(&[follow, stay].concat()), acls(&[follow[2], follow[3], stay[2]]));
-        let here = Here { own: ["a1", "b"].into(), acls: present.iter().collect(), ..Here::default() };
-        let adopted = |source: &[Acl], here: &Here<'_>| -> BTreeSet<Acl> {
+        let here =
+            TargetCluster { own: ["a1", "b"].into(), acls: present.iter().collect(), ..TargetCluster::default() };
+        let adopted = |source: &[Acl], here: &TargetCluster<'_>| -> BTreeSet<Acl> {
             adopted(source, &Settings::default(), here, &["a1"].into()).into_iter().cloned().collect()
         };
         assert_eq!(adopted(&source, &here), acls(&follow).into_iter().collect());
         assert_eq!(
-            adopted(&[acl("DENY * WRITE TOPIC *")], &Here { allows_everyone: true, ..here }),
+            adopted(&[acl("DENY * WRITE TOPIC *")], &TargetCluster { allows_everyone: true, ..here }),
             [acl(FENCE)].into()
         );
     }

@@ -47,7 +47,7 @@ const REQUIRED: [&str; 2] = ["cleanup.policy", "retention.ms"];
 /// The smallest `segment.bytes` here. Kafka 3 accepts smaller values.
 const SEGMENT_BYTES_MIN: i64 = 1 << 20;
 const NO_LIMIT: &str = "9223372036854775807";
-const CURE: &str = "add it to mirror.topic.properties.exclude to use this cluster's default";
+const ADVICE: &str = "add it to mirror.topic.properties.exclude to use this cluster's default";
 
 /// A config of the source's topic.
 #[derive(Debug, Clone, Copy)]
@@ -59,10 +59,10 @@ pub struct SourceConfig<'a> {
 }
 
 /// The configs in an answer to DescribeConfigs, by name.
-pub fn described(rows: &[DescribeConfigsResourceResult]) -> BTreeMap<&str, SourceConfig<'_>> {
-    let configs = rows.iter().filter_map(|row| {
-        let is_set = row.config_source == ConfigSource::DynamicTopicConfig.id();
-        Some((row.name.as_str(), SourceConfig { value: row.value.as_deref()?, is_set }))
+pub fn described(entries: &[DescribeConfigsResourceResult]) -> BTreeMap<&str, SourceConfig<'_>> {
+    let configs = entries.iter().filter_map(|entry| {
+        let is_set = entry.config_source == ConfigSource::DynamicTopicConfig.id();
+        Some((entry.name.as_str(), SourceConfig { value: entry.value.as_deref()?, is_set }))
     });
     configs.collect()
 }
@@ -76,12 +76,12 @@ pub fn copied(
     for key in EFFECTIVE.into_iter().chain(IF_SET).filter(|key| !settings.properties_exclude.excludes(key)) {
         let Some(config) = in_force(source, key) else {
             if REQUIRED.contains(&key) {
-                return Err(format!("the source does not report the topic's {key}; {CURE}"));
+                return Err(format!("the source does not report the topic's {key}; {ADVICE}"));
             }
             continue;
         };
         if config.is_set || EFFECTIVE.contains(&key) {
-            let invalid = || format!("the source's {key}={:.100} is invalid in this cluster; {CURE}", config.value);
+            let invalid = || format!("the source's {key}={:.100} is invalid in this cluster; {ADVICE}", config.value);
             configs.insert(key.to_owned(), valid(key, config.value).ok_or_else(invalid)?);
         }
     }

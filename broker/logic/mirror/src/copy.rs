@@ -1,16 +1,16 @@
 //! The copy of one partition, as its leader here sees it.
 //!
-//! [`PartitionCopy::next_request`] says what to ask the source, and `answers` what each answer means. `duties` has the work on our own log,
+//! [`PartitionCopy::next_request`] says what to ask the source, and `responses` what each answer means. `duties` has the work on our own log,
 //! the reports to the controller and the progress. Every committed offset holds the source's record, or the copy fails.
 //!
 //! Absent: truncation. A failure leaves the log as it is.
 
-mod answers;
 mod batches;
+mod cleanup_history;
 mod duties;
 mod lag;
 mod losses;
-mod past;
+mod responses;
 mod routing;
 mod session;
 #[cfg(test)]
@@ -23,24 +23,24 @@ use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
 
-pub use answers::{Append, SourceResponse};
-pub use duties::{Chore, Notice};
+pub use cleanup_history::CleanupConfig;
+pub use duties::{LogOperation, Notice};
 pub use losses::Quarantine;
-pub use past::Cleanup;
-pub use routing::{Listing, Listings, Need, Route};
-pub use session::{Limits, Session, Wanted};
+pub use responses::{Append, SourceResponse};
+pub use routing::{Listing, Listings, MetadataNeed, Route};
+pub use session::{Limits, PartitionRequest, Session};
 
 use crate::api::Transaction;
+use cleanup_history::CleanupHistory;
 use lag::Lag;
-use past::Past;
 use routing::{Routing, Verdict};
 
 /// The pause after the first setback. It doubles with each further one.
-const PAUSE_MIN_MS: i64 = 50;
+const BACKOFF_MIN_MS: i64 = 50;
 /// The longest such pause, and the pause between questions after the stop.
-const PAUSE_MAX_MS: i64 = 3_000;
+const BACKOFF_MAX_MS: i64 = 3_000;
 /// How many empty answers to probes prove a gap before the source's end.
-const PROOFS: u8 = 3;
+const GAP_PROOFS: u8 = 3;
 
 /// Both clocks of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub struct Now {
 
 /// What the metadata says about the partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Terms {
+pub struct CopyMetadata {
     /// The epoch in which this broker leads.
     pub leader_epoch: LeaderEpoch,
     /// The state of the topic.
@@ -63,14 +63,14 @@ pub struct Terms {
     /// What leaders have reported.
     pub stored: MirroredPartition,
     /// This cluster's configs. They stand for those of the source until these are read.
-    pub cleanup: Cleanup,
+    pub cleanup: CleanupConfig,
     /// Whether records that the source has lost can be quarantined.
     pub quarantine: Quarantine,
 }
 
 /// Our log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Local {
+pub struct LocalLog {
     /// The log start offset.
     pub start: Offset,
     /// The log end offset.
@@ -109,7 +109,7 @@ pub struct Fetch {
 /// The state machine of one partition. It lives for as long as this broker leads.
 #[derive(Debug)]
 pub struct PartitionCopy {
-    terms: Terms,
+    metadata: CopyMetadata,
     phase: Phase,
     /// Rises whenever the answers in flight become useless.
     step: u64,
@@ -130,17 +130,17 @@ pub struct PartitionCopy {
     warned_lost: Range<Offset>,
     gap: Option<Gap>,
     lag: Lag,
-    past: Past,
+    cleanup_history: CleanupHistory,
     /// For a topic that joins: the time of its last batch. The source's own records are newer.
     last_timestamp: Timestamp,
-    setbacks: u32,
-    rests_until_ms: i64,
+    failure_count: u32,
+    backoff_until_ms: i64,
     error: Option<String>,
-    reports_at_ms: i64,
+    next_report_ms: i64,
     has_warned: bool,
     /// Whether the source's records after the stop offset are a copy of ours. `None` until the source has such records.
     is_followed_back: Option<bool>,
-    asks_who_wrote_at_ms: i64,
+    next_writer_check_ms: i64,
     /// After a forced cut-over: where the aborted transactions begin, and where their markers begin.
     aborts: Option<(Offset, Offset)>,
     /// After the cut-over: the checksum of the source's last batch.
@@ -175,10 +175,10 @@ struct Gap {
     offset: Offset,
     source_end: Offset,
     proofs: u8,
-    probes_at_ms: i64,
+    next_probe_ms: i64,
 }
 
-impl Terms {
+impl CopyMetadata {
     fn inherited_tombstones_ms(&self) -> Option<i64> {
         self.stored.tombstones_ms.or(self.cleanup.tombstones_ms())
     }
@@ -189,7 +189,7 @@ impl Terms {
     }
 }
 
-impl Local {
+impl LocalLog {
     fn is_empty(&self) -> bool {
         self.start >= self.end
     }
@@ -197,12 +197,12 @@ impl Local {
 
 impl PartitionCopy {
     /// A copy that knows nothing of the source yet.
-    pub fn new(terms: Terms, local: Local) -> Self {
+    pub fn new(metadata: CopyMetadata, local: LocalLog) -> Self {
         Self {
-            terms,
+            metadata,
             phase: Phase::Fetching,
             step: 0,
-            routing: Routing::new(terms.source_topic_id),
+            routing: Routing::new(metadata.source_topic_id),
             checked: None,
             end: local.end,
             is_new: local.end == 0,
@@ -212,15 +212,15 @@ impl PartitionCopy {
             warned_lost: 0..0,
             gap: None,
             lag: Lag::default(),
-            past: Past::default(),
+            cleanup_history: CleanupHistory::default(),
             last_timestamp: 0,
-            setbacks: 0,
-            rests_until_ms: 0,
+            failure_count: 0,
+            backoff_until_ms: 0,
             error: None,
-            reports_at_ms: 0,
+            next_report_ms: 0,
             has_warned: false,
             is_followed_back: None,
-            asks_who_wrote_at_ms: 0,
+            next_writer_check_ms: 0,
             aborts: None,
             last_crc: None,
             reported: None,
@@ -231,27 +231,29 @@ impl PartitionCopy {
 
     /// The epoch in which this broker leads.
     pub fn leader_epoch(&self) -> LeaderEpoch {
-        self.terms.leader_epoch
+        self.metadata.leader_epoch
     }
 
     /// Whether the cut-over waits for this partition.
     pub fn is_ending(&self) -> bool {
-        self.terms.stored.stop_offset.is_none() && matches!(self.terms.state, MirrorState::Ending | MirrorState::Forced)
+        self.metadata.stored.stop_offset.is_none()
+            && matches!(self.metadata.state, MirrorState::Ending | MirrorState::Forced)
     }
 
     /// Follows the metadata.
-    pub fn on_terms(&mut self, terms: Terms) {
-        let before = std::mem::replace(&mut self.terms, terms);
-        if before.stored.stop_offset.is_some() && terms.stored.stop_offset.is_none() {
+    pub fn on_metadata(&mut self, metadata: CopyMetadata) {
+        let before = std::mem::replace(&mut self.metadata, metadata);
+        if before.stored.stop_offset.is_some() && metadata.stored.stop_offset.is_none() {
             // A stopped partition is mirrored again, perhaps from another topic.
-            *self = Self { step: self.step + 1, is_new: false, ..Self::new(terms, Local::default()) };
+            *self = Self { step: self.step + 1, is_new: false, ..Self::new(metadata, LocalLog::default()) };
             return;
         }
-        let identity = |terms: &Terms| (terms.leader_epoch, terms.stored.joins_at, terms.stored.stop_offset);
-        let goes_on = before.state == terms.state || (before.copies() && terms.copies());
-        if identity(&before) != identity(&terms) || !goes_on {
+        let identity =
+            |metadata: &CopyMetadata| (metadata.leader_epoch, metadata.stored.joins_at, metadata.stored.stop_offset);
+        let continues = before.state == metadata.state || (before.copies() && metadata.copies());
+        if identity(&before) != identity(&metadata) || !continues {
             self.restart();
-        } else if before.state != terms.state && self.is_ending() {
+        } else if before.state != metadata.state && self.is_ending() {
             // The broker that answers may have lost its leadership, and then its high watermark no longer moves.
             self.routing.forget_route();
             self.step += 1;
@@ -263,7 +265,7 @@ impl PartitionCopy {
         self.enter(Phase::Fetching);
         self.lose_route();
         self.routing.trust();
-        (self.setbacks, self.rests_until_ms, self.reports_at_ms, self.error) = (0, 0, 0, None);
+        (self.failure_count, self.backoff_until_ms, self.next_report_ms, self.error) = (0, 0, 0, None);
     }
 
     /// The broker of the source that has led last. `None` if the copy has nothing to ask.
@@ -272,16 +274,16 @@ impl PartitionCopy {
     }
 
     /// Whether the copy waits for the source's Metadata. `None` if the copy has nothing to ask, or is backing off.
-    pub fn need(&self, now: Now) -> Option<Need> {
-        if !self.needs_source() || now.steady_ms < self.rests_until_ms {
+    pub fn metadata_need(&self, now: Now) -> Option<MetadataNeed> {
+        if !self.needs_source() || now.steady_ms < self.backoff_until_ms {
             return None;
         }
         // The usual broker may have old Metadata.
-        let is_stuck = self.routing.has_doubt() || self.setbacks % 4 == 3;
+        let is_stuck = self.routing.has_doubt() || self.failure_count % 4 == 3;
         Some(match self.routing.route() {
-            Some(_) => Need::Nothing,
-            None if self.is_ending() || (self.terms.copies() && is_stuck) => Need::AllBrokers,
-            None => Need::AnyBroker,
+            Some(_) => MetadataNeed::Nothing,
+            None if self.is_ending() || (self.metadata.copies() && is_stuck) => MetadataNeed::AllBrokers,
+            None => MetadataNeed::AnyBroker,
         })
     }
 
@@ -293,7 +295,7 @@ impl PartitionCopy {
         match self.routing.on_listings(listings, are_all, now.steady_ms) {
             Verdict::Unchanged => {}
             Verdict::Routed => self.enter(Phase::Fetching),
-            Verdict::Lost(reason) if self.terms.copies() => self.fail(reason),
+            Verdict::Lost(reason) if self.metadata.copies() => self.fail(reason),
             Verdict::Lost(error) | Verdict::Unclear(error) => self.start_over(error, now),
         }
     }
@@ -306,17 +308,17 @@ impl PartitionCopy {
     }
 
     /// What to ask the source now. Do not call it while an [`Append`] is under way.
-    pub fn next_request(&mut self, local: Local, now: Now) -> Option<SourceRequest> {
-        self.need(now)?;
+    pub fn next_request(&mut self, local: LocalLog, now: Now) -> Option<SourceRequest> {
+        self.metadata_need(now)?;
         let route = self.routing.route()?;
-        if !self.terms.copies() {
+        if !self.metadata.copies() {
             return Some(SourceRequest { route, fetch: None, step: self.step, at: now });
         }
         if local.end != self.end {
             (self.end, self.checked) = (local.end, None);
             self.enter(Phase::Fetching);
         }
-        if let Some(joins_at) = self.terms.stored.joins_at.filter(|joins_at| *joins_at != local.end) {
+        if let Some(joins_at) = self.metadata.stored.joins_at.filter(|joins_at| *joins_at != local.end) {
             let (first, last) = (joins_at.min(local.end), joins_at.max(local.end) - 1);
             let owner = if local.end > joins_at { "this cluster" } else { "the source" };
             self.fail(format!(
@@ -333,7 +335,7 @@ impl PartitionCopy {
             _ => (local.end, false),
         };
         let epoch = self.last_epoch.filter(|(_, end)| *end == offset && offset == local.end);
-        let is_due = |gap: Gap| gap.offset == offset && gap.proofs < PROOFS && gap.probes_at_ms <= now.steady_ms;
+        let is_due = |gap: Gap| gap.offset == offset && gap.proofs < GAP_PROOFS && gap.next_probe_ms <= now.steady_ms;
         let fetch = Fetch {
             offset,
             last_fetched_epoch: epoch.map_or(NO_LEADER_EPOCH, |(epoch, _)| epoch),
@@ -344,20 +346,20 @@ impl PartitionCopy {
         Some(SourceRequest { route, fetch: Some(fetch), step: self.step, at: now })
     }
 
-    /// Whether the source's [`Cleanup`] should be read now. A paused copy also follows its changes.
+    /// Whether the source's [`CleanupConfig`] should be read now. A paused copy also follows its changes.
     pub fn needs_cleanup(&self, interval_ms: i64, now: Now) -> bool {
-        let may_go_on = self.terms.stored.stop_offset.is_none() && self.terms.state != MirrorState::Forced;
-        may_go_on && self.past.is_due(interval_ms, now)
+        let may_continue = self.metadata.stored.stop_offset.is_none() && self.metadata.state != MirrorState::Forced;
+        may_continue && self.cleanup_history.is_due(interval_ms, now)
     }
 
     /// Takes the source's `cleanup.policy` and `delete.retention.ms`. This cluster's value stands for one that the source lacks.
     pub fn on_cleanup(&mut self, reading: Result<(Option<bool>, Option<i64>), String>, now: Now) {
-        let here = self.terms.cleanup;
-        let cleanup = reading.map(|(is_compacted, delete_retention_ms)| Cleanup {
+        let here = self.metadata.cleanup;
+        let cleanup = reading.map(|(is_compacted, delete_retention_ms)| CleanupConfig {
             is_compacted: is_compacted.unwrap_or(here.is_compacted),
             delete_retention_ms: delete_retention_ms.unwrap_or(here.delete_retention_ms),
         });
-        self.past.on_reading(cleanup, self.terms.inherited_tombstones_ms(), now);
+        self.cleanup_history.on_reading(cleanup, self.metadata.inherited_tombstones_ms(), now);
     }
 
     /// Why the copy has failed. Call [`PartitionCopy::restart`] when the controller has stored that.
@@ -366,8 +368,8 @@ impl PartitionCopy {
     }
 
     fn needs_source(&self) -> bool {
-        let is_asking = matches!(self.phase, Phase::Fetching | Phase::Locating { .. } | Phase::Skipping(_));
-        is_asking && (self.terms.copies() || self.terms.stored.stop_offset.is_some())
+        let is_requesting = matches!(self.phase, Phase::Fetching | Phase::Locating { .. } | Phase::Skipping(_));
+        is_requesting && (self.metadata.copies() || self.metadata.stored.stop_offset.is_some())
     }
 
     fn enter(&mut self, phase: Phase) {
@@ -382,8 +384,8 @@ impl PartitionCopy {
 
     fn lose_route(&mut self) {
         self.routing.forget_route();
-        self.lag.on_silence();
-        self.past.on_silence();
+        self.lag.on_route_lost();
+        self.cleanup_history.on_route_lost();
         (self.checked, self.gap, self.source_start) = (None, None, 0);
     }
 
@@ -391,34 +393,34 @@ impl PartitionCopy {
     fn start_over(&mut self, error: String, now: Now) {
         self.enter(Phase::Fetching);
         self.lose_route();
-        self.rest(error, now);
+        self.back_off(error, now);
     }
 
-    fn rest(&mut self, error: String, now: Now) {
-        self.rests_until_ms = now.steady_ms + (PAUSE_MIN_MS << self.setbacks.min(10)).min(PAUSE_MAX_MS);
-        self.setbacks = self.setbacks.saturating_add(1);
+    fn back_off(&mut self, error: String, now: Now) {
+        self.backoff_until_ms = now.steady_ms + (BACKOFF_MIN_MS << self.failure_count.min(10)).min(BACKOFF_MAX_MS);
+        self.failure_count = self.failure_count.saturating_add(1);
         self.error = Some(error);
     }
 
     /// The offset below which our log has every record of the source.
-    fn complete_up_to(&self, local: Local) -> Offset {
-        let gap = self.gap.filter(|gap| gap.offset == local.end && gap.proofs >= PROOFS);
+    fn complete_up_to(&self, local: LocalLog) -> Offset {
+        let gap = self.gap.filter(|gap| gap.offset == local.end && gap.proofs >= GAP_PROOFS);
         gap.map_or(local.end, |gap| gap.source_end)
     }
 
     /// The offset below which every record of the source is committed here.
-    fn committed_up_to(&self, local: Local) -> Offset {
+    fn committed_up_to(&self, local: LocalLog) -> Offset {
         if local.high_watermark < local.end { local.high_watermark } else { self.complete_up_to(local) }
     }
 
     /// The smallest `delete.retention.ms` with which the source has compacted since the copy was complete.
     fn tombstones_ms(&self, reached: Option<Reached>) -> Option<i64> {
-        self.past.tombstones_ms(reached.map_or(0, |it| it.at_ms), self.terms.inherited_tombstones_ms())
+        self.cleanup_history.tombstones_ms(reached.map_or(0, |it| it.at_ms), self.metadata.inherited_tombstones_ms())
     }
 
     /// The newest end of the source that this leader or an earlier one has reached, if the log still has it.
-    fn reached(&self, local: Local) -> Option<Reached> {
-        let both = self.lag.reached().into_iter().chain(self.terms.stored.reached);
+    fn reached(&self, local: LocalLog) -> Option<Reached> {
+        let both = self.lag.reached().into_iter().chain(self.metadata.stored.reached);
         both.filter(|reached| reached.offset <= local.end).max_by_key(|reached| (reached.offset, reached.at_ms))
     }
 }

@@ -19,7 +19,7 @@ use crate::api;
 /// Maximum groups of one mirror.
 pub const GROUPS_MAX: usize = 100_000;
 /// How long a group is remembered after the source has last listed it. No broker lists it while its coordinator moves.
-const MEMORY_MS: i64 = 3_600_000;
+const REMEMBERED_FOR_MS: i64 = 3_600_000;
 
 /// The id of a topic in this cluster, and the index of a partition.
 pub type Partition = (Uuid, i32);
@@ -87,17 +87,17 @@ impl Step {
 
 /// What one broker remembers of the source's groups. A new coordinator begins without it.
 #[derive(Debug, Default)]
-pub struct Memory {
-    groups: BTreeMap<Arc<str>, Watch>,
+pub struct SourceGroups {
+    groups: BTreeMap<Arc<str>, SourceGroup>,
     /// The partitions of `__consumer_offsets` for which all groups of the source have been listed.
     complete: BTreeSet<i32>,
 }
 
 /// One group of the source.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub struct SourceGroup {
     /// Its partition of `__consumer_offsets` here.
-    home: i32,
+    offsets_partition: i32,
     listed_at: Timestamp,
     /// Whether an offset that `seen` lacks is new at the source.
     is_known: bool,
@@ -113,25 +113,29 @@ struct Seen {
     is_due: bool,
 }
 
-impl Memory {
+impl SourceGroups {
     /// Notes the source's groups, each with its partition of `__consumer_offsets` here. This broker leads those in `led`.
     pub fn note(&mut self, listed: &BTreeMap<Arc<str>, i32>, is_complete: bool, led: &BTreeSet<i32>, now: Timestamp) {
-        let has_room = self.groups.len() <= GROUPS_MAX;
-        self.groups.retain(|name, watch| {
+        let is_within_limit = self.groups.len() <= GROUPS_MAX;
+        self.groups.retain(|name, source_group| {
             let is_listed = listed.contains_key(name);
             if is_complete && !is_listed {
-                watch.shown = None;
+                source_group.shown = None;
             }
-            if let Some((group, _)) = &mut watch.shown {
+            if let Some((group, _)) = &mut source_group.shown {
                 group.is_unseen = true;
             }
-            let has_expired = is_complete && now.saturating_sub(watch.listed_at) >= MEMORY_MS;
-            led.contains(&watch.home) && (is_listed || (has_room && !has_expired))
+            let has_expired = is_complete && now.saturating_sub(source_group.listed_at) >= REMEMBERED_FOR_MS;
+            led.contains(&source_group.offsets_partition) && (is_listed || (is_within_limit && !has_expired))
         });
-        self.complete.retain(|home| led.contains(home));
+        self.complete.retain(|offsets_partition| led.contains(offsets_partition));
 
-        for (name, home) in listed {
-            let new = Watch { home: *home, is_known: self.complete.contains(home), ..Watch::default() };
+        for (name, offsets_partition) in listed {
+            let new = SourceGroup {
+                offsets_partition: *offsets_partition,
+                is_known: self.complete.contains(offsets_partition),
+                ..SourceGroup::default()
+            };
             self.groups.entry(Arc::clone(name)).or_insert(new).listed_at = now;
         }
         if is_complete {
@@ -141,21 +145,21 @@ impl Memory {
 
     /// The groups that have had offsets in mirrored topics.
     pub fn known(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.groups.iter().filter(|(_, watch)| watch.shown.is_some()).map(|(name, _)| name)
+        self.groups.iter().filter(|(_, source_group)| source_group.shown.is_some()).map(|(name, _)| name)
     }
 
     /// A group that was listed.
-    pub fn watch(&mut self, name: &str) -> Option<&mut Watch> {
+    pub fn group_mut(&mut self, name: &str) -> Option<&mut SourceGroup> {
         self.groups.get_mut(name)
     }
 
     /// The groups with offsets in mirrored topics, each with the time at which the source was asked for them.
     pub fn shown(&self) -> Vec<(api::Group, Timestamp)> {
-        self.groups.values().filter_map(|watch| watch.shown.clone()).collect()
+        self.groups.values().filter_map(|source_group| source_group.shown.clone()).collect()
     }
 }
 
-impl Watch {
+impl SourceGroup {
     /// Remembers a group's offsets at the source, and returns the steps that copy them.
     /// A partition that `ends` lacks is no longer mirrored.
     pub fn plan(&mut self, offsets: Offsets, ends: &BTreeMap<Partition, End>) -> Vec<Step> {
@@ -185,7 +189,13 @@ impl Watch {
     }
 
     /// Notes the offset that the group has here after each step. `group` has all but its counts and `age_ms`.
-    pub fn confirm(&mut self, mut group: api::Group, steps: &[Step], present: &[Option<Offset>], asked_at: Timestamp) {
+    pub fn confirm(
+        &mut self,
+        mut group: api::Group,
+        steps: &[Step],
+        present: &[Option<Offset>],
+        requested_at: Timestamp,
+    ) {
         for (step, present) in steps.iter().zip(present) {
             let is_behind = *present < Some(step.source_offset);
             let has_last = step.is_stopped && step.offset.is_some() && *present >= step.offset;
@@ -195,7 +205,7 @@ impl Watch {
                 seen.is_due &= is_behind && !has_last && !group.has_members;
             }
         }
-        self.shown = Some((group, asked_at));
+        self.shown = Some((group, requested_at));
     }
 }
 
@@ -210,24 +220,24 @@ mod tests {
         End { offset, is_stopped: false }
     }
 
-    fn list(memory: &mut Memory, names: &[&str], is_complete: bool, now: Timestamp) {
+    fn list(memory: &mut SourceGroups, names: &[&str], is_complete: bool, now: Timestamp) {
         let listed = names.iter().map(|name| (Arc::from(*name), 3)).collect();
         memory.note(&listed, is_complete, &BTreeSet::from([3]), now);
     }
 
-    fn listed() -> Memory {
-        let mut memory = Memory::default();
+    fn listed() -> SourceGroups {
+        let mut memory = SourceGroups::default();
         list(&mut memory, &["g"], true, 0);
         memory
     }
 
     /// One round for the group "g". `present` is its offset here, and a coordinator without members raises it.
-    fn round(memory: &mut Memory, offset: Offset, end: End, present: Option<Offset>) -> (Step, Option<Offset>) {
+    fn round(memory: &mut SourceGroups, offset: Offset, end: End, present: Option<Offset>) -> (Step, Option<Offset>) {
         let offsets = Offsets::from([(PARTITION, SourceOffset { offset, leader_epoch: 57, metadata: "m".into() })]);
-        let watch = memory.watch("g").unwrap();
-        let mut steps = watch.plan(offsets, &BTreeMap::from([(PARTITION, end)]));
+        let source_group = memory.group_mut("g").unwrap();
+        let mut steps = source_group.plan(offsets, &BTreeMap::from([(PARTITION, end)]));
         let after = steps[0].start_offset(present).or(present);
-        watch.confirm(api::Group::default(), &steps, &[after], 0);
+        source_group.confirm(api::Group::default(), &steps, &[after], 0);
         (steps.remove(0), after)
     }
 
@@ -277,7 +287,7 @@ mod tests {
     #[test]
     fn after_the_stop_only_a_group_that_is_new_at_the_source_is_created() {
         for (was_complete, expected) in [(true, Some(7)), (false, None)] {
-            let mut memory = Memory::default();
+            let mut memory = SourceGroups::default();
             list(&mut memory, &[], was_complete, 0);
             list(&mut memory, &["g"], true, 1);
             assert_eq!(round(&mut memory, 7, STOPPED, None).1, expected);
@@ -290,12 +300,12 @@ mod tests {
         round(&mut memory, 7, STOPPED, None);
         list(&mut memory, &[], true, 1);
         assert!(memory.shown().is_empty());
-        list(&mut memory, &[], false, 2 * MEMORY_MS);
-        list(&mut memory, &["g"], true, 2 * MEMORY_MS);
+        list(&mut memory, &[], false, 2 * REMEMBERED_FOR_MS);
+        list(&mut memory, &["g"], true, 2 * REMEMBERED_FOR_MS);
         assert_eq!(round(&mut memory, 7, STOPPED, None).1, None);
 
-        list(&mut memory, &[], true, 3 * MEMORY_MS);
-        assert!(memory.watch("g").is_none());
+        list(&mut memory, &[], true, 3 * REMEMBERED_FOR_MS);
+        assert!(memory.group_mut("g").is_none());
     }
 
     #[test]

@@ -19,16 +19,16 @@ pub struct Listed {
 /// The topics that the source lists with their partitions, without its internal ones.
 pub fn listed(metadata: &MetadataResponse) -> BTreeMap<String, Listed> {
     let complete = metadata.topics.iter().filter(|topic| !topic.is_internal && !topic.partitions.is_empty());
-    let rows = complete.filter_map(|topic| {
+    let topics = complete.filter_map(|topic| {
         let listed = Listed { id: topic.topic_id, partitions: topic.partitions.len() as i32 };
         Some((topic.name.as_ref()?.0.to_string(), listed))
     });
-    rows.collect()
+    topics.collect()
 }
 
 /// What this cluster has under the name of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum LocalTopic {
     /// Nothing.
     Missing,
     /// A topic that does not belong to the mirror.
@@ -43,7 +43,7 @@ pub enum Standing {
     },
 }
 
-impl Standing {
+impl LocalTopic {
     /// Looks the topic up.
     pub fn of(image: &MetadataImage, mirror: &str, topic: &str) -> Self {
         let Some(topic) = image.topics.by_name(topic) else { return Self::Missing };
@@ -89,15 +89,17 @@ pub enum Step {
 }
 
 /// Decides about one topic. `is_selected` runs only if its answer matters.
-pub fn step(listed: Listed, standing: Standing, is_selected: impl Fn() -> bool) -> Step {
+pub fn step(listed: Listed, local_topic: LocalTopic, is_selected: impl Fn() -> bool) -> Step {
     use MirrorState::{Ending, Forced, Stopped};
-    match standing {
-        Standing::Missing if is_selected() => Step::Create,
-        Standing::Own if is_selected() => Step::Join,
-        Standing::Copy { partitions, .. } if standing.follows(listed) && listed.partitions > partitions => Step::Grow,
-        Standing::Copy { .. } if standing.follows(listed) => Step::Update,
-        Standing::Copy { state: Stopped, .. } if is_selected() => Step::Rejoin,
-        Standing::Copy { state: Ending | Forced | Stopped, partitions, .. } if listed.partitions > partitions => {
+    match local_topic {
+        LocalTopic::Missing if is_selected() => Step::Create,
+        LocalTopic::Own if is_selected() => Step::Join,
+        LocalTopic::Copy { partitions, .. } if local_topic.follows(listed) && listed.partitions > partitions => {
+            Step::Grow
+        }
+        LocalTopic::Copy { .. } if local_topic.follows(listed) => Step::Update,
+        LocalTopic::Copy { state: Stopped, .. } if is_selected() => Step::Rejoin,
+        LocalTopic::Copy { state: Ending | Forced | Stopped, partitions, .. } if listed.partitions > partitions => {
             Step::ReportLatePartitions
         }
         _ => Step::Leave,
@@ -110,20 +112,20 @@ mod tests {
 
     const LISTED: Listed = Listed { id: Uuid::from_u128(7), partitions: 3 };
 
-    fn copy(state: MirrorState, id: u128, partitions: i32) -> Standing {
-        Standing::Copy { state, source_topic_id: Uuid::from_u128(id), partitions }
+    fn copy(state: MirrorState, id: u128, partitions: i32) -> LocalTopic {
+        LocalTopic::Copy { state, source_topic_id: Uuid::from_u128(id), partitions }
     }
 
     #[test]
     fn only_selected_topics_are_created_or_taken_over() {
-        let standings = [Standing::Missing, Standing::Own, copy(MirrorState::Stopped, 7, 3)];
+        let standings = [LocalTopic::Missing, LocalTopic::Own, copy(MirrorState::Stopped, 7, 3)];
         assert_eq!(standings.map(|it| step(LISTED, it, || true)), [Step::Create, Step::Join, Step::Rejoin]);
         assert_eq!(standings.map(|it| step(LISTED, it, || false)), [Step::Leave; 3]);
     }
 
     #[test]
     fn a_copy_follows_the_same_topic_while_its_leaders_copy() {
-        for (standing, expected) in [
+        for (local_topic, expected) in [
             (copy(MirrorState::Mirroring, 7, 3), Step::Update),
             (copy(MirrorState::Mirroring, 0, 3), Step::Update),
             (copy(MirrorState::Stopping, 7, 2), Step::Grow),
@@ -133,7 +135,7 @@ mod tests {
             (copy(MirrorState::Ending, 7, 3), Step::Leave),
             (copy(MirrorState::Stopped, 7, 2), Step::ReportLatePartitions),
         ] {
-            assert_eq!(step(LISTED, standing, || false), expected, "{standing:?}");
+            assert_eq!(step(LISTED, local_topic, || false), expected, "{local_topic:?}");
         }
     }
 }

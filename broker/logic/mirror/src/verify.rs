@@ -248,9 +248,9 @@ mod tests {
 
     #[test]
     fn three_empty_answers_below_their_end_show_a_gap() {
-        let mut answers = EmptyResponses::default();
+        let mut responses = EmptyResponses::default();
         // A broker that throttles names no end.
-        let shown = [9, -1, 9, 5, 9, 9].map(|end| answers.show_gap(5, end));
+        let shown = [9, -1, 9, 5, 9, 9].map(|end| responses.show_gap(5, end));
         assert_eq!(shown, [false, false, false, false, true, false]);
     }
 

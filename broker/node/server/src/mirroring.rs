@@ -9,11 +9,11 @@ mod admin;
 mod configs;
 mod copying;
 mod description;
+mod failback;
 mod groups;
 pub(crate) mod operations;
 mod source;
 mod topics;
-mod way_back;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

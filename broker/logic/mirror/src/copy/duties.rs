@@ -6,9 +6,9 @@ use bytes::BytesMut;
 use milena_metadata::mirror::{Finding, MirrorState, Parting, Reached};
 use milena_protocol::{LeaderEpoch, Offset};
 
-use super::{Local, Now, PartitionCopy, Phase, batches};
+use super::{LocalLog, Now, PartitionCopy, Phase, batches};
 use crate::api::{Progress, Topic, Transaction};
-use crate::way_back::follows_back;
+use crate::failback::follows_back;
 
 /// The shortest pause between two reports.
 const REPORT_MIN_MS: i64 = 1_000;
@@ -19,11 +19,11 @@ const REPEAT_MS: i64 = 30_000;
 /// A copy with less lag than this gets no warning, however short `delete.retention.ms` is.
 const WARNING_MIN_MS: i64 = 2_000;
 /// The pause between two questions whether the source mirrors a stopped partition.
-const WHO_WROTE_PAUSE_MS: i64 = 10_000;
+const WRITER_CHECK_INTERVAL_MS: i64 = 10_000;
 
 /// Work on our own log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Chore {
+pub enum LogOperation {
     /// Raise the log start to this offset.
     FollowStart(Offset),
     /// Record in this cluster's metadata that the source has lost these offsets.
@@ -48,10 +48,10 @@ pub enum Notice {
 
 impl PartitionCopy {
     /// The next work on our log. Call it regularly, but not while a chore is under way.
-    pub fn chore(&mut self, local: Local, now: Now) -> Option<Chore> {
+    pub fn next_log_operation(&mut self, local: LocalLog, now: Now) -> Option<LogOperation> {
         self.lag.on_committed(self.committed_up_to(local), local.high_watermark);
         if let Some(lost) = self.loss_to_record(local) {
-            return Some(Chore::RecordLoss(lost));
+            return Some(LogOperation::RecordLoss(lost));
         }
 
         let start = self.start_to_follow(local).min(local.high_watermark);
@@ -61,32 +61,32 @@ impl PartitionCopy {
             if start == self.source_start {
                 self.source_start = 0;
             }
-            return Some(Chore::FollowStart(start));
+            return Some(LogOperation::FollowStart(start));
         }
 
         match self.phase {
-            _ if !self.is_ending() || now.steady_ms < self.rests_until_ms => None,
+            _ if !self.is_ending() || now.steady_ms < self.backoff_until_ms => None,
             Phase::Complete(end) => {
-                Some(Chore::Close { filler: (end > local.end).then(|| (local.end, batches::empty_batch(end))) })
+                Some(LogOperation::Close { filler: (end > local.end).then(|| (local.end, batches::empty_batch(end))) })
             }
-            Phase::Fetching if self.terms.state == MirrorState::Forced => Some(Chore::Force),
+            Phase::Fetching if self.metadata.state == MirrorState::Forced => Some(LogOperation::Force),
             _ => None,
         }
     }
 
     /// Takes the outcome of ending the copy in `leader_epoch`: the log end, or `None` if a transaction is open.
     pub fn on_closed(&mut self, leader_epoch: LeaderEpoch, outcome: Result<Option<Offset>, String>, now: Now) {
-        let is_closing = matches!(self.phase, Phase::Complete(_)) || self.terms.state == MirrorState::Forced;
-        if leader_epoch != self.terms.leader_epoch || !self.is_ending() || !is_closing {
+        let is_closing = matches!(self.phase, Phase::Complete(_)) || self.metadata.state == MirrorState::Forced;
+        if leader_epoch != self.metadata.leader_epoch || !self.is_ending() || !is_closing {
             return;
         }
         match outcome {
             Ok(Some(end)) => {
-                (self.reports_at_ms, self.error) = (0, None);
+                (self.next_report_ms, self.error) = (0, None);
                 self.enter(Phase::Closed(end));
             }
             Ok(None) => self.start_over("a transaction is open".to_owned(), now),
-            Err(error) => self.rest(format!("this broker cannot stop mirroring the partition: {error}"), now),
+            Err(error) => self.back_off(format!("this broker cannot stop mirroring the partition: {error}"), now),
         }
     }
 
@@ -96,8 +96,8 @@ impl PartitionCopy {
     }
 
     /// Whether the caller should list the open transactions again.
-    pub fn lists_transactions(&self, local: Local) -> bool {
-        let is_copy = self.terms.stored.stop_offset.is_none();
+    pub fn lists_transactions(&self, local: LocalLog) -> bool {
+        let is_copy = self.metadata.stored.stop_offset.is_none();
         is_copy && (local.has_open_transaction || !self.open_transactions.is_empty())
     }
 
@@ -127,8 +127,8 @@ impl PartitionCopy {
     }
 
     /// What to report to the controller now. The finding is returned again later, until the metadata has it.
-    pub fn finding(&mut self, local: Local, now: Now) -> Option<Finding> {
-        if now.steady_ms < self.reports_at_ms || self.terms.stored.stop_offset.is_some() {
+    pub fn finding(&mut self, local: LocalLog, now: Now) -> Option<Finding> {
+        if now.steady_ms < self.next_report_ms || self.metadata.stored.stop_offset.is_some() {
             return None;
         }
         let finding = match self.phase {
@@ -137,19 +137,19 @@ impl PartitionCopy {
             }
             Phase::Joined => {
                 // An older source does not say when it has stopped. Its own records are newer than our last batch.
-                let is_unknown = self.terms.stored.reached.is_none_or(|stored| stored.at_ms == 0);
+                let is_unknown = self.metadata.stored.reached.is_none_or(|stored| stored.at_ms == 0);
                 let parted = Reached { offset: local.end, at_ms: self.last_timestamp };
                 let reports = is_unknown && parted.at_ms > 0;
                 Some(if reports { Finding::Reached(parted, self.tombstones_ms(None)) } else { Finding::Joined })
             }
-            _ if self.terms.state == MirrorState::Forced => None,
-            _ => self.news(local, now),
+            _ if self.metadata.state == MirrorState::Forced => None,
+            _ => self.state_to_report(local, now),
         }?;
-        self.reports_at_ms = now.steady_ms + REPORT_MIN_MS;
+        self.next_report_ms = now.steady_ms + REPORT_MIN_MS;
         Some(finding)
     }
 
-    fn parting(&self, end: Offset, local: Local, now: Now) -> Parting {
+    fn parting(&self, end: Offset, local: LocalLog, now: Now) -> Parting {
         let (shared_end, copied_end) = self.aborts.unwrap_or((end, end));
         let log_start = local.start;
         Parting {
@@ -163,8 +163,8 @@ impl PartitionCopy {
     }
 
     /// What the next leader needs to judge a gap, if the metadata has an older `Reached` or a longer `delete.retention.ms`.
-    fn news(&mut self, local: Local, now: Now) -> Option<Finding> {
-        let stored = self.terms.stored;
+    fn state_to_report(&mut self, local: LocalLog, now: Now) -> Option<Finding> {
+        let stored = self.metadata.stored;
         let known_ms = self.tombstones_ms(stored.reached);
         let interval_ms = known_ms.map_or(REPORT_MAX_MS, |ms| (ms / 10).clamp(REPORT_MIN_MS, REPORT_MAX_MS));
         let is_due = |new: &Reached| {
@@ -185,32 +185,32 @@ impl PartitionCopy {
 
     /// Whether to ask if the source mirrors this partition from this cluster: it has later records, or another topic of this name.
     pub fn needs_writer_check(&self, now: Now) -> bool {
-        let Some(stop_offset) = self.terms.stored.stop_offset else { return false };
+        let Some(stop_offset) = self.metadata.stored.stop_offset else { return false };
         let has_changed = self.routing.has_doubt() || self.lag.recent_end(now).is_some_and(|end| end > stop_offset);
-        has_changed && self.is_followed_back != Some(true) && now.steady_ms >= self.asks_who_wrote_at_ms
+        has_changed && self.is_followed_back != Some(true) && now.steady_ms >= self.next_writer_check_ms
     }
 
     /// Takes the source's copy of this topic, if it has one.
     pub fn on_copy_at_source(&mut self, copy: Option<&Topic>, index: i32, now: Now) {
-        let stored = self.terms.stored;
+        let stored = self.metadata.stored;
         let Some(stop_offset) = stored.stop_offset else { return };
         let follows = |copy| follows_back(copy, index, stop_offset, stored.parting.map(|parting| parting.at_ms));
         self.is_followed_back = Some(copy.is_some_and(follows));
-        self.asks_who_wrote_at_ms = now.steady_ms + WHO_WROTE_PAUSE_MS;
+        self.next_writer_check_ms = now.steady_ms + WRITER_CHECK_INTERVAL_MS;
     }
 
     /// The next warning to log, if any.
-    pub fn notice(&mut self, local: Local, now: Now) -> Option<Notice> {
+    pub fn notice(&mut self, local: LocalLog, now: Now) -> Option<Notice> {
         let notice = match self.is_followed_back {
-            Some(false) if self.lag.source_end() > self.terms.stored.stop_offset => Some(Notice::LateRecords),
-            _ => self.threat(local, now).map(|_| Notice::FallsBehind),
+            Some(false) if self.lag.source_end() > self.metadata.stored.stop_offset => Some(Notice::LateRecords),
+            _ => self.dangerous_lag(local, now).map(|_| Notice::FallsBehind),
         };
         let has_warned = std::mem::replace(&mut self.has_warned, notice.is_some());
         notice.filter(|_| !has_warned)
     }
 
     /// What operators see.
-    pub fn progress(&self, local: Local, now: Now) -> Progress {
+    pub fn progress(&self, local: LocalLog, now: Now) -> Progress {
         let known = Progress {
             end: local.high_watermark,
             source_end: self.lag.source_end(),
@@ -219,7 +219,7 @@ impl PartitionCopy {
             ..Progress::default()
         };
         let recent_end = self.lag.recent_end(now);
-        if let Some(stop_offset) = self.terms.stored.stop_offset {
+        if let Some(stop_offset) = self.metadata.stored.stop_offset {
             let late_records = match self.is_followed_back {
                 Some(true) => return Progress { late_records: Some(0), error: None, ..known },
                 Some(false) if known.source_end > Some(stop_offset) => known.source_end.map(|end| end - stop_offset),
@@ -230,14 +230,15 @@ impl PartitionCopy {
 
         let lag_records = recent_end.map(|end| (end - self.committed_up_to(local)).max(0));
         let age_ms = self.lag.reached().map(|reached| now.wall_ms.saturating_sub(reached.at_ms).max(1));
-        let threat = self.threat(local, now).map(|(behind_ms, retention_ms)| {
+        let lag_warning = self.dangerous_lag(local, now).map(|(behind_ms, retention_ms)| {
             format!(
                 "the copy is {behind_ms} ms behind the source. If this lag exceeds {retention_ms} ms \
                  (delete.retention.ms), mirroring fails at the first offset that compaction has removed. Let the copy \
                  catch up. A higher delete.retention.ms at the source helps only after the copy has caught up"
             )
         });
-        let errors: Vec<String> = known.error.iter().cloned().chain(threat).chain(self.held_start(local)).collect();
+        let errors: Vec<String> =
+            known.error.iter().cloned().chain(lag_warning).chain(self.log_start_warning(local)).collect();
         Progress {
             lag_records,
             lag_ms: lag_records.and_then(|lag| if lag == 0 { Some(0) } else { age_ms }),
@@ -249,11 +250,11 @@ impl PartitionCopy {
     }
 
     /// The copy's lag and `delete.retention.ms`, if the lag has reached half of that time.
-    fn threat(&self, local: Local, now: Now) -> Option<(i64, i64)> {
+    fn dangerous_lag(&self, local: LocalLog, now: Now) -> Option<(i64, i64)> {
         let reached = self.reached(local)?;
         let (retention_ms, behind_ms) = (self.tombstones_ms(Some(reached))?, now.wall_ms.saturating_sub(reached.at_ms));
-        let may_go_on = self.terms.copies() || self.terms.state == MirrorState::Paused;
+        let may_continue = self.metadata.copies() || self.metadata.state == MirrorState::Paused;
         let is_near = behind_ms >= (retention_ms / 2).max(WARNING_MIN_MS);
-        (may_go_on && is_near && !local.is_empty()).then_some((behind_ms, retention_ms))
+        (may_continue && is_near && !local.is_empty()).then_some((behind_ms, retention_ms))
     }
 }

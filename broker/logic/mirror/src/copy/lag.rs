@@ -16,7 +16,7 @@ pub(super) struct Lag {
     /// When the source first named that end.
     same_since_ms: Option<i64>,
     /// When the last answered question was sent. `None` after an error.
-    asked_ms: Option<i64>,
+    last_request_ms: Option<i64>,
     /// The ends that are not reached yet, oldest first.
     ahead: Vec<Reached>,
     reached: Option<Reached>,
@@ -35,42 +35,42 @@ impl Lag {
 
     /// The source's end, if it has answered recently.
     pub(super) fn recent_end(&self, now: Now) -> Option<Offset> {
-        self.source_end.filter(|_| self.asked_ms.is_some_and(|asked| now.steady_ms - asked <= RECENT_MS))
+        self.source_end.filter(|_| self.last_request_ms.is_some_and(|sent_ms| now.steady_ms - sent_ms <= RECENT_MS))
     }
 
     /// For how long the answers have named the same end.
     pub(super) fn quiet_ms(&self, now: Now) -> Option<i64> {
         self.recent_end(now)?;
-        Some((self.asked_ms? - self.same_since_ms?).max(0))
+        Some((self.last_request_ms? - self.same_since_ms?).max(0))
     }
 
-    /// The source had this end at some time between `asked` and `now`. A lower one than before is ignored.
-    pub(super) fn on_end(&mut self, end: Offset, asked: Now, now: Now) {
+    /// The source had this end at some time between `sent_at` and `now`. A lower one than before is ignored.
+    pub(super) fn on_end(&mut self, end: Offset, sent_at: Now, now: Now) {
         if self.source_end.is_some_and(|known| known > end) {
             return;
         }
         if self.source_end != Some(end) || self.same_since_ms.is_none() {
             self.same_since_ms = Some(now.steady_ms);
         }
-        (self.source_end, self.asked_ms) = (Some(end), Some(asked.steady_ms));
+        (self.source_end, self.last_request_ms) = (Some(end), Some(sent_at.steady_ms));
 
         self.ahead.pop_if(|last| last.offset == end);
         if self.ahead.len() == AHEAD_MAX {
             self.ahead = self.ahead.iter().copied().step_by(2).collect();
         }
-        self.ahead.push(Reached { offset: end, at_ms: asked.wall_ms });
+        self.ahead.push(Reached { offset: end, at_ms: sent_at.wall_ms });
     }
 
     /// The source ends here, even if it has named a higher end before.
     pub(super) fn on_certain_end(&mut self, end: Offset) {
         if self.source_end != Some(end) {
-            (self.source_end, self.same_since_ms, self.asked_ms) = (Some(end), None, None);
+            (self.source_end, self.same_since_ms, self.last_request_ms) = (Some(end), None, None);
             self.ahead.retain(|named| named.offset <= end);
         }
     }
 
-    pub(super) fn on_silence(&mut self) {
-        self.asked_ms = None;
+    pub(super) fn on_route_lost(&mut self) {
+        self.last_request_ms = None;
     }
 
     /// The first records enter an empty log.

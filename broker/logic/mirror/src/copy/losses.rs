@@ -8,7 +8,7 @@ use std::ops::Range;
 use milena_metadata::integrity::cover;
 use milena_protocol::Offset;
 
-use super::{Local, PartitionCopy};
+use super::{LocalLog, PartitionCopy};
 
 /// Whether the replicas can quarantine lost records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Quarantine {
 
 impl PartitionCopy {
     /// The lost offsets to warn about. Each loss is returned once.
-    pub fn new_loss(&mut self, local: Local) -> Option<Range<Offset>> {
+    pub fn new_loss(&mut self, local: LocalLog) -> Option<Range<Offset>> {
         if self.warned_lost == self.source_lost {
             return None;
         }
@@ -36,26 +36,26 @@ impl PartitionCopy {
     }
 
     /// The lost offsets to record in the metadata now. A cut-over does not wait for that: the records stay in the log.
-    pub(super) fn loss_to_record(&self, local: Local) -> Option<Range<Offset>> {
-        if self.terms.quarantine == Quarantine::Unavailable || self.is_ending() {
+    pub(super) fn loss_to_record(&self, local: LocalLog) -> Option<Range<Offset>> {
+        if self.metadata.quarantine == Quarantine::Unavailable || self.is_ending() {
             return None;
         }
         self.unrecorded_loss(local)
     }
 
     /// How far the log start may follow that of the source.
-    pub(super) fn start_to_follow(&self, local: Local) -> Offset {
+    pub(super) fn start_to_follow(&self, local: LocalLog) -> Offset {
         let Some(lost) = self.unrecorded_loss(local) else { return self.source_start };
         // The source has deleted newer records, so it would have deleted the lost ones, too.
-        if self.terms.quarantine == Quarantine::Unavailable && self.source_start > lost.end {
+        if self.metadata.quarantine == Quarantine::Unavailable && self.source_start > lost.end {
             return self.source_start;
         }
         self.source_start.min(lost.start)
     }
 
     /// Tells the operator why the log start stays below that of the source.
-    pub(super) fn held_start(&self, local: Local) -> Option<String> {
-        if self.terms.quarantine != Quarantine::Unavailable || self.start_to_follow(local) == self.source_start {
+    pub(super) fn log_start_warning(&self, local: LocalLog) -> Option<String> {
+        if self.metadata.quarantine != Quarantine::Unavailable || self.start_to_follow(local) == self.source_start {
             return None;
         }
         let lost = self.unrecorded_loss(local)?;
@@ -68,12 +68,12 @@ impl PartitionCopy {
     }
 
     /// The lost offsets from our log start on, unless the metadata has them.
-    fn unrecorded_loss(&self, local: Local) -> Option<Range<Offset>> {
+    fn unrecorded_loss(&self, local: LocalLog) -> Option<Range<Offset>> {
         let lost = self.source_lost.start.max(local.start)..self.source_lost.end;
-        if lost.is_empty() || local.is_empty() || self.terms.stored.stop_offset.is_some() {
+        if lost.is_empty() || local.is_empty() || self.metadata.stored.stop_offset.is_some() {
             return None;
         }
-        match self.terms.quarantine {
+        match self.metadata.quarantine {
             Quarantine::Recorded { start, end } if cover(&(start..end), &lost) == (start..end) => None,
             _ => Some(lost),
         }

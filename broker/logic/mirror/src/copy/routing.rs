@@ -38,7 +38,7 @@ pub enum Listing {
 
 /// Whose Metadata a copy waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Need {
+pub enum MetadataNeed {
     /// The copy has a route, and needs no Metadata.
     Nothing,
     /// The Metadata of one broker.
@@ -55,10 +55,10 @@ pub struct Listings<'a> {
 }
 
 impl<'a> Listings<'a> {
-    /// `answer` must belong to a request that names its topics.
-    pub fn new(answer: &'a MetadataResponse) -> Self {
+    /// `response` must belong to a request that names its topics.
+    pub fn new(response: &'a MetadataResponse) -> Self {
         let (mut errors, mut routes) = (BTreeMap::new(), BTreeMap::new());
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let Some(name) = topic.name.as_ref().map(|name| name.0.as_str()) else { continue };
             errors.insert(name, topic.error_code);
             for partition in &topic.partitions {
@@ -164,7 +164,7 @@ impl Routing {
         let bad_news = match best {
             Listing::Found(route) if self.is_ours(route) => return self.on_route(route, now_ms),
             Listing::Refused(_) if self.is_usable => return Verdict::Unchanged,
-            Listing::Refused(code) => return Verdict::Unclear(refusal(code)),
+            Listing::Refused(code) => return Verdict::Unclear(describe_error(code)),
             Listing::Missing => {
                 "the source has deleted the topic, or has created it again without this partition".to_owned()
             }
@@ -214,7 +214,7 @@ impl Routing {
 }
 
 /// Explains an error code of the source.
-pub(super) fn refusal(code: i16) -> String {
+pub(super) fn describe_error(code: i16) -> String {
     let is_denied = code == ResponseError::TopicAuthorizationFailed.code();
     let cure = if is_denied { ": the mirror's user needs Read and Describe on the topic" } else { "" };
     format!("the source returned {}{cure}", errors::name(code))

@@ -34,7 +34,7 @@ const DEBUGGING: BrokerId = BrokerId(-2);
 
 /// The question of one partition.
 #[derive(Debug, Clone)]
-pub struct Wanted {
+pub struct PartitionRequest {
     /// Its name in both clusters.
     pub name: TopicPartition,
     /// What it asks.
@@ -65,7 +65,7 @@ struct Entry {
     /// The leader epoch, the offset and the last fetched epoch.
     sent: Option<(LeaderEpoch, Offset, LeaderEpoch)>,
     /// The log start, the high watermark and the lost offsets of its last row.
-    told: Option<(Offset, Offset, Range<Offset>)>,
+    last_offsets: Option<(Offset, Offset, Range<Offset>)>,
     /// The last round that wanted it, and its place among the questions of that round.
     wanted: (u64, usize),
     /// The last round in which it had records.
@@ -93,12 +93,12 @@ impl Session {
     pub fn reset(&mut self) {
         self.epoch = self.epoch.min(0);
         for entry in self.entries.values_mut() {
-            (entry.sent, entry.told) = (None, None);
+            (entry.sent, entry.last_offsets) = (None, None);
         }
     }
 
-    /// The next Fetch and its version. Call [`Session::answers`] or [`Session::reset`] before the next one.
-    pub fn request(&mut self, wanted: &[Wanted], limits: Limits) -> (FetchRequest, i16) {
+    /// The next Fetch and its version. Call [`Session::responses`] or [`Session::reset`] before the next one.
+    pub fn request(&mut self, wanted: &[PartitionRequest], limits: Limits) -> (FetchRequest, i16) {
         let by_id = limits.version > LAST_EPOCH_VERSION && wanted.iter().all(|it| !it.request.route.topic_id.is_nil());
         let version = if by_id { limits.version } else { limits.version.min(LAST_EPOCH_VERSION) };
         if by_id != self.by_id {
@@ -111,19 +111,20 @@ impl Session {
         let behind = wanted.iter().filter(|it| it.request.fetch.is_some_and(|fetch| fetch.is_behind)).count();
         let share = (limits.bytes / behind.max(1) as i32).max(PARTITION_BYTES_MIN);
         let mut changed = Vec::new();
-        for (place, Wanted { name, request: ask }) in wanted.iter().enumerate() {
-            let Some(fetch) = ask.fetch else { continue };
-            let topic = if by_id { Topic::Id(ask.route.topic_id) } else { Topic::Name(Arc::clone(&name.topic)) };
+        for (position, PartitionRequest { name, request: source_request }) in wanted.iter().enumerate() {
+            let Some(fetch) = source_request.fetch else { continue };
+            let topic =
+                if by_id { Topic::Id(source_request.route.topic_id) } else { Topic::Name(Arc::clone(&name.topic)) };
             let entry = self.entries.entry((topic.clone(), name.partition)).or_default();
-            entry.wanted = (self.round, place);
+            entry.wanted = (self.round, position);
             let last_epoch = if version >= LAST_EPOCH_VERSION { fetch.last_fetched_epoch } else { NO_LEADER_EPOCH };
-            let sent = Some((ask.route.leader_epoch, fetch.offset, last_epoch));
+            let sent = Some((source_request.route.leader_epoch, fetch.offset, last_epoch));
             let before = std::mem::replace(&mut entry.sent, sent);
             if before != sent {
                 let is_busy = fetch.is_behind || (before.is_some() && !fetch.compares);
                 let partition = FetchPartition::default()
                     .with_partition(name.partition)
-                    .with_current_leader_epoch(ask.route.leader_epoch)
+                    .with_current_leader_epoch(source_request.route.leader_epoch)
                     .with_fetch_offset(fetch.offset)
                     .with_last_fetched_epoch(last_epoch)
                     .with_partition_max_bytes(if is_busy { share } else { PARTITION_BYTES_MIN });
@@ -140,14 +141,14 @@ impl Session {
             entry.wanted.0 == self.round
         });
 
-        let topics = changed.chunk_by(|one, next| one.1 == next.1).map(|rows| {
-            let (name, id) = rows[0].1.fields();
-            let partitions = rows.iter().map(|(.., partition)| partition.clone()).collect();
+        let topics = changed.chunk_by(|one, next| one.1 == next.1).map(|of_topic| {
+            let (name, id) = of_topic[0].1.fields();
+            let partitions = of_topic.iter().map(|(.., partition)| partition.clone()).collect();
             FetchTopic::default().with_topic(name).with_topic_id(id).with_partitions(partitions)
         });
-        let forgotten = forgotten.chunk_by(|one, next| one.0 == next.0).map(|rows| {
-            let (name, id) = rows[0].0.fields();
-            let partitions = rows.iter().map(|(_, index)| *index).collect();
+        let forgotten = forgotten.chunk_by(|one, next| one.0 == next.0).map(|of_topic| {
+            let (name, id) = of_topic[0].0.fields();
+            let partitions = of_topic.iter().map(|(_, index)| *index).collect();
             ForgottenTopic::default().with_topic(name).with_topic_id(id).with_partitions(partitions)
         });
         let request = FetchRequest::default()
@@ -164,45 +165,47 @@ impl Session {
     }
 
     /// The answer for each of the `count` questions of the last request. `None` where the source has said nothing.
-    pub fn answers(&mut self, count: usize, response: FetchResponse) -> Vec<Option<SourceResponse>> {
+    pub fn responses(&mut self, count: usize, response: FetchResponse) -> Vec<Option<SourceResponse>> {
         if response.error_code != 0 {
             // The source evicts sessions. Only the refusal of a full request concerns the partitions.
             let refusal = (self.epoch <= 0).then_some(SourceResponse::Refused(response.error_code));
             self.reset();
             return vec![refusal; count];
         }
-        let rows = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let has_records = rows.filter_map(|row| row.records.as_ref()).any(|records| !records.is_empty());
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let has_records =
+            partitions.filter_map(|partition| partition.records.as_ref()).any(|records| !records.is_empty());
         let is_idle = !has_records && response.throttle_time_ms <= 0;
         // An answer also omits partitions when a quota throttles it, or when the session has ended.
         let omits_only_the_unchanged =
             response.session_id != 0 && (response.throttle_time_ms <= 0 || !response.responses.is_empty());
 
-        let mut answers = vec![None; count];
+        let mut responses = vec![None; count];
         for topic in response.responses {
             let key = if self.by_id { Topic::Id(topic.topic_id) } else { Topic::Name(topic.topic.0.as_str().into()) };
-            for row in topic.partitions {
-                let Some(entry) = self.entries.get_mut(&(key.clone(), row.partition_index)) else { continue };
-                let lost = lost_offsets(&row).unwrap_or(0..0);
-                let (start, end, records) = (row.log_start_offset, row.high_watermark, row.records.unwrap_or_default());
-                entry.told = (row.error_code == 0).then_some((start, end, lost.clone()));
+            for partition in topic.partitions {
+                let Some(entry) = self.entries.get_mut(&(key.clone(), partition.partition_index)) else { continue };
+                let lost = lost_offsets(&partition).unwrap_or(0..0);
+                let (start, end, records) =
+                    (partition.log_start_offset, partition.high_watermark, partition.records.unwrap_or_default());
+                entry.last_offsets = (partition.error_code == 0).then_some((start, end, lost.clone()));
                 if !records.is_empty() {
                     entry.served_in = self.round;
                 }
-                answers[entry.wanted.1] = Some(if row.error_code != 0 {
-                    SourceResponse::Refused(row.error_code)
-                } else if row.diverging_epoch.end_offset >= 0 {
-                    SourceResponse::Diverging(row.diverging_epoch.end_offset)
+                responses[entry.wanted.1] = Some(if partition.error_code != 0 {
+                    SourceResponse::Refused(partition.error_code)
+                } else if partition.diverging_epoch.end_offset >= 0 {
+                    SourceResponse::Diverging(partition.diverging_epoch.end_offset)
                 } else {
                     SourceResponse::Records { records, start, end, lost, is_idle }
                 });
             }
         }
         for entry in self.entries.values() {
-            if let Some((start, end, lost)) = entry.told.clone()
+            if let Some((start, end, lost)) = entry.last_offsets.clone()
                 && omits_only_the_unchanged
             {
-                answers[entry.wanted.1].get_or_insert(SourceResponse::Records {
+                responses[entry.wanted.1].get_or_insert(SourceResponse::Records {
                     records: Bytes::new(),
                     start,
                     end,
@@ -218,11 +221,11 @@ impl Session {
         } else {
             self.epoch = self.epoch.checked_add(1).unwrap_or(1);
         }
-        answers
+        responses
     }
 }
 
-impl Wanted {
+impl PartitionRequest {
     /// The two ListOffsets that ask for the log starts and the high watermarks.
     pub fn bounds_requests(wanted: &[Self], version: i16) -> [ListOffsetsRequest; 2] {
         [EARLIEST, LATEST].map(|timestamp| {
@@ -236,9 +239,9 @@ impl Wanted {
                     })
                     .with_timestamp(timestamp)
             };
-            let topics = wanted.chunk_by(|one, next| one.name.topic == next.name.topic).map(|rows| {
-                let topic = ListOffsetsTopic::default().with_name(topic_name(&rows[0].name.topic));
-                topic.with_partitions(rows.iter().map(partition).collect())
+            let topics = wanted.chunk_by(|one, next| one.name.topic == next.name.topic).map(|of_topic| {
+                let topic = ListOffsetsTopic::default().with_name(topic_name(&of_topic[0].name.topic));
+                topic.with_partitions(of_topic.iter().map(partition).collect())
             });
             ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect())
         })
@@ -258,7 +261,7 @@ impl Wanted {
         log_ends: &ListOffsetsResponse,
     ) -> Vec<SourceResponse> {
         let (starts, ends, log_ends) = (offsets(starts), offsets(ends), offsets(log_ends));
-        let answer = |it: &Self| {
+        let response_of = |it: &Self| {
             let key = (&*it.name.topic, it.name.partition);
             let log_end = log_ends.get(&key).copied().and_then(Result::ok);
             match starts.get(&key).copied().zip(ends.get(&key).copied()) {
@@ -269,7 +272,7 @@ impl Wanted {
                 ),
             }
         };
-        wanted.iter().map(answer).collect()
+        wanted.iter().map(response_of).collect()
     }
 }
 
@@ -282,8 +285,8 @@ impl Topic {
     }
 }
 
-fn lost_offsets(row: &PartitionData) -> Option<Range<Offset>> {
-    let mut field = &row.unknown_tagged_fields.get(&LOST.cast_signed())?[..];
+fn lost_offsets(partition: &PartitionData) -> Option<Range<Offset>> {
+    let mut field = &partition.unknown_tagged_fields.get(&LOST.cast_signed())?[..];
     Some(field.try_get_i64().ok()?..field.try_get_i64().ok()?)
 }
 
@@ -295,9 +298,9 @@ fn topic_name(name: &str) -> TopicName {
 fn offsets(response: &ListOffsetsResponse) -> BTreeMap<(&str, i32), Result<Offset, i16>> {
     let mut offsets = BTreeMap::new();
     for topic in &response.topics {
-        for row in &topic.partitions {
-            let offset = if row.error_code == 0 { Ok(row.offset) } else { Err(row.error_code) };
-            offsets.insert((topic.name.0.as_str(), row.partition_index), offset);
+        for partition in &topic.partitions {
+            let offset = if partition.error_code == 0 { Ok(partition.offset) } else { Err(partition.error_code) };
+            offsets.insert((topic.name.0.as_str(), partition.partition_index), offset);
         }
     }
     offsets

@@ -18,8 +18,8 @@ use uuid::Uuid;
 
 use super::batches::{Batch, walk};
 use super::{
-    Chore, Cleanup, Listing, Local, Need, Notice, Now, PartitionCopy, Quarantine, Route, SourceRequest, SourceResponse,
-    Terms,
+    CleanupConfig, CopyMetadata, Listing, LocalLog, LogOperation, MetadataNeed, Notice, Now, PartitionCopy, Quarantine,
+    Route, SourceRequest, SourceResponse,
 };
 use crate::api::Progress;
 
@@ -30,8 +30,8 @@ const REFRESH_MS: i64 = 30_000;
 const DAY_MS: i64 = 86_400_000;
 
 /// Without a value, the topic is not compacted.
-fn cleanup(retention_ms: Option<i64>) -> Cleanup {
-    Cleanup { is_compacted: retention_ms.is_some(), delete_retention_ms: retention_ms.unwrap_or(DAY_MS) }
+fn cleanup(retention_ms: Option<i64>) -> CleanupConfig {
+    CleanupConfig { is_compacted: retention_ms.is_some(), delete_retention_ms: retention_ms.unwrap_or(DAY_MS) }
 }
 
 /// A batch of the offsets `first..end`, with records at those that `keeps` accepts. Their values begin with `value`.
@@ -85,7 +85,7 @@ impl Log {
 
 struct World {
     copy: PartitionCopy,
-    terms: Terms,
+    metadata: CopyMetadata,
     elapsed_ms: i64,
     ours: Log,
     /// Holds our high watermark.
@@ -98,7 +98,7 @@ struct World {
     lost: Range<Offset>,
     route: Route,
     /// `None` while the source does not describe its configs.
-    cleanup: Option<Cleanup>,
+    cleanup: Option<CleanupConfig>,
     /// Where the source's earlier epochs end.
     epoch_ends: Vec<(i32, Offset)>,
     /// The high watermark of a leader that does not know the true one yet.
@@ -108,7 +108,7 @@ struct World {
     /// Replaces the Metadata of the source's three brokers. A missing one does not answer.
     listings: Option<Vec<Listing>>,
     /// Replaces the answers to Fetch and ListOffsets.
-    answer: Option<SourceResponse>,
+    response: Option<SourceResponse>,
     findings: Vec<Finding>,
     notices: Vec<Notice>,
 }
@@ -118,11 +118,17 @@ impl World {
         let stored = MirroredPartition { reached: Some(Reached { offset: 0, at_ms: START_MS }), ..Default::default() };
         let state = MirrorState::Mirroring;
         let quarantine = Quarantine::Recorded { start: 0, end: 0 };
-        let terms =
-            Terms { leader_epoch: 0, state, source_topic_id: SOURCE_ID, stored, cleanup: cleanup(None), quarantine };
+        let metadata = CopyMetadata {
+            leader_epoch: 0,
+            state,
+            source_topic_id: SOURCE_ID,
+            stored,
+            cleanup: cleanup(None),
+            quarantine,
+        };
         Self {
-            copy: PartitionCopy::new(terms, Local::default()),
-            terms,
+            copy: PartitionCopy::new(metadata, LocalLog::default()),
+            metadata,
             elapsed_ms: 0,
             ours: Log::default(),
             committed_max: Offset::MAX,
@@ -136,7 +142,7 @@ impl World {
             lower_end: None,
             log_end: None,
             listings: None,
-            answer: None,
+            response: None,
             findings: Vec::new(),
             notices: Vec::new(),
         }
@@ -154,34 +160,34 @@ impl World {
         Now { steady_ms: self.elapsed_ms, wall_ms: START_MS + self.elapsed_ms }
     }
 
-    fn local(&self) -> Local {
+    fn local(&self) -> LocalLog {
         let (Log { start, end, .. }, has_open_transaction) = (&self.ours, self.has_open_transaction);
-        Local { start: *start, end: *end, high_watermark: self.committed_max.min(*end), has_open_transaction }
+        LocalLog { start: *start, end: *end, high_watermark: self.committed_max.min(*end), has_open_transaction }
     }
 
     fn progress(&self) -> Progress {
         self.copy.progress(self.local(), self.now())
     }
 
-    fn change(&mut self, change: impl FnOnce(&mut Terms)) {
-        change(&mut self.terms);
-        self.copy.on_terms(self.terms);
+    fn change(&mut self, change: impl FnOnce(&mut CopyMetadata)) {
+        change(&mut self.metadata);
+        self.copy.on_metadata(self.metadata);
     }
 
     /// Changes the configs in both clusters.
     fn compact(&mut self, retention_ms: Option<i64>) {
         self.cleanup = Some(cleanup(retention_ms));
-        self.change(|terms| terms.cleanup = cleanup(retention_ms));
+        self.change(|metadata| metadata.cleanup = cleanup(retention_ms));
     }
 
     fn set(&mut self, state: MirrorState) {
-        self.change(|terms| terms.state = state);
+        self.change(|metadata| metadata.state = state);
     }
 
     /// Another broker of ours leads, and knows only the log and the metadata.
     fn elect_here(&mut self) {
-        self.terms.leader_epoch += 1;
-        self.copy = PartitionCopy::new(self.terms, self.local());
+        self.metadata.leader_epoch += 1;
+        self.copy = PartitionCopy::new(self.metadata, self.local());
     }
 
     /// The source elects a leader whose log has the present epoch up to `end`.
@@ -197,8 +203,8 @@ impl World {
             self.elapsed_ms += STEP_MS;
             self.list();
             if let Some(request) = self.copy.next_request(self.local(), self.now()) {
-                let answer = self.serve(&request);
-                self.take(&request, answer);
+                let response = self.serve(&request);
+                self.take(&request, response);
             }
             self.look();
         }
@@ -210,17 +216,17 @@ impl World {
             self.copy.on_cleanup(reading.ok_or_else(|| "no right".to_owned()), self.now());
         }
         let listings = self.listings.clone().unwrap_or_else(|| vec![Listing::Found(self.route); 3]);
-        match self.copy.need(self.now()) {
-            Some(Need::AnyBroker) => self.copy.on_listings(&listings[..1], false, self.now()),
-            Some(Need::AllBrokers) => self.copy.on_listings(&listings, listings.len() == 3, self.now()),
-            Some(Need::Nothing) | None => {}
+        match self.copy.metadata_need(self.now()) {
+            Some(MetadataNeed::AnyBroker) => self.copy.on_listings(&listings[..1], false, self.now()),
+            Some(MetadataNeed::AllBrokers) => self.copy.on_listings(&listings, listings.len() == 3, self.now()),
+            Some(MetadataNeed::Nothing) | None => {}
         }
     }
 
     fn serve(&self, request: &SourceRequest) -> SourceResponse {
         let (start, end) = (self.source.start, self.lower_end.unwrap_or(self.source.end));
-        if let Some(answer) = &self.answer {
-            return answer.clone();
+        if let Some(response) = &self.response {
+            return response.clone();
         }
         if request.route != self.route {
             return SourceResponse::Refused(ResponseError::NotLeaderOrFollower.code());
@@ -245,9 +251,9 @@ impl World {
         SourceResponse::Records { is_idle: records.is_empty(), records, start, end, lost: self.lost.clone() }
     }
 
-    fn take(&mut self, request: &SourceRequest, answer: SourceResponse) {
+    fn take(&mut self, request: &SourceRequest, response: SourceResponse) {
         let (local, now, last_batch) = (self.local(), self.now(), self.ours.batches.last().cloned());
-        let Some(append) = self.copy.on_response(request, answer, last_batch.as_deref(), local, now) else { return };
+        let Some(append) = self.copy.on_response(request, response, last_batch.as_deref(), local, now) else { return };
         if append.moves_log {
             assert!(self.ours.batches.is_empty());
             (self.ours.start, self.ours.end) = (append.at, append.at);
@@ -258,7 +264,7 @@ impl World {
         for batch in walk(&append.records).unwrap() {
             let mut bytes = append.records[position..position + batch.size()].to_vec();
             if matches!(batch, Batch::New(_)) {
-                set_leader_epoch(&mut bytes, self.terms.leader_epoch);
+                set_leader_epoch(&mut bytes, self.metadata.leader_epoch);
             }
             position += batch.size();
             self.ours.push(bytes.into());
@@ -269,31 +275,33 @@ impl World {
     /// Does the chores, and plays the controller.
     fn look(&mut self) {
         let now = self.now();
-        match self.copy.chore(self.local(), now) {
+        match self.copy.next_log_operation(self.local(), now) {
             None => {}
-            Some(Chore::FollowStart(start)) => self.ours.delete_up_to(start),
-            Some(Chore::RecordLoss(_)) if !self.records_losses => {}
-            Some(Chore::RecordLoss(Range { start, end })) => self.change(|terms| {
-                terms.quarantine = Quarantine::Recorded { start, end };
-                terms.leader_epoch += 1;
+            Some(LogOperation::FollowStart(start)) => self.ours.delete_up_to(start),
+            Some(LogOperation::RecordLoss(_)) if !self.records_losses => {}
+            Some(LogOperation::RecordLoss(Range { start, end })) => self.change(|metadata| {
+                metadata.quarantine = Quarantine::Recorded { start, end };
+                metadata.leader_epoch += 1;
             }),
-            Some(chore) => {
-                if let Chore::Close { filler: Some((at, batch)) } = chore {
+            Some(operation) => {
+                if let LogOperation::Close { filler: Some((at, batch)) } = operation {
                     assert_eq!(at, self.ours.end);
                     self.ours.push(batch.freeze());
                 }
-                self.copy.on_closed(self.terms.leader_epoch, Ok(Some(self.ours.end)), now);
+                self.copy.on_closed(self.metadata.leader_epoch, Ok(Some(self.ours.end)), now);
             }
         }
         let local = self.local();
         self.notices.extend(self.copy.notice(local, now));
         let Some(finding) = self.copy.finding(local, now) else { return };
         self.findings.push(finding);
-        self.change(|terms| match finding {
-            Finding::Joined => terms.stored.joins_at = None,
-            Finding::Reached(reached, ms) => (terms.stored.reached, terms.stored.tombstones_ms) = (Some(reached), ms),
+        self.change(|metadata| match finding {
+            Finding::Joined => metadata.stored.joins_at = None,
+            Finding::Reached(reached, ms) => {
+                (metadata.stored.reached, metadata.stored.tombstones_ms) = (Some(reached), ms);
+            }
             Finding::Ended(end, _) => {
-                (terms.stored.stop_offset, terms.leader_epoch) = (Some(end), terms.leader_epoch + 1);
+                (metadata.stored.stop_offset, metadata.leader_epoch) = (Some(end), metadata.leader_epoch + 1);
             }
         });
     }
@@ -334,7 +342,7 @@ fn lag_is_unknown_until_the_source_answers_and_after_it_falls_silent() {
 
     world.elapsed_ms += 11_000;
     assert_eq!(world.progress(), Progress { source_end: Some(0), ..Progress::default() });
-    world.answer = Some(SourceResponse::Broken("no connection".to_owned()));
+    world.response = Some(SourceResponse::Broken("no connection".to_owned()));
     world.check_waits("no connection");
 }
 
@@ -428,7 +436,7 @@ fn nonsense_of_the_source_is_a_trouble() {
     let unordered: Bytes = [batch(30, 40, 3), batch(20, 30, 3)].concat().into();
     for records in [unordered, batch(0, 10, 3), batch(Offset::MAX - 1, Offset::MAX, 3), vec![0xff; 99].into()] {
         let mut world = World::caught_up();
-        world.answer = Some(SourceResponse::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
+        world.response = Some(SourceResponse::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
         world.check_waits("cannot be read");
     }
 }
@@ -437,7 +445,7 @@ fn nonsense_of_the_source_is_a_trouble() {
 fn a_batch_that_is_cut_off_is_left_out() {
     let mut world = World::caught_up();
     let records = [batch(20, 30, 3), batch(30, 40, 3).slice(..70)].concat().into();
-    world.answer = Some(SourceResponse::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
+    world.response = Some(SourceResponse::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
     world.run(STEP_MS);
     assert_eq!((world.ours.end, world.progress().lag_records), (30, Some(10)));
 }

@@ -57,26 +57,26 @@ impl Coordinators {
         missing";
 
     /// Reads an answer that was asked for that topic alone.
-    pub fn of(answer: &MetadataResponse) -> Self {
-        let Some(topic) = answer.topics.first() else { return Self::Hidden };
+    pub fn of(response: &MetadataResponse) -> Self {
+        let Some(topic) = response.topics.first() else { return Self::Hidden };
         match ResponseError::try_from_code(topic.error_code) {
             None | Some(ResponseError::UnknownTopicOrPartition) => {}
             Some(ResponseError::LeaderNotAvailable) => return Self::Lacking(0),
             Some(_) => return Self::Hidden,
         }
         let mut leaders = BTreeMap::new();
-        for row in &topic.partitions {
-            if !answer.brokers.iter().any(|broker| broker.node_id == row.leader_id) {
-                return Self::Lacking(row.partition_index);
+        for partition in &topic.partitions {
+            if !response.brokers.iter().any(|broker| broker.node_id == partition.leader_id) {
+                return Self::Lacking(partition.partition_index);
             }
-            leaders.insert(row.partition_index, (row.leader_id.0, row.leader_epoch));
+            leaders.insert(partition.partition_index, (partition.leader_id.0, partition.leader_epoch));
         }
         Self::All(leaders)
     }
 }
 
 /// Topic, partition, error code, offset, leader epoch and metadata.
-type Row<'a> = (&'a str, i32, i16, i64, i32, Option<&'a str>);
+type OffsetEntry<'a> = (&'a str, i32, i16, i64, i32, Option<&'a str>);
 
 /// Asks for all offsets of the groups, or of the first one in an old version. Open transactions do not count, and do not delay it.
 pub fn committed_request(groups: &[Arc<str>], version: i16) -> OffsetFetchRequest {
@@ -96,18 +96,18 @@ pub fn committed(
     find: Find<'_>,
 ) -> Vec<GroupResult> {
     // The two forms of the answer have the same fields in different types.
-    macro_rules! rows {
+    macro_rules! entries {
         ($topics:expr) => {
             $topics.iter().flat_map(|topic| {
-                topic.partitions.iter().map(move |row| {
-                    let (offset, leader_epoch) = (row.committed_offset, row.committed_leader_epoch);
+                topic.partitions.iter().map(move |partition| {
+                    let (offset, leader_epoch) = (partition.committed_offset, partition.committed_leader_epoch);
                     (
                         topic.name.as_str(),
-                        row.partition_index,
-                        row.error_code,
+                        partition.partition_index,
+                        partition.error_code,
                         offset,
                         leader_epoch,
-                        row.metadata.as_deref(),
+                        partition.metadata.as_deref(),
                     )
                 })
             })
@@ -115,14 +115,14 @@ pub fn committed(
     }
 
     if version < MANY_GROUPS {
-        return vec![offsets(response.error_code, rows!(response.topics), find)];
+        return vec![offsets(response.error_code, entries!(response.topics), find)];
     }
-    let answered: BTreeMap<&str, _> = response.groups.iter().map(|group| (group.group_id.as_str(), group)).collect();
-    let answer = |name: &Arc<str>| -> GroupResult {
-        let group = answered.get(&**name).ok_or(ResponseError::UnknownServerError)?;
-        offsets(group.error_code, rows!(group.topics), find)
+    let by_group: BTreeMap<&str, _> = response.groups.iter().map(|group| (group.group_id.as_str(), group)).collect();
+    let result_of = |name: &Arc<str>| -> GroupResult {
+        let group = by_group.get(&**name).ok_or(ResponseError::UnknownServerError)?;
+        offsets(group.error_code, entries!(group.topics), find)
     };
-    groups.iter().map(answer).collect()
+    groups.iter().map(result_of).collect()
 }
 
 /// Asks for all start offsets of the share groups.
@@ -139,27 +139,27 @@ pub fn start_offsets(
     response: &DescribeShareGroupOffsetsResponse,
     find: Find<'_>,
 ) -> Vec<GroupResult> {
-    let answered: BTreeMap<&str, _> = response.groups.iter().map(|group| (group.group_id.as_str(), group)).collect();
-    let answer = |name: &Arc<str>| -> GroupResult {
-        let group = answered.get(&**name).ok_or(ResponseError::UnknownServerError)?;
-        let rows = group.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(move |row| {
+    let by_group: BTreeMap<&str, _> = response.groups.iter().map(|group| (group.group_id.as_str(), group)).collect();
+    let result_of = |name: &Arc<str>| -> GroupResult {
+        let group = by_group.get(&**name).ok_or(ResponseError::UnknownServerError)?;
+        let entries = group.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(move |partition| {
                 (
                     topic.topic_name.as_str(),
-                    row.partition_index,
-                    row.error_code,
-                    row.start_offset,
+                    partition.partition_index,
+                    partition.error_code,
+                    partition.start_offset,
                     NO_LEADER_EPOCH,
                     None,
                 )
             })
         });
-        offsets(group.error_code, rows, find)
+        offsets(group.error_code, entries, find)
     };
-    groups.iter().map(answer).collect()
+    groups.iter().map(result_of).collect()
 }
 
-fn offsets<'a>(error_code: i16, rows: impl Iterator<Item = Row<'a>>, find: Find<'_>) -> GroupResult {
+fn offsets<'a>(error_code: i16, entries: impl Iterator<Item = OffsetEntry<'a>>, find: Find<'_>) -> GroupResult {
     let mut found = Committed::default();
     match ResponseError::try_from_code(error_code) {
         None => {}
@@ -168,7 +168,7 @@ fn offsets<'a>(error_code: i16, rows: impl Iterator<Item = Row<'a>>, find: Find<
         Some(error) => return Err(error),
     }
 
-    for (topic, index, error_code, offset, leader_epoch, metadata) in rows {
+    for (topic, index, error_code, offset, leader_epoch, metadata) in entries {
         let Some(topic_id) = find(topic, index) else {
             if offset >= 0 {
                 let topics = &mut found.topics_not_copied;
@@ -223,11 +223,11 @@ mod tests {
     #[test]
     fn only_committed_offsets_of_mirrored_partitions_count() {
         let topic = |name: &'static str| {
-            let rows = [(0, 7), (1, -1)].map(|(index, offset)| {
+            let entries = [(0, 7), (1, -1)].map(|(index, offset)| {
                 OffsetFetchResponsePartition::default().with_partition_index(index).with_committed_offset(offset)
             });
             let name = TopicName(StrBytes::from_static_str(name));
-            OffsetFetchResponseTopic::default().with_name(name).with_partitions(rows.into())
+            OffsetFetchResponseTopic::default().with_name(name).with_partitions(entries.into())
         };
         let response = OffsetFetchResponse::default().with_topics(vec![topic("other"), topic("mirrored")]);
         let [Ok(found)] = &committed(&groups(), 7, &response, &find)[..] else { panic!("one answer") };
@@ -242,9 +242,9 @@ mod tests {
             let id = GroupId(StrBytes::from_static_str(name));
             OffsetFetchResponseGroup::default().with_group_id(id).with_error_code(error.code())
         };
-        let answered = vec![group("b", ResponseError::GroupIdNotFound), group("a", ResponseError::NotCoordinator)];
+        let by_group = vec![group("b", ResponseError::GroupIdNotFound), group("a", ResponseError::NotCoordinator)];
         assert_eq!(
-            committed(&groups(), 9, &OffsetFetchResponse::default().with_groups(answered), &find),
+            committed(&groups(), 9, &OffsetFetchResponse::default().with_groups(by_group), &find),
             [Err(ResponseError::NotCoordinator), Ok(Committed::default()), Err(ResponseError::UnknownServerError)]
         );
     }

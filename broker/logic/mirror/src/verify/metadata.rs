@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_metadata::acl::{Acl, PatternType, ResourceType, WILDCARD};
 
 use super::Finding;
-use crate::acls::{self, Here};
+use crate::acls::{self, TargetCluster};
 use crate::api::State;
 use crate::configs::{self, SourceConfig};
 use crate::settings::Settings;
@@ -41,7 +41,7 @@ pub fn compare_configs(source: &Configs<'_>, copy: &Configs<'_>, settings: &Sett
 /// An ACL that only this cluster has may be the operator's, so it is a note.
 pub fn compare_acls(
     source: &[Acl],
-    here: &Here<'_>,
+    here: &TargetCluster<'_>,
     settings: &Settings,
     is_selected: impl Fn(&str) -> bool,
 ) -> Vec<Finding> {
@@ -115,7 +115,7 @@ mod tests {
             permission,
         };
         let (source, settings) = ([acl(Permission::Allow), acl(Permission::Deny)], Settings::default());
-        let mut here = Here { mirrored: BTreeSet::from(["t"]), ..Here::default() };
+        let mut here = TargetCluster { mirrored: BTreeSet::from(["t"]), ..TargetCluster::default() };
         let missing = "this cluster is missing ALLOW WRITE on TOPIC t (LITERAL) for User:* from *".to_owned();
         assert_eq!(compare_acls(&source, &here, &settings, |_| true), [Finding::Different(missing)]);
         assert!(compare_acls(&source, &here, &settings, |_| false).is_empty());

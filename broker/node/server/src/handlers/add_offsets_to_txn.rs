@@ -36,14 +36,14 @@ pub(super) async fn handle(
         let error = ResponseError::CoordinatorNotAvailable;
         return Answer::Now(AddOffsetsToTxnResponse::default().with_error_code(error.code()));
     };
-    let asked = TransactionRequest::AddPartitions {
+    let transaction_request = TransactionRequest::AddPartitions {
         transactional_id: Arc::from(&**request.transactional_id),
         producer: ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch },
         partitions: Partitions::from([(Arc::from(OFFSETS_TOPIC), [partition].into())]),
         client_transaction_version: 0,
     };
     let version = context.version;
-    coordinators.transactions.call(&request.transactional_id, asked).await.map(move |reply| {
+    coordinators.transactions.call(&request.transactional_id, transaction_request).await.map(move |reply| {
         let (Ok(TransactionReply::Error(error)) | Err(error)) = reply else {
             return AddOffsetsToTxnResponse::default();
         };

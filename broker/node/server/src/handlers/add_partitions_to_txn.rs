@@ -16,7 +16,7 @@ use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::{Partitions, TransactionReply, TransactionRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::side_by_side;
+use super::support::coordinator_calls::map_concurrently;
 use super::support::errors::fenced_since;
 use super::support::permission::{OnCluster, OnTopic, OnTransactionalId};
 use super::support::wire::topic_name;
@@ -43,12 +43,12 @@ pub(super) async fn handle(
         if let Err(error) = cluster_action.check(context) {
             return Answer::Now(response.with_error_code(error.code()));
         }
-        let answer = |transaction: AddPartitionsToTxnTransaction| async move {
+        let result_of = |transaction: AddPartitionsToTxnTransaction| async move {
             let topics = add(context, &transaction, |_| Ok(())).await;
             let result = AddPartitionsToTxnResult::default().with_transactional_id(transaction.transactional_id);
             result.with_topic_results(topics)
         };
-        let results = side_by_side(request.transactions, answer).await;
+        let results = map_concurrently(request.transactions, result_of).await;
         return Answer::Now(response.with_results_by_transaction(results));
     }
     let transaction = AddPartitionsToTxnTransaction::default()
@@ -101,26 +101,33 @@ async fn add(
         denied.get(topic).copied().or(unknown).or(read_only)
     };
     if !denied.is_empty() || !all(&error_of).is_empty() {
-        return rows(
+        return topic_results(
             &each_once(&partitions),
             &all(&|topic, index| error_of(topic, index).or(Some(ResponseError::OperationNotAttempted))),
         );
     }
     // Every partition gets the retriable error: librdkafka aborts the transaction at OPERATION_NOT_ATTEMPTED.
     if let Some(error) = all(&mirror_error).into_values().next() {
-        return rows(&each_once(&partitions), &all(&|_, _| Some(error)));
+        return topic_results(&each_once(&partitions), &all(&|_, _| Some(error)));
     }
     let transactional_id = Arc::from(&**transaction.transactional_id);
     let producer =
         ProducerIdAndEpoch { producer_id: transaction.producer_id.0, producer_epoch: transaction.producer_epoch };
-    let asked = if transaction.verify_only {
+    let transaction_request = if transaction.verify_only {
         TransactionRequest::VerifyPartitions { transactional_id, producer, partitions: partitions.clone() }
     } else {
         let client_transaction_version = if context.version >= MANY_TRANSACTIONS { 2 } else { 0 };
         let partitions = partitions.clone();
         TransactionRequest::AddPartitions { transactional_id, producer, partitions, client_transaction_version }
     };
-    let reply = context.node.coordinators.transactions.call(&transaction.transactional_id, asked).await.settled().await;
+    let reply = context
+        .node
+        .coordinators
+        .transactions
+        .call(&transaction.transactional_id, transaction_request)
+        .await
+        .settled()
+        .await;
     let errors = match reply {
         Ok(TransactionReply::Verified(errors)) => errors,
         Ok(TransactionReply::Error(error)) | Err(error) => all(&|_, _| Some(error)),
@@ -129,10 +136,10 @@ async fn add(
     let known =
         errors.into_iter().map(|(partition, error)| (partition, fenced_since(context.version, PRODUCER_FENCED, error)));
     if transaction.verify_only {
-        return rows(&each_once(&partitions), &known.collect());
+        return topic_results(&each_once(&partitions), &known.collect());
     }
     // Here Kafka answers a partition as often as the request names it.
-    rows(&transaction.topics, &known.collect())
+    topic_results(&transaction.topics, &known.collect())
 }
 
 /// During a cut-over, this is an error at which Java and librdkafka both try again after their usual backoff.
@@ -163,16 +170,16 @@ fn each_once(partitions: &Partitions) -> Vec<AddPartitionsToTxnTopic> {
     topics.collect()
 }
 
-fn rows(topics: &[AddPartitionsToTxnTopic], errors: &Errors) -> Vec<AddPartitionsToTxnTopicResult> {
+fn topic_results(topics: &[AddPartitionsToTxnTopic], errors: &Errors) -> Vec<AddPartitionsToTxnTopicResult> {
     let topics = topics.iter().map(|AddPartitionsToTxnTopic { name, partitions, .. }| {
         let topic: Arc<str> = Arc::from(name.as_str());
-        let rows = partitions.iter().map(|index| {
+        let results = partitions.iter().map(|index| {
             let error = errors.get(&(Arc::clone(&topic), *index));
             AddPartitionsToTxnPartitionResult::default()
                 .with_partition_index(*index)
                 .with_partition_error_code(error.map_or(0, ResponseError::code))
         });
-        AddPartitionsToTxnTopicResult::default().with_name(name.clone()).with_results_by_partition(rows.collect())
+        AddPartitionsToTxnTopicResult::default().with_name(name.clone()).with_results_by_partition(results.collect())
     });
     topics.collect()
 }

@@ -21,12 +21,12 @@ pub(super) async fn handle(
         host: listener.host.to_string(),
         port: listener.port,
     };
-    let patience = timeout(request.timeout_ms).unwrap_or_default();
+    let request_timeout = timeout(request.timeout_ms).unwrap_or_default();
     let request = VoterRequest {
         cluster_id: request.cluster_id.map(|id| id.to_string()),
         voter: NodeId { id: request.voter_id, directory_id: request.voter_directory_id },
         change: VoterChange::Add(Endpoints(request.listeners.into_iter().map(endpoint).collect())),
     };
-    let (error_code, error_message) = voters::change(context, request, patience, alter).await;
+    let (error_code, error_message) = voters::change(context, request, request_timeout, alter).await;
     AddRaftVoterResponse::default().with_error_code(error_code).with_error_message(error_message)
 }

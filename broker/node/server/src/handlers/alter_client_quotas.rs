@@ -21,24 +21,24 @@ pub(super) async fn handle(
     alter_configs: OnCluster,
 ) -> AlterClientQuotasResponse {
     if let Err(error) = alter_configs.check(context) {
-        let rows = request.entries.iter().map(|change| refusal(change, error, Some(denial_message(error))));
-        return AlterClientQuotasResponse::default().with_entries(rows.collect());
+        let results = request.entries.iter().map(|change| refusal(change, error, Some(denial_message(error))));
+        return AlterClientQuotasResponse::default().with_entries(results.collect());
     }
-    let mut rows = Vec::new();
+    let mut results = Vec::new();
     for change in std::mem::take(&mut request.entries) {
         match limited_host(&change) {
             Some(host) if resolve(host).await.is_empty() => {
                 let message = format!("{host} is not a valid IP or resolvable host.");
-                rows.push(refusal(&change, ResponseError::InvalidRequest, Some(&message)));
+                results.push(refusal(&change, ResponseError::InvalidRequest, Some(&message)));
             }
             _ => request.entries.push(change),
         }
     }
     match context.submit((context.version, request.clone()), ADMIN_TIMEOUT).await {
-        Ok(response) => rows.extend(response.entries),
-        Err(error) => rows.extend(request.entries.iter().map(|change| refusal(change, error, None))),
+        Ok(response) => results.extend(response.entries),
+        Err(error) => results.extend(request.entries.iter().map(|change| refusal(change, error, None))),
     }
-    AlterClientQuotasResponse::default().with_entries(rows)
+    AlterClientQuotasResponse::default().with_entries(results)
 }
 
 /// The address or host that gets a quota. A removal is not checked: its host may no longer exist.

@@ -11,7 +11,7 @@ use milena_config::validate_broker_replace;
 
 use super::context::{Context, EndpointType};
 use super::support::config_resources::{
-    BROKER, OnConfigs, Shapes, TOPIC, altered_broker, in_order, validate_with_files,
+    BROKER, OnConfigs, ShapeChecks, TOPIC, altered_broker, in_order, validate_with_files,
 };
 use super::support::permission::{OnCluster, OnGroup, OnTopic};
 use super::support::timeouts::ADMIN_TIMEOUT;
@@ -29,8 +29,8 @@ pub(super) async fn handle(
 ) -> AlterConfigsResponse {
     let permissions = OnConfigs { topic, group, cluster };
     let order: Vec<Key> = request.resources.iter().map(key).collect();
-    let mut rows: Vec<(Key, AlterConfigsResourceResponse)> = Vec::with_capacity(order.len());
-    let (shapes, mut forwarded) = (Shapes::of(&order), request.clone());
+    let mut results: Vec<(Key, AlterConfigsResourceResponse)> = Vec::with_capacity(order.len());
+    let (shapes, mut forwarded) = (ShapeChecks::of(&order), request.clone());
     forwarded.resources.retain(|resource| match validate(context, resource, permissions, &shapes) {
         Ok(()) => true,
         Err((error, message)) => {
@@ -38,31 +38,38 @@ pub(super) async fn handle(
             let is_silent = context.connection.endpoint_type == EndpointType::Broker
                 && resource.resource_type == BROKER
                 && error == ResponseError::ClusterAuthorizationFailed;
-            rows.push((key(resource), row(resource, error, (!is_silent).then_some(message.as_str()))));
+            results.push((key(resource), resource_response(resource, error, (!is_silent).then_some(message.as_str()))));
             false
         }
     });
     if !forwarded.resources.is_empty() {
         let resources = forwarded.resources.clone();
         match context.submit((context.version, forwarded), ADMIN_TIMEOUT).await {
-            Ok(response) => rows.extend(
-                response.responses.into_iter().map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
+            Ok(response) => results.extend(
+                response
+                    .responses
+                    .into_iter()
+                    .map(|result| ((result.resource_type, result.resource_name.to_string()), result)),
             ),
             Err(error) => {
                 let message = error.to_string();
-                let refused = |resource| (key(resource), row(resource, error, Some(message.as_str())));
-                rows.extend(resources.iter().map(refused));
+                let refused = |resource| (key(resource), resource_response(resource, error, Some(message.as_str())));
+                results.extend(resources.iter().map(refused));
             }
         }
     }
-    AlterConfigsResponse::default().with_responses(in_order(&order, rows))
+    AlterConfigsResponse::default().with_responses(in_order(&order, results))
 }
 
 fn key(resource: &AlterConfigsResource) -> Key {
     (resource.resource_type, resource.resource_name.to_string())
 }
 
-fn row(resource: &AlterConfigsResource, error: ResponseError, message: Option<&str>) -> AlterConfigsResourceResponse {
+fn resource_response(
+    resource: &AlterConfigsResource,
+    error: ResponseError,
+    message: Option<&str>,
+) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse::default()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())
@@ -74,7 +81,7 @@ fn validate(
     context: &Context<'_>,
     resource: &AlterConfigsResource,
     permissions: OnConfigs,
-    shapes: &Shapes<'_>,
+    shapes: &ShapeChecks<'_>,
 ) -> Result<(), (ResponseError, String)> {
     permissions.check(context, resource.resource_type, &resource.resource_name)?;
     let keys: Vec<_> = resource.configs.iter().map(|config| (config.name.as_str(), config.value.is_none())).collect();

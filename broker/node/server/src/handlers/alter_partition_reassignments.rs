@@ -18,10 +18,11 @@ pub(super) async fn handle(
     alter: OnCluster,
 ) -> AlterPartitionReassignmentsResponse {
     if let Err((code, message)) = alter.require(context) {
-        let row = ReassignablePartitionResponse::default().with_error_code(code).with_error_message(message.clone());
+        let denied = ReassignablePartitionResponse::default().with_error_code(code).with_error_message(message.clone());
         let topics = request.topics.into_iter().map(|topic| {
-            let rows = topic.partitions.iter().map(|asked| row.clone().with_partition_index(asked.partition_index));
-            ReassignableTopicResponse::default().with_name(topic.name).with_partitions(rows.collect())
+            let partitions =
+                topic.partitions.iter().map(|partition| denied.clone().with_partition_index(partition.partition_index));
+            ReassignableTopicResponse::default().with_name(topic.name).with_partitions(partitions.collect())
         });
         return AlterPartitionReassignmentsResponse::default()
             .with_error_code(code)

@@ -35,17 +35,21 @@ pub(super) async fn handle(
 
     let mut results = Vec::with_capacity(wanted.len());
     for (topic, partitions) in wanted {
-        let mut rows = Vec::with_capacity(partitions.len());
+        let mut partition_results = Vec::with_capacity(partitions.len());
         for (index, path) in partitions {
             let name = TopicPartition::new(topic, index);
             let altered = match allowed {
                 Ok(()) => context.node.replicas.alter_log_dir(&name, path).await.map_err(|error| code(&error)),
                 denied => denied,
             };
-            let row = AlterReplicaLogDirPartitionResult::default().with_partition_index(index);
-            rows.push(row.with_error_code(altered.err().map_or(0, |error| error.code())));
+            let result = AlterReplicaLogDirPartitionResult::default().with_partition_index(index);
+            partition_results.push(result.with_error_code(altered.err().map_or(0, |error| error.code())));
         }
-        results.push(AlterReplicaLogDirTopicResult::default().with_topic_name(topic_name(topic)).with_partitions(rows));
+        results.push(
+            AlterReplicaLogDirTopicResult::default()
+                .with_topic_name(topic_name(topic))
+                .with_partitions(partition_results),
+        );
     }
     AlterReplicaLogDirsResponse::default().with_results(results)
 }

@@ -48,7 +48,7 @@ async fn alter(
         let known = image.topics.by_name(&topic.topic_name);
         let found =
             read_topic.check(context, &topic.topic_name).and(known.ok_or(ResponseError::UnknownTopicOrPartition));
-        let mut rows = Vec::with_capacity(topic.partitions.len());
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let index = partition.partition_index;
             let failure = match found {
@@ -63,11 +63,11 @@ async fn alter(
                 Ok(_) => Some(ResponseError::UnknownTopicOrPartition.into()),
                 Err(error) => Some(error.into()),
             };
-            rows.push(row(index, failure.as_ref()));
+            partitions.push(partition_response(index, failure.as_ref()));
         }
         let named = AlterShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);
         let topic_id = known.map(|topic| topic.id).unwrap_or_default();
-        topics.push((found.is_ok(), named.with_topic_id(topic_id).with_partitions(rows)));
+        topics.push((found.is_ok(), named.with_topic_id(topic_id).with_partitions(partitions)));
     }
     topics.sort_by_key(|(is_found, _)| *is_found);
 
@@ -77,7 +77,7 @@ async fn alter(
         for (_, topic) in &mut topics {
             for partition in &mut topic.partitions {
                 if let Some(failure) = failures.get(&(topic.topic_id, partition.partition_index)) {
-                    *partition = row(partition.partition_index, Some(failure));
+                    *partition = partition_response(partition.partition_index, Some(failure));
                 }
             }
         }
@@ -85,7 +85,7 @@ async fn alter(
     Ok(topics.into_iter().map(|(_, topic)| topic).collect())
 }
 
-fn row(index: i32, failure: Option<&StateError>) -> AlterShareGroupOffsetsResponsePartition {
+fn partition_response(index: i32, failure: Option<&StateError>) -> AlterShareGroupOffsetsResponsePartition {
     AlterShareGroupOffsetsResponsePartition::default()
         .with_partition_index(index)
         .with_error_code(failure.map_or(0, |failure| failure.error.code()))

@@ -31,7 +31,7 @@ fn refused(
 ) -> AlterUserScramCredentialsResponse {
     let deleted = request.deletions.iter().map(|deletion| &deletion.name);
     let users: BTreeSet<_> = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
-    let row = AlterUserScramCredentialsResult::default().with_error_code(code).with_error_message(message);
-    let rows = users.into_iter().map(|user| row.clone().with_user(user.clone()));
-    AlterUserScramCredentialsResponse::default().with_results(rows.collect())
+    let result = AlterUserScramCredentialsResult::default().with_error_code(code).with_error_message(message);
+    let results = users.into_iter().map(|user| result.clone().with_user(user.clone()));
+    AlterUserScramCredentialsResponse::default().with_results(results.collect())
 }

@@ -31,7 +31,7 @@ pub(super) fn handle(context: &Context<'_>, request: ApiVersionsRequest) -> ApiV
         return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
     }
     if request.cluster_id.is_some() && request.client_software_name.as_str() == SOFTWARE_NAME {
-        *context.connection.state.peer_answered_at.lock() = Some(context.node.clock.monotonic());
+        *context.connection.state.peer_response_at.lock() = Some(context.node.clock.monotonic());
     }
 
     let image = context.node.image();

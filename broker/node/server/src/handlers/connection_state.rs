@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_replica::fetch::session::HiddenSession;
 use parking_lot::Mutex;
 
-use super::support::refusals::Refusals;
+use super::support::produce_errors::RecentProduceErrors;
 use crate::metrics::clients::Connected;
 use crate::share::SessionOwner;
 
@@ -16,12 +16,12 @@ use crate::share::SessionOwner;
 pub struct ConnectionState {
     pub(crate) mute: Mute,
     pub(super) has_produced: AtomicBool,
-    pub(super) refusals: Mutex<Refusals>,
+    pub(super) produce_errors: Mutex<RecentProduceErrors>,
     pub(crate) connected: Arc<Connected>,
     pub(super) share_sessions: OnceLock<SessionOwner>,
     pub(super) fetch_session: Mutex<HiddenSession>,
     /// Only for another broker: the time of a recent response. A broker awaits each response, so it sends its next request after this.
-    pub(super) peer_answered_at: Mutex<Option<Duration>>,
+    pub(super) peer_response_at: Mutex<Option<Duration>>,
 }
 
 impl ConnectionState {
@@ -30,10 +30,10 @@ impl ConnectionState {
             connected: Arc::new(connected),
             mute: Mute::default(),
             has_produced: false.into(),
-            refusals: Mutex::default(),
+            produce_errors: Mutex::default(),
             share_sessions: OnceLock::new(),
             fetch_session: Mutex::default(),
-            peer_answered_at: Mutex::default(),
+            peer_response_at: Mutex::default(),
         }
     }
 

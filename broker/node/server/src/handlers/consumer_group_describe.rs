@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescri
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::coordinator_calls::{call_group_coordinator, map_concurrently};
 use super::support::errors::HIDDEN_TOPICS;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::repeated_names::TwiceAtMost;
@@ -25,20 +25,21 @@ pub(super) async fn handle(
 ) -> Answer<ConsumerGroupDescribeResponse> {
     let with_operations = request.include_authorized_operations;
     let is_enabled = context.node.is_consumer_protocol_enabled();
-    let row = |group: GroupId| async move {
+    let describe_one = |group: GroupId| async move {
         let allowed =
             if is_enabled { describe_group.check(context, &group) } else { Err(ResponseError::UnsupportedVersion) };
         if let Some(error) = allowed.err().or(group.is_empty().then_some(ResponseError::InvalidGroupId)) {
             return DescribedGroup::default().with_group_id(group).with_error_code(error.code());
         }
-        let asked = GroupRequest::DescribeConsumerGroup { group: Arc::from(&**group) };
-        let answer = |reply| match reply {
+        let group_request = GroupRequest::DescribeConsumerGroup { group: Arc::from(&**group) };
+        let extract = |reply| match reply {
             GroupReply::DescribeConsumerGroup(described) => Some(described),
             _ => None,
         };
         let id = group.clone();
         let refused = |error: ResponseError| DescribedGroup::default().with_group_id(id).with_error_code(error.code());
-        let mut described = ask_group(context, &group, asked, answer, refused).await.settled().await;
+        let mut described =
+            call_group_coordinator(context, &group, group_request, extract, refused).await.settled().await;
         if let Err(error) = check_topics(context, &described, describe_topic) {
             described = DescribedGroup::default()
                 .with_group_id(group.clone())
@@ -50,7 +51,7 @@ pub(super) async fn handle(
         }
         described
     };
-    let groups = side_by_side(TwiceAtMost::of(request.group_ids), row).await;
+    let groups = map_concurrently(TwiceAtMost::of(request.group_ids), describe_one).await;
     Answer::Now(ConsumerGroupDescribeResponse::default().with_groups(groups))
 }
 

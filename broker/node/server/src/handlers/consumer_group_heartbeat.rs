@@ -10,7 +10,7 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use tokio::time::sleep;
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_group;
+use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::{OnGroup, OnTopic};
 use crate::coordinators::Answer;
 
@@ -36,15 +36,15 @@ pub(super) async fn handle(
     let group = request.group_id.clone();
     context.connection.state.connected.set_group(&group);
     let resubscribes = request.member_epoch > 0 && request.subscribed_topic_names.is_some();
-    let asked = GroupRequest::ConsumerGroupHeartbeat { client: context.client(), request };
-    let answer = |reply| match reply {
+    let group_request = GroupRequest::ConsumerGroupHeartbeat { client: context.client(), request };
+    let extract = |reply| match reply {
         GroupReply::ConsumerGroupHeartbeat(response) => Some(response),
         _ => None,
     };
     let refused = |error: ResponseError| ConsumerGroupHeartbeatResponse::default().with_error_code(error.code());
-    let answer = ask_group(context, &group, asked, answer, refused).await;
+    let response = call_group_coordinator(context, &group, group_request, extract, refused).await;
     if !resubscribes {
-        return answer;
+        return response;
     }
-    Answer::Later(Box::pin(async move { tokio::join!(answer.settled(), sleep(RESUBSCRIPTION_PAUSE)).0 }))
+    Answer::Later(Box::pin(async move { tokio::join!(response.settled(), sleep(RESUBSCRIPTION_PAUSE)).0 }))
 }

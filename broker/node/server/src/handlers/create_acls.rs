@@ -9,11 +9,11 @@ use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use super::context::Context;
 use super::support::acls;
 use super::support::permission::OnCluster;
-use super::{Reply, answer};
+use super::{Reply, respond};
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, alter: OnCluster) -> Reply {
     match acls::decode_known(context, body, codes) {
-        Ok(request) => answer(context, &Box::pin(create(context, request, alter)).await),
+        Ok(request) => respond(context, &Box::pin(create(context, request, alter)).await),
         Err(reply) => reply,
     }
 }

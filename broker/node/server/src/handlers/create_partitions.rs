@@ -38,13 +38,13 @@ pub(super) async fn handle(
 
 async fn submit(context: &Context<'_>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let refused = |error: ResponseError| {
-        let rows = request.topics.iter().map(|topic| {
+        let results = request.topics.iter().map(|topic| {
             CreatePartitionsTopicResult::default()
                 .with_name(topic.name.clone())
                 .with_error_code(error.code())
                 .with_error_message(None)
         });
-        CreatePartitionsResponse::default().with_results(rows.collect())
+        CreatePartitionsResponse::default().with_results(results.collect())
     };
     if request.topics.is_empty() {
         return CreatePartitionsResponse::default();

@@ -41,9 +41,9 @@ pub(super) async fn handle(
         true
     });
     let mut response = submit(context, request).await;
-    for created in response.topics.iter_mut().filter(|row| row.error_code == 0 && context.version >= CONFIGS) {
+    for created in response.topics.iter_mut().filter(|result| result.error_code == 0 && context.version >= CONFIGS) {
         if !describe_configs.allows(context, &created.name) {
-            *created = bare_row(created.name.clone())
+            *created = empty_result(created.name.clone())
                 .with_topic_id(created.topic_id)
                 .with_topic_config_error_code(ResponseError::TopicAuthorizationFailed.code());
         }
@@ -54,15 +54,15 @@ pub(super) async fn handle(
             ResponseError::PolicyViolation => PROTECTED,
             _ => "Authorization failed.",
         };
-        bare_row(name).with_error_code(error.code()).with_error_message(Some(text(message)))
+        empty_result(name).with_error_code(error.code()).with_error_message(Some(text(message)))
     }));
     response
 }
 
 async fn submit(context: &Context<'_>, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let refused = |topics: &[CreatableTopic], error: ResponseError| {
-        let rows = topics.iter().map(|topic| bare_row(topic.name.clone()).with_error_code(error.code()));
-        CreateTopicsResponse::default().with_topics(rows.collect())
+        let results = topics.iter().map(|topic| empty_result(topic.name.clone()).with_error_code(error.code()));
+        CreateTopicsResponse::default().with_topics(results.collect())
     };
     if request.topics.is_empty() {
         return CreateTopicsResponse::default();
@@ -77,6 +77,6 @@ async fn submit(context: &Context<'_>, request: CreateTopicsRequest) -> CreateTo
 }
 
 /// A row without partitions, replicas and configs.
-fn bare_row(name: TopicName) -> CreatableTopicResult {
+fn empty_result(name: TopicName) -> CreatableTopicResult {
     CreatableTopicResult::default().with_name(name).with_error_message(None)
 }

@@ -9,18 +9,22 @@ use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use super::context::Context;
 use super::support::acls;
 use super::support::permission::OnCluster;
-use super::{Reply, answer};
+use super::{Reply, respond};
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, alter: OnCluster) -> Reply {
     match acls::decode_known(context, body, codes) {
-        Ok(request) => answer(context, &Box::pin(delete(context, request, alter)).await),
+        Ok(request) => respond(context, &Box::pin(delete(context, request, alter)).await),
         Err(reply) => reply,
     }
 }
 
 fn codes(request: &DeleteAclsRequest) -> Vec<[i8; 4]> {
-    let rows = request.filters.iter();
-    rows.map(|row| [row.resource_type_filter, row.pattern_type_filter, row.operation, row.permission_type]).collect()
+    let filters = request.filters.iter();
+    filters
+        .map(|filter| {
+            [filter.resource_type_filter, filter.pattern_type_filter, filter.operation, filter.permission_type]
+        })
+        .collect()
 }
 
 async fn delete(context: &Context<'_>, request: DeleteAclsRequest, alter: OnCluster) -> DeleteAclsResponse {

@@ -20,22 +20,22 @@ pub(super) async fn handle(
     request: DeleteGroupsRequest,
     delete: OnGroup,
 ) -> Answer<DeleteGroupsResponse> {
-    let mut asked_for = Vec::with_capacity(request.groups_names.len());
+    let mut pending = Vec::with_capacity(request.groups_names.len());
     let mut seen = BTreeSet::new();
     for group in request.groups_names {
         if !seen.insert(group.clone()) {
             continue;
         }
         let reply = match delete.check(context, &group) {
-            Ok(()) => ask(context, &group).await,
+            Ok(()) => call_coordinator(context, &group).await,
             Err(denial) => Answer::Now(Err(denial)),
         };
-        asked_for.push((group, reply));
+        pending.push((group, reply));
     }
 
     // All deletions are replicated meanwhile.
-    let mut results = Vec::with_capacity(asked_for.len());
-    for (group, reply) in asked_for {
+    let mut results = Vec::with_capacity(pending.len());
+    for (group, reply) in pending {
         let error_code = finish(context, &group, reply).await.map_or_else(|error| error.code(), |()| 0);
         results.push(
             DeletableGroupResult::default().with_group_id(group).with_error_code(error_code).with_error_message(None),
@@ -44,7 +44,7 @@ pub(super) async fn handle(
     Answer::Now(DeleteGroupsResponse::default().with_results(results))
 }
 
-async fn ask(context: &Context<'_>, group: &str) -> Answer<Result<GroupReply, ResponseError>> {
+async fn call_coordinator(context: &Context<'_>, group: &str) -> Answer<Result<GroupReply, ResponseError>> {
     context.node.coordinators.groups.call(group, GroupRequest::DeleteGroup { group: group.into() }).await
 }
 
@@ -60,7 +60,7 @@ async fn finish(
         if let Some(error) = errors.map_err(|failure| failure.error)?.into_values().next() {
             return Err(error);
         }
-        reply = ask(context, group).await.settled().await?;
+        reply = call_coordinator(context, group).await.settled().await?;
     }
 
     match reply {

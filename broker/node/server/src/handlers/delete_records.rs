@@ -36,9 +36,11 @@ pub(super) async fn handle(
     let mut deleted = Vec::new();
     for topic in &request.topics {
         let allowed = permission.check(context, &topic.name);
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             deleted.push(match allowed {
-                Ok(()) => delete(context, &image, &topic.name, (asked.partition_index, asked.offset), deadline).await,
+                Ok(()) => {
+                    delete(context, &image, &topic.name, (requested.partition_index, requested.offset), deadline).await
+                }
                 Err(error) => Err(error),
             });
         }
@@ -46,19 +48,19 @@ pub(super) async fn handle(
     let mut deleted = deleted.into_iter();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let mut rows = Vec::with_capacity(topic.partitions.len());
-        for (asked, deleted) in topic.partitions.iter().zip(&mut deleted) {
-            let row = DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
+        let mut results = Vec::with_capacity(topic.partitions.len());
+        for (requested, deleted) in topic.partitions.iter().zip(&mut deleted) {
+            let result = DeleteRecordsPartitionResult::default().with_partition_index(requested.partition_index);
             let outcome = match deleted {
                 Ok((partition, start)) => until_deleted_everywhere(&partition, start, deadline).await,
                 Err(error) => Err(error),
             };
-            rows.push(match outcome {
-                Ok(low_watermark) => row.with_low_watermark(low_watermark),
-                Err(error) => row.with_low_watermark(-1).with_error_code(error.code()),
+            results.push(match outcome {
+                Ok(low_watermark) => result.with_low_watermark(low_watermark),
+                Err(error) => result.with_low_watermark(-1).with_error_code(error.code()),
             });
         }
-        topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(rows));
+        topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(results));
     }
     DeleteRecordsResponse::default().with_topics(topics)
 }
@@ -69,7 +71,7 @@ fn keep_last_of_each(request: &mut DeleteRecordsRequest) {
     for topic in request.topics.iter_mut().rev() {
         let named = named.entry(topic.name.clone()).or_default();
         topic.partitions.reverse();
-        topic.partitions.retain(|asked| named.insert(asked.partition_index));
+        topic.partitions.retain(|requested| named.insert(requested.partition_index));
         topic.partitions.reverse();
     }
 }

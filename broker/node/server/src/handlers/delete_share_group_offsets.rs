@@ -50,27 +50,27 @@ async fn delete(
     for name in request.topics.into_iter().map(|topic| topic.topic_name) {
         match read_topic.check(context, &name) {
             Ok(()) => allowed.push((image.topics.by_name(&name).map(|topic| topic.id), name)),
-            Err(error) => denied.push(row(name, Some(error))),
+            Err(error) => denied.push(topic_response(name, Some(error))),
         }
     }
 
     let (groups, group) = (&context.node.coordinators.share_groups, Arc::from(&**request.group_id));
-    let asked = ShareStateRequest::Delete(allowed.iter().filter_map(|(id, _)| *id).collect());
-    let ShareStateStep::Partitions(partitions) = groups.call(&group, asked).await? else { return Ok(denied) };
+    let state_request = ShareStateRequest::Delete(allowed.iter().filter_map(|(id, _)| *id).collect());
+    let ShareStateStep::Partitions(partitions) = groups.call(&group, state_request).await? else { return Ok(denied) };
     let errors = groups.delete(&group, &partitions).await?;
 
     let with_state: BTreeSet<Uuid> = partitions.iter().map(|(topic, _)| *topic).collect();
     let unknown = Some(ResponseError::UnknownTopicOrPartition);
-    let rows = allowed.into_iter().map(|(id, name)| match id {
-        Some(id) if with_state.contains(&id) => row(name, errors.get(&id).copied()).with_topic_id(id),
-        Some(_) => row(name, unknown).with_error_message(Some(text(NO_OFFSETS))),
-        None => row(name, unknown),
+    let responses = allowed.into_iter().map(|(id, name)| match id {
+        Some(id) if with_state.contains(&id) => topic_response(name, errors.get(&id).copied()).with_topic_id(id),
+        Some(_) => topic_response(name, unknown).with_error_message(Some(text(NO_OFFSETS))),
+        None => topic_response(name, unknown),
     });
-    let (deleted, failed): (Vec<_>, Vec<_>) = rows.partition(|row| row.error_code == 0);
+    let (deleted, failed): (Vec<_>, Vec<_>) = responses.partition(|response| response.error_code == 0);
     Ok([denied, deleted, failed].concat())
 }
 
-fn row(name: TopicName, error: Option<ResponseError>) -> DeleteShareGroupOffsetsResponseTopic {
+fn topic_response(name: TopicName, error: Option<ResponseError>) -> DeleteShareGroupOffsetsResponseTopic {
     DeleteShareGroupOffsetsResponseTopic::default()
         .with_topic_name(name)
         .with_error_code(error.map_or(0, |error| error.code()))

@@ -9,26 +9,26 @@ use milena_coordinator::share_state::StateRequest;
 
 use super::context::Context;
 use super::support::permission::OnCluster;
-use super::support::share_coordinator::{Row, ask_share_coordinator};
+use super::support::share_coordinator::{PartitionReply, call_share_coordinator};
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: DeleteShareGroupStateRequest,
     cluster_action: OnCluster,
 ) -> DeleteShareGroupStateResponse {
-    let asked = |topic: DeleteStateData| {
-        (topic.topic_id, topic.partitions.iter().map(|row| (row.partition, StateRequest::Delete)).collect())
+    let to_requests = |topic: DeleteStateData| {
+        (topic.topic_id, topic.partitions.iter().map(|entry| (entry.partition, StateRequest::Delete)).collect())
     };
-    let topics = request.topics.into_iter().map(asked).collect();
-    let answers = ask_share_coordinator(context, cluster_action.check(context), &request.group_id, topics).await;
+    let topics = request.topics.into_iter().map(to_requests).collect();
+    let replies = call_share_coordinator(context, cluster_action.check(context), &request.group_id, topics).await;
 
-    let results = answers.into_iter().map(|(topic_id, rows)| {
-        DeleteStateResult::default().with_topic_id(topic_id).with_partitions(rows.iter().map(result).collect())
+    let results = replies.into_iter().map(|(topic_id, partitions)| {
+        DeleteStateResult::default().with_topic_id(topic_id).with_partitions(partitions.iter().map(result).collect())
     });
     DeleteShareGroupStateResponse::default().with_results(results.collect())
 }
 
-fn result(row: &Row) -> PartitionResult {
-    let result = PartitionResult::default().with_partition(row.partition);
-    result.with_error_code(row.error_code).with_error_message(row.message())
+fn result(entry: &PartitionReply) -> PartitionResult {
+    let result = PartitionResult::default().with_partition(entry.partition);
+    result.with_error_code(entry.error_code).with_error_message(entry.message())
 }

@@ -44,9 +44,9 @@ pub(super) async fn handle(
         // The controller refuses a row with both or neither.
         _ => Ok(()),
     };
-    let check = |row: &(Option<TopicName>, Uuid)| {
-        authorize(row)?;
-        let name = row.0.as_ref().map(|name| name.as_str()).or(image.topics.by_id(row.1).map(|topic| &*topic.name));
+    let check = |key: &(Option<TopicName>, Uuid)| {
+        authorize(key)?;
+        let name = key.0.as_ref().map(|name| name.as_str()).or(image.topics.by_id(key.1).map(|topic| &*topic.name));
         if name.is_some_and(|name| context.node.protects_topic(name)) { Err(REFUSED) } else { Ok(()) }
     };
     let mut denied = take_denied(&mut request.topic_names, |name| (Some(name.clone()), Uuid::nil()), check);
@@ -75,14 +75,14 @@ async fn submit(context: &Context<'_>, request: DeleteTopicsRequest) -> DeleteTo
     let refused = |error: ResponseError| {
         let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
         let by_either = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
-        let rows = by_name.chain(by_either).map(|(name, topic_id)| {
-            let mut row = DeletableTopicResult::default().with_name(name).with_error_code(error.code());
+        let results = by_name.chain(by_either).map(|(name, topic_id)| {
+            let mut result = DeletableTopicResult::default().with_name(name).with_error_code(error.code());
             if context.version >= 6 {
-                row = row.with_topic_id(topic_id);
+                result = result.with_topic_id(topic_id);
             }
-            row
+            result
         });
-        DeleteTopicsResponse::default().with_responses(rows.collect())
+        DeleteTopicsResponse::default().with_responses(results.collect())
     };
     if !context.node.settings().delete_topic_enable {
         let error =

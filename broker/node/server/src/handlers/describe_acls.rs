@@ -12,11 +12,11 @@ use super::context::Context;
 use super::support::acls;
 use super::support::permission::OnCluster;
 use super::support::wire::text;
-use super::{Reply, answer};
+use super::{Reply, respond};
 
 pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster) -> Reply {
     match acls::decode_known(context, body, codes) {
-        Ok(request) => answer(context, &list(context, &request, describe)),
+        Ok(request) => respond(context, &list(context, &request, describe)),
         Err(reply) => reply,
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn handle(
     }
     let image = context.node.image();
     let selected = image.client_quotas.iter().filter(|(entity, _)| selects(&request, entity));
-    response.with_entries(Some(selected.map(|(entity, quotas)| row(entity, quotas)).collect()))
+    response.with_entries(Some(selected.map(|(entity, quotas)| entry(entity, quotas)).collect()))
 }
 
 fn validate(components: &[ComponentData]) -> Result<(), (ResponseError, String)> {
@@ -78,7 +78,7 @@ fn selects(request: &DescribeClientQuotasRequest, entity: &QuotaEntity) -> bool 
     request.components.iter().all(has_part) && (!request.strict || entity.parts().count() == request.components.len())
 }
 
-fn row(entity: &QuotaEntity, quotas: &BTreeMap<QuotaKind, QuotaValue>) -> EntryData {
+fn entry(entity: &QuotaEntity, quotas: &BTreeMap<QuotaKind, QuotaValue>) -> EntryData {
     let parts = entity.parts().map(|(entity_type, name)| {
         EntityData::default().with_entity_type(text(entity_type)).with_entity_name(name.map(text))
     });

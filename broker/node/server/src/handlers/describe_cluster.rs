@@ -29,7 +29,7 @@ pub(super) fn handle(
         EndpointType::Controller => ("CONTROLLER", "BROKER"),
     };
     let refusal = match request.endpoint_type {
-        asked if asked == here as i8 => None,
+        requested if requested == here as i8 => None,
         1 | 2 => Some((
             // Version 0 is older than the error.
             if context.version == 0 { ResponseError::InvalidRequest } else { ResponseError::MismatchedEndpointType },
@@ -44,7 +44,7 @@ pub(super) fn handle(
             .with_controller_id(BrokerId(-1));
     }
     let image = context.node.image();
-    let row = |endpoint: Endpoint, fenced| {
+    let describe_node = |endpoint: Endpoint, fenced| {
         DescribeClusterBroker::default()
             .with_broker_id(endpoint.id)
             .with_host(endpoint.host)
@@ -55,13 +55,13 @@ pub(super) fn handle(
     let (controller_id, nodes) = match here {
         EndpointType::Broker => {
             let brokers = image.brokers.iter().filter(|broker| request.include_fenced_brokers || !broker.fenced);
-            let rows = brokers.filter_map(|broker| Some(row(endpoint(context, broker)?, broker.fenced)));
-            (some_alive_broker(&image, context.correlation_id), rows.collect())
+            let described = brokers.filter_map(|broker| Some(describe_node(endpoint(context, broker)?, broker.fenced)));
+            (some_alive_broker(&image, context.correlation_id), described.collect())
         }
         EndpointType::Controller => {
             let leader = context.node.controller.quorum().leader;
-            let rows = controllers(context).into_iter().map(|controller| row(controller, false));
-            (BrokerId(leader.map_or(-1, |leader| leader.id)), rows.collect())
+            let described = controllers(context).into_iter().map(|controller| describe_node(controller, false));
+            (BrokerId(leader.map_or(-1, |leader| leader.id)), described.collect())
         }
     };
     let mut response = DescribeClusterResponse::default()

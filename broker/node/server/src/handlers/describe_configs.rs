@@ -42,12 +42,12 @@ pub(super) fn handle(
     let image = context.node.image();
     // Kafka answers a resource as often as it is named. An answer is thousands of times as large as its name, so a
     // frame of a few megabytes would take all memory; no client of Kafka's names one twice.
-    let mut answered = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let once = request.resources.into_iter().filter(|resource| {
         // A broker's id may be written with any number of zeros.
         let id = if resource.resource_type == TOPIC { None } else { resource.resource_name.parse::<i32>().ok() };
         let name = if id.is_some() { StrBytes::new() } else { resource.resource_name.clone() };
-        answered.insert((resource.resource_type, id, name))
+        seen.insert((resource.resource_type, id, name))
     });
     let results = once.map(|resource| {
         let result = DescribeConfigsResult::default()
@@ -58,15 +58,15 @@ pub(super) fn handle(
             Ok(entries) => {
                 let wanted = wanted_keys(&resource);
                 let documentation = |name: &str| {
-                    let asked = request.include_documentation && context.version >= TYPES;
-                    asked.then(|| documentation(resource.resource_type, name)).flatten()
+                    let is_requested = request.include_documentation && context.version >= TYPES;
+                    is_requested.then(|| documentation(resource.resource_type, name)).flatten()
                 };
                 let configs = entries
                     .into_iter()
                     .filter(|entry| wanted.as_ref().is_none_or(|wanted| wanted.contains(entry.name.as_str())))
                     .map(|entry| {
                         let documentation = documentation(&entry.name);
-                        row(context.version, entry, request.include_synonyms, documentation)
+                        config_result(context.version, entry, request.include_synonyms, documentation)
                     })
                     .collect();
                 result.with_error_message(Some(text(""))).with_configs(configs)
@@ -185,7 +185,7 @@ fn own_id(context: &Context<'_>, name: &str, or_empty: bool) -> Result<(), Resou
     Err((ResponseError::InvalidRequest, message))
 }
 
-fn row(
+fn config_result(
     version: i16,
     entry: ConfigEntry,
     include_synonyms: bool,
@@ -197,7 +197,7 @@ fn row(
             .with_value(synonym.value.as_deref().map(text))
             .with_source(synonym.source.id())
     });
-    let mut row = DescribeConfigsResourceResult::default()
+    let mut result = DescribeConfigsResourceResult::default()
         .with_name(text(&entry.name))
         .with_value(entry.value.as_deref().map(text))
         .with_read_only(entry.read_only)
@@ -210,7 +210,7 @@ fn row(
             _ => documentation.map(StrBytes::from_string),
         });
     if version >= TYPES {
-        row.config_type = entry.kind.map_or(0, milena_metadata::ConfigType::id);
+        result.config_type = entry.kind.map_or(0, milena_metadata::ConfigType::id);
     }
-    row
+    result
 }

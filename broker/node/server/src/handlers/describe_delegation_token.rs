@@ -35,11 +35,11 @@ pub(super) fn handle(
     let owners: Option<BTreeSet<Principal>> = request.owners.map(|owners| {
         owners.iter().map(|owner| Principal::new(&owner.principal_type, &owner.principal_name)).collect()
     });
-    let is_asked_for = |token: &&DelegationToken| {
+    let is_requested = |token: &&DelegationToken| {
         owners.as_ref().is_none_or(|owners| parties(token).any(|party| owners.contains(party)))
     };
     let image = context.node.image();
-    let tokens = image.delegation_tokens.iter().filter(is_asked_for).filter(|token| {
+    let tokens = image.delegation_tokens.iter().filter(is_requested).filter(|token| {
         parties(token).any(|party| *party == context.connection.principal)
             || describe.allows(context, &token.token_id)
             || describe_all.allows(context, token.owner.as_str())

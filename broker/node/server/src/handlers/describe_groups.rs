@@ -10,7 +10,7 @@ use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, Gr
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::coordinator_calls::{call_group_coordinator, map_concurrently};
 use super::support::permission::OnGroup;
 use super::support::repeated_names::TwiceAtMost;
 use crate::coordinators::Answer;
@@ -24,9 +24,9 @@ pub(super) async fn handle(
     describe: OnGroup,
 ) -> Answer<DescribeGroupsResponse> {
     let with_operations = context.version >= AUTHORIZED_OPERATIONS && request.include_authorized_operations;
-    let row = |group: GroupId| async move {
-        let asked = GroupRequest::DescribeGroup { client: context.client(), group: Arc::from(&**group) };
-        let answer = |reply| match reply {
+    let describe_one = |group: GroupId| async move {
+        let group_request = GroupRequest::DescribeGroup { client: context.client(), group: Arc::from(&**group) };
+        let extract = |reply| match reply {
             GroupReply::DescribeGroup(described) => Some(described),
             _ => None,
         };
@@ -37,12 +37,13 @@ pub(super) async fn handle(
         if let Err(error) = describe.check(context, &group) {
             return refused(error);
         }
-        let mut described = ask_group(context, &group, asked, answer, refused).await.settled().await;
+        let mut described =
+            call_group_coordinator(context, &group, group_request, extract, refused).await.settled().await;
         if with_operations && described.error_code == 0 {
             described.authorized_operations = OnGroup::authorized_operations(context, &group);
         }
         described
     };
-    let groups = side_by_side(TwiceAtMost::of(request.groups), row).await;
+    let groups = map_concurrently(TwiceAtMost::of(request.groups), describe_one).await;
     Answer::Now(DescribeGroupsResponse::default().with_groups(groups))
 }

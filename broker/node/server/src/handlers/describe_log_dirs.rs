@@ -21,7 +21,7 @@ use super::support::permission::OnCluster;
 use super::support::wire::{text, topic_name};
 
 /// A replica, with its topic.
-type Row = (Arc<str>, DescribeLogDirsPartition);
+type ReplicaEntry = (Arc<str>, DescribeLogDirsPartition);
 
 /// First version that tells the size of the disk.
 const SPACE: i16 = 4;
@@ -35,8 +35,8 @@ pub(super) async fn handle(
         return DescribeLogDirsResponse::default().with_error_code(error.code());
     }
     let replicas = &context.node.replicas;
-    let asked = if context.version >= SPACE { replicas.directories().len() } else { 0 };
-    let spaces = join_all((0..asked).map(|log_dir| replicas.directories().space(log_dir))).await;
+    let queried_dirs = if context.version >= SPACE { replicas.directories().len() } else { 0 };
+    let spaces = join_all((0..queried_dirs).map(|log_dir| replicas.directories().space(log_dir))).await;
 
     let wanted = wanted(&request);
     let is_wanted = |partition: &Partition| {
@@ -46,7 +46,7 @@ pub(super) async fn handle(
         };
         wanted.as_ref().is_none_or(of_topic)
     };
-    let rows = rows(replicas, is_wanted);
+    let by_log_dir = replicas_by_log_dir(replicas, is_wanted);
     let mut log_dirs = Vec::new();
     for (index, directory) in replicas.directories().iter().enumerate() {
         let mut result = DescribeLogDirsResult::default()
@@ -55,7 +55,7 @@ pub(super) async fn handle(
         if directory.health.is_offline() {
             result.error_code = ResponseError::KafkaStorageError.code();
         } else {
-            result.topics = topics(rows.get(&index).into_iter().flatten());
+            result.topics = topics(by_log_dir.get(&index).into_iter().flatten());
             if let Some(Some(space)) = spaces.get(index) {
                 // An elastic file system reports 8 EiB.
                 result.total_bytes = i64::try_from(space.total_bytes).unwrap_or(i64::MAX);
@@ -77,16 +77,19 @@ fn wanted(request: &DescribeLogDirsRequest) -> Option<BTreeMap<&str, BTreeSet<i3
 }
 
 /// Every replica and future replica by log dir, each looked at once: what moves meanwhile is listed all the same.
-fn rows(replicas: &Replicas, is_wanted: impl Fn(&Partition) -> bool) -> BTreeMap<usize, Vec<Row>> {
-    let mut rows: BTreeMap<usize, Vec<Row>> = BTreeMap::new();
+fn replicas_by_log_dir(
+    replicas: &Replicas,
+    is_wanted: impl Fn(&Partition) -> bool,
+) -> BTreeMap<usize, Vec<ReplicaEntry>> {
+    let mut by_log_dir: BTreeMap<usize, Vec<ReplicaEntry>> = BTreeMap::new();
     let mut add = |log_dir: usize, partition: &Partition, partition_size: i64, offset_lag: i64, is_future_key: bool| {
         let name = &partition.topic_partition;
-        let row = DescribeLogDirsPartition::default()
+        let entry = DescribeLogDirsPartition::default()
             .with_partition_index(name.partition)
             .with_partition_size(partition_size)
             .with_offset_lag(offset_lag)
             .with_is_future_key(is_future_key);
-        rows.entry(log_dir).or_default().push((Arc::clone(&name.topic), row));
+        by_log_dir.entry(log_dir).or_default().push((Arc::clone(&name.topic), entry));
     };
     let mut moves = replicas.moves().all();
     for partition in replicas.all().iter().filter(|partition| is_wanted(partition)) {
@@ -102,16 +105,18 @@ fn rows(replicas: &Replicas, is_wanted: impl Fn(&Partition) -> bool) -> BTreeMap
         let lag = (log_end_offset - moving.replica.log_end_offset()).max(0);
         add(moving.target, &moving.partition, size, lag, true);
     }
-    rows
+    by_log_dir
 }
 
-fn topics<'a>(rows: impl Iterator<Item = &'a Row>) -> Vec<DescribeLogDirsTopic> {
+fn topics<'a>(partitions: impl Iterator<Item = &'a ReplicaEntry>) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for (topic, row) in rows {
-        topics.entry(topic).or_default().push(row.clone());
+    for (topic, entry) in partitions {
+        topics.entry(topic).or_default().push(entry.clone());
     }
     topics
         .into_iter()
-        .map(|(name, rows)| DescribeLogDirsTopic::default().with_name(topic_name(name)).with_partitions(rows))
+        .map(|(name, partitions)| {
+            DescribeLogDirsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
+        })
         .collect()
 }

@@ -25,20 +25,20 @@ pub(super) async fn handle(
     let image = context.node.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     // A partition is answered once, however often it or its topic is named: an answer may be large.
-    let mut answered_of_all: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
+    let mut seen_by_topic: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics {
-        let mut rows = Vec::new();
-        let answered = answered_of_all.entry(topic.name.clone()).or_default();
-        for index in topic.partition_indexes.into_iter().filter(|index| answered.insert(*index)) {
-            let row = PartitionResponse::default().with_partition_index(index);
-            rows.push(match describe(context, &image, &topic.name, index, read).await {
-                Ok(producers) => row.with_active_producers(producers),
+        let mut partitions = Vec::new();
+        let seen = seen_by_topic.entry(topic.name.clone()).or_default();
+        for index in topic.partition_indexes.into_iter().filter(|index| seen.insert(*index)) {
+            let response = PartitionResponse::default().with_partition_index(index);
+            partitions.push(match describe(context, &image, &topic.name, index, read).await {
+                Ok(producers) => response.with_active_producers(producers),
                 Err((error, message)) => {
-                    row.with_error_code(error.code()).with_error_message(message.as_deref().map(text))
+                    response.with_error_code(error.code()).with_error_message(message.as_deref().map(text))
                 }
             });
         }
-        topics.push(TopicResponse::default().with_name(topic.name).with_partitions(rows));
+        topics.push(TopicResponse::default().with_name(topic.name).with_partitions(partitions));
     }
     DescribeProducersResponse::default().with_topics(topics)
 }

@@ -31,13 +31,14 @@ pub(super) async fn handle(
         let message = Some(text(denial_message(error)));
         return DescribeQuorumResponse::default().with_error_code(error.code()).with_error_message(message);
     }
-    let asks_for_the_log = match &request.topics[..] {
+    let names_metadata_log = match &request.topics[..] {
         [topic] => {
-            *topic.topic_name == *METADATA_TOPIC && matches!(&topic.partitions[..], [row] if row.partition_index == 0)
+            *topic.topic_name == *METADATA_TOPIC
+                && matches!(&topic.partitions[..], [requested] if requested.partition_index == 0)
         }
         _ => false,
     };
-    if !asks_for_the_log {
+    if !names_metadata_log {
         return refuse(context.version, request, ResponseError::UnknownTopicOrPartition, UNKNOWN_TOPIC);
     }
     let Some(mut status) = context.node.controller.describe_quorum(Instant::now() + LEADER_TIMEOUT).await else {
@@ -68,9 +69,9 @@ pub(super) async fn handle(
 
 fn refuse(version: i16, request: DescribeQuorumRequest, error: ResponseError, message: &str) -> DescribeQuorumResponse {
     let topics = request.topics.into_iter().map(|topic| {
-        let rows = topic.partitions.iter().map(|row| {
+        let partitions = topic.partitions.iter().map(|requested| {
             let mut refused =
-                PartitionData::default().with_partition_index(row.partition_index).with_error_code(error.code());
+                PartitionData::default().with_partition_index(requested.partition_index).with_error_code(error.code());
             if version >= 2 {
                 refused.error_message = Some(text(message));
             }
@@ -79,8 +80,8 @@ fn refuse(version: i16, request: DescribeQuorumRequest, error: ResponseError, me
             }
             refused
         });
-        let rows = rows.collect();
-        TopicData::default().with_topic_name(topic.topic_name).with_partitions(rows)
+        let partitions = partitions.collect();
+        TopicData::default().with_topic_name(topic.topic_name).with_partitions(partitions)
     });
     DescribeQuorumResponse::default().with_topics(topics.collect())
 }

@@ -28,7 +28,7 @@ use milena_protocol::Offset;
 use uuid::Uuid;
 
 use super::context::Context;
-use super::support::ask_coordinator::side_by_side;
+use super::support::coordinator_calls::map_concurrently;
 use super::support::errors::default_message;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::repeated_names::TwiceAtMost;
@@ -45,7 +45,7 @@ pub(super) async fn handle(
     describe_topic: OnTopic,
 ) -> DescribeShareGroupOffsetsResponse {
     let mut named = TwiceAtMost::new();
-    request.groups.retain(|group| named.lets_pass(group.group_id.clone()));
+    request.groups.retain(|group| named.accepts(group.group_id.clone()));
 
     let mut groups = Vec::with_capacity(request.groups.len());
     for RequestedGroup { group_id, topics, .. } in request.groups {
@@ -134,16 +134,16 @@ async fn describe(
     let end_offsets = end_offsets(context.node, &image, with_lag).await;
 
     for topic in &mut topics {
-        for row in &mut topic.partitions {
-            let partition = (topic.topic_id, row.partition_index);
+        for entry in &mut topic.partitions {
+            let partition = (topic.topic_id, entry.partition_index);
             let Some(summary) = summaries.get(&partition) else { continue };
-            (row.start_offset, row.leader_epoch) = (summary.start_offset, summary.leader_epoch);
+            (entry.start_offset, entry.leader_epoch) = (summary.start_offset, summary.leader_epoch);
             match end_offsets.get(&partition) {
                 Some(Ok(end)) => {
-                    row.lag =
+                    entry.lag =
                         end.saturating_sub(summary.start_offset).saturating_sub(summary.delivery_complete_count.into());
                 }
-                Some(Err(error)) => *row = failed(*error).with_partition_index(partition.1),
+                Some(Err(error)) => *entry = failed(*error).with_partition_index(partition.1),
                 None => {}
             }
         }
@@ -164,7 +164,7 @@ async fn summaries(
     topics: &[DescribedTopic],
 ) -> BTreeMap<(Uuid, i32), StateSummary> {
     let named =
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(|row| (topic.topic_id, row.partition_index)));
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|entry| (topic.topic_id, entry.partition_index)));
     let mut partitions: Vec<_> =
         named.filter(|(id, index)| image.topics.partition_by_id(*id, *index).is_some()).collect();
     partitions.sort_unstable();
@@ -174,7 +174,7 @@ async fn summaries(
         let key = SharePartitionKey { group: Arc::clone(group), topic_id, partition };
         Some(((topic_id, partition), node.coordinators.share_states.summary(&key).await.ok()?))
     };
-    side_by_side(partitions, summary).await.into_iter().flatten().collect()
+    map_concurrently(partitions, summary).await.into_iter().flatten().collect()
 }
 
 /// Asks each leader once for its high watermarks.
@@ -189,7 +189,7 @@ async fn end_offsets(
         by_leader.entry(partition.map(|partition| partition.leader)).or_default().push((topic_id, index));
     }
 
-    let ask = |(leader, partitions): (Option<i32>, Vec<(Uuid, i32)>)| async move {
+    let query_leader = |(leader, partitions): (Option<i32>, Vec<(Uuid, i32)>)| async move {
         let offsets = match leader {
             None => Err(ResponseError::LeaderNotAvailable),
             Some(leader) if leader == node.id => {
@@ -203,5 +203,5 @@ async fn end_offsets(
             |at: usize| offsets.as_ref().map_err(|error| *error)?[at].ok_or(ResponseError::NotLeaderOrFollower);
         partitions.into_iter().enumerate().map(|(at, partition)| (partition, offset(at))).collect::<Vec<_>>()
     };
-    join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().collect()
+    join_all(by_leader.into_iter().map(query_leader)).await.into_iter().flatten().collect()
 }

@@ -32,8 +32,8 @@ pub(super) fn handle(
         DescribeTopicPartitionsResponseTopic::default().with_error_code(error.code()).with_name(Some(name))
     };
     if let Err(error) = check(&names, cursor.as_ref()) {
-        let rows = request.topics.into_iter().map(|topic| refused(topic.name, error));
-        return DescribeTopicPartitionsResponse::default().with_topics(rows.collect());
+        let topics = request.topics.into_iter().map(|topic| refused(topic.name, error));
+        return DescribeTopicPartitionsResponse::default().with_topics(topics.collect());
     }
     if names.is_empty() {
         let visible = image.topics.iter().filter(|topic| permission.allows(context, &topic.name));
@@ -99,12 +99,16 @@ fn describe(
         return (described.with_error_code(error.code()), None);
     };
     let mut from = topic.partitions.range(first..);
-    let rows = from.by_ref().take(limit).map(|(index, partition)| row(context, image, *index, partition)).collect();
+    let partitions = from
+        .by_ref()
+        .take(limit)
+        .map(|(index, partition)| describe_partition(context, image, *index, partition))
+        .collect();
     let next = from.next().map(|(index, _)| *index);
-    (described.with_topic_id(topic.id).with_partitions(rows), next)
+    (described.with_topic_id(topic.id).with_partitions(partitions), next)
 }
 
-fn row(
+fn describe_partition(
     context: &Context<'_>,
     image: &MetadataImage,
     index: i32,

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactions
 use milena_coordinator::transaction::request::{TransactionReply, TransactionRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::side_by_side;
+use super::support::coordinator_calls::map_concurrently;
 use super::support::permission::{OnTopic, OnTransactionalId};
 use super::support::repeated_names::TwiceAtMost;
 use crate::coordinators::Answer;
@@ -21,24 +21,24 @@ pub(super) async fn handle(
     describe_transaction: OnTransactionalId,
     describe_topic: OnTopic,
 ) -> Answer<DescribeTransactionsResponse> {
-    let row = |id: TransactionalId| async move {
+    let describe_one = |id: TransactionalId| async move {
         let refused = |error: ResponseError| {
             TransactionState::default().with_transactional_id(id.clone()).with_error_code(error.code())
         };
-        let asked = TransactionRequest::Describe { transactional_id: Arc::from(&**id) };
+        let transaction_request = TransactionRequest::Describe { transactional_id: Arc::from(&**id) };
         if let Err(error) = describe_transaction.check(context, &id) {
             refused(error)
         } else if id.is_empty() {
             refused(ResponseError::InvalidRequest)
         } else {
-            match context.node.coordinators.transactions.call(&id, asked).await.settled().await {
+            match context.node.coordinators.transactions.call(&id, transaction_request).await.settled().await {
                 Ok(TransactionReply::Described(state)) => state,
                 Ok(TransactionReply::Error(error)) | Err(error) => refused(error),
                 Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
             }
         }
     };
-    let mut states = side_by_side(TwiceAtMost::of(request.transactional_ids), row).await;
+    let mut states = map_concurrently(TwiceAtMost::of(request.transactional_ids), describe_one).await;
     for state in &mut states {
         state.topics.retain(|topic| describe_topic.allows(context, &topic.topic));
     }

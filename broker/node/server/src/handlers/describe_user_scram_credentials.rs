@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{
-    CredentialInfo, DescribeUserScramCredentialsResult as Row,
+    CredentialInfo, DescribeUserScramCredentialsResult as UserResult,
 };
 use kafka_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 use milena_metadata::image::ScramImage;
@@ -26,8 +26,8 @@ pub(super) fn handle(
 ) -> DescribeUserScramCredentialsResponse {
     let (users, response) = (request.users.unwrap_or_default(), DescribeUserScramCredentialsResponse::default());
     if let Err(error) = describe.check(context) {
-        let row = Row::default().with_error_code(error.code()).with_error_message(None);
-        return response.with_error_code(error.code()).with_error_message(None).with_results(vec![row; users.len()]);
+        let result = UserResult::default().with_error_code(error.code()).with_error_message(None);
+        return response.with_error_code(error.code()).with_error_message(None).with_results(vec![result; users.len()]);
     }
     let image = context.node.image();
     let mut mentions = BTreeMap::new();
@@ -37,14 +37,14 @@ pub(super) fn handle(
     if users.is_empty() {
         mentions.extend(image.scram.users().map(|user| (user, 1)));
     }
-    let rows = mentions.into_iter().map(|(user, mentions)| match mentions {
-        1 => row(&image.scram, user),
+    let results = mentions.into_iter().map(|(user, mentions)| match mentions {
+        1 => describe_user(&image.scram, user),
         _ => refusal(user, ResponseError::DuplicateResource, TWICE),
     });
-    response.with_results(rows.collect())
+    response.with_results(results.collect())
 }
 
-fn row(scram: &ScramImage, user: &str) -> Row {
+fn describe_user(scram: &ScramImage, user: &str) -> UserResult {
     let info = |mechanism: ScramMechanism| {
         let iterations = scram.get(user, mechanism)?.iterations;
         Some(CredentialInfo::default().with_mechanism(mechanism.id()).with_iterations(iterations))
@@ -53,10 +53,10 @@ fn row(scram: &ScramImage, user: &str) -> Row {
     if infos.is_empty() {
         return refusal(user, ResponseError::ResourceNotFound, UNKNOWN);
     }
-    Row::default().with_user(text(user)).with_credential_infos(infos)
+    UserResult::default().with_user(text(user)).with_credential_infos(infos)
 }
 
-fn refusal(user: &str, error: ResponseError, reason: &str) -> Row {
+fn refusal(user: &str, error: ResponseError, reason: &str) -> UserResult {
     let message = text(&format!("{reason}: {user}"));
-    Row::default().with_user(text(user)).with_error_code(error.code()).with_error_message(Some(message))
+    UserResult::default().with_user(text(user)).with_error_code(error.code()).with_error_message(Some(message))
 }

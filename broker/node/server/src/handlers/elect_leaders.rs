@@ -26,10 +26,10 @@ pub(super) async fn handle(
 
 /// Version 0 has no place for an error above the rows.
 fn refused(version: i16, request: ElectLeadersRequest, code: i16, message: Option<StrBytes>) -> ElectLeadersResponse {
-    let row = PartitionResult::default().with_error_code(code).with_error_message(message);
+    let result = PartitionResult::default().with_error_code(code).with_error_message(message);
     let topics = request.topic_partitions.into_iter().flatten().map(|topic| {
-        let rows = topic.partitions.iter().map(|index| row.clone().with_partition_id(*index));
-        ReplicaElectionResult::default().with_topic(topic.topic).with_partition_result(rows.collect())
+        let results = topic.partitions.iter().map(|index| result.clone().with_partition_id(*index));
+        ReplicaElectionResult::default().with_topic(topic.topic).with_partition_result(results.collect())
     });
     let response = ElectLeadersResponse::default().with_error_code(if version >= 1 { code } else { 0 });
     response.with_replica_election_results(topics.collect())

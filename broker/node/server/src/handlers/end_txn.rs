@@ -11,7 +11,7 @@ use milena_coordinator::transaction::request::TransactionRequest;
 use milena_protocol::control_record::TransactionResult;
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_for_producer;
+use super::support::coordinator_calls::call_for_producer;
 use super::support::errors::fenced_since;
 use super::support::permission::OnTransactionalId;
 use crate::coordinators::Answer;
@@ -31,14 +31,14 @@ pub(super) async fn handle(
     }
     let version = context.version;
     let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };
-    let asked = TransactionRequest::EndTransaction {
+    let transaction_request = TransactionRequest::EndTransaction {
         transactional_id: Arc::from(&**request.transactional_id),
         producer,
         result: if request.committed { TransactionResult::Commit } else { TransactionResult::Abort },
         client_transaction_version: if version >= EPOCH_BUMP { 2 } else { 0 },
         new_producer_id: None,
     };
-    ask_for_producer(context, &request.transactional_id, asked).await.map(move |ended| match ended {
+    call_for_producer(context, &request.transactional_id, transaction_request).await.map(move |ended| match ended {
         Ok(producer) if version >= EPOCH_BUMP => EndTxnResponse::default()
             .with_producer_id(ProducerId(producer.producer_id))
             .with_producer_epoch(producer.producer_epoch),

@@ -6,11 +6,11 @@
 //! (KIP-951), v17 directory id (KIP-853), v18 the follower's high watermark (KIP-1166).
 //!
 //! From v11 on followers serve consumers, too, and a leader may name one that is nearer. `fetch::read` reads and waits; this
-//! handler checks permissions and keeps the session, and `answer` makes the rows. Source: `KafkaApis.handleFetchRequest`.
+//! handler checks permissions and keeps the session, and `response` makes the rows. Source: `KafkaApis.handleFetchRequest`.
 
-mod answer;
 mod converted;
 mod follower;
+mod response;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -122,7 +122,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         return follower::handle(context, request).await;
     }
     let Some(isolation) = isolation(request.isolation_level) else { return refuse_isolation(context, &request) };
-    let (kind, mut slots) = match begin(context, &request, is_replica) {
+    let (kind, mut slots) = match begin_session(context, &request, is_replica) {
         Ok(begun) => begun,
         Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..FetchResponse::default() }),
     };
@@ -161,17 +161,19 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
     let found = {
         let reading = pin!(reading);
         match quotas {
-            Some(quotas) => quotas.charge(context, reading, |(rows, _)| charged_bytes(rows)).await,
+            Some(quotas) => quotas.charge(context, reading, |(reads, _)| charged_bytes(reads)).await,
             None => Ok(reading.await),
         }
     };
-    let (mut response, _being_made) = match found {
-        Ok((rows, being_made)) => (answer::make(context, kind, isolation, &mut slots, rows), being_made),
+    let (mut response, _conversion_permit) = match found {
+        Ok((reads, conversion_permit)) => {
+            (response::make(context, kind, isolation, &mut slots, reads), conversion_permit)
+        }
         // A session stays, and does not remember the rows as sent.
         Err(throttle_time_ms) => (FetchResponse { throttle_time_ms, ..FetchResponse::default() }, None),
     };
     if request.replica.is_mirror {
-        answer::add_losses(context, &mut response);
+        response::add_losses(context, &mut response);
     }
     match kind {
         Kind::Sessionless => context.connection.state.fetch_session.lock().keep(slots, &context.node.hidden_room),
@@ -182,9 +184,9 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
 }
 
 /// The bytes that count against `consumer_byte_rate`: the records, and the fields of the partitions that have some.
-fn charged_bytes(rows: &[read::PartitionRead]) -> usize {
+fn charged_bytes(reads: &[read::PartitionRead]) -> usize {
     const FIELD_BYTES: usize = 42;
-    rows.iter().filter_map(|row| row.records.as_ref()).map(|records| FIELD_BYTES + records.len()).sum()
+    reads.iter().filter_map(|read| read.records.as_ref()).map(|records| FIELD_BYTES + records.len()).sum()
 }
 
 fn isolation(level: i8) -> Option<Isolation> {
@@ -196,7 +198,11 @@ fn isolation(level: i8) -> Option<Isolation> {
 }
 
 /// All partitions to read: those of the request, or of its session.
-fn begin(context: &Context<'_>, request: &FetchRequest, privileged: bool) -> Result<(Kind, Box<Slots>), ResponseError> {
+fn begin_session(
+    context: &Context<'_>,
+    request: &FetchRequest,
+    privileged: bool,
+) -> Result<(Kind, Box<Slots>), ResponseError> {
     fn key<P>(topic: &FetchTopic<P>, by_id: bool) -> TopicKey {
         if by_id { TopicKey::Id(topic.id) } else { TopicKey::Name(Arc::clone(&topic.name)) }
     }
@@ -244,14 +250,14 @@ fn refuse_isolation(context: &Context<'_>, request: &FetchRequest) -> Reply {
     let error_code = ResponseError::UnknownServerError.code();
     // By id Kafka has not resolved the names yet when it fails, and answers no row.
     let named = request.topics.iter().filter(|_| context.version < TOPIC_IDS);
-    let row = |partition| PartitionResponse {
+    let refused = |partition| PartitionResponse {
         aborted_transactions: Some(Vec::new()),
         ..PartitionResponse::new(partition, error_code)
     };
     let responses = named.map(|topic| TopicResponse {
         topic: Arc::clone(&topic.name),
         topic_id: topic.id,
-        partitions: topic.partitions.iter().map(|asked| row(asked.index)).collect(),
+        partitions: topic.partitions.iter().map(|requested| refused(requested.index)).collect(),
     });
     respond(context, FetchResponse { error_code, responses: responses.collect(), ..FetchResponse::default() })
 }

@@ -56,8 +56,9 @@ pub(super) async fn handle(
     let image = context.node.image();
     let found = |index: usize| allowed[index].and_then(|()| find(context, &image, request.key_type, &keys[index]));
     if context.version >= MANY_KEYS {
-        let rows = keys.iter().enumerate().map(|(index, key)| row(request.key_type, key.clone(), found(index)));
-        return FindCoordinatorResponse::default().with_coordinators(rows.collect());
+        let coordinators =
+            keys.iter().enumerate().map(|(index, key)| coordinator_entry(request.key_type, key.clone(), found(index)));
+        return FindCoordinatorResponse::default().with_coordinators(coordinators.collect());
     }
     let response = FindCoordinatorResponse::default();
     let (mut response, message) = match found(0) {
@@ -93,15 +94,15 @@ fn find(context: &Context<'_>, image: &MetadataImage, key_type: i8, key: &str) -
     leader.ok_or(ResponseError::CoordinatorNotAvailable)
 }
 
-fn row(key_type: i8, key: StrBytes, found: Result<Endpoint, ResponseError>) -> Coordinator {
-    let row = Coordinator::default().with_key(key);
+fn coordinator_entry(key_type: i8, key: StrBytes, found: Result<Endpoint, ResponseError>) -> Coordinator {
+    let entry = Coordinator::default().with_key(key);
     match found {
-        Ok(broker) => row
+        Ok(broker) => entry
             .with_node_id(broker.id)
             .with_host(broker.host)
             .with_port(broker.port)
             .with_error_message(Some(StrBytes::default())),
-        Err(error) => row.with_node_id(BrokerId(-1)).with_port(-1).with_error_code(error.code()).with_error_message(
+        Err(error) => entry.with_node_id(BrokerId(-1)).with_port(-1).with_error_code(error.code()).with_error_message(
             Some(match error {
                 // Kafka gives no reason for a denied key, or for a share group's key that is not one.
                 ResponseError::GroupAuthorizationFailed | ResponseError::TransactionalIdAuthorizationFailed => {

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_group;
+use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::OnGroup;
 use crate::coordinators::Answer;
 
@@ -20,8 +20,8 @@ pub(super) async fn handle(
         return Answer::Now(HeartbeatResponse::default().with_error_code(error.code()));
     }
     let group = request.group_id.clone();
-    let asked = GroupRequest::Heartbeat { client: context.client(), request };
-    let answer = |reply| match reply {
+    let group_request = GroupRequest::Heartbeat { client: context.client(), request };
+    let extract = |reply| match reply {
         GroupReply::Heartbeat(response) => Some(response),
         _ => None,
     };
@@ -30,5 +30,5 @@ pub(super) async fn handle(
         ResponseError::CoordinatorLoadInProgress => HeartbeatResponse::default(),
         error => HeartbeatResponse::default().with_error_code(error.code()),
     };
-    ask_group(context, &group, asked, answer, refused).await
+    call_group_coordinator(context, &group, group_request, extract, refused).await
 }

@@ -13,7 +13,7 @@ use milena_config::{AlterOperation, Alteration, validate_broker_alter};
 
 use super::context::{Context, EndpointType};
 use super::support::config_resources::{
-    BROKER, BROKER_LOGGER, OnConfigs, Shapes, TOPIC, altered_broker, in_order, refusal_of, this_node,
+    BROKER, BROKER_LOGGER, OnConfigs, ShapeChecks, TOPIC, altered_broker, error_of_alteration, in_order, this_node,
     validate_with_files,
 };
 use super::support::errors::INVALID_REQUEST;
@@ -39,7 +39,7 @@ pub(super) async fn handle(
     let is_on_controller = context.connection.endpoint_type == EndpointType::Controller;
     let loggers = if is_on_controller { cluster_action } else { cluster };
     let order: Vec<Key> = request.resources.iter().map(key).collect();
-    let shapes = Shapes::of(&order);
+    let shapes = ShapeChecks::of(&order);
     let check = |resource: &AlterConfigsResource| {
         let cluster = if resource.resource_type == BROKER_LOGGER { loggers } else { cluster };
         OnConfigs { topic, group, cluster }.check(context, resource.resource_type, &resource.resource_name)?;
@@ -48,12 +48,12 @@ pub(super) async fn handle(
         shapes.check(resource.resource_type, &resource.resource_name, &keys.collect::<Vec<_>>())?;
         preprocess(context, resource, request.validate_only)
     };
-    let mut rows: Vec<(Key, AlterConfigsResourceResponse)> = Vec::with_capacity(order.len());
+    let mut results: Vec<(Key, AlterConfigsResourceResponse)> = Vec::with_capacity(order.len());
     let mut forwarded = request.clone();
     forwarded.resources.retain(|resource| match check(resource) {
-        Ok(Road::Controller) => true,
-        Ok(Road::Done) => {
-            rows.push((key(resource), row(resource, 0, None)));
+        Ok(NextStep::Controller) => true,
+        Ok(NextStep::Done) => {
+            results.push((key(resource), resource_response(resource, 0, None)));
             false
         }
         Err((error, message)) => {
@@ -61,18 +61,23 @@ pub(super) async fn handle(
             let is_silent = !is_on_controller
                 && matches!(resource.resource_type, BROKER | BROKER_LOGGER)
                 && error == ResponseError::ClusterAuthorizationFailed;
-            rows.push((key(resource), row(resource, error.code(), (!is_silent).then_some(&message))));
+            results.push((key(resource), resource_response(resource, error.code(), (!is_silent).then_some(&message))));
             false
         }
     });
     if !forwarded.resources.is_empty() {
         let resources = forwarded.resources.clone();
         match context.submit((context.version, forwarded), ADMIN_TIMEOUT).await {
-            Ok(response) => rows.extend(
-                response.responses.into_iter().map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
+            Ok(response) => results.extend(
+                response
+                    .responses
+                    .into_iter()
+                    .map(|result| ((result.resource_type, result.resource_name.to_string()), result)),
             ),
             Err(error) => {
-                rows.extend(resources.iter().map(|resource| (key(resource), row(resource, error.code(), None))));
+                results.extend(
+                    resources.iter().map(|resource| (key(resource), resource_response(resource, error.code(), None))),
+                );
             }
         }
         // The client's next CreateTopics must respect a new `cordoned.log.dirs`. A report that fails is repeated later.
@@ -80,14 +85,18 @@ pub(super) async fn handle(
             context.node.report_cordoned(ADMIN_TIMEOUT).await;
         }
     }
-    IncrementalAlterConfigsResponse::default().with_responses(in_order(&order, rows))
+    IncrementalAlterConfigsResponse::default().with_responses(in_order(&order, results))
 }
 
 fn key(resource: &AlterConfigsResource) -> Key {
     (resource.resource_type, resource.resource_name.to_string())
 }
 
-fn row(resource: &AlterConfigsResource, error_code: i16, message: Option<&str>) -> AlterConfigsResourceResponse {
+fn resource_response(
+    resource: &AlterConfigsResource,
+    error_code: i16,
+    message: Option<&str>,
+) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse::default()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())
@@ -96,7 +105,7 @@ fn row(resource: &AlterConfigsResource, error_code: i16, message: Option<&str>) 
 }
 
 /// Where a resource goes on.
-enum Road {
+enum NextStep {
     Controller,
     Done,
 }
@@ -105,23 +114,23 @@ fn preprocess(
     context: &Context<'_>,
     resource: &AlterConfigsResource,
     validate_only: bool,
-) -> Result<Road, ResourceError> {
+) -> Result<NextStep, ResourceError> {
     match resource.resource_type {
-        BROKER => validate_broker(context, resource).map(|()| Road::Controller),
+        BROKER => validate_broker(context, resource).map(|()| NextStep::Controller),
         BROKER_LOGGER => {
             this_node(context, &resource.resource_name)?;
             let alterations =
                 alterations(resource).ok_or_else(|| (ResponseError::InvalidRequest, INVALID_REQUEST.to_owned()))?;
-            crate::logging::alter_loggers(&alterations, validate_only).map_err(refusal_of)?;
-            Ok(Road::Done)
+            crate::logging::alter_loggers(&alterations, validate_only).map_err(error_of_alteration)?;
+            Ok(NextStep::Done)
         }
         TOPIC if context.node.protects_topic(&resource.resource_name) => {
             let mut changes = resource.configs.iter().filter(|config| config.name.as_str() == POLICY);
             let sets_compact =
                 changes.all(|config| config.config_operation == 0 && is_compact(config.value.as_deref()));
-            if sets_compact { Ok(Road::Controller) } else { Err((REFUSED, PROTECTED.to_owned())) }
+            if sets_compact { Ok(NextStep::Controller) } else { Err((REFUSED, PROTECTED.to_owned())) }
         }
-        _ => Ok(Road::Controller),
+        _ => Ok(NextStep::Controller),
     }
 }
 

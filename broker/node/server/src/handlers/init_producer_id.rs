@@ -12,7 +12,7 @@ use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::TransactionRequest;
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_for_producer;
+use super::support::coordinator_calls::call_for_producer;
 use super::support::errors::fenced_since;
 use super::support::permission::{OnCluster, OnTopic, OnTransactionalId};
 use crate::coordinators::Answer;
@@ -32,12 +32,12 @@ pub(super) async fn handle(
         None if write_topic.allows_any(context) => Ok(()),
         None => idempotent_write.check(context),
     };
-    let answer = match allowed {
+    let result = match allowed {
         Ok(()) => init(context, &request).await,
         Err(error) => Answer::Now(Err(error)),
     };
     let version = context.version;
-    answer.map(move |producer| match producer {
+    result.map(move |producer| match producer {
         Ok(ProducerIdAndEpoch { producer_id, producer_epoch }) => InitProducerIdResponse::default()
             .with_producer_id(ProducerId(producer_id))
             .with_producer_epoch(producer_epoch),
@@ -65,11 +65,11 @@ async fn init(
     if transactional_id.is_empty() {
         return Answer::Now(Err(ResponseError::InvalidRequest));
     }
-    let asked = TransactionRequest::InitProducerId {
+    let transaction_request = TransactionRequest::InitProducerId {
         transactional_id: Arc::from(&***transactional_id),
         transaction_timeout_ms: request.transaction_timeout_ms,
         expected,
         new_producer_id: None,
     };
-    ask_for_producer(context, transactional_id, asked).await
+    call_for_producer(context, transactional_id, transaction_request).await
 }

@@ -9,7 +9,7 @@ use milena_coordinator::share_state::StateRequest;
 
 use super::context::Context;
 use super::support::permission::OnCluster;
-use super::support::share_coordinator::{Row, Topics, ask_share_coordinator};
+use super::support::share_coordinator::{PartitionReply, Topics, call_share_coordinator};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -17,22 +17,24 @@ pub(super) async fn handle(
     cluster_action: OnCluster,
 ) -> InitializeShareGroupStateResponse {
     let allowed = cluster_action.check(context);
-    let asked = |PartitionData { partition, state_epoch, start_offset, .. }| {
+    let to_requests = |PartitionData { partition, state_epoch, start_offset, .. }| {
         (partition, StateRequest::Initialize { state_epoch, start_offset })
     };
     // Only in this API does Kafka skip a topic without partitions.
     let topics = request.topics.into_iter().filter(|topic| allowed.is_err() || !topic.partitions.is_empty());
     let topics: Topics =
-        topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().map(asked).collect())).collect();
-    let answers = ask_share_coordinator(context, allowed, &request.group_id, topics).await;
+        topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().map(to_requests).collect())).collect();
+    let replies = call_share_coordinator(context, allowed, &request.group_id, topics).await;
 
-    let results = answers.into_iter().map(|(topic_id, rows)| {
-        InitializeStateResult::default().with_topic_id(topic_id).with_partitions(rows.iter().map(result).collect())
+    let results = replies.into_iter().map(|(topic_id, partitions)| {
+        InitializeStateResult::default()
+            .with_topic_id(topic_id)
+            .with_partitions(partitions.iter().map(result).collect())
     });
     InitializeShareGroupStateResponse::default().with_results(results.collect())
 }
 
-fn result(row: &Row) -> PartitionResult {
-    let result = PartitionResult::default().with_partition(row.partition);
-    result.with_error_code(row.error_code).with_error_message(row.message())
+fn result(entry: &PartitionReply) -> PartitionResult {
+    let result = PartitionResult::default().with_partition(entry.partition);
+    result.with_error_code(entry.error_code).with_error_message(entry.message())
 }

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_group;
+use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::OnGroup;
 use crate::coordinators::Answer;
 
@@ -23,8 +23,8 @@ pub(super) async fn handle(
     read: OnGroup,
 ) -> Answer<JoinGroupResponse> {
     let group = request.group_id.clone();
-    let asked = GroupRequest::JoinGroup { client: context.client(), request };
-    let answer = |reply| match reply {
+    let group_request = GroupRequest::JoinGroup { client: context.client(), request };
+    let extract = |reply| match reply {
         GroupReply::JoinGroup(response) => Some(response),
         _ => None,
     };
@@ -36,5 +36,5 @@ pub(super) async fn handle(
         return Answer::Now(refused(error));
     }
     context.connection.state.connected.set_group(&group);
-    ask_group(context, &group, asked, answer, refused).await
+    call_group_coordinator(context, &group, group_request, extract, refused).await
 }

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_group;
+use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::OnGroup;
 use crate::coordinators::Answer;
 
@@ -23,10 +23,13 @@ pub(super) async fn handle(
     if request.members.iter().any(|member| member.reason.as_ref().is_some_and(|it| it.contains("poll timeout"))) {
         context.node.counters.groups.on_expulsion(context.node.now(), &context.connection.state.connected, &group);
     }
-    let asked = GroupRequest::LeaveGroup { client: context.client(), request };
-    let answer = |reply| match reply {
+    let group_request = GroupRequest::LeaveGroup { client: context.client(), request };
+    let extract = |reply| match reply {
         GroupReply::LeaveGroup(response) => Some(response),
         _ => None,
     };
-    ask_group(context, &group, asked, answer, |error| LeaveGroupResponse::default().with_error_code(error.code())).await
+    call_group_coordinator(context, &group, group_request, extract, |error| {
+        LeaveGroupResponse::default().with_error_code(error.code())
+    })
+    .await
 }

@@ -29,19 +29,19 @@ pub(super) fn handle(
         return ListConfigResourcesResponse::default().with_error_code(error.code());
     }
     let supported = BTreeSet::from([TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP]);
-    let asked: BTreeSet<i8> = if context.version == 0 {
+    let requested: BTreeSet<i8> = if context.version == 0 {
         BTreeSet::from([CLIENT_METRICS])
     } else if request.resource_types.is_empty() {
         supported.clone()
     } else {
         request.resource_types.iter().copied().collect()
     };
-    if !asked.is_subset(&supported) {
+    if !requested.is_subset(&supported) {
         return ListConfigResourcesResponse::default().with_error_code(ResponseError::UnsupportedVersion.code());
     }
     let image = context.node.image();
     let mut resources = Vec::new();
-    for resource_type in asked {
+    for resource_type in requested {
         let names: Vec<String> = match resource_type {
             TOPIC => image.topics.iter().map(|topic| topic.name.to_string()).collect(),
             BROKER | BROKER_LOGGER => image.brokers.iter().map(|broker| broker.id.to_string()).collect(),

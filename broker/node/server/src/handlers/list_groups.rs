@@ -19,9 +19,10 @@ pub(super) async fn handle(
 ) -> Answer<ListGroupsResponse> {
     let lower = |filters: &[StrBytes]| filters.iter().map(|filter| filter.to_lowercase()).collect::<Vec<_>>();
     let (states, types) = (lower(&request.states_filter), lower(&request.types_filter));
-    let asked = || GroupRequest::ListGroups { client: context.client(), states: states.clone(), types: types.clone() };
+    let group_request =
+        || GroupRequest::ListGroups { client: context.client(), states: states.clone(), types: types.clone() };
     let mut groups = Vec::new();
-    for reply in context.node.coordinators.groups.call_all(asked).await {
+    for reply in context.node.coordinators.groups.call_all(group_request).await {
         match reply {
             Ok(GroupReply::ListGroups(listed)) => groups.extend(listed),
             // It has moved: its new coordinator lists its groups.

@@ -49,13 +49,13 @@ const LEADER_EPOCH: i16 = 4;
 const OFFSET_NOT_AVAILABLE: i16 = 5;
 
 /// Timestamp, offset, leader epoch: what a time comes to. -1 where there is none.
-struct Found {
+struct FoundOffset {
     timestamp: i64,
     offset: i64,
     leader_epoch: i32,
 }
 
-const NOTHING: Found = Found { timestamp: -1, offset: -1, leader_epoch: -1 };
+const NO_OFFSET: FoundOffset = FoundOffset { timestamp: -1, offset: -1, leader_epoch: -1 };
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
     if context.version == 0 {
@@ -65,39 +65,42 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
-    let rows = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(move |asked| (topic.name.as_str(), asked.partition_index, asked.timestamp))
+    let entries = request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(move |requested| (topic.name.as_str(), requested.partition_index, requested.timestamp))
     });
-    let doubtful = Doubtful::among(context, request.replica_id.0, rows.collect()).await;
+    let maybe_stale = MaybeStale::among(context, request.replica_id.0, entries.collect()).await;
     let image = context.node.image();
     let repeated = repeated_partitions(&request);
     let (mut topics, mut searches) = (Vec::with_capacity(request.topics.len()), Vec::new());
     for topic in &request.topics {
-        let mut rows = Vec::with_capacity(topic.partitions.len());
+        let mut entries = Vec::with_capacity(topic.partitions.len());
         let allowed = describe.check(context, &topic.name);
-        let mut said = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         let repeated = repeated.get(topic.name.as_str());
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             let found = if let Err(error) = allowed {
                 Err(error)
-            } else if repeated.is_some_and(|repeated| repeated.contains(&asked.partition_index)) {
-                if !said.insert(asked.partition_index) {
+            } else if repeated.is_some_and(|repeated| repeated.contains(&requested.partition_index)) {
+                if !reported.insert(requested.partition_index) {
                     continue;
                 }
                 Err(ResponseError::InvalidRequest)
             } else {
-                question(context, &image, &topic.name, asked, &request).and_then(|question| {
-                    doubtful.check(&question.partition, asked.timestamp)?;
-                    if is_searched(asked.timestamp) {
-                        searches.push(((topics.len(), rows.len()), question));
-                        return Ok(NOTHING);
+                prepare_lookup(context, &image, &topic.name, requested, &request).and_then(|lookup| {
+                    maybe_stale.check(&lookup.partition, requested.timestamp)?;
+                    if is_searched(requested.timestamp) {
+                        searches.push(((topics.len(), entries.len()), lookup));
+                        return Ok(NO_OFFSET);
                     }
-                    question.look_up().map_err(|error| code_in(context.version, &error))
+                    lookup.look_up().map_err(|error| code_for_version(context.version, &error))
                 })
             };
-            rows.push(row(context.version, asked.partition_index, found));
+            entries.push(partition_response(context.version, requested.partition_index, found));
         }
-        topics.push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(rows));
+        topics.push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(entries));
     }
     if !searches.is_empty() {
         Box::pin(search_all(context, &request, searches, &mut topics)).await;
@@ -108,22 +111,23 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
 }
 
 /// The partitions of a request whose end this broker may not know.
-struct Doubtful(BTreeSet<PartitionId>);
+struct MaybeStale(BTreeSet<PartitionId>);
 
-impl Doubtful {
+impl MaybeStale {
     /// Each row is a topic, a partition and a time.
-    async fn among(context: &Context<'_>, replica_id: i32, rows: Vec<(&str, i32, i64)>) -> Self {
+    async fn among(context: &Context<'_>, replica_id: i32, requested: Vec<(&str, i32, i64)>) -> Self {
         let partitions = || {
             let image = context.node.image();
-            let rows = rows.into_iter().filter(|(.., timestamp)| replica_id == CONSUMER && !is_start(*timestamp));
-            rows.filter_map(|(topic, index, _)| Some((image.topics.by_name(topic)?.id, index))).collect()
+            let requested =
+                requested.into_iter().filter(|(.., timestamp)| replica_id == CONSUMER && !is_start(*timestamp));
+            requested.filter_map(|(topic, index, _)| Some((image.topics.by_name(topic)?.id, index))).collect()
         };
         Self(context.node.successors.doubtful(partitions).await)
     }
 
     fn check(&self, partition: &Partition, timestamp: i64) -> Result<(), ResponseError> {
-        let is_doubtful = self.0.contains(&(partition.topic_id, partition.topic_partition.partition));
-        if is_doubtful && !is_start(timestamp) { Err(ResponseError::NotLeaderOrFollower) } else { Ok(()) }
+        let may_be_stale = self.0.contains(&(partition.topic_id, partition.topic_partition.partition));
+        if may_be_stale && !is_start(timestamp) { Err(ResponseError::NotLeaderOrFollower) } else { Ok(()) }
     }
 }
 
@@ -138,7 +142,7 @@ fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeMap<&str, BTreeSet<
     let mut repeated: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in &request.topics {
         let seen = seen.entry(topic.name.as_str()).or_default();
-        let again = topic.partitions.iter().map(|row| row.partition_index).filter(|index| !seen.insert(*index));
+        let again = topic.partitions.iter().map(|it| it.partition_index).filter(|index| !seen.insert(*index));
         let again: Vec<i32> = again.collect();
         if !again.is_empty() {
             repeated.entry(topic.name.as_str()).or_default().extend(again);
@@ -151,24 +155,24 @@ fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeMap<&str, BTreeSet<
 async fn search_all(
     context: &Context<'_>,
     request: &ListOffsetsRequest,
-    searches: Vec<((usize, usize), Question)>,
+    searches: Vec<((usize, usize), Lookup)>,
     topics: &mut [ListOffsetsTopicResponse],
 ) {
     let default_ms = context.node.settings().remote_list_offsets_request_timeout_ms;
     let timeout_ms = if request.timeout_ms > 0 { request.timeout_ms.into() } else { default_ms };
     let searching =
-        searches.iter().map(|(_, question)| timeout(Duration::from_millis(timeout_ms as u64), question.search()));
+        searches.iter().map(|(_, lookup)| timeout(Duration::from_millis(timeout_ms as u64), lookup.search()));
     let outcomes = join_all(searching.collect::<Vec<_>>()).await;
-    for (((topic, place), _), outcome) in searches.iter().zip(outcomes) {
+    for (((topic, position), _), outcome) in searches.iter().zip(outcomes) {
         let found = outcome.map_err(|_| ResponseError::RequestTimedOut);
-        let found = found.and_then(|found| found.map_err(|error| code_in(context.version, &error)));
-        let unanswered = &mut topics[*topic].partitions[*place];
-        *unanswered = row(context.version, unanswered.partition_index, found);
+        let found = found.and_then(|found| found.map_err(|error| code_for_version(context.version, &error)));
+        let response = &mut topics[*topic].partitions[*position];
+        *response = partition_response(context.version, response.partition_index, found);
     }
 }
 
 /// What is asked of a partition that may answer.
-struct Question {
+struct Lookup {
     partition: Arc<Partition>,
     timestamp: i64,
     /// The end of what the sender may see, exclusive.
@@ -177,14 +181,14 @@ struct Question {
     replica_id: i32,
 }
 
-fn question(
+fn prepare_lookup(
     context: &Context<'_>,
     image: &MetadataImage,
     topic: &str,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     request: &ListOffsetsRequest,
-) -> Result<Question, ResponseError> {
-    let first_version = match asked.timestamp {
+) -> Result<Lookup, ResponseError> {
+    let first_version = match requested.timestamp {
         0.. | LATEST | EARLIEST => 1,
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
@@ -195,19 +199,19 @@ fn question(
     if context.version < first_version {
         return Err(ResponseError::UnsupportedVersion);
     }
-    let partition = partition_by_name(context, image, topic, asked.partition_index)?;
+    let partition = partition_by_name(context, image, topic, requested.partition_index)?;
     let replica_id = request.replica_id.0;
-    let leader_epoch = check_role(&partition, asked.current_leader_epoch, replica_id)?;
+    let leader_epoch = check_role(&partition, requested.current_leader_epoch, replica_id)?;
 
     let bound = match (replica_id, request.isolation_level) {
         (CONSUMER, 1) => partition.last_stable_offset(),
         (CONSUMER, _) => partition.high_watermark(),
         _ => partition.reader().log_end_offset(),
     };
-    Ok(Question { partition, timestamp: asked.timestamp, bound, leader_epoch, replica_id })
+    Ok(Lookup { partition, timestamp: requested.timestamp, bound, leader_epoch, replica_id })
 }
 
-fn code_in(version: i16, error: &PartitionError) -> ResponseError {
+fn code_for_version(version: i16, error: &PartitionError) -> ResponseError {
     match code_of(error) {
         ResponseError::OffsetNotAvailable if version < OFFSET_NOT_AVAILABLE => ResponseError::LeaderNotAvailable,
         code => code,
@@ -234,7 +238,7 @@ fn is_searched(timestamp: i64) -> bool {
     timestamp >= 0 || timestamp == MAX_TIMESTAMP
 }
 
-impl Question {
+impl Lookup {
     /// A new leader's high watermark may be lower than the one that consumers have seen.
     fn check_bound(&self) -> Result<(), PartitionError> {
         if self.replica_id == CONSUMER {
@@ -244,30 +248,32 @@ impl Question {
     }
 
     /// Answers a special time that needs no search.
-    fn look_up(&self) -> Result<Found, PartitionError> {
+    fn look_up(&self) -> Result<FoundOffset, PartitionError> {
         let partition = &self.partition;
-        let at = |offset| Found { timestamp: -1, offset, leader_epoch: partition.epoch_at(offset) };
+        let at = |offset| FoundOffset { timestamp: -1, offset, leader_epoch: partition.epoch_at(offset) };
         Ok(match self.timestamp {
             LATEST => {
                 self.check_bound()?;
-                Found { timestamp: -1, offset: self.bound, leader_epoch: self.leader_epoch }
+                FoundOffset { timestamp: -1, offset: self.bound, leader_epoch: self.leader_epoch }
             }
             EARLIEST => at(partition.log_start_offset()),
             EARLIEST_LOCAL => at(partition.log_start_offset().max(partition.reader().log_start_offset())),
-            LATEST_TIERED => partition.tier().and_then(|tier| tier.manifest).map_or(NOTHING, |manifest| Found {
-                timestamp: -1,
-                offset: manifest.end - 1,
-                leader_epoch: if manifest.segments > 0 { manifest.end_epoch } else { -1 },
-            }),
+            LATEST_TIERED => {
+                partition.tier().and_then(|tier| tier.manifest).map_or(NO_OFFSET, |manifest| FoundOffset {
+                    timestamp: -1,
+                    offset: manifest.end - 1,
+                    leader_epoch: if manifest.segments > 0 { manifest.end_epoch } else { -1 },
+                })
+            }
             EARLIEST_PENDING_UPLOAD if partition.config().remote_storage_enable => {
                 at(partition.tier().map_or_else(|| partition.log_start_offset(), |tier| tier.end()))
             }
-            _ => NOTHING,
+            _ => NO_OFFSET,
         })
     }
 
     /// Searches the segments and the tier, compressed batches included.
-    async fn search(&self) -> Result<Found, PartitionError> {
+    async fn search(&self) -> Result<FoundOffset, PartitionError> {
         let found = match self.timestamp {
             MAX_TIMESTAMP => self.partition.max_timestamp_offset().await?.filter(|found| found.offset < self.bound),
             timestamp => self.partition.offset_for_timestamp(timestamp, self.bound).await?,
@@ -277,26 +283,30 @@ impl Question {
                 Err(AccessError::RecordTooLarge.into())
             }
             Some(found) => {
-                Ok(Found { timestamp: found.timestamp, offset: found.offset, leader_epoch: found.leader_epoch })
+                Ok(FoundOffset { timestamp: found.timestamp, offset: found.offset, leader_epoch: found.leader_epoch })
             }
             // The record may be there, and not be visible yet.
-            None => self.check_bound().map(|()| NOTHING),
+            None => self.check_bound().map(|()| NO_OFFSET),
         }
     }
 }
 
-fn row(version: i16, index: i32, found: Result<Found, ResponseError>) -> ListOffsetsPartitionResponse {
+fn partition_response(
+    version: i16,
+    index: i32,
+    found: Result<FoundOffset, ResponseError>,
+) -> ListOffsetsPartitionResponse {
     let (error_code, found) = match found {
         Ok(found) => (0, found),
-        Err(error) => (error.code(), NOTHING),
+        Err(error) => (error.code(), NO_OFFSET),
     };
-    let mut row = ListOffsetsPartitionResponse::default()
+    let mut response = ListOffsetsPartitionResponse::default()
         .with_partition_index(index)
         .with_error_code(error_code)
         .with_timestamp(found.timestamp)
         .with_offset(found.offset);
     if version >= LEADER_EPOCH {
-        row.leader_epoch = found.leader_epoch;
+        response.leader_epoch = found.leader_epoch;
     }
-    row
+    response
 }

@@ -20,10 +20,10 @@ pub(super) async fn handle(
     describe: OnCluster,
 ) -> ListPartitionReassignmentsResponse {
     if let Err((code, message)) = describe.require(context) {
-        let row = |index| OngoingPartitionReassignment::default().with_partition_index(index);
+        let entry = |index| OngoingPartitionReassignment::default().with_partition_index(index);
         let topics = request.topics.into_iter().flatten().map(|topic| {
-            let rows = topic.partition_indexes.into_iter().map(row);
-            OngoingTopicReassignment::default().with_name(topic.name).with_partitions(rows.collect())
+            let partitions = topic.partition_indexes.into_iter().map(entry);
+            OngoingTopicReassignment::default().with_name(topic.name).with_partitions(partitions.collect())
         });
         return ListPartitionReassignmentsResponse::default()
             .with_error_code(code)

@@ -35,9 +35,9 @@ pub(super) async fn handle(
         }
     };
     let (filter, unknown) = (Arc::new(filter), unknown.into_iter().map(text).collect());
-    let asked = || TransactionRequest::List(Arc::clone(&filter));
+    let transaction_request = || TransactionRequest::List(Arc::clone(&filter));
     let mut states = Vec::new();
-    for reply in context.node.coordinators.transactions.call_all(asked).await {
+    for reply in context.node.coordinators.transactions.call_all(transaction_request).await {
         match reply {
             Ok(TransactionReply::Listed(listed)) => states.extend(listed),
             Ok(TransactionReply::Error(error)) => return Answer::Now(response.with_error_code(error.code())),

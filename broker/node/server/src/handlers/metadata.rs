@@ -27,7 +27,7 @@ use super::support::wire::{text, topic_name};
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
 /// Authorized operations that were not asked for.
-const NOT_ASKED: i32 = i32::MIN;
+const NOT_REQUESTED: i32 = i32::MIN;
 /// First flexible version.
 const FLEXIBLE: i16 = 9;
 /// A response with more partitions takes milliseconds to build, so it leaves the threads that serve connections.
@@ -44,18 +44,18 @@ pub(super) async fn handle(
     if let Err(error) = check(context, &request) {
         return refuse_all(&request, error);
     }
-    let mut asked = Asked::of(context, &request);
+    let mut requested = RequestedTopics::of(context, &request);
     let node = context.node;
     // A client that has lost a leader names its topics in the request.
     let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
     let has_produced = context.connection.state.has_produced.load(Ordering::Relaxed);
     let may_have_lost_leader = names_topics && has_produced && node.controller.has_company();
-    let leads = |broker| asked.is_led_by(&node.image(), broker);
+    let leads = |broker| requested.is_led_by(&node.image(), broker);
     node.departed.before_metadata(may_have_lost_leader, node.replicas.changes(), leads).await;
 
     let image = context.node.image();
     let mut denied = Vec::new();
-    if let Asked::Names(names) = &mut asked {
+    if let RequestedTopics::Names(names) = &mut requested {
         denied.extend(names.extract_if(.., |name| describe_topic.check(context, name).is_err()));
         if request.allow_auto_topic_creation && node.settings().auto_create_topics_enable {
             let may_create = |name: &str| create_any.allows(context) || create.check(context, name).is_ok();
@@ -63,11 +63,11 @@ pub(super) async fn handle(
             create_missing(context, &image, names).await;
         }
     }
-    let rows = || asked.rows(context, &image, describe_topic);
-    let mut topics = if asked.partition_count(&image) > PARTITIONS_INLINE_MAX {
-        node.replicas.host().workers.compute(rows).await
+    let describe_topics = || requested.describe_all(context, &image, describe_topic);
+    let mut topics = if requested.partition_count(&image) > PARTITIONS_INLINE_MAX {
+        node.replicas.host().workers.compute(describe_topics).await
     } else {
-        rows()
+        describe_topics()
     };
     if request.include_topic_authorized_operations {
         for topic in &mut topics {
@@ -99,13 +99,13 @@ pub(super) async fn handle(
     response
 }
 
-enum Asked {
+enum RequestedTopics {
     All,
     Names(Vec<String>),
     Ids(BTreeSet<Uuid>),
 }
 
-impl Asked {
+impl RequestedTopics {
     fn of(context: &Context<'_>, request: &MetadataRequest) -> Self {
         let Some(topics) = &request.topics else { return Self::All };
         if topics.is_empty() && context.version == 0 {
@@ -121,20 +121,27 @@ impl Asked {
     }
 
     /// The rows of the answer. Names are authorized by now; ids and the list of all topics are authorized here.
-    fn rows(&self, context: &Context<'_>, image: &MetadataImage, permission: OnTopic) -> Vec<MetadataResponseTopic> {
-        let row = |topic: &Arc<TopicImage>| describe(context, image, topic);
+    fn describe_all(
+        &self,
+        context: &Context<'_>,
+        image: &MetadataImage,
+        permission: OnTopic,
+    ) -> Vec<MetadataResponseTopic> {
+        let describe_one = |topic: &Arc<TopicImage>| describe(context, image, topic);
         match self {
-            Self::All => image.topics.iter().filter(|topic| permission.allows(context, &topic.name)).map(row).collect(),
+            Self::All => {
+                image.topics.iter().filter(|topic| permission.allows(context, &topic.name)).map(describe_one).collect()
+            }
             Self::Names(names) => {
                 // Kafka answers what it found first, then what it did not find.
                 let found = names.iter().filter_map(|name| image.topics.by_name(name));
                 let lost = names.iter().filter(|name| image.topics.by_name(name).is_none());
-                found.map(row).chain(lost.map(|name| missing(context, name))).collect()
+                found.map(describe_one).chain(lost.map(|name| missing(context, name))).collect()
             }
             Self::Ids(ids) => {
                 let find = |id| {
                     let topic = image.topics.by_id(id).ok_or(ResponseError::UnknownTopicId)?;
-                    permission.check(context, &topic.name).map(|()| row(topic))
+                    permission.check(context, &topic.name).map(|()| describe_one(topic))
                 };
                 ids.iter().map(|id| find(*id).unwrap_or_else(|error| unnamed(error).with_topic_id(*id))).collect()
             }
@@ -180,7 +187,7 @@ fn refuse_all(request: &MetadataRequest, error: ResponseError) -> MetadataRespon
             .with_error_code(error.code())
             .with_name(Some(name))
             .with_topic_id(topic.topic_id)
-            .with_topic_authorized_operations(NOT_ASKED)
+            .with_topic_authorized_operations(NOT_REQUESTED)
     });
     MetadataResponse::default()
         .with_topics(topics.collect())

@@ -147,7 +147,7 @@ pub struct Api {
 /// sees the body's bytes and makes the reply), with `async` if the handler may wait and `later` if its answer may.
 /// The handler gets one more argument for each [`permission`].
 macro_rules! apis {
-    ($($(#[$note:meta])* $name:ident $min:literal..=$max:literal => $module:ident ($($road:tt)+)
+    ($($(#[$note:meta])* $name:ident $min:literal..=$max:literal => $module:ident ($($kind:tt)+)
         [$($operation:ident $on:ident),*];)*) => {
         /// Everything this broker serves, by API key.
         pub const APIS: &[Api] = &[
@@ -163,7 +163,7 @@ macro_rules! apis {
         async fn route(context: &Context<'_>, key: i16, body: BytesMut) -> Reply {
             $(
                 if key == const { api::key_of(stringify!($name)) } {
-                    return apis!(@ $($road)+, $module, context, body $(, permission::$on::listed(AclOperation::$operation))*);
+                    return apis!(@ $($kind)+, $module, context, body $(, permission::$on::listed(AclOperation::$operation))*);
                 }
             )*
             Reply::Close(format!("api key {key} has no handler"))
@@ -171,19 +171,19 @@ macro_rules! apis {
     };
     (@ message, $module:ident, $context:ident, $body:ident $(, $needs:expr)*) => {
         match decode($context, $body) {
-            Ok(request) => answer($context, &$module::handle($context, request $(, $needs)*)),
+            Ok(request) => respond($context, &$module::handle($context, request $(, $needs)*)),
             Err(reply) => reply,
         }
     };
     (@ message async, $module:ident, $context:ident, $body:ident $(, $needs:expr)*) => {
         match decode($context, $body) {
-            Ok(request) => answer($context, &Box::pin($module::handle($context, request $(, $needs)*)).await),
+            Ok(request) => respond($context, &Box::pin($module::handle($context, request $(, $needs)*)).await),
             Err(reply) => reply,
         }
     };
     (@ message later, $module:ident, $context:ident, $body:ident $(, $needs:expr)*) => {
         match decode($context, $body) {
-            Ok(request) => answer_later($context, Box::pin($module::handle($context, request $(, $needs)*)).await),
+            Ok(request) => respond_later($context, Box::pin($module::handle($context, request $(, $needs)*)).await),
             Err(reply) => reply,
         }
     };
@@ -373,14 +373,14 @@ fn undecodable(context: &Context<'_>, error: &dyn std::fmt::Display) -> Reply {
     Reply::Close(format!("cannot decode {} v{}: {error}", context.api_name(), context.version))
 }
 
-fn answer<T: Encodable + HasOutcome>(context: &Context<'_>, message: &T) -> Reply {
+fn respond<T: Encodable + HasOutcome>(context: &Context<'_>, message: &T) -> Reply {
     encode(context.head(), message)
 }
 
 /// A coordinator's answer may wait for others; the connection goes on meanwhile.
-fn answer_later<T: Encodable + HasOutcome + Send + 'static>(context: &Context<'_>, answer: Answer<T>) -> Reply {
+fn respond_later<T: Encodable + HasOutcome + Send + 'static>(context: &Context<'_>, response: Answer<T>) -> Reply {
     let head = context.head();
-    match answer {
+    match response {
         Answer::Now(message) => encode(head, &message),
         Answer::Later(message) => Reply::Later(Box::pin(async move { encode(head, &message.await) })),
     }

@@ -16,11 +16,11 @@ use milena_protocol::legacy::offset_commit;
 use uuid::Uuid;
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_group;
+use super::support::coordinator_calls::call_group_coordinator;
 use super::support::partitions::allowed_topic;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::wire::topic_name;
-use super::{Reply, answer_later, undecodable};
+use super::{Reply, respond_later, undecodable};
 use crate::coordinators::Answer;
 
 const COMMIT_TIMESTAMPS: i16 = 1;
@@ -29,7 +29,7 @@ const TOPIC_IDS: i16 = 10;
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: OnGroup, read_topic: OnTopic) -> Reply {
     match decode(context, body) {
         Ok((request, timestamps)) => {
-            answer_later(context, Box::pin(commit(context, request, timestamps, read_group, read_topic)).await)
+            respond_later(context, Box::pin(commit(context, request, timestamps, read_group, read_topic)).await)
         }
         Err(reply) => reply,
     }
@@ -51,7 +51,7 @@ async fn commit(
     read_topic: OnTopic,
 ) -> Answer<OffsetCommitResponse> {
     if let Err(error) = read_group.check(context, &request.group_id) {
-        return Answer::Now(OffsetCommitResponse::default().with_topics(row_per_partition(&request.topics)(error)));
+        return Answer::Now(OffsetCommitResponse::default().with_topics(error_per_partition(&request.topics)(error)));
     }
     let image = context.node.image();
     let mut refused = Vec::new();
@@ -60,11 +60,11 @@ async fn commit(
     for topic in std::mem::take(&mut request.topics) {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         let timed: Vec<_> = indexes.zip(timestamps.by_ref()).collect();
-        let (topic, row) = check(context, &image, topic, read_topic);
+        let (topic, entry) = check(context, &image, topic, read_topic);
         let is_kept = |index| topic.as_ref().is_some_and(|topic| image.topics.partition(&topic.name, index).is_some());
         commit_timestamps
             .extend(timed.into_iter().filter(|(index, _)| is_kept(*index)).map(|(_, timestamp)| timestamp));
-        refused.extend(row);
+        refused.extend(entry);
         known.extend(topic);
     }
     if known.is_empty() {
@@ -72,18 +72,18 @@ async fn commit(
     }
     request.topics = known;
     let group = request.group_id.clone();
-    let offsets = request.topics.iter().flat_map(|topic| &topic.partitions).map(|row| row.committed_offset as u64);
+    let offsets = request.topics.iter().flat_map(|topic| &topic.partitions).map(|entry| entry.committed_offset as u64);
     let digest = offsets.fold(0, u64::wrapping_add);
     context.node.counters.groups.on_commit(context.node.now(), &context.connection.state.connected, &group, digest);
-    let rows_of = row_per_partition(&request.topics);
-    let asked = GroupRequest::OffsetCommit { client: context.client(), request, commit_timestamps };
-    let answer = |reply| match reply {
+    let errors_of = error_per_partition(&request.topics);
+    let group_request = GroupRequest::OffsetCommit { client: context.client(), request, commit_timestamps };
+    let extract = |reply| match reply {
         GroupReply::OffsetCommit(response) => Some(response),
         _ => None,
     };
     let by_id = context.version >= TOPIC_IDS;
-    let response = ask_group(context, &group, asked, answer, move |error| {
-        OffsetCommitResponse::default().with_topics(rows_of(error))
+    let response = call_group_coordinator(context, &group, group_request, extract, move |error| {
+        OffsetCommitResponse::default().with_topics(errors_of(error))
     });
     response.await.map(move |mut response| {
         merge(&mut response.topics, refused);
@@ -108,12 +108,14 @@ fn check(
     let id = (context.version >= TOPIC_IDS).then_some(topic.topic_id);
     let found = match allowed_topic(context, read, image, id, &topic.name) {
         Ok(found) => found,
-        Err(error) => return (None, row_per_partition(&[topic])(error).pop()),
+        Err(error) => return (None, error_per_partition(&[topic])(error).pop()),
     };
     (topic.name, topic.topic_id) = (topic_name(&found.name), found.id);
-    let unknown = topic.partitions.extract_if(.., |asked| !found.partitions.contains_key(&asked.partition_index));
-    let refused: Vec<_> =
-        unknown.map(|asked| row(asked.partition_index, ResponseError::UnknownTopicOrPartition)).collect();
+    let unknown =
+        topic.partitions.extract_if(.., |partition| !found.partitions.contains_key(&partition.partition_index));
+    let refused: Vec<_> = unknown
+        .map(|partition| partition_response(partition.partition_index, ResponseError::UnknownTopicOrPartition))
+        .collect();
     let refused = (!refused.is_empty()).then(|| {
         OffsetCommitResponseTopic::default()
             .with_partitions(refused)
@@ -123,12 +125,12 @@ fn check(
     (Some(topic).filter(|topic| !topic.partitions.is_empty()), refused)
 }
 
-fn row(index: i32, error: ResponseError) -> OffsetCommitResponsePartition {
+fn partition_response(index: i32, error: ResponseError) -> OffsetCommitResponsePartition {
     OffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(error.code())
 }
 
 /// The same error for every partition of the request.
-fn row_per_partition(
+fn error_per_partition(
     topics: &[OffsetCommitRequestTopic],
 ) -> impl FnOnce(ResponseError) -> Vec<OffsetCommitResponseTopic> + Send + 'static + use<> {
     let indexes: Vec<(TopicName, Uuid, Vec<i32>)> = topics
@@ -143,7 +145,7 @@ fn row_per_partition(
             OffsetCommitResponseTopic::default()
                 .with_name(name)
                 .with_topic_id(topic_id)
-                .with_partitions(indexes.into_iter().map(|index| row(index, error)).collect())
+                .with_partitions(indexes.into_iter().map(|index| partition_response(index, error)).collect())
         });
         topics.collect()
     }
@@ -151,10 +153,13 @@ fn row_per_partition(
 
 /// Refused rows join those of their topic.
 fn merge(topics: &mut Vec<OffsetCommitResponseTopic>, refused: Vec<OffsetCommitResponseTopic>) {
-    for row in refused {
-        match topics.iter_mut().find(|topic| topic.name == row.name && topic.topic_id == row.topic_id) {
-            Some(topic) => topic.partitions.extend(row.partitions),
-            None => topics.push(row),
+    for refused_topic in refused {
+        match topics
+            .iter_mut()
+            .find(|topic| topic.name == refused_topic.name && topic.topic_id == refused_topic.topic_id)
+        {
+            Some(topic) => topic.partitions.extend(refused_topic.partitions),
+            None => topics.push(refused_topic),
         }
     }
 }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_group;
+use super::support::coordinator_calls::call_group_coordinator;
 use super::support::partitions::take_refused;
 use super::support::permission::{OnGroup, OnTopic};
 use crate::coordinators::Answer;
@@ -26,23 +26,23 @@ pub(super) async fn handle(
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
         let (indexes, error) =
-            take_refused(context, read_topic, &image, &topic.name, &mut topic.partitions, |row| row.partition_index);
+            take_refused(context, read_topic, &image, &topic.name, &mut topic.partitions, |it| it.partition_index);
         if !indexes.is_empty() {
-            let rows = indexes.into_iter().map(|index| {
+            let partitions = indexes.into_iter().map(|index| {
                 OffsetDeleteResponsePartition::default().with_partition_index(index).with_error_code(error.code())
             });
-            let row = OffsetDeleteResponseTopic::default().with_name(topic.name.clone());
-            refused.push(row.with_partitions(rows.collect()));
+            let refused_topic = OffsetDeleteResponseTopic::default().with_name(topic.name.clone());
+            refused.push(refused_topic.with_partitions(partitions.collect()));
         }
         known.extend(Some(topic).filter(|topic| !topic.partitions.is_empty()));
     }
     request.topics = known;
     let group = request.group_id.clone();
-    let answer = |reply| match reply {
+    let extract = |reply| match reply {
         GroupReply::OffsetDelete(response) => Some(response),
         _ => None,
     };
-    let response = ask_group(context, &group, GroupRequest::OffsetDelete { request }, answer, |error| {
+    let response = call_group_coordinator(context, &group, GroupRequest::OffsetDelete { request }, extract, |error| {
         OffsetDeleteResponse::default().with_error_code(error.code())
     });
     response.await.map(|mut response| {
@@ -50,10 +50,10 @@ pub(super) async fn handle(
         if response.error_code != 0 {
             return response;
         }
-        for row in refused {
-            match response.topics.iter_mut().find(|topic| topic.name == row.name) {
-                Some(topic) => topic.partitions.extend(row.partitions),
-                None => response.topics.push(row),
+        for refused_topic in refused {
+            match response.topics.iter_mut().find(|topic| topic.name == refused_topic.name) {
+                Some(topic) => topic.partitions.extend(refused_topic.partitions),
+                None => response.topics.push(refused_topic),
             }
         }
         response

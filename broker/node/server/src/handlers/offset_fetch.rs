@@ -17,7 +17,7 @@ use milena_metadata::image::MetadataImage;
 use uuid::Uuid;
 
 use super::context::Context;
-use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::coordinator_calls::{call_group_coordinator, map_concurrently};
 use super::support::librdkafka;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::repeated_names::TwiceAtMost;
@@ -38,16 +38,17 @@ pub(super) async fn handle(
 ) -> Answer<OffsetFetchResponse> {
     let require_stable = request.require_stable;
     let groups = twice_at_most(if context.version >= MANY_GROUPS { request.groups } else { vec![only_group(request)] });
-    let place_of = |group: &OffsetFetchRequestGroup| {
+    let offsets_partition = |group: &OffsetFetchRequestGroup| {
         context.node.coordinators.groups.place_of(&context.node.image(), &group.group_id)
     };
-    let doubtful = context.node.successors.doubtful(|| groups.iter().filter_map(place_of).collect()).await;
+    let doubtful = context.node.successors.doubtful(|| groups.iter().filter_map(offsets_partition).collect()).await;
 
     let fetch = |group: OffsetFetchRequestGroup| {
-        let may_be_stale = !doubtful.is_empty() && place_of(&group).is_some_and(|place| doubtful.contains(&place));
+        let may_be_stale =
+            !doubtful.is_empty() && offsets_partition(&group).is_some_and(|partition| doubtful.contains(&partition));
         fetch(context, group, require_stable, may_be_stale, describe_group, describe_topic)
     };
-    let mut groups = side_by_side(groups, fetch).await;
+    let mut groups = map_concurrently(groups, fetch).await;
     Answer::Now(if context.version >= MANY_GROUPS {
         OffsetFetchResponse::default().with_groups(groups)
     } else {
@@ -70,9 +71,9 @@ fn only_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
 fn twice_at_most(mut groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
     let (mut whole, mut partitions) = (TwiceAtMost::new(), TwiceAtMost::new());
     groups.retain_mut(|OffsetFetchRequestGroup { group_id, topics, .. }| {
-        let Some(topics) = topics else { return whole.lets_pass(group_id.clone()) };
+        let Some(topics) = topics else { return whole.accepts(group_id.clone()) };
         for OffsetFetchRequestTopics { name, topic_id, partition_indexes, .. } in topics {
-            partition_indexes.retain(|index| partitions.lets_pass((group_id.clone(), name.clone(), *topic_id, *index)));
+            partition_indexes.retain(|index| partitions.accepts((group_id.clone(), name.clone(), *topic_id, *index)));
         }
         true
     });
@@ -106,7 +107,7 @@ async fn fetch(
         }
         describe_topic.check(context, &topic.name)
     };
-    let (asks_for_all, mut refused_topics) = (group.topics.is_none(), Vec::new());
+    let (wants_all_topics, mut refused_topics) = (group.topics.is_none(), Vec::new());
     if let Some(topics) = &mut group.topics {
         topics.retain_mut(|topic| {
             let Err(error) = admit(topic) else { return true };
@@ -114,18 +115,18 @@ async fn fetch(
             false
         });
     }
-    let answer = |reply| match reply {
+    let extract = |reply| match reply {
         GroupReply::OffsetFetch(response) => Some(Ok(response)),
         _ => None,
     };
     let (group_id, topics) = (group.group_id.clone(), group.topics.clone());
-    let asked = GroupRequest::OffsetFetch { client: context.client(), require_stable, group };
-    let answered = if may_be_stale {
+    let group_request = GroupRequest::OffsetFetch { client: context.client(), require_stable, group };
+    let result = if may_be_stale {
         Err(ResponseError::NotCoordinator)
     } else {
-        ask_group(context, &group_id, asked, answer, Err).await.settled().await
+        call_group_coordinator(context, &group_id, group_request, extract, Err).await.settled().await
     };
-    let mut response = answered.unwrap_or_else(|error| refused(topics.clone(), error));
+    let mut response = result.unwrap_or_else(|error| refused(topics.clone(), error));
     if response.error_code != 0 {
         let software = context.connection.state.software();
         let Some(error) = librdkafka::offset_fetch_partition_error(software, version, response.error_code) else {
@@ -134,7 +135,7 @@ async fn fetch(
         response.topics = topics.iter().flatten().map(|topic| refused_topic(topic, error)).collect();
     }
 
-    if asks_for_all {
+    if wants_all_topics {
         response.topics.retain(|topic| describe_topic.allows(context, &topic.name));
     }
     response.topics.extend(refused_topics);
@@ -163,7 +164,7 @@ fn identify(image: &MetadataImage, by_id: bool, topic: &mut OffsetFetchResponseT
 }
 
 fn refused_topic(topic: &OffsetFetchRequestTopics, error: ResponseError) -> OffsetFetchResponseTopics {
-    let rows = topic.partition_indexes.iter().map(|index| {
+    let partitions = topic.partition_indexes.iter().map(|index| {
         OffsetFetchResponsePartitions::default()
             .with_partition_index(*index)
             .with_committed_offset(-1)
@@ -174,21 +175,21 @@ fn refused_topic(topic: &OffsetFetchRequestTopics, error: ResponseError) -> Offs
     OffsetFetchResponseTopics::default()
         .with_name(topic.name.clone())
         .with_topic_id(topic.topic_id)
-        .with_partitions(rows.collect())
+        .with_partitions(partitions.collect())
 }
 
 /// The answer of v0-7: one group, without its name.
 fn single(version: i16, group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     let topics = group.topics.into_iter().map(|topic| {
-        let rows = topic.partitions.into_iter().map(|row| {
+        let partitions = topic.partitions.into_iter().map(|partition| {
             OffsetFetchResponsePartition::default()
-                .with_partition_index(row.partition_index)
-                .with_committed_offset(row.committed_offset)
-                .with_committed_leader_epoch(row.committed_leader_epoch)
-                .with_metadata(row.metadata)
-                .with_error_code(row.error_code)
+                .with_partition_index(partition.partition_index)
+                .with_committed_offset(partition.committed_offset)
+                .with_committed_leader_epoch(partition.committed_leader_epoch)
+                .with_metadata(partition.metadata)
+                .with_error_code(partition.error_code)
         });
-        OffsetFetchResponseTopic::default().with_name(topic.name).with_partitions(rows.collect())
+        OffsetFetchResponseTopic::default().with_name(topic.name).with_partitions(partitions.collect())
     });
     let response = OffsetFetchResponse::default().with_topics(topics.collect());
     if version >= GROUP_ERROR { response.with_error_code(group.error_code) } else { response }
@@ -216,13 +217,13 @@ mod tests {
             group("a", None),
             group("a", None),
         ];
-        let answered = vec![
+        let result = vec![
             group("a", Some(vec![topic("t", &[0, 1, 0]), topic("u", &[0]), topic("t", &[1])])),
             group("b", Some(vec![topic("t", &[0])])),
             group("a", Some(vec![topic("t", &[2])])),
             group("a", None),
             group("a", None),
         ];
-        assert_eq!(twice_at_most(named), answered);
+        assert_eq!(twice_at_most(named), result);
     }
 }

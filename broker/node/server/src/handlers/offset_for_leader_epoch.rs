@@ -24,31 +24,32 @@ pub(super) fn handle(
     let image = context.node.image();
     let topics = request.topics.into_iter().map(|topic| {
         let allowed = if is_broker { Ok(()) } else { describe.check(context, &topic.topic) };
-        let found = |asked| {
+        let found = |requested| {
             allowed?;
             // A former leader asks (`successors`). It must hear of a later epoch also from a broker that has lost its replica.
-            if request.replica_id.0 >= 0 && is_outdated(&image, &topic.topic, asked) {
+            if request.replica_id.0 >= 0 && is_outdated(&image, &topic.topic, requested) {
                 return Err(ResponseError::FencedLeaderEpoch);
             }
-            find(context, &image, &topic.topic, asked)
+            find(context, &image, &topic.topic, requested)
         };
-        let rows = topic.partitions.iter().map(|asked| row(asked.partition, found(asked))).collect();
-        OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(rows)
+        let partitions =
+            topic.partitions.iter().map(|requested| partition_result(requested.partition, found(requested))).collect();
+        OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
     });
     OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
 }
 
-fn is_outdated(image: &MetadataImage, topic: &str, asked: &OffsetForLeaderPartition) -> bool {
-    let partition = image.topics.partition(topic, asked.partition);
-    partition.is_some_and(|partition| (0..partition.leader_epoch).contains(&asked.current_leader_epoch))
+fn is_outdated(image: &MetadataImage, topic: &str, requested: &OffsetForLeaderPartition) -> bool {
+    let partition = image.topics.partition(topic, requested.partition);
+    partition.is_some_and(|partition| (0..partition.leader_epoch).contains(&requested.current_leader_epoch))
 }
 
-fn row(index: i32, found: Result<Option<(i32, i64)>, ResponseError>) -> EpochEndOffset {
-    let row = EpochEndOffset::default().with_partition(index).with_leader_epoch(-1).with_end_offset(-1);
+fn partition_result(index: i32, found: Result<Option<(i32, i64)>, ResponseError>) -> EpochEndOffset {
+    let result = EpochEndOffset::default().with_partition(index).with_leader_epoch(-1).with_end_offset(-1);
     match found {
-        Ok(Some((epoch, end))) => row.with_leader_epoch(epoch).with_end_offset(end),
-        Ok(None) => row,
-        Err(error) => row.with_error_code(error.code()),
+        Ok(Some((epoch, end))) => result.with_leader_epoch(epoch).with_end_offset(end),
+        Ok(None) => result,
+        Err(error) => result.with_error_code(error.code()),
     }
 }
 
@@ -56,12 +57,12 @@ fn find(
     context: &Context<'_>,
     image: &MetadataImage,
     topic: &str,
-    asked: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> Result<Option<(i32, i64)>, ResponseError> {
-    let partition = partition_by_name(context, image, topic, asked.partition)?;
-    partition.check_leader(asked.current_leader_epoch).map_err(|error| code_of(&error))?;
-    if asked.leader_epoch < 0 {
+    let partition = partition_by_name(context, image, topic, requested.partition)?;
+    partition.check_leader(requested.current_leader_epoch).map_err(|error| code_of(&error))?;
+    if requested.leader_epoch < 0 {
         return Ok(None);
     }
-    Ok(partition.reader().end_offset_for_epoch(asked.leader_epoch).map(|end| (end.leader_epoch, end.end_offset)))
+    Ok(partition.reader().end_offset_for_epoch(requested.leader_epoch).map(|end| (end.leader_epoch, end.end_offset)))
 }

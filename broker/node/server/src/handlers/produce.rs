@@ -38,7 +38,7 @@ use super::support::endpoints::{Endpoint, advertised, current_leader};
 use super::support::errors::code_of;
 use super::support::partitions::hosted;
 use super::support::permission::{OnTopic, OnTransactionalId};
-use super::support::refusals::topic_key;
+use super::support::produce_errors::topic_key;
 use super::support::wire::text;
 use super::{Reply, encode};
 use crate::node::Node;
@@ -59,7 +59,7 @@ const CURRENT_LEADER: i16 = 10;
 /// The one client that may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
 /// The errors that Kafka does not count as failed requests.
-const EXPECTED: [ResponseError; 6] = [
+const UNCOUNTED_ERRORS: [ResponseError; 6] = [
     ResponseError::UnknownTopicOrPartition,
     ResponseError::NotLeaderOrFollower,
     ResponseError::MessageTooLarge,
@@ -69,7 +69,7 @@ const EXPECTED: [ResponseError; 6] = [
 ];
 
 /// What became of one partition's records.
-struct Row {
+struct PartitionResult {
     index: i32,
     outcome: Outcome,
     /// For NOT_LEADER_OR_FOLLOWER from v10 on.
@@ -96,12 +96,12 @@ impl From<ResponseError> for ProduceError {
 }
 
 /// The rows of one topic, in the order of the request.
-struct TopicRows {
+struct TopicResult {
     name: TopicName,
     /// As the request has it: nil before v13.
     topic_id: Uuid,
     known_id: Option<Uuid>,
-    partitions: Vec<Row>,
+    partitions: Vec<PartitionResult>,
 }
 
 pub(super) async fn handle(
@@ -119,29 +119,29 @@ pub(super) async fn handle(
     let now = context.node.now();
     let topics = append_all(context, request, now, write_transaction, write_topic).await;
     if acks == 0 {
-        return match topics.iter().flat_map(|topic| &topic.partitions).find_map(|row| refused(&row.outcome)) {
+        return match topics.iter().flat_map(|topic| &topic.partitions).find_map(|result| error_code(&result.outcome)) {
             Some(code) => Reply::Close(format!("a produce request with acks=0 failed with error {code}")),
             None => Reply::Nothing,
         };
     }
     let head = context.head();
-    let waits = topics.iter().flat_map(|topic| &topic.partitions).any(|row| match &row.outcome {
+    let waits = topics.iter().flat_map(|topic| &topic.partitions).any(|result| match &result.outcome {
         Outcome::Appended { appended, .. } => appended.wait.is_some(),
         Outcome::Refused(_) => false,
     });
     if !waits {
-        return encode(head, &answer(head, context.node, &context.connection.listener, topics));
+        return encode(head, &make_response(head, context.node, &context.connection.listener, topics));
     }
     let (node, listener) = (Arc::clone(context.node), Arc::clone(&context.connection.listener));
     // From now on, not from when the answers before this one have left.
     let deadline = tokio::time::Instant::now() + Duration::from_millis(timeout_ms.max(0) as u64);
     Reply::Later(Box::pin(async move {
-        let topics = acknowledged(topics, deadline).await;
-        encode(head, &answer(head, &node, &listener, topics))
+        let topics = await_acks(topics, deadline).await;
+        encode(head, &make_response(head, &node, &listener, topics))
     }))
 }
 
-fn refused(outcome: &Outcome) -> Option<i16> {
+fn error_code(outcome: &Outcome) -> Option<i16> {
     match outcome {
         Outcome::Refused(refusal) => Some(refusal.code),
         Outcome::Appended { .. } => None,
@@ -154,7 +154,7 @@ async fn append_all(
     now: Timestamp,
     write_transaction: OnTransactionalId,
     write_topic: OnTopic,
-) -> Vec<TopicRows> {
+) -> Vec<TopicResult> {
     let image = context.node.image();
     let ProduceRequest { transactional_id, acks, mut topics, .. } = request;
     let all = || topics.iter().flat_map(|topic| &topic.partitions);
@@ -168,13 +168,13 @@ async fn append_all(
     });
     let is_transactional = all().any(|partition| transactional_header(partition).is_some());
     let mut refusal = match (&malformed, &transactional_id) {
-        (Some(error), _) => Some(refusal_of_validation(error, -1)),
+        (Some(error), _) => Some(error_of_validation(error, -1)),
         (None, None) if is_transactional => Some(ResponseError::TransactionalIdAuthorizationFailed.into()),
         (None, Some(id)) if is_transactional => write_transaction.check(context, id).err().map(ProduceError::from),
         (None, _) => None,
     };
     for topic in &mut topics {
-        topic.partitions = last_of_each(std::mem::take(&mut topic.partitions));
+        topic.partitions = keep_last_of_each(std::mem::take(&mut topic.partitions));
     }
     let found: Vec<_> = topics.iter().map(|topic| find_topic(context, &image, topic, write_topic)).collect();
     let mut admissions = Admissions::new();
@@ -185,9 +185,9 @@ async fn append_all(
             Err(error) => refusal = Some(error),
         }
     }
-    let mut answered = Vec::with_capacity(topics.len());
+    let mut topic_results = Vec::with_capacity(topics.len());
     for (ProduceTopic { name, topic_id, partitions }, topic) in topics.into_iter().zip(found) {
-        let (key, mut rows) = (topic_key(&name, topic_id), Vec::with_capacity(partitions.len()));
+        let (key, mut results) = (topic_key(&name, topic_id), Vec::with_capacity(partitions.len()));
         for partition in partitions {
             let (index, bytes) = (partition.index, partition.records.as_deref().map_or(0, <[u8]>::len));
             let outcome = match &refusal {
@@ -197,54 +197,53 @@ async fn append_all(
             let outcome = match outcome {
                 Ok((appended, partition)) => Outcome::Appended { appended, partition },
                 Err(refusal) => {
-                    remember(context, topic.ok(), bytes, &refusal);
+                    record_error(context, topic.ok(), bytes, &refusal);
                     Outcome::Refused(refusal)
                 }
             };
-            rows.push(Row { index, outcome, current_leader: None });
+            results.push(PartitionResult { index, outcome, current_leader: None });
         }
         // Kafka's answer is made from its rows: a topic without partitions leaves no trace.
-        if rows.is_empty() {
+        if results.is_empty() {
             continue;
         }
         let name =
             if context.version >= TOPIC_IDS { TopicName::default() } else { TopicName(StrBytes::from_string(name)) };
-        answered.push(TopicRows { name, topic_id, known_id: topic.ok().map(|topic| topic.id), partitions: rows });
+        topic_results.push(TopicResult {
+            name,
+            topic_id,
+            known_id: topic.ok().map(|topic| topic.id),
+            partitions: results,
+        });
     }
-    answered
+    topic_results
 }
 
 /// The topic to write to. A client without permission does not learn whether a name exists.
 fn find_topic<'a>(
     context: &Context<'_>,
     image: &'a MetadataImage,
-    asked: &ProduceTopic,
+    requested: &ProduceTopic,
     write: OnTopic,
 ) -> Result<&'a TopicImage, ResponseError> {
     if context.version >= TOPIC_IDS {
-        let topic = image.topics.by_id(asked.topic_id).ok_or(ResponseError::UnknownTopicId)?;
+        let topic = image.topics.by_id(requested.topic_id).ok_or(ResponseError::UnknownTopicId)?;
         return write.check(context, &topic.name).map(|()| &**topic);
     }
-    write.check(context, &asked.name)?;
-    image.topics.by_name(&asked.name).map(|topic| &**topic).ok_or(ResponseError::UnknownTopicOrPartition)
+    write.check(context, &requested.name)?;
+    image.topics.by_name(&requested.name).map(|topic| &**topic).ok_or(ResponseError::UnknownTopicOrPartition)
 }
 
 /// Keeps a refusal for the doctor and the console.
-fn remember(context: &Context<'_>, topic: Option<&TopicImage>, bytes: usize, refusal: &ProduceError) {
-    let (node, who) = (context.node, &context.connection.state.connected);
-    node.counters.clients.on_error(node.now(), who, (context.key, refusal.code), || {
+fn record_error(context: &Context<'_>, topic: Option<&TopicImage>, bytes: usize, error: &ProduceError) {
+    let (node, client) = (context.node, &context.connection.state.connected);
+    node.counters.clients.on_error(node.now(), client, (context.key, error.code), || {
         let Some(topic) = topic else { return (None, String::new()) };
-        let detail = if refusal.code == ResponseError::MessageTooLarge.code() {
+        let detail = if error.code == ResponseError::MessageTooLarge.code() {
             let limit = node.log_config(&node.image(), &topic.name).max_message_bytes;
             format!("the batch has {bytes} bytes, and max.message.bytes is {limit}")
         } else {
-            refusal
-                .record_errors
-                .first()
-                .map(|(_, text)| text)
-                .or(refusal.message.as_ref())
-                .cloned()
-                .unwrap_or_default()
+            error.record_errors.first().map(|(_, text)| text).or(error.message.as_ref()).cloned().unwrap_or_default()
         };
         (Some(Subject::Topic(topic.name.to_string())), detail)
     });
@@ -275,22 +274,22 @@ fn transactional_batches<'a>(
 }
 
 /// A partition named twice counts with its last batch.
-fn last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition> {
+fn keep_last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition> {
     if partitions.len() < 2 {
         return partitions;
     }
     let last: BTreeMap<i32, usize> =
-        partitions.iter().enumerate().map(|(place, partition)| (partition.index, place)).collect();
-    let mut place = 0;
+        partitions.iter().enumerate().map(|(position, partition)| (partition.index, position)).collect();
+    let mut position = 0;
     let mut kept = partitions;
     kept.retain(|partition| {
-        place += 1;
-        last.get(&partition.index) == Some(&(place - 1))
+        position += 1;
+        last.get(&partition.index) == Some(&(position - 1))
     });
     kept
 }
 
-/// Appends, and treats a batch after a refused one as [`refusals`](super::support::refusals) says.
+/// Appends, and treats a batch after a refused one as [`produce_errors`](super::support::produce_errors) says.
 async fn append_in_order(
     context: &Context<'_>,
     topic_key: Uuid,
@@ -300,17 +299,17 @@ async fn append_in_order(
     acks: i16,
     now: Timestamp,
 ) -> Result<(Appended, Arc<Partition>), ProduceError> {
-    let refusals = &context.connection.state.refusals;
+    let produce_errors = &context.connection.state.produce_errors;
     let (key, steady) = ((topic_key, partition.index), || context.node.clock.monotonic());
     let header = partition.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());
     let sequence = header.filter(BatchHeader::has_producer_id).map(|header| (header.producer_id, header.base_sequence));
-    let overtaking = sequence.and_then(|_| refusals.lock().overtaking(key, sequence, steady));
+    let overtaking = sequence.and_then(|_| produce_errors.lock().overtaking(key, sequence, steady));
     if let Some(error) = overtaking.and_then(ResponseError::try_from_code) {
         return Err(error.into());
     }
     let appended = append(context, topic, partition, admissions, acks, now).await;
     appended.map_err(|refusal| {
-        let code = refusals.lock().code(key, sequence, refusal.code, steady());
+        let code = produce_errors.lock().code(key, sequence, refusal.code, steady());
         let message = refusal.message.or_else(|| mirror_message(context, topic.ok()?, key.1, code));
         ProduceError { code, message, ..refusal }
     })
@@ -342,7 +341,7 @@ async fn append(
         return Err(ResponseError::UnknownTopicOrPartition.into());
     }
     let records = partition.records.unwrap_or_default();
-    check_produce(&records, context.version).map_err(|error| refusal_of_validation(&error, -1))?;
+    check_produce(&records, context.version).map_err(|error| error_of_validation(&error, -1))?;
     let origin = match admissions.get(&(topic.id, partition.index)) {
         Some(admission) => admission.clone()?,
         None if context.version < BATCHES => AppendOrigin::OldClient,
@@ -357,13 +356,14 @@ async fn append(
     let partition = hosted(context, topic.id, partition.index)?;
     let refusal = match partition.append(records, origin, acks, now).await {
         Ok(appended) => return Ok((appended, partition)),
-        Err(failure) => refusal_of(&failure, partition.log_start_offset()),
+        Err(failure) => error_of_append(&failure, partition.log_start_offset()),
     };
-    partition.count(Counted::FailedProduceRequests, (!EXPECTED.iter().any(|it| it.code() == refusal.code)).into());
+    partition
+        .count(Counted::FailedProduceRequests, (!UNCOUNTED_ERRORS.iter().any(|it| it.code() == refusal.code)).into());
     Err(refusal)
 }
 
-fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> ProduceError {
+fn error_of_append(failure: &AppendFailure, log_start_offset: i64) -> ProduceError {
     let error = match failure {
         AppendFailure::Partition(PartitionError::Refused(milena_partition_core::AccessError::EarlierBatchExpected)) => {
             let message =
@@ -374,7 +374,7 @@ fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> ProduceError {
         AppendFailure::Log(error) => error,
     };
     let code = match error {
-        AppendError::Validation(error) => return refusal_of_validation(error, log_start_offset),
+        AppendError::Validation(error) => return error_of_validation(error, log_start_offset),
         AppendError::Producer(error) => {
             let code = match error {
                 ProducerStateError::OutOfOrderSequence(_) => ResponseError::OutOfOrderSequenceNumber,
@@ -397,7 +397,7 @@ fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> ProduceError {
 
 /// Codes and texts of `LogValidator` and `ReplicaManager.appendToLocalLog`. Only what the append itself finds is
 /// answered with the log's start; an earlier refusal says -1.
-fn refusal_of_validation(error: &ValidationError, log_start_offset: i64) -> ProduceError {
+fn error_of_validation(error: &ValidationError, log_start_offset: i64) -> ProduceError {
     ProduceError {
         code: error.code(),
         message: error.error_message(),
@@ -407,18 +407,18 @@ fn refusal_of_validation(error: &ValidationError, log_start_offset: i64) -> Prod
 }
 
 /// Waits for every acknowledgement, all under one deadline.
-async fn acknowledged(mut topics: Vec<TopicRows>, deadline: tokio::time::Instant) -> Vec<TopicRows> {
-    for row in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        let Outcome::Appended { appended, .. } = &mut row.outcome else { continue };
+async fn await_acks(mut topics: Vec<TopicResult>, deadline: tokio::time::Instant) -> Vec<TopicResult> {
+    for result in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        let Outcome::Appended { appended, .. } = &mut result.outcome else { continue };
         let Some(wait) = appended.wait.take() else { continue };
-        if let Err(error) = settle(wait, deadline).await {
-            row.outcome = Outcome::Refused(error.into());
+        if let Err(error) = await_ack(wait, deadline).await {
+            result.outcome = Outcome::Refused(error.into());
         }
     }
     topics
 }
 
-async fn settle(wait: AckWait, deadline: tokio::time::Instant) -> Result<(), ResponseError> {
+async fn await_ack(wait: AckWait, deadline: tokio::time::Instant) -> Result<(), ResponseError> {
     match tokio::time::timeout_at(deadline, wait.done()).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(code_of(&error)),
@@ -427,14 +427,14 @@ async fn settle(wait: AckWait, deadline: tokio::time::Instant) -> Result<(), Res
 }
 
 /// Names the leader in the rows that this broker does not lead, or no longer. Returns where these leaders are.
-fn name_leaders(node: &Node, listener: &str, topics: &mut [TopicRows]) -> Vec<NodeEndpoint> {
+fn add_current_leaders(node: &Node, listener: &str, topics: &mut [TopicResult]) -> Vec<NodeEndpoint> {
     let mut leaders = BTreeSet::new();
     for topic in topics {
         let Some(topic_id) = topic.known_id else { continue };
-        for row in &mut topic.partitions {
-            if refused(&row.outcome) == Some(ResponseError::NotLeaderOrFollower.code()) {
-                row.current_leader = current_leader(node, topic_id, row.index);
-                leaders.extend(row.current_leader.map(|(leader, _)| leader).filter(|leader| *leader != node.id));
+        for result in &mut topic.partitions {
+            if error_code(&result.outcome) == Some(ResponseError::NotLeaderOrFollower.code()) {
+                result.current_leader = current_leader(node, topic_id, result.index);
+                leaders.extend(result.current_leader.map(|(leader, _)| leader).filter(|leader| *leader != node.id));
             }
         }
     }
@@ -449,11 +449,12 @@ fn name_leaders(node: &Node, listener: &str, topics: &mut [TopicRows]) -> Vec<No
     brokers.map(endpoint).collect()
 }
 
-fn answer(head: Head, node: &Node, listener: &str, mut topics: Vec<TopicRows>) -> ProduceResponse {
-    let endpoints = if head.version < CURRENT_LEADER { Vec::new() } else { name_leaders(node, listener, &mut topics) };
+fn make_response(head: Head, node: &Node, listener: &str, mut topics: Vec<TopicResult>) -> ProduceResponse {
+    let endpoints =
+        if head.version < CURRENT_LEADER { Vec::new() } else { add_current_leaders(node, listener, &mut topics) };
     let responses = topics.into_iter().map(|topic| {
-        let rows = topic.partitions.into_iter().map(|row| answer_row(head.version, row)).collect();
-        let mut response = TopicProduceResponse::default().with_name(topic.name).with_partition_responses(rows);
+        let partitions = topic.partitions.into_iter().map(|result| partition_response(head.version, result)).collect();
+        let mut response = TopicProduceResponse::default().with_name(topic.name).with_partition_responses(partitions);
         if head.version >= TOPIC_IDS {
             response.topic_id = topic.topic_id;
         }
@@ -462,24 +463,24 @@ fn answer(head: Head, node: &Node, listener: &str, mut topics: Vec<TopicRows>) -
     ProduceResponse::default().with_responses(responses.collect()).with_node_endpoints(endpoints)
 }
 
-fn answer_row(version: i16, row: Row) -> PartitionProduceResponse {
-    let response = PartitionProduceResponse::default().with_index(row.index);
-    let mut response = match row.outcome {
+fn partition_response(version: i16, result: PartitionResult) -> PartitionProduceResponse {
+    let response = PartitionProduceResponse::default().with_index(result.index);
+    let mut response = match result.outcome {
         Outcome::Appended { appended: Appended { info, .. }, partition } => response
             .with_base_offset(info.first_offset)
             .with_log_append_time_ms(info.log_append_time)
             .with_log_start_offset(partition.log_start_offset()),
-        Outcome::Refused(refusal) => {
-            let is_unknown = version < STORAGE_ERROR && refusal.code == ResponseError::KafkaStorageError.code();
-            let code = if is_unknown { ResponseError::NotLeaderOrFollower.code() } else { refusal.code };
+        Outcome::Refused(error) => {
+            let is_unknown = version < STORAGE_ERROR && error.code == ResponseError::KafkaStorageError.code();
+            let code = if is_unknown { ResponseError::NotLeaderOrFollower.code() } else { error.code };
             let mut response = response
                 .with_error_code(code)
                 .with_base_offset(-1)
                 .with_log_append_time_ms(-1)
-                .with_log_start_offset(refusal.log_start_offset);
+                .with_log_start_offset(error.log_start_offset);
             if version >= RECORD_ERRORS {
-                response.error_message = refusal.message.as_deref().map(text);
-                response.record_errors = refusal
+                response.error_message = error.message.as_deref().map(text);
+                response.record_errors = error
                     .record_errors
                     .into_iter()
                     .map(|(index, message)| {
@@ -495,7 +496,7 @@ fn answer_row(version: i16, row: Row) -> PartitionProduceResponse {
     if version < 5 {
         response.log_start_offset = -1;
     }
-    if let Some((leader, epoch)) = row.current_leader {
+    if let Some((leader, epoch)) = result.current_leader {
         response.current_leader = LeaderIdAndEpoch::default().with_leader_id(BrokerId(leader)).with_leader_epoch(epoch);
     }
     response

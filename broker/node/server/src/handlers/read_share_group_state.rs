@@ -9,31 +9,33 @@ use milena_coordinator::share_state::StateRequest;
 
 use super::context::Context;
 use super::support::permission::OnCluster;
-use super::support::share_coordinator::{Row, ask_share_coordinator};
+use super::support::share_coordinator::{PartitionReply, call_share_coordinator};
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: ReadShareGroupStateRequest,
     cluster_action: OnCluster,
 ) -> ReadShareGroupStateResponse {
-    let asked = |topic: ReadStateData| {
-        let rows = topic.partitions.iter();
+    let to_requests = |topic: ReadStateData| {
+        let partitions = topic.partitions.iter();
         (
             topic.topic_id,
-            rows.map(|row| (row.partition, StateRequest::Read { leader_epoch: row.leader_epoch })).collect(),
+            partitions
+                .map(|entry| (entry.partition, StateRequest::Read { leader_epoch: entry.leader_epoch }))
+                .collect(),
         )
     };
-    let topics = request.topics.into_iter().map(asked).collect();
-    let answers = ask_share_coordinator(context, cluster_action.check(context), &request.group_id, topics).await;
+    let topics = request.topics.into_iter().map(to_requests).collect();
+    let replies = call_share_coordinator(context, cluster_action.check(context), &request.group_id, topics).await;
 
-    let results = answers.into_iter().map(|(topic_id, rows)| {
-        ReadStateResult::default().with_topic_id(topic_id).with_partitions(rows.iter().map(result).collect())
+    let results = replies.into_iter().map(|(topic_id, partitions)| {
+        ReadStateResult::default().with_topic_id(topic_id).with_partitions(partitions.iter().map(result).collect())
     });
     ReadShareGroupStateResponse::default().with_results(results.collect())
 }
 
-fn result(row: &Row) -> PartitionResult {
-    let batches = row.reply.batches.iter().map(|batch| {
+fn result(entry: &PartitionReply) -> PartitionResult {
+    let batches = entry.reply.batches.iter().map(|batch| {
         StateBatch::default()
             .with_first_offset(batch.first_offset)
             .with_last_offset(batch.last_offset)
@@ -41,10 +43,10 @@ fn result(row: &Row) -> PartitionResult {
             .with_delivery_count(batch.delivery_count)
     });
     PartitionResult::default()
-        .with_partition(row.partition)
-        .with_error_code(row.error_code)
-        .with_error_message(row.message())
-        .with_state_epoch(row.reply.summary.state_epoch)
-        .with_start_offset(row.reply.summary.start_offset)
+        .with_partition(entry.partition)
+        .with_error_code(entry.error_code)
+        .with_error_message(entry.message())
+        .with_state_epoch(entry.reply.summary.state_epoch)
+        .with_start_offset(entry.reply.summary.start_offset)
         .with_state_batches(batches.collect())
 }

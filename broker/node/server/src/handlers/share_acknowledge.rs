@@ -34,10 +34,10 @@ pub(super) async fn handle(
     let (mut responses, mut leaders) = (Vec::<AcknowledgedTopic>::new(), Leaders::default());
     for (partition @ (topic_id, partition_index), (error_code, error_message)) in acknowledged.verdicts().await {
         let current_leader = leaders.name(context, partition, error_code);
-        let row = AcknowledgedPartition { partition_index, error_code, error_message, current_leader };
+        let response = AcknowledgedPartition { partition_index, error_code, error_message, current_leader };
         match responses.last_mut().filter(|topic| topic.topic_id == topic_id) {
-            Some(topic) => topic.partitions.push(row),
-            None => responses.push(AcknowledgedTopic { topic_id, partitions: vec![row] }),
+            Some(topic) => topic.partitions.push(response),
+            None => responses.push(AcknowledgedTopic { topic_id, partitions: vec![response] }),
         }
     }
     ShareAcknowledgeResponse {

@@ -29,24 +29,24 @@ const BATCH_OPTIMIZED: i8 = 0;
 /// The `ShareAcquireMode` in which `MaxRecords` holds exactly.
 const RECORD_LIMIT: i8 = 1;
 /// A request with more partitions and batches of acknowledgements may hold memory that others wait for (`dense_requests`).
-const MANY_ROWS: usize = 1000;
+const MANY_ENTRIES: usize = 1000;
 /// Such a request waits no longer than this, which is the default of clients.
-const MANY_ROWS_WAIT_MS: i32 = 500;
+const MANY_ENTRIES_WAIT_MS: i32 = 500;
 /// Maximum unknown partitions in one session. More would use up the limit of all sessions.
 const UNKNOWN_KEPT_MAX: usize = 100;
 
 /// The rows of an answer, in the order of the fetch.
-type Rows = Vec<(PartitionId, FetchedPartition)>;
+type PartitionResponses = Vec<(PartitionId, FetchedPartition)>;
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: OnGroup, read_topic: OnTopic) -> Reply {
     let mut request: ShareFetchRequest = match decode(context, body) {
         Ok(request) => request,
         Err(reply) => return reply,
     };
-    let rows =
-        request.topics.iter().flat_map(|topic| &topic.partitions).map(|row| 1 + row.acknowledgement_batches.len());
-    if rows.sum::<usize>() > MANY_ROWS {
-        request.max_wait_ms = request.max_wait_ms.min(MANY_ROWS_WAIT_MS);
+    let entry_counts =
+        request.topics.iter().flat_map(|topic| &topic.partitions).map(|entry| 1 + entry.acknowledgement_batches.len());
+    if entry_counts.sum::<usize>() > MANY_ENTRIES {
+        request.max_wait_ms = request.max_wait_ms.min(MANY_ENTRIES_WAIT_MS);
     }
 
     let wait = Wait::from_now(request.max_wait_ms);
@@ -84,8 +84,8 @@ async fn serve(
     if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.share_acquire_mode) {
         return Err(ResponseError::UnknownServerError);
     }
-    let mut rows = request.topics.iter().flat_map(|topic| &topic.partitions);
-    let has_acknowledgements = rows.any(|row| !row.acknowledgement_batches.is_empty());
+    let mut entries = request.topics.iter().flat_map(|topic| &topic.partitions);
+    let has_acknowledgements = entries.any(|entry| !entry.acknowledgement_batches.is_empty());
     if has_acknowledgements && request.share_session_epoch == 0 {
         return Err(ResponseError::InvalidRequest);
     }
@@ -99,33 +99,34 @@ async fn serve(
         shares.end_session(&member);
     }
     let partitions = if request.is_renew_ack { Vec::new() } else { partitions };
-    let (rows, throttle_time_ms) = match fetch(context, read_topic, &member, &config, request, wait, partitions).await {
-        Ok(rows) => (rows, 0),
-        Err(throttle_time_ms) => (Vec::new(), throttle_time_ms),
-    };
-
-    let mut rows: BTreeMap<PartitionId, FetchedPartition> = {
-        let mut sessions = shares.sessions();
-        let must_respond = |(partition, row): &(PartitionId, FetchedPartition)| {
-            sessions.must_respond(&member, *partition, !row.acquired_records.is_empty(), row.error_code != 0)
+    let (entries, throttle_time_ms) =
+        match fetch(context, read_topic, &member, &config, request, wait, partitions).await {
+            Ok(entries) => (entries, 0),
+            Err(throttle_time_ms) => (Vec::new(), throttle_time_ms),
         };
-        rows.into_iter().filter(must_respond).collect()
+
+    let mut entries: BTreeMap<PartitionId, FetchedPartition> = {
+        let mut sessions = shares.sessions();
+        let must_respond = |(partition, entry): &(PartitionId, FetchedPartition)| {
+            sessions.must_respond(&member, *partition, !entry.acquired_records.is_empty(), entry.error_code != 0)
+        };
+        entries.into_iter().filter(must_respond).collect()
     };
     for (partition, verdict) in acknowledged.verdicts().await {
-        let row = rows.entry(partition).or_default();
-        (row.acknowledge_error_code, row.acknowledge_error_message) = verdict;
+        let entry = entries.entry(partition).or_default();
+        (entry.acknowledge_error_code, entry.acknowledge_error_message) = verdict;
     }
 
     let (mut responses, mut leaders) = (Vec::<FetchedTopic>::new(), Leaders::default());
-    for (partition @ (topic_id, partition_index), row) in rows {
-        let row = FetchedPartition {
+    for (partition @ (topic_id, partition_index), entry) in entries {
+        let entry = FetchedPartition {
             partition_index,
-            current_leader: leaders.name(context, partition, row.error_code),
-            ..row
+            current_leader: leaders.name(context, partition, entry.error_code),
+            ..entry
         };
         match responses.last_mut().filter(|topic| topic.topic_id == topic_id) {
-            Some(topic) => topic.partitions.push(row),
-            None => responses.push(FetchedTopic { topic_id, partitions: vec![row] }),
+            Some(topic) => topic.partitions.push(entry),
+            None => responses.push(FetchedTopic { topic_id, partitions: vec![entry] }),
         }
     }
     Ok(ShareFetchResponse {
@@ -158,7 +159,7 @@ async fn session(
     let added = request
         .topics
         .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|row| (topic.topic_id, row.partition_index)));
+        .flat_map(|topic| topic.partitions.iter().map(|entry| (topic.topic_id, entry.partition_index)));
     let forgotten = request.forgotten_topics_data.iter().filter(|_| epoch != 0);
     let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
     let new: Vec<_> = shares.sessions().lacking(member, added);
@@ -176,16 +177,16 @@ async fn fetch(
     request: &ShareFetchRequest,
     wait: Wait,
     mut partitions: Vec<PartitionId>,
-) -> Result<Rows, i32> {
-    let (image, mut rows) = (context.node.image(), Rows::new());
+) -> Result<PartitionResponses, i32> {
+    let (image, mut entries) = (context.node.image(), PartitionResponses::new());
     partitions.retain(|&partition| {
         let refused = check_partition(context, &image, read, partition).err();
-        rows.extend(refused.map(|error| (partition, failed(error, None))));
+        entries.extend(refused.map(|error| (partition, failed(error, None))));
         refused.is_none()
     });
     let is_unknown =
         |((topic_id, index), _): &&(PartitionId, _)| image.topics.partition_by_id(*topic_id, *index).is_none();
-    let has_too_many = rows.iter().filter(is_unknown).count() > UNKNOWN_KEPT_MAX;
+    let has_too_many = entries.iter().filter(is_unknown).count() > UNKNOWN_KEPT_MAX;
     drop(image);
     if has_too_many {
         // A client names a partition once in a session. Without the session, it names all of them again.
@@ -197,7 +198,7 @@ async fn fetch(
     // A successor may have confirmed the acceptance of records that are available here.
     let doubtful = context.node.successors.doubtful(|| partitions.iter().copied().collect()).await;
     let refused = partitions.extract_if(.., |partition| doubtful.contains(partition));
-    rows.extend(refused.map(|partition| (partition, failed(ResponseError::NotLeaderOrFollower, None))));
+    entries.extend(refused.map(|partition| (partition, failed(ResponseError::NotLeaderOrFollower, None))));
     // The metadata may still name this broker, and the member would then ask again at once.
     if let Some(deadline) = wait.deadline.filter(|_| partitions.is_empty() && !doubtful.is_empty()) {
         tokio::time::sleep_until(deadline).await;
@@ -206,7 +207,7 @@ async fn fetch(
     let quotas = ConsumerQuotas::of(context);
     let quota_bytes = quotas.as_ref().map_or(i32::MAX, |quotas| quotas.bytes_max(context));
     let max_bytes = request.max_bytes.min(context.node.settings().fetch_max_bytes).min(quota_bytes).max(1);
-    let ask = AcquireRequest {
+    let acquire = AcquireRequest {
         member: Arc::clone(&member.id),
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),
@@ -215,7 +216,7 @@ async fn fetch(
     };
     let (shares, group) = (&context.node.shares, &member.group);
     let fetch =
-        Fetch { shares, group, config, request: ask, min_bytes: request.min_bytes.min(max_bytes), max_bytes, wait };
+        Fetch { shares, group, config, request: acquire, min_bytes: request.min_bytes.min(max_bytes), max_bytes, wait };
 
     let mut outcomes = Vec::new();
     let reading = async {
@@ -230,14 +231,14 @@ async fn fetch(
         match outcome {
             // Kafka keeps these records locked, although it does not send them.
             Some(Ok(delivered)) if charged.is_err() => fetch.take_back(partition, &delivered),
-            Some(outcome) => rows.push((partition, row(outcome))),
+            Some(outcome) => entries.push((partition, partition_response(outcome))),
             None => {}
         }
     }
-    charged.map(|_| rows)
+    charged.map(|_| entries)
 }
 
-fn row(outcome: Result<Delivered, Failure>) -> FetchedPartition {
+fn partition_response(outcome: Result<Delivered, Failure>) -> FetchedPartition {
     match outcome {
         Ok(Delivered { records, acquired }) => FetchedPartition {
             records: Records(records.into_iter().collect()),

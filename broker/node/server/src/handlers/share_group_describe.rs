@@ -10,7 +10,7 @@ use kafka_protocol::messages::{GroupId, ShareGroupDescribeRequest, ShareGroupDes
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::coordinator_calls::{call_group_coordinator, map_concurrently};
 use super::support::errors::{HIDDEN_TOPICS, default_message};
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::repeated_names::TwiceAtMost;
@@ -23,7 +23,7 @@ pub(super) async fn handle(
     describe_topic: OnTopic,
 ) -> ShareGroupDescribeResponse {
     let with_operations = request.include_authorized_operations;
-    let row = |group: GroupId| async move {
+    let describe_one = |group: GroupId| async move {
         let refused = |error: ResponseError, message: Option<&str>| {
             let named = DescribedGroup::default().with_group_id(group.clone());
             named.with_error_code(error.code()).with_error_message(message.map(text))
@@ -33,15 +33,16 @@ pub(super) async fn handle(
             return refused(error, None);
         }
 
-        let asked = GroupRequest::DescribeShareGroup { group: Arc::from(&**group) };
-        let answer = |reply| match reply {
+        let group_request = GroupRequest::DescribeShareGroup { group: Arc::from(&**group) };
+        let extract = |reply| match reply {
             GroupReply::DescribeShareGroup(described) => Some(Ok(described)),
             _ => None,
         };
-        let mut described = match ask_group(context, &group, asked, answer, Err).await.settled().await {
-            Ok(described) => described,
-            Err(error) => return refused(error, default_message(error).as_deref()),
-        };
+        let mut described =
+            match call_group_coordinator(context, &group, group_request, extract, Err).await.settled().await {
+                Ok(described) => described,
+                Err(error) => return refused(error, default_message(error).as_deref()),
+            };
 
         let mut topics = described.members.iter().flat_map(|member| &member.assignment.topic_partitions);
         if let Err(error) = topics.try_for_each(|topic| describe_topic.check(context, &topic.topic_name)) {
@@ -52,5 +53,6 @@ pub(super) async fn handle(
         }
         described
     };
-    ShareGroupDescribeResponse::default().with_groups(side_by_side(TwiceAtMost::of(request.group_ids), row).await)
+    ShareGroupDescribeResponse::default()
+        .with_groups(map_concurrently(TwiceAtMost::of(request.group_ids), describe_one).await)
 }

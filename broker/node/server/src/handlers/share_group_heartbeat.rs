@@ -7,7 +7,7 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_group;
+use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::{OnGroup, OnTopic};
 use crate::coordinators::Answer;
 
@@ -26,12 +26,12 @@ pub(super) async fn handle(
     }
 
     let group = request.group_id.clone();
-    let asked = GroupRequest::ShareGroupHeartbeat { client: context.client(), request };
-    let answer = |reply| match reply {
+    let group_request = GroupRequest::ShareGroupHeartbeat { client: context.client(), request };
+    let extract = |reply| match reply {
         GroupReply::ShareGroupHeartbeat(response) => Some(response),
         _ => None,
     };
-    ask_group(context, &group, asked, answer, refused).await
+    call_group_coordinator(context, &group, group_request, extract, refused).await
 }
 
 fn check(

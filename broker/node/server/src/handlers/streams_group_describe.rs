@@ -12,7 +12,7 @@ use milena_protocol::messages::streams_group::{
 };
 
 use super::context::Context;
-use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::coordinator_calls::{call_group_coordinator, map_concurrently};
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::repeated_names::TwiceAtMost;
 
@@ -26,7 +26,7 @@ pub(super) async fn handle(
 ) -> StreamsGroupDescribeResponse {
     let with_operations = request.include_authorized_operations;
     let with_description = request.include_topology_description;
-    let row = |group: Arc<str>| async move {
+    let describe_one = |group: Arc<str>| async move {
         let refused = |error: ResponseError| DescribedGroup {
             group_id: Arc::clone(&group),
             error_code: error.code(),
@@ -37,13 +37,16 @@ pub(super) async fn handle(
             return refused(error);
         }
 
-        let asked = GroupRequest::DescribeStreamsGroup { group: Arc::clone(&group) };
-        let answer = |reply| match reply {
+        let group_request = GroupRequest::DescribeStreamsGroup { group: Arc::clone(&group) };
+        let extract = |reply| match reply {
             GroupReply::DescribeStreamsGroup(described) => Some(Ok(described)),
             _ => None,
         };
-        let mut described =
-            ask_group(context, &group, asked, answer, Err).await.settled().await.unwrap_or_else(refused);
+        let mut described = call_group_coordinator(context, &group, group_request, extract, Err)
+            .await
+            .settled()
+            .await
+            .unwrap_or_else(refused);
 
         if let Err(error) = check_topics(context, &described, describe_topic) {
             return DescribedGroup { error_message: Some(HIDDEN_TOPICS.into()), ..refused(error) };
@@ -58,7 +61,7 @@ pub(super) async fn handle(
     };
     StreamsGroupDescribeResponse {
         throttle_time_ms: 0,
-        groups: side_by_side(TwiceAtMost::of(request.group_ids), row).await,
+        groups: map_concurrently(TwiceAtMost::of(request.group_ids), describe_one).await,
     }
 }
 

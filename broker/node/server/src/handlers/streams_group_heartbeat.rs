@@ -17,7 +17,7 @@ use milena_protocol::messages::streams_group::{
 };
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_group;
+use super::support::coordinator_calls::call_group_coordinator;
 use super::support::errors::default_message;
 use super::support::permission::{OnCluster, OnGroup, OnTopic};
 use super::support::throttling::mutation_payer;
@@ -49,27 +49,28 @@ pub(super) async fn handle(
     }
 
     let group = Arc::clone(&request.group_id);
-    let asked = GroupRequest::StreamsGroupHeartbeat { client: context.client(), request: Box::new(request) };
-    let answer = |reply| match reply {
+    let group_request = GroupRequest::StreamsGroupHeartbeat { client: context.client(), request: Box::new(request) };
+    let extract = |reply| match reply {
         GroupReply::StreamsGroupHeartbeat(response, missing) => Some((response, missing)),
         _ => None,
     };
     let elsewhere = |error| (refused(error, None), Vec::new());
-    let (mut response, missing) = ask_group(context, &group, asked, answer, elsewhere).await.settled().await;
+    let (mut response, missing) =
+        call_group_coordinator(context, &group, group_request, extract, elsewhere).await.settled().await;
 
     if let Some(status) = response.status.iter_mut().flatten().find(|it| it.status_code == MISSING_INTERNAL_TOPICS) {
         let may_create_any = create_any.allows(context);
         let names = missing.iter().map(|topic| &*topic.name);
         let denied: Vec<&str> = names.filter(|name| !may_create_any && create.check(context, name).is_err()).collect();
-        let trouble = if denied.is_empty() {
+        let creation_error = if denied.is_empty() {
             let retry_after = 2 * Duration::from_millis(response.heartbeat_interval_ms.unsigned_abs().into());
             begin_creation(context, &missing, retry_after);
             failures(context.node, &missing)
         } else {
             Some(format!("Unauthorized to CREATE on topics {}", denied.join(", ")))
         };
-        if let Some(trouble) = trouble {
-            status.status_detail = clipped(&format!("{}; {trouble}.", status.status_detail));
+        if let Some(creation_error) = creation_error {
+            status.status_detail = clipped(&format!("{}; {creation_error}.", status.status_detail));
         }
     }
     response
@@ -153,9 +154,9 @@ async fn create_topics(
     let message = |error| default_message(error).map_or_else(|| error.to_string(), |message| message.to_string());
     let failures: BTreeMap<_, String> = match node.submit(call, CREATION_TIMEOUT).await {
         Ok(response) => {
-            let failures = response.topics.into_iter().filter_map(|row| {
-                let error = ResponseError::try_from_code(row.error_code)?;
-                Some((row.name, row.error_message.map_or_else(|| message(error), |message| message.to_string())))
+            let failures = response.topics.into_iter().filter_map(|topic| {
+                let error = ResponseError::try_from_code(topic.error_code)?;
+                Some((topic.name, topic.error_message.map_or_else(|| message(error), |message| message.to_string())))
             });
             failures.collect()
         }

@@ -2,9 +2,9 @@
 
 pub(super) mod acknowledgements;
 pub(super) mod acls;
-pub(super) mod ask_coordinator;
 mod cluster_mirrors;
 pub(super) mod config_resources;
+pub(super) mod coordinator_calls;
 pub(super) mod endpoints;
 pub(super) mod errors;
 pub(super) mod librdkafka;
@@ -12,8 +12,8 @@ pub(super) mod outcome;
 pub(super) mod own;
 pub(super) mod partitions;
 pub(super) mod permission;
+pub(super) mod produce_errors;
 mod recover_partitions;
-pub(super) mod refusals;
 pub(super) mod repeated_names;
 pub(super) mod served_on;
 pub(super) mod share_coordinator;

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::support::ask_coordinator::ask_group;
+use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::OnGroup;
 use crate::coordinators::Answer;
 
@@ -30,10 +30,13 @@ pub(super) async fn handle(
         return Answer::Now(SyncGroupResponse::default().with_error_code(error.code()));
     }
     let group = request.group_id.clone();
-    let asked = GroupRequest::SyncGroup { client: context.client(), request };
-    let answer = |reply| match reply {
+    let group_request = GroupRequest::SyncGroup { client: context.client(), request };
+    let extract = |reply| match reply {
         GroupReply::SyncGroup(response) => Some(response),
         _ => None,
     };
-    ask_group(context, &group, asked, answer, |error| SyncGroupResponse::default().with_error_code(error.code())).await
+    call_group_coordinator(context, &group, group_request, extract, |error| {
+        SyncGroupResponse::default().with_error_code(error.code())
+    })
+    .await
 }

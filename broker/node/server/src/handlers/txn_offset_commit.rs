@@ -49,9 +49,9 @@ pub(super) async fn handle(
     let version = context.version;
     let finish = move |response: TxnOffsetCommitResponse| {
         let mut topics = merge(refused, response.topics);
-        for row in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-            if version < KNOWS_LOADING && row.error_code == ResponseError::CoordinatorLoadInProgress.code() {
-                row.error_code = ResponseError::CoordinatorNotAvailable.code();
+        for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            if version < KNOWS_LOADING && partition.error_code == ResponseError::CoordinatorLoadInProgress.code() {
+                partition.error_code = ResponseError::CoordinatorNotAvailable.code();
             }
         }
         TxnOffsetCommitResponse::default().with_topics(topics)
@@ -68,14 +68,14 @@ pub(super) async fn handle(
     };
 
     let (group, mut failed) = (request.group_id.clone(), transactional_response(&request, 0));
-    let asked = GroupRequest::TxnOffsetCommit { client: context.client(), request };
-    let reply = context.node.coordinators.groups.call_as(&group, asked, origin).await;
+    let group_request = GroupRequest::TxnOffsetCommit { client: context.client(), request };
+    let reply = context.node.coordinators.groups.call_as(&group, group_request, origin).await;
     reply.map(move |reply| match reply {
         Ok(GroupReply::TxnOffsetCommit(response)) => finish(response),
         Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
         Err(error) => {
-            for row in failed.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-                row.error_code = error.code();
+            for partition in failed.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                partition.error_code = error.code();
             }
             finish(failed)
         }
@@ -101,8 +101,10 @@ fn take_refused(
             }
         };
         (topic.name, topic.topic_id) = (topic_name(&found.name), found.id);
-        let partitions: Vec<_> =
-            topic.partitions.extract_if(.., |row| !found.partitions.contains_key(&row.partition_index)).collect();
+        let partitions: Vec<_> = topic
+            .partitions
+            .extract_if(.., |partition| !found.partitions.contains_key(&partition.partition_index))
+            .collect();
         if !partitions.is_empty() {
             let unknown = TxnOffsetCommitRequestTopic::default()
                 .with_name(topic.name.clone())

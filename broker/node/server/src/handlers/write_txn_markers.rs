@@ -36,7 +36,7 @@ pub(super) async fn handle(
 
     let mut results: Vec<WritableTxnMarkerResult> = Vec::with_capacity(markers.len());
     for marker in markers {
-        let result = answer(marker, &mut outcomes);
+        let result = marker_result(marker, &mut outcomes);
         // A producer has one row, however many markers name it.
         match results.iter_mut().find(|known| known.producer_id == result.producer_id) {
             Some(known) => known.topics.extend(result.topics),
@@ -61,16 +61,16 @@ fn by_partition(marker: &WritableTxnMarker) -> Box<dyn Iterator<Item = Marker<'_
 }
 
 /// The rows of one marker, with the next `outcomes`.
-fn answer(
+fn marker_result(
     marker: WritableTxnMarker,
     outcomes: &mut impl Iterator<Item = Result<(), ResponseError>>,
 ) -> WritableTxnMarkerResult {
     let topics = marker.topics.into_iter().map(|topic| {
-        let rows = topic.partition_indexes.into_iter().zip(&mut *outcomes).map(|(index, written)| {
+        let results = topic.partition_indexes.into_iter().zip(&mut *outcomes).map(|(index, written)| {
             let error_code = written.map_or_else(|error| error.code(), |()| 0);
             WritableTxnMarkerPartitionResult { partition_index: index, error_code }
         });
-        WritableTxnMarkerTopicResult { name: topic.name, partitions: rows.collect() }
+        WritableTxnMarkerTopicResult { name: topic.name, partitions: results.collect() }
     });
     WritableTxnMarkerResult { producer_id: marker.producer_id, topics: topics.collect() }
 }

@@ -9,13 +9,13 @@ use milena_metadata::MetadataImage;
 use milena_metadata::acl::{self, Acl};
 use milena_metadata::decide::is_internal;
 use milena_metadata::mirror::{MirrorChange, MirrorState, NEXT_BATCH, SourceTopic};
-use milena_mirror::acls::{Here, adopted, decide, described};
+use milena_mirror::acls::{TargetCluster, adopted, decide, described};
 use milena_mirror::api::Comparison;
-use milena_mirror::topics::{Listed, Standing};
+use milena_mirror::topics::{Listed, LocalTopic};
 use milena_protocol::errors;
 
 use super::Link;
-use super::admin::Found;
+use super::admin::RoundReport;
 use super::operations::submit;
 use super::topics::{Topics, list};
 
@@ -28,7 +28,7 @@ const USERS_MAX: usize = 100_000;
 type Listing = BTreeMap<String, Listed>;
 
 /// Returns whether the `new` topics may be created: not if this cluster has an authorizer and their ACLs are unknown.
-pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Result<bool, String> {
+pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut RoundReport) -> Result<bool, String> {
     learn_scram_users(link, found).await;
     let is_running = link.node.image().mirrors.topics_of(&link.name).any(|(_, topic)| !has_ended(topic.state));
     if link.settings.acls.is_off() || (new.is_empty() && !is_running) {
@@ -76,7 +76,7 @@ pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Re
     }
 }
 
-fn differs(found: &mut Found, message: String) {
+fn differs(found: &mut RoundReport, message: String) {
     found.error(None, message.as_str());
     found.acls.get_or_insert(Comparison::Different(message));
 }
@@ -101,13 +101,13 @@ pub(super) async fn adopt(link: &Link, joining: &mut [SourceTopic]) -> Result<()
 /// All ACLs of the source, or why it refuses them. `None` if it has no authorizer. Fails if it does not answer.
 async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
     let request = acl::request_for_all();
-    let answer = match link.source.call(None, move |_| request).await {
-        Ok(answer) => answer,
+    let response = match link.source.call(None, move |_| request).await {
+        Ok(response) => response,
         Err(error) if error.is_unsupported() => return Ok(None),
         Err(error) => return Err(error.to_string()),
     };
-    Ok(match ResponseError::try_from_code(answer.error_code) {
-        None => Some(described(&answer.resources)),
+    Ok(match ResponseError::try_from_code(response.error_code) {
+        None => Some(described(&response.resources)),
         Some(ResponseError::SecurityDisabled) => None,
         Some(ResponseError::ClusterAuthorizationFailed) => {
             Some(Err("the mirror's user needs the Describe permission on the source cluster".to_owned()))
@@ -122,7 +122,7 @@ fn wanted(
     source: &[Acl],
     listing: &Listing,
     new: &Topics<'_>,
-    found: &mut Found,
+    found: &mut RoundReport,
 ) -> Result<Option<Vec<Acl>>, String> {
     let image = link.node.image();
     let here = here(link, &image, listing, new);
@@ -141,7 +141,7 @@ fn wanted(
         differs(found, message);
     }
     for topic in &wanted.closed {
-        if matches!(Standing::of(&image, &link.name, topic), Standing::Copy { state: MirrorState::Stopping, .. }) {
+        if matches!(LocalTopic::of(&image, &link.name, topic), LocalTopic::Copy { state: MirrorState::Stopping, .. }) {
             let message = "an ACL that denies Write to User:* blocks producers in this cluster. The mirror copied \
                  this ACL because it existed at the source before mirroring began. If the ACL was meant only to stop \
                  the source's producers for the cutover, remove it from this cluster";
@@ -151,29 +151,29 @@ fn wanted(
     Ok(Some(wanted.acls.into_iter().collect()))
 }
 
-fn here<'a>(link: &Link, image: &'a MetadataImage, listing: &Listing, new: &Topics<'a>) -> Here<'a> {
-    let mut here = Here {
+fn here<'a>(link: &Link, image: &'a MetadataImage, listing: &Listing, new: &Topics<'a>) -> TargetCluster<'a> {
+    let mut here = TargetCluster {
         acls: image.acls.iter().collect(),
         copied: image.copied_acls(&link.name),
         allows_everyone: link.node.config.authorizer.as_ref().is_some_and(|it| it.allow_everyone_if_no_acl_found),
         takes_networks: image.features.has_network_acls(),
-        ..Here::default()
+        ..TargetCluster::default()
     };
     here.new.extend(new.iter().map(|(name, _)| *name).filter(|name| image.topics.by_name(name).is_none()));
     here.mirrored.clone_from(&here.new);
     for topic in image.topics.iter().filter(|topic| !is_internal(&topic.name)) {
-        let standing = Standing::of(image, &link.name, &topic.name);
-        let names = match standing {
-            Standing::Copy { state, .. } if has_ended(state) => &mut here.ended,
-            Standing::Copy { state, source_topic_id, .. } => {
+        let local_topic = LocalTopic::of(image, &link.name, &topic.name);
+        let names = match local_topic {
+            LocalTopic::Copy { state, .. } if has_ended(state) => &mut here.ended,
+            LocalTopic::Copy { state, source_topic_id, .. } => {
                 // Without topic ids, only the failure shows that the source may have created the topic again.
                 let is_doubtful = state == MirrorState::Failed && source_topic_id.is_nil();
-                if is_doubtful || listing.get(&*topic.name).is_none_or(|listed| !standing.is_copy_of(*listed)) {
+                if is_doubtful || listing.get(&*topic.name).is_none_or(|listed| !local_topic.is_copy_of(*listed)) {
                     here.lost.insert(&*topic.name);
                 }
                 &mut here.mirrored
             }
-            Standing::Own | Standing::Missing => &mut here.own,
+            LocalTopic::Own | LocalTopic::Missing => &mut here.own,
         };
         names.insert(&*topic.name);
     }
@@ -185,10 +185,10 @@ fn has_ended(state: MirrorState) -> bool {
 }
 
 /// Reads the source's SCRAM users. The list is only a hint, so a refusal is not reported as a trouble.
-async fn learn_scram_users(link: &Link, found: &mut Found) {
+async fn learn_scram_users(link: &Link, found: &mut RoundReport) {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-    if let Ok(answer) = link.source.call(None, move |_| request).await {
-        let users = answer.results.iter().filter(|row| row.error_code == 0).take(USERS_MAX);
-        found.users.extend(users.map(|row| row.user.to_string()));
+    if let Ok(response) = link.source.call(None, move |_| request).await {
+        let users = response.results.iter().filter(|result| result.error_code == 0).take(USERS_MAX);
+        found.users.extend(users.map(|result| result.user.to_string()));
     }
 }

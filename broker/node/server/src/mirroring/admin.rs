@@ -19,7 +19,7 @@ use crate::node::Node;
 
 pub(super) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum time between two checks of the metadata, which may change thousands of times a second.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Maximum new troubles that one round logs.
 const LOGGED_MAX: usize = 10;
 
@@ -28,12 +28,12 @@ const LOGGED_MAX: usize = 10;
 pub(super) struct Status {
     /// Held during a round.
     turn: tokio::sync::Mutex<()>,
-    found: Mutex<Arc<Found>>,
+    found: Mutex<Arc<RoundReport>>,
 }
 
 /// What a round reports.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct RoundReport {
     pub(super) errors: BTreeSet<MirrorError>,
     /// The users of copied ACLs, and the source's SCRAM users.
     pub(super) users: BTreeSet<String>,
@@ -46,12 +46,12 @@ pub(super) struct Found {
 }
 
 impl Status {
-    pub(super) fn found(&self) -> Arc<Found> {
+    pub(super) fn found(&self) -> Arc<RoundReport> {
         Arc::clone(&self.found.lock())
     }
 }
 
-impl Found {
+impl RoundReport {
     /// Whatever the round has not compared is not seen.
     pub(super) fn add_comparisons(&self, described: &mut api::Mirror) {
         let reason =
@@ -76,15 +76,15 @@ pub(super) async fn run(link: Arc<Link>) {
     let interval = Duration::from_millis(link.settings.refresh_interval_ms);
     let mut changes = link.node.replicas.changes();
     loop {
-        let before = Occasion::of(&link);
+        let before = RoundTrigger::of(&link);
         let pause = if Box::pin(round(&link)).await.is_ok() { interval } else { interval.min(RETRY) };
         let changed = async {
-            while changes.changed().await.is_ok() && Occasion::of(&link) == before {
-                tokio::time::sleep(LOOK_AGAIN).await;
+            while changes.changed().await.is_ok() && RoundTrigger::of(&link) == before {
+                tokio::time::sleep(CHECK_INTERVAL_MIN).await;
             }
         };
         _ = tokio::time::timeout(pause, changed).await;
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(CHECK_INTERVAL_MIN).await;
     }
 }
 
@@ -94,7 +94,7 @@ pub(super) async fn run(link: Arc<Link>) {
 /// The source or the controller does not answer. A topic that cannot be copied is only a trouble.
 pub(super) async fn round(link: &Link) -> Result<(), String> {
     let _turn = link.admin.turn.lock().await;
-    let mut found = Found::default();
+    let mut found = RoundReport::default();
     let outcome = Box::pin(copy(link, &mut found)).await;
     let before = link.admin.found();
     if let Err(reason) = &outcome {
@@ -112,7 +112,7 @@ pub(super) async fn round(link: &Link) -> Result<(), String> {
     outcome
 }
 
-async fn copy(link: &Link, found: &mut Found) -> Result<(), String> {
+async fn copy(link: &Link, found: &mut RoundReport) -> Result<(), String> {
     let node = &link.node;
     if is_in_charge(node, &node.image()) {
         catch_up(node).await.map_err(no_controller)?;
@@ -141,13 +141,13 @@ pub(super) fn is_in_charge(node: &Node, image: &MetadataImage) -> bool {
 
 /// The part of the metadata whose change calls for a round.
 #[derive(PartialEq, Eq)]
-struct Occasion {
+struct RoundTrigger {
     mirror: Arc<Mirror>,
     topics: usize,
     mirroring: usize,
 }
 
-impl Occasion {
+impl RoundTrigger {
     /// `None` unless this broker runs the rounds.
     fn of(link: &Link) -> Option<Self> {
         let image = link.node.image();

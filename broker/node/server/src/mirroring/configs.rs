@@ -11,11 +11,11 @@ use kafka_protocol::protocol::StrBytes;
 use milena_metadata::ConfigResourceType;
 use milena_mirror::api::Comparison;
 use milena_mirror::configs::{SourceConfig, copied, described};
-use milena_mirror::topics::{Listed, Standing};
+use milena_mirror::topics::{Listed, LocalTopic};
 use milena_protocol::errors;
 
 use super::Link;
-use super::admin::{CONTROLLER_TIMEOUT, Found, no_controller};
+use super::admin::{CONTROLLER_TIMEOUT, RoundReport, no_controller};
 use super::topics::{Topics, list};
 
 /// A topic of the source, and configs for its copy.
@@ -25,15 +25,15 @@ type Configured<'a> = (&'a str, Listed, BTreeMap<String, String>);
 pub(super) async fn read<'a>(
     link: &Link,
     topics: &Topics<'a>,
-    found: &mut Found,
+    found: &mut RoundReport,
 ) -> Result<Vec<Configured<'a>>, String> {
     let request = description_of(topics.iter().map(|(name, _)| *name), None);
-    let answer = link.source.call(None, move |_| request).await.map_err(|error| error.to_string())?;
-    Ok(configured(link, topics, &answer, found))
+    let response = link.source.call(None, move |_| request).await.map_err(|error| error.to_string())?;
+    Ok(configured(link, topics, &response, found))
 }
 
 /// Sets the configs that differ.
-pub(super) async fn update(link: &Link, topics: &Topics<'_>, found: &mut Found) -> Result<(), String> {
+pub(super) async fn update(link: &Link, topics: &Topics<'_>, found: &mut RoundReport) -> Result<(), String> {
     let mut changes = read(link, topics, found).await?;
     let image = link.node.image();
     let mut names = Vec::new();
@@ -52,18 +52,18 @@ pub(super) async fn update(link: &Link, topics: &Topics<'_>, found: &mut Found) 
     let (source, image) = (list(link, Some(names.as_slice())).await?, link.node.image());
     let mut request = IncrementalAlterConfigsRequest::default();
     for (name, _, configs) in &changes {
-        if source.get(*name).is_some_and(|listed| Standing::of(&image, &link.name, name).follows(*listed)) {
+        if source.get(*name).is_some_and(|listed| LocalTopic::of(&image, &link.name, name).follows(*listed)) {
             request.resources.push(alteration(name, configs));
         } else if !configs.is_empty() {
             found.configs.remove(*name);
         }
     }
-    let answer = link.node.submit((1, request), CONTROLLER_TIMEOUT).await.map_err(no_controller)?;
-    for row in answer.responses.iter().filter(|row| row.error_code != 0) {
-        let reason = row.error_message.as_deref().unwrap_or_else(|| errors::name(row.error_code));
+    let response = link.node.submit((1, request), CONTROLLER_TIMEOUT).await.map_err(no_controller)?;
+    for result in response.responses.iter().filter(|result| result.error_code != 0) {
+        let reason = result.error_message.as_deref().unwrap_or_else(|| errors::name(result.error_code));
         let message = format!("the topic's configs from the source cannot be set in this cluster: {reason}");
-        found.error(Some(row.resource_name.as_str()), message.as_str());
-        found.configs.insert(row.resource_name.to_string(), Comparison::Different(message));
+        found.error(Some(result.resource_name.as_str()), message.as_str());
+        found.configs.insert(result.resource_name.to_string(), Comparison::Different(message));
     }
     Ok(())
 }
@@ -86,17 +86,18 @@ pub(super) fn description_of<'a>(
 fn configured<'a>(
     link: &Link,
     topics: &Topics<'a>,
-    answer: &DescribeConfigsResponse,
-    found: &mut Found,
+    response: &DescribeConfigsResponse,
+    found: &mut RoundReport,
 ) -> Vec<Configured<'a>> {
-    let rows: BTreeMap<&str, _> = answer.results.iter().map(|row| (row.resource_name.as_str(), row)).collect();
+    let results: BTreeMap<&str, _> =
+        response.results.iter().map(|result| (result.resource_name.as_str(), result)).collect();
     let mut configured = Vec::new();
     for &(name, listed) in topics {
-        let row = rows.get(name).copied();
-        if row.is_some_and(|row| row.error_code == ResponseError::UnknownTopicOrPartition.code()) {
+        let result = results.get(name).copied();
+        if result.is_some_and(|result| result.error_code == ResponseError::UnknownTopicOrPartition.code()) {
             continue;
         }
-        let configs = in_force(row).and_then(|configs| copied(&configs, &link.settings));
+        let configs = in_force(result).and_then(|configs| copied(&configs, &link.settings));
         let comparison =
             configs.as_ref().map_or_else(|reason| Comparison::NotSeen(reason.clone()), |_| Comparison::Equal);
         found.configs.insert(name.to_owned(), comparison);
@@ -109,10 +110,10 @@ fn configured<'a>(
 }
 
 /// The configs in a topic's row of the answer, or why there are none.
-pub(super) fn in_force(row: Option<&DescribeConfigsResult>) -> Result<BTreeMap<&str, SourceConfig<'_>>, String> {
-    let row = row.ok_or("the source's DescribeConfigs response does not include this topic")?;
-    match ResponseError::try_from_code(row.error_code) {
-        None => Ok(described(&row.configs)),
+pub(super) fn in_force(result: Option<&DescribeConfigsResult>) -> Result<BTreeMap<&str, SourceConfig<'_>>, String> {
+    let result = result.ok_or("the source's DescribeConfigs response does not include this topic")?;
+    match ResponseError::try_from_code(result.error_code) {
+        None => Ok(described(&result.configs)),
         Some(ResponseError::TopicAuthorizationFailed) => {
             Err("the mirror's user needs the DescribeConfigs permission on this topic at the source".to_owned())
         }

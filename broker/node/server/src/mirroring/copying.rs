@@ -16,7 +16,7 @@ use std::time::Duration;
 use milena_metadata::image::{MetadataImage, PartitionRegistration};
 use milena_metadata::mirror::{MirrorState, MirroredTopic};
 use milena_mirror::api::Progress;
-use milena_mirror::copy::{Cleanup, Need, Notice, Now, Quarantine, Terms};
+use milena_mirror::copy::{CleanupConfig, CopyMetadata, MetadataNeed, Notice, Now, Quarantine};
 use milena_replica::replica::partition::Partition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -27,24 +27,24 @@ use uuid::Uuid;
 use super::{LOGGER, Link};
 use crate::node::Node;
 use fetcher::Fetchers;
-use led::Led;
+use led::LedPartition;
 
 /// The shortest pause between two looks at the partitions.
 /// Changes that arrive meanwhile share the next look and one report request.
-const LOOK_MIN: Duration = Duration::from_millis(40);
+const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(40);
 /// The longest pause between two looks.
-const LOOK_MAX: Duration = Duration::from_millis(500);
+const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// How often to ask for the Metadata of all topics. A former leader may go on answering fetches.
-const LEADERS_EVERY: Duration = Duration::from_secs(10);
+const METADATA_INTERVAL: Duration = Duration::from_secs(10);
 
-type ById = BTreeMap<(Uuid, i32), Arc<Led>>;
+type ById = BTreeMap<(Uuid, i32), Arc<LedPartition>>;
 
 /// The mirror's partitions that this broker leads.
 #[derive(Default)]
 pub(crate) struct Status {
     led: Mutex<Arc<ById>>,
     /// Asks for the next look.
-    look: Notify,
+    scan_needed: Notify,
 }
 
 impl Status {
@@ -64,13 +64,13 @@ impl Status {
 /// The tasks that the looks have started.
 struct Tasks {
     fetchers: Fetchers,
-    chores: JoinSet<()>,
+    log_operations: JoinSet<()>,
     // Each of these has at most one task.
     reporting: JoinSet<()>,
-    asking_any: JoinSet<()>,
-    asking_all: JoinSet<()>,
-    asking_who_wrote: JoinSet<()>,
-    asking_cleanup: JoinSet<()>,
+    metadata_of_any: JoinSet<()>,
+    metadata_of_all: JoinSet<()>,
+    writer_check: JoinSet<()>,
+    cleanup_configs: JoinSet<()>,
     /// When the last request for the Metadata of all topics began.
     listed_at: Instant,
 }
@@ -80,12 +80,12 @@ pub(crate) async fn run(link: Arc<Link>) {
     let mut changes = link.node.replicas.changes();
     let mut tasks = Tasks {
         fetchers: Fetchers::new(&link),
-        chores: JoinSet::new(),
+        log_operations: JoinSet::new(),
         reporting: JoinSet::new(),
-        asking_any: JoinSet::new(),
-        asking_all: JoinSet::new(),
-        asking_who_wrote: JoinSet::new(),
-        asking_cleanup: JoinSet::new(),
+        metadata_of_any: JoinSet::new(),
+        metadata_of_all: JoinSet::new(),
+        writer_check: JoinSet::new(),
+        cleanup_configs: JoinSet::new(),
         listed_at: Instant::now(),
     };
     let mut followed = None;
@@ -96,13 +96,13 @@ pub(crate) async fn run(link: Arc<Link>) {
             followed = follow(&link, &image).then_some(image.offset);
         }
         drop(image);
-        let pause = tasks.look(&link).or(followed.is_none().then_some(LOOK_MAX));
+        let pause = tasks.scan(&link).or(followed.is_none().then_some(SCAN_INTERVAL_MAX));
 
-        sleep_until(began + LOOK_MIN).await;
+        sleep_until(began + SCAN_INTERVAL_MIN).await;
         tokio::select! {
             biased;
             Ok(()) = changes.changed() => {}
-            () = link.copying.look.notified() => {}
+            () = link.copying.scan_needed.notified() => {}
             () = sleep_until(began + pause.unwrap_or_default()), if pause.is_some() => {}
         }
     }
@@ -110,50 +110,50 @@ pub(crate) async fn run(link: Arc<Link>) {
 
 impl Tasks {
     /// Starts what the partitions need. Returns the pause until the next look, or `None` if there is no partition.
-    fn look(&mut self, link: &Arc<Link>) -> Option<Duration> {
+    fn scan(&mut self, link: &Arc<Link>) -> Option<Duration> {
         let (by_id, now) = (link.copying.all(), now(&link.node));
         let all: Vec<_> = by_id.values().collect();
         self.fetchers.assign(&all);
 
-        while self.chores.try_join_next().is_some() {}
+        while self.log_operations.try_join_next().is_some() {}
         for led in &all {
-            led.start_chore(link, &mut self.chores, now);
+            led.start_log_operation(link, &mut self.log_operations, now);
         }
         if is_free(&mut self.reporting) {
             reports::start(link, &all, &mut self.reporting, now);
         }
-        self.ask_for_leaders(link, &all, now);
-        if is_free(&mut self.asking_who_wrote) && all.iter().any(|led| led.copy.lock().needs_writer_check(now)) {
-            self.asking_who_wrote.spawn(Box::pin(leaders::ask_who_wrote(Arc::clone(link))));
+        self.request_leaders(link, &all, now);
+        if is_free(&mut self.writer_check) && all.iter().any(|led| led.copy.lock().needs_writer_check(now)) {
+            self.writer_check.spawn(Box::pin(leaders::check_writers(Arc::clone(link))));
         }
-        if is_free(&mut self.asking_cleanup) {
-            cleanup::start(link, &all, &mut self.asking_cleanup, now);
+        if is_free(&mut self.cleanup_configs) {
+            cleanup::start(link, &all, &mut self.cleanup_configs, now);
         }
         warn(link, &all, now);
         warn_of_losses(link, &all);
 
         let is_ending = all.iter().any(|led| led.copy.lock().is_ending());
-        (!all.is_empty()).then_some(if is_ending { LOOK_MIN } else { LOOK_MAX })
+        (!all.is_empty()).then_some(if is_ending { SCAN_INTERVAL_MIN } else { SCAN_INTERVAL_MAX })
     }
 
-    fn ask_for_leaders(&mut self, link: &Arc<Link>, all: &[&Arc<Led>], now: Now) {
-        let is_due = self.listed_at.elapsed() >= LEADERS_EVERY;
+    fn request_leaders(&mut self, link: &Arc<Link>, all: &[&Arc<LedPartition>], now: Now) {
+        let is_due = self.listed_at.elapsed() >= METADATA_INTERVAL;
         let (mut of_any, mut of_all) = (Vec::new(), Vec::new());
         for led in all {
-            match led.copy.lock().need(now) {
-                Some(Need::AllBrokers) => of_all.push(Arc::clone(led)),
-                Some(need) if is_due || need == Need::AnyBroker => of_any.push(Arc::clone(led)),
+            match led.copy.lock().metadata_need(now) {
+                Some(MetadataNeed::AllBrokers) => of_all.push(Arc::clone(led)),
+                Some(need) if is_due || need == MetadataNeed::AnyBroker => of_any.push(Arc::clone(led)),
                 _ => {}
             }
         }
-        if is_free(&mut self.asking_any) && !of_any.is_empty() {
-            self.asking_any.spawn(Box::pin(leaders::ask_any(Arc::clone(link), of_any)));
+        if is_free(&mut self.metadata_of_any) && !of_any.is_empty() {
+            self.metadata_of_any.spawn(Box::pin(leaders::query_any_broker(Arc::clone(link), of_any)));
             if is_due {
                 self.listed_at = Instant::now();
             }
         }
-        if is_free(&mut self.asking_all) && !of_all.is_empty() {
-            self.asking_all.spawn(Box::pin(leaders::call_all(Arc::clone(link), of_all)));
+        if is_free(&mut self.metadata_of_all) && !of_all.is_empty() {
+            self.metadata_of_all.spawn(Box::pin(leaders::query_all_brokers(Arc::clone(link), of_all)));
         }
     }
 }
@@ -179,16 +179,18 @@ fn follow(link: &Link, image: &MetadataImage) -> bool {
                 is_settled = false;
                 continue;
             };
-            let Some(terms) = terms(image, mirrored, partition, registration) else { continue };
+            let Some(metadata) = metadata(image, mirrored, partition, registration) else { continue };
             let known = before.get(&(topic_id, *index)).filter(|led| Arc::ptr_eq(&led.partition, partition));
             // Every call to the log names the epoch of these terms, so a partition in another epoch refuses it.
-            is_settled &= partition.leader_epoch() == Some(terms.leader_epoch);
+            is_settled &= partition.leader_epoch() == Some(metadata.leader_epoch);
             let led = match known {
                 Some(led) => Arc::clone(led),
-                None if partition.leader_epoch().is_some() => Arc::new(Led::new(Arc::clone(partition), terms)),
+                None if partition.leader_epoch().is_some() => {
+                    Arc::new(LedPartition::new(Arc::clone(partition), metadata))
+                }
                 None => continue,
             };
-            led.copy.lock().on_terms(terms);
+            led.copy.lock().on_metadata(metadata);
             after.insert((topic_id, *index), led);
         }
     }
@@ -197,12 +199,12 @@ fn follow(link: &Link, image: &MetadataImage) -> bool {
 }
 
 /// `None` for a partition that was added after the stop.
-fn terms(
+fn metadata(
     image: &MetadataImage,
     topic: &MirroredTopic,
     partition: &Partition,
     registration: &PartitionRegistration,
-) -> Option<Terms> {
+) -> Option<CopyMetadata> {
     let (stored, config) =
         (image.mirrors.partition(partition.topic_id, partition.topic_partition.partition), partition.config());
     if topic.state == MirrorState::Stopped && stored.stop_offset.is_none() {
@@ -215,13 +217,13 @@ fn terms(
     } else {
         Quarantine::Unavailable
     };
-    Some(Terms {
+    Some(CopyMetadata {
         leader_epoch: registration.leader_epoch,
         quarantine,
         state: topic.state,
         source_topic_id: topic.source_topic_id,
         stored,
-        cleanup: Cleanup {
+        cleanup: CleanupConfig {
             is_compacted: config.cleanup_policy.compact,
             delete_retention_ms: config.delete_retention_ms,
         },
@@ -229,7 +231,7 @@ fn terms(
 }
 
 /// Logs one line for all partitions with the same warning.
-fn warn(link: &Link, all: &[&Arc<Led>], now: Now) {
+fn warn(link: &Link, all: &[&Arc<LedPartition>], now: Now) {
     let mut notices = BTreeMap::new();
     for led in all {
         let local = led.local();
@@ -256,7 +258,7 @@ fn warn(link: &Link, all: &[&Arc<Led>], now: Now) {
     }
 }
 
-fn warn_of_losses(link: &Link, all: &[&Arc<Led>]) {
+fn warn_of_losses(link: &Link, all: &[&Arc<LedPartition>]) {
     for led in all {
         let local = led.local();
         let Some(lost) = led.copy.lock().new_loss(local) else { continue };

@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_metadata::image::MetadataImage;
 use milena_mirror::api::{self, Comparison, Group, MirrorError};
-use milena_mirror::offsets::Memory;
+use milena_mirror::offsets::SourceGroups;
 use milena_mirror::offsets::requests::Committed;
 use milena_protocol::Timestamp;
 use parking_lot::Mutex;
@@ -32,14 +32,14 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_TIME: Duration = Duration::from_secs(5);
 const REFRESH_PAUSE: Duration = Duration::from_millis(500);
 /// Maximum groups that wait for their coordinator at the same time.
-const SIDE_BY_SIDE: usize = 200;
-const TROUBLES_MAX: usize = 100;
+const CONCURRENCY_MAX: usize = 200;
+const ERRORS_MAX: usize = 100;
 
 /// What the rounds of one mirror have found.
 #[derive(Default)]
 pub(crate) struct Status {
     /// A round holds this lock, so that an older answer of the source never follows a newer one.
-    memory: tokio::sync::Mutex<Memory>,
+    source_groups: tokio::sync::Mutex<SourceGroups>,
     /// Each group, with the time at which the source was asked for its offsets.
     groups: Mutex<Vec<(Group, Timestamp)>>,
     errors: Mutex<Vec<MirrorError>>,
@@ -75,13 +75,13 @@ impl Status {
 
 /// The first troubles of a round.
 #[derive(Default)]
-struct Troubles(Mutex<BTreeSet<MirrorError>>);
+struct RoundErrors(Mutex<BTreeSet<MirrorError>>);
 
-impl Troubles {
+impl RoundErrors {
     fn add(&self, topic: Option<&str>, group: Option<&str>, message: String) {
         let mut all = self.0.lock();
         all.insert(MirrorError { topic: topic.map(str::to_owned), group: group.map(str::to_owned), message });
-        if all.len() > TROUBLES_MAX {
+        if all.len() > ERRORS_MAX {
             all.pop_last();
         }
     }
@@ -125,23 +125,23 @@ pub(crate) async fn refresh(link: &Link) -> Result<(), MirrorError> {
 
 /// Returns the first trouble.
 async fn round(link: &Link) -> Option<MirrorError> {
-    let (mut memory, errors) = (link.groups.memory.lock().await, Troubles::default());
+    let (mut source_groups, errors) = (link.groups.source_groups.lock().await, RoundErrors::default());
     let has_topics = link.node.image().mirrors.topics_of(&link.name).next().is_some();
     if has_topics {
-        copy(link, &mut memory, &errors).await;
+        copy(link, &mut source_groups, &errors).await;
     } else {
-        *memory = Memory::default();
+        *source_groups = SourceGroups::default();
     }
 
     let errors: Vec<_> = errors.0.into_inner().into_iter().collect();
-    *link.groups.groups.lock() = memory.shown();
+    *link.groups.groups.lock() = source_groups.shown();
     link.groups.errors.lock().clone_from(&errors);
     errors.into_iter().next()
 }
 
-async fn copy(link: &Link, memory: &mut Memory, errors: &Troubles) {
-    let (node, asked_at) = (&*link.node, link.node.now());
-    let known: Vec<_> = memory.known().cloned().collect();
+async fn copy(link: &Link, source_groups: &mut SourceGroups, errors: &RoundErrors) {
+    let (node, requested_at) = (&*link.node, link.node.now());
+    let known: Vec<_> = source_groups.known().cloned().collect();
     let (mut listed, list) = Box::pin(listing::list(link, &known, errors)).await;
     let is_complete = errors.first().is_none();
     *link.groups.list.lock() = Some(list);
@@ -155,8 +155,8 @@ async fn copy(link: &Link, memory: &mut Memory, errors: &Troubles) {
     }
 
     let image = node.image();
-    let homes = keep_own(link, &image, &mut listed, errors);
-    memory.note(&homes, is_complete, &led(node.id, &image), asked_at);
+    let offsets_partitions = keep_own(link, &image, &mut listed, errors);
+    source_groups.note(&offsets_partitions, is_complete, &led(node.id, &image), requested_at);
 
     let read = reading::read(link, &image, listed, errors).await;
     let partitions = read.iter().flat_map(|group| group.committed.offsets.keys().copied()).collect();
@@ -165,7 +165,8 @@ async fn copy(link: &Link, memory: &mut Memory, errors: &Troubles) {
     let mut planned = Vec::new();
     for Read { name, is_share_group, committed } in read {
         let Committed { offsets, partitions_not_copied, topics_not_copied } = committed;
-        let steps = memory.watch(&name).map(|watch| watch.plan(offsets, &ends)).unwrap_or_default();
+        let steps =
+            source_groups.group_mut(&name).map(|source_group| source_group.plan(offsets, &ends)).unwrap_or_default();
         if !steps.is_empty() {
             let group = Group {
                 name: name.to_string(),
@@ -178,17 +179,17 @@ async fn copy(link: &Link, memory: &mut Memory, errors: &Troubles) {
         }
     }
 
-    for some in planned.chunks(SIDE_BY_SIDE) {
+    for some in planned.chunks(CONCURRENCY_MAX) {
         let mut writes = Vec::with_capacity(some.len());
         for (name, group, steps) in some {
             writes.push(writing::write(node, name, group.is_share_group, steps));
         }
         let outcomes = join_all(writes).await;
         for ((name, group, steps), outcome) in some.iter().zip(outcomes) {
-            match (outcome, memory.watch(name)) {
-                (Ok(copied), Some(watch)) => {
+            match (outcome, source_groups.group_mut(name)) {
+                (Ok(copied), Some(source_group)) => {
                     let group = Group { has_members: copied.has_members, ..group.clone() };
-                    watch.confirm(group, steps, &copied.offsets, asked_at);
+                    source_group.confirm(group, steps, &copied.offsets, requested_at);
                 }
                 (Ok(_), None) => {}
                 (Err(reason), _) => errors.of_group(name, reason),
@@ -208,22 +209,24 @@ fn keep_own(
     link: &Link,
     image: &MetadataImage,
     listed: &mut Vec<Listed>,
-    errors: &Troubles,
+    errors: &RoundErrors,
 ) -> BTreeMap<Arc<str>, i32> {
-    let mut homes = BTreeMap::new();
+    let mut offsets_partitions = BTreeMap::new();
     listed.retain(|group| {
-        let Some(home) = link.node.coordinators.groups.partition_of(image, &group.name) else {
+        let Some(offsets_partition) = link.node.coordinators.groups.partition_of(image, &group.name) else {
             errors.of_all(format_args!("{OFFSETS_TOPIC} cannot be created. Check offsets.topic.replication.factor"));
             return false;
         };
-        let Some(partition) = image.topics.partition(OFFSETS_TOPIC, home).filter(|it| it.has_leader()) else {
+        let Some(partition) = image.topics.partition(OFFSETS_TOPIC, offsets_partition).filter(|it| it.has_leader())
+        else {
             errors.of_group(
                 &group.name,
-                format_args!("{OFFSETS_TOPIC}-{home} has no leader. Start the brokers that host it"),
+                format_args!("{OFFSETS_TOPIC}-{offsets_partition} has no leader. Start the brokers that host it"),
             );
             return false;
         };
-        partition.leader == link.node.id && homes.insert(Arc::clone(&group.name), home).is_none()
+        partition.leader == link.node.id
+            && offsets_partitions.insert(Arc::clone(&group.name), offsets_partition).is_none()
     });
-    homes
+    offsets_partitions
 }

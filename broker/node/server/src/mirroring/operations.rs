@@ -72,14 +72,14 @@ pub(crate) async fn check_version(node: &Node) -> Result<(), OperationError> {
 
 pub(crate) async fn create(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), OperationError> {
     let config = MirrorConfig(config);
-    let source_cluster_id = Box::pin(greet(node, name, &config)).await?;
+    let source_cluster_id = Box::pin(fetch_source_cluster_id(node, name, &config)).await?;
     submit(node, name, MirrorChange::Create { config, source_cluster_id }).await.map(drop)
 }
 
 pub(crate) async fn alter(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), OperationError> {
     newest(node, name).await?;
     let config = MirrorConfig(config);
-    let source_cluster_id = Box::pin(greet(node, name, &config)).await?;
+    let source_cluster_id = Box::pin(fetch_source_cluster_id(node, name, &config)).await?;
     submit(node, name, MirrorChange::Alter { config, source_cluster_id }).await.map(drop)
 }
 
@@ -165,7 +165,7 @@ pub(super) async fn submit(
 }
 
 /// Checks the keys, connects with them, and returns the source's cluster id.
-async fn greet(node: &Node, name: &str, config: &MirrorConfig) -> Result<Arc<str>, OperationError> {
+async fn fetch_source_cluster_id(node: &Node, name: &str, config: &MirrorConfig) -> Result<Arc<str>, OperationError> {
     let source = Source::new(node, name, config, None);
     let metadata = source.metadata(Some(&[])).await.map_err(OperationError::invalid_config)?;
     metadata

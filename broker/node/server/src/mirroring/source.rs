@@ -69,18 +69,18 @@ struct State {
     access: Option<Arc<Access>>,
     brokers: BTreeMap<i32, Address>,
     /// By broker. `None` has the connections for any broker.
-    idle: BTreeMap<Option<i32>, Vec<Open>>,
+    idle: BTreeMap<Option<i32>, Vec<OpenConnection>>,
     /// Rotates the addresses for any broker.
     turn: usize,
 }
 
 /// A connection that has passed its checks.
 #[derive(Debug)]
-struct Open {
+struct OpenConnection {
     connection: Connection,
     peer: Peer,
     /// `request.timeout.ms`
-    silence: Duration,
+    request_timeout: Duration,
     opened_at: Instant,
 }
 
@@ -89,9 +89,9 @@ struct Open {
 pub(crate) struct SourceConnection {
     source: Source,
     broker: i32,
-    open: Open,
+    open: OpenConnection,
     /// Whether the last request has not been answered.
-    is_in_doubt: bool,
+    is_response_missing: bool,
 }
 
 impl Source {
@@ -107,10 +107,10 @@ impl Source {
 
     /// The brokers, and these topics or all. It creates no topic, and its answer has the cluster's id.
     pub(crate) async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, SourceError> {
-        let mut open = self.any().await?;
-        let answer = self.learn(&mut open, topics, Step::Request).await?;
+        let mut open = self.connect_to_any().await?;
+        let response = self.load_metadata(&mut open, topics, Step::Request).await?;
         self.keep(None, open);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Asks one broker, or any. `make` gets the highest version that both sides speak.
@@ -130,43 +130,48 @@ impl Source {
         make: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, SourceError> {
         let mut open = match broker {
-            None => self.any().await?,
-            Some(id) => self.one(id).await?,
+            None => self.connect_to_any().await?,
+            Some(id) => self.connect_to(id).await?,
         };
-        let answer = match open.connection.version::<R>(highest) {
-            Ok(version) => open.connection.call(&make(version), version, open.silence).await,
+        let response = match open.connection.version::<R>(highest) {
+            Ok(version) => open.connection.call(&make(version), version, open.request_timeout).await,
             Err(error) => Err(error),
         };
 
-        let answer = answer.map_err(|error| open.peer.failed(Step::Request, &error));
-        if answer.as_ref().err().is_none_or(SourceError::is_unsupported) {
+        let response = response.map_err(|error| open.peer.failed(Step::Request, &error));
+        if response.as_ref().err().is_none_or(SourceError::is_unsupported) {
             self.keep(broker, open);
         }
-        answer
+        response
     }
 
     /// A connection that only its caller uses.
     pub(crate) async fn connect(&self, broker: i32) -> Result<SourceConnection, SourceError> {
-        Ok(SourceConnection { source: self.clone(), broker, open: self.one(broker).await?, is_in_doubt: false })
+        Ok(SourceConnection {
+            source: self.clone(),
+            broker,
+            open: self.connect_to(broker).await?,
+            is_response_missing: false,
+        })
     }
 
     /// The mirrors of the source, as any of its brokers describes them. Only a Milena cluster has mirrors.
     pub(crate) async fn mirrors(&self) -> Result<Vec<api::Mirror>, SourceError> {
-        let mut open = self.any().await?;
+        let mut open = self.connect_to_any().await?;
         let mut mirrors = Vec::new();
         if open.connection.milena_version() >= MIRRORS_VERSION {
             let request = api::Request::DescribeClusterMirrors { mirror: None };
             let body = serde_json::to_vec(&request).expect("a request has only strings as keys");
-            let answer = open.connection.call_encoded(api::KEY, 0, &body, open.silence).await;
-            let answer = answer.map_err(|error| open.peer.failed(Step::Request, &error))?;
-            mirrors = described_mirrors(&answer).map_err(|reason| open.peer.refused(&reason))?;
+            let response = open.connection.call_encoded(api::KEY, 0, &body, open.request_timeout).await;
+            let response = response.map_err(|error| open.peer.failed(Step::Request, &error))?;
+            mirrors = described_mirrors(&response).map_err(|reason| open.peer.refused(&reason))?;
         }
         self.keep(None, open);
         Ok(mirrors)
     }
 
     /// A connection to the first broker that accepts one.
-    async fn any(&self) -> Result<Open, SourceError> {
+    async fn connect_to_any(&self) -> Result<OpenConnection, SourceError> {
         if let Some(open) = self.take(None) {
             return Ok(open);
         }
@@ -190,7 +195,7 @@ impl Source {
     }
 
     /// A connection to this broker.
-    async fn one(&self, broker: i32) -> Result<Open, SourceError> {
+    async fn connect_to(&self, broker: i32) -> Result<OpenConnection, SourceError> {
         if let Some(open) = self.take(Some(broker)) {
             return Ok(open);
         }
@@ -210,17 +215,18 @@ impl Source {
         }
     }
 
-    async fn open(&self, access: &Access, peer: Peer) -> Result<Open, SourceError> {
-        let Access { connector, client_id, silence, .. } = access;
+    async fn open(&self, access: &Access, peer: Peer) -> Result<OpenConnection, SourceError> {
+        let Access { connector, client_id, request_timeout, .. } = access;
         let greeting = Step::Greeting { has_tls: connector.tls.is_some() };
         let stream = connector.open(&peer.address.host, peer.address.port).await;
         let stream = stream.map_err(|error| peer.failed(greeting, &RequestError::Broken(error)))?;
-        let connection = Connection::start(stream, client_id, *silence).await;
+        let connection = Connection::start(stream, client_id, *request_timeout).await;
         let connection = connection.map_err(|error| peer.failed(greeting, &error))?;
 
-        let mut open = Open { connection, peer, silence: *silence, opened_at: Instant::now() };
+        let mut open =
+            OpenConnection { connection, peer, request_timeout: *request_timeout, opened_at: Instant::now() };
         let first = if connector.sasl.is_some() { Step::Request } else { Step::FirstWithoutSasl };
-        let metadata = self.learn(&mut open, Some(&[]), first).await?;
+        let metadata = self.load_metadata(&mut open, Some(&[]), first).await?;
         if let Some(broker) = open.peer.broker {
             open.check_broker(broker, &metadata).await?;
         }
@@ -228,9 +234,9 @@ impl Source {
     }
 
     /// Asks for metadata, checks the cluster's id, and remembers the brokers.
-    async fn learn(
+    async fn load_metadata(
         &self,
-        open: &mut Open,
+        open: &mut OpenConnection,
         topics: Option<&[&str]>,
         step: Step,
     ) -> Result<MetadataResponse, SourceError> {
@@ -240,21 +246,21 @@ impl Source {
         if version < 4 {
             return Err(open.peer.refused("is too old: a source must be Kafka 2.8 or newer"));
         }
-        let answer = open.connection.call(&metadata_request(topics), version, open.silence).await;
-        let answer = answer.map_err(|error| open.peer.failed(step, &error))?;
+        let response = open.connection.call(&metadata_request(topics), version, open.request_timeout).await;
+        let response = response.map_err(|error| open.peer.failed(step, &error))?;
 
-        let found = answer.cluster_id.as_deref().filter(|id| !id.is_empty());
+        let found = response.cluster_id.as_deref().filter(|id| !id.is_empty());
         let found = found.ok_or_else(|| open.peer.refused("returned no cluster id: check bootstrap.servers"))?;
         let expected = self.0.cluster_id.get_or_init(|| found.into());
         if **expected != *found {
             return Err(open.peer.of_other_cluster(found, expected));
         }
 
-        let brokers = brokers_of(&answer);
+        let brokers = brokers_of(&response);
         let mut state = self.0.state.lock();
         state.idle.retain(|broker, _| broker.is_none_or(|id| brokers.contains_key(&id)));
         state.brokers = brokers;
-        Ok(answer)
+        Ok(response)
     }
 
     /// Reads the keys unless that has been done. Reading a keystore takes long.
@@ -299,15 +305,15 @@ impl Source {
         rotated(known.collect()).take(KNOWN_TRIED).chain(rotated(bootstrap.collect())).collect()
     }
 
-    fn take(&self, broker: Option<i32>) -> Option<Open> {
+    fn take(&self, broker: Option<i32>) -> Option<OpenConnection> {
         let mut state = self.0.state.lock();
         let idle = state.idle.get_mut(&broker)?;
-        let is_wanted = |open: &Open| broker.is_some() || open.opened_at.elapsed() < ANY_BROKER_FOR;
+        let is_wanted = |open: &OpenConnection| broker.is_some() || open.opened_at.elapsed() < ANY_BROKER_FOR;
         idle.retain_mut(|open| is_wanted(open) && open.connection.is_ready());
         idle.pop()
     }
 
-    fn keep(&self, broker: Option<i32>, open: Open) {
+    fn keep(&self, broker: Option<i32>, open: OpenConnection) {
         let mut state = self.0.state.lock();
         let idle = state.idle.entry(broker).or_default();
         if idle.len() < IDLE_MAX {
@@ -322,7 +328,7 @@ impl std::fmt::Debug for Source {
     }
 }
 
-impl Open {
+impl OpenConnection {
     /// Fails if another broker of the cluster answers. A broker before Kafka 4.4 cannot tell its id, so it must name our address
     /// as that of `broker`.
     async fn check_broker(&mut self, broker: i32, metadata: &MetadataResponse) -> Result<(), SourceError> {
@@ -336,9 +342,9 @@ impl Open {
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
             .with_cluster_id(metadata.cluster_id.clone())
             .with_node_id(broker);
-        let answer = self.connection.call(&expected, IDENTITY_VERSION, self.silence).await;
-        let answer = answer.map_err(|error| self.peer.failed(Step::Request, &error))?;
-        if answer.error_code == ResponseError::RebootstrapRequired.code() {
+        let response = self.connection.call(&expected, IDENTITY_VERSION, self.request_timeout).await;
+        let response = response.map_err(|error| self.peer.failed(Step::Request, &error))?;
+        if response.error_code == ResponseError::RebootstrapRequired.code() {
             return Err(self.peer.refused(
                 "has a different node id than the source's metadata lists for that address: check \
                  advertised.listeners of the source",
@@ -356,13 +362,13 @@ impl SourceConnection {
 
     /// Sends a request, and waits while the bytes of its answer keep coming.
     pub(crate) async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, SourceError> {
-        if self.is_in_doubt || !self.open.connection.is_ready() {
-            self.open = self.source.one(self.broker).await?;
+        if self.is_response_missing || !self.open.connection.is_ready() {
+            self.open = self.source.connect_to(self.broker).await?;
         }
-        self.is_in_doubt = true;
-        let answer = self.open.connection.call(request, version, self.open.silence).await;
-        self.is_in_doubt = answer.is_err();
-        answer.map_err(|error| self.open.peer.failed(Step::Request, &error))
+        self.is_response_missing = true;
+        let response = self.open.connection.call(request, version, self.open.request_timeout).await;
+        self.is_response_missing = response.is_err();
+        response.map_err(|error| self.open.peer.failed(Step::Request, &error))
     }
 }
 
@@ -382,9 +388,9 @@ fn brokers_of(metadata: &MetadataResponse) -> BTreeMap<i32, Address> {
 }
 
 /// Reads the answer to `DescribeClusterMirrors`.
-fn described_mirrors(answer: &[u8]) -> Result<Vec<api::Mirror>, String> {
+fn described_mirrors(response: &[u8]) -> Result<Vec<api::Mirror>, String> {
     let unreadable = || "returned an unreadable description of its mirrors".to_owned();
-    let (code, json) = answer.split_first_chunk().ok_or_else(unreadable)?;
+    let (code, json) = response.split_first_chunk().ok_or_else(unreadable)?;
     let code = i16::from_be_bytes(*code);
     if code != 0 {
         let name = milena_protocol::errors::name(code);
@@ -396,5 +402,5 @@ fn described_mirrors(answer: &[u8]) -> Result<Vec<api::Mirror>, String> {
     if json.len() > MIRRORS_BYTES_MAX || json.split(|byte| *byte == b'{').count() > MIRRORS_OBJECTS_MAX {
         return Err("returned a description of its mirrors that is too large".to_owned());
     }
-    serde_json::from_slice::<api::Response>(json).map(|answer| answer.mirrors).map_err(|_| unreadable())
+    serde_json::from_slice::<api::Response>(json).map(|response| response.mirrors).map_err(|_| unreadable())
 }

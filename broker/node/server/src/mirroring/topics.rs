@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_metadata::MetadataImage;
 use milena_metadata::mirror::{Mirror, MirrorChange, NEXT_BATCH, SourceTopic};
 use milena_mirror::selection::Selection;
-use milena_mirror::topics::{Listed, Standing, Step, listed, step};
+use milena_mirror::topics::{Listed, LocalTopic, Step, listed, step};
 
-use super::admin::Found;
+use super::admin::RoundReport;
 use super::operations::submit;
-use super::{Link, acls, configs, way_back};
+use super::{Link, acls, configs, failback};
 
 /// Maximum topics in one request to the source or to the controller.
 const BATCH: usize = 250;
@@ -17,7 +17,12 @@ const BATCH: usize = 250;
 /// Topics of the source, each with its name.
 pub(super) type Topics<'a> = [(&'a str, Listed)];
 
-pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, found: &mut Found) -> Result<(), String> {
+pub(super) async fn copy(
+    link: &Link,
+    image: &MetadataImage,
+    mirror: &Mirror,
+    found: &mut RoundReport,
+) -> Result<(), String> {
     let source = list(link, None).await?;
     let steps = steps(link, image, mirror, &source)?;
     let of = |wanted: &[Step]| having(&steps, wanted);
@@ -56,7 +61,7 @@ pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, fo
     for batch in growing.chunks(BATCH) {
         follow(link, with_own_configs(image, batch), found).await?;
     }
-    let mut joining = Box::pin(way_back::offered(link, image, &own, &stopped, found)).await;
+    let mut joining = Box::pin(failback::offered(link, image, &own, &stopped, found)).await;
     joining.retain(|topic| !has_diverged(topic));
     Box::pin(acls::adopt(link, &mut joining)).await?;
     for batch in joining.chunks(BATCH) {
@@ -71,10 +76,10 @@ pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, fo
 /// Makes these diverged topics failed ones. It compares them anew, on this broker.
 pub(super) async fn fail_diverged(link: &Link, names: &[String]) -> Result<(), String> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let (source, image, mut found) = (list(link, Some(&names)).await?, link.node.image(), Found::default());
+    let (source, image, mut found) = (list(link, Some(&names)).await?, link.node.image(), RoundReport::default());
     let steps = steps(link, &image, image.mirrors.get(&link.name).ok_or("the mirror does not exist")?, &source)?;
     let (own, stopped) = (having(&steps, &[Step::Join]), having(&steps, &[Step::Rejoin]));
-    let mut diverged = Box::pin(way_back::offered(link, &image, &own, &stopped, &mut found)).await;
+    let mut diverged = Box::pin(failback::offered(link, &image, &own, &stopped, &mut found)).await;
     diverged.retain(has_diverged);
     found.errors.retain(|error| diverged.iter().all(|topic| error.topic.as_deref() != Some(&topic.name)));
 
@@ -105,7 +110,7 @@ fn steps<'a>(
         (
             name.as_str(),
             *listed,
-            step(*listed, Standing::of(image, &link.name, name), || selection.includes(&link.settings, name)),
+            step(*listed, LocalTopic::of(image, &link.name, name), || selection.includes(&link.settings, name)),
         )
     });
     Ok(steps.filter(|(.., step)| *step != Step::Leave).collect())
@@ -129,7 +134,7 @@ pub(super) fn with_own_configs(image: &MetadataImage, topics: &Topics<'_>) -> Ve
 }
 
 /// Submits the topics until the controller has decided about each.
-async fn follow(link: &Link, mut topics: Vec<SourceTopic>, found: &mut Found) -> Result<(), String> {
+async fn follow(link: &Link, mut topics: Vec<SourceTopic>, found: &mut RoundReport) -> Result<(), String> {
     while !topics.is_empty() {
         let refused = submit(&link.node, &link.name, MirrorChange::Follow(topics.clone())).await;
         let mut later = BTreeSet::new();

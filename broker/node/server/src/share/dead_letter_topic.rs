@@ -214,17 +214,17 @@ impl DeadLetterTopics {
             submitted.map_err(|error| failed(format!("it cannot be created: {}", errors::name(error.code()))))?
         };
 
-        let row = response.topics.first().ok_or_else(|| failed("the CreateTopics response is empty"))?;
-        let obstacle = match ResponseError::try_from_code(row.error_code) {
+        let result = response.topics.first().ok_or_else(|| failed("the CreateTopics response is empty"))?;
+        let obstacle = match ResponseError::try_from_code(result.error_code) {
             None => return Ok(()),
             // The task of another partition was faster.
             Some(ResponseError::TopicAlreadyExists) => Obstacle::Failing,
             Some(_) => Obstacle::Missing,
         };
-        let message = row.error_message.as_deref().unwrap_or_default();
+        let message = result.error_message.as_deref().unwrap_or_default();
         Err((
             obstacle,
-            format!("the broker cannot create the dead letter topic: {} {message}", errors::name(row.error_code)),
+            format!("the broker cannot create the dead letter topic: {} {message}", errors::name(result.error_code)),
         ))
     }
 
@@ -236,12 +236,14 @@ impl DeadLetterTopics {
             return self.append(topic_id, index, records).await.map_err(|error| refused(error.to_string()));
         }
 
-        let row = PartitionProduceData::default().with_index(index).with_records(Some(records.freeze()));
-        let topic = TopicProduceData::default().with_topic_id(topic_id).with_partition_data(vec![row]);
+        let partition = PartitionProduceData::default().with_index(index).with_records(Some(records.freeze()));
+        let topic = TopicProduceData::default().with_topic_id(topic_id).with_partition_data(vec![partition]);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![topic]);
         let response = self.call(leader, PRODUCE_VERSION, &request).await?;
-        let row = response.responses.first().and_then(|topic| topic.partition_responses.first());
-        match row.map_or(Some(ResponseError::UnknownServerError), |row| ResponseError::try_from_code(row.error_code)) {
+        let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
+        match partition.map_or(Some(ResponseError::UnknownServerError), |partition| {
+            ResponseError::try_from_code(partition.error_code)
+        }) {
             None => Ok(()),
             Some(ResponseError::TopicAuthorizationFailed) => Err((
                 Obstacle::Denied,
@@ -264,9 +266,9 @@ impl DeadLetterTopics {
     async fn call<R: Request + Sync>(&self, broker: i32, version: i16, request: &R) -> Result<R::Response, Failure> {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).map_err(|error| failed(error.to_string()))?;
-        let answer = self.brokers.call(broker, R::KEY, version, &body).await;
-        let mut answer = answer.map_err(|error| failed(format!("broker {broker} did not respond: {error}")))?;
-        R::Response::decode(&mut answer, version).map_err(|error| failed(error.to_string()))
+        let response = self.brokers.call(broker, R::KEY, version, &body).await;
+        let mut response = response.map_err(|error| failed(format!("broker {broker} did not respond: {error}")))?;
+        R::Response::decode(&mut response, version).map_err(|error| failed(error.to_string()))
     }
 }
 

@@ -67,15 +67,15 @@ pub enum Failure {
 
 impl Failure {
     /// Whether an immediate retry would fail too, on any broker. The fetch then waits until its deadline.
-    fn lasts(&self) -> bool {
+    fn is_persistent(&self) -> bool {
         !matches!(self, Self::Partition(PartitionError::Refused(_)))
     }
 }
 
 /// One partition of a fetch.
-struct Row {
+struct PartitionFetch {
     /// This fetch waits for the comparison of the window with the stored state.
-    is_checked: bool,
+    is_comparing: bool,
     key: SharePartitionKey,
     /// Its window at the last look.
     window: Option<Arc<SharePartition>>,
@@ -85,8 +85,8 @@ struct Row {
 }
 
 /// A partition whose window would deliver these offsets.
-struct Open<'r> {
-    row: &'r mut Row,
+struct Acquirable<'r> {
+    entry: &'r mut PartitionFetch,
     partition: Arc<Partition>,
     window: Arc<SharePartition>,
     from: Offset,
@@ -95,19 +95,22 @@ struct Open<'r> {
 impl Fetch<'_> {
     /// Returns a result for each of `partitions`, or `None` where no record could be acquired.
     pub async fn records(&self, partitions: &[PartitionId]) -> Vec<Option<Result<Delivered, Failure>>> {
-        let row = |&(topic_id, partition): &PartitionId| {
+        let entry = |&(topic_id, partition): &PartitionId| {
             let key = SharePartitionKey { group: Arc::clone(self.group), topic_id, partition };
-            Row { key, window: None, outcome: None, stored: Stored::default(), is_checked: false }
+            PartitionFetch { key, window: None, outcome: None, stored: Stored::default(), is_comparing: false }
         };
-        let mut rows: Vec<Row> = partitions.iter().map(row).collect();
+        let mut entries: Vec<PartitionFetch> = partitions.iter().map(entry).collect();
         let (waiter, comparisons_end) = (FetchWaiter::new(), Instant::now() + COMPARISON_WAIT);
         loop {
             let (count, now) = (waiter.count(), Instant::now());
             let deadline = self.wait.deadline.filter(|deadline| now < *deadline);
             let longer = deadline.or((now < comparisons_end).then_some(comparisons_end));
-            let missing_bytes = self.attempt(&mut rows, &waiter, deadline.is_none(), longer.is_some()).await;
-            let deadline =
-                if rows.iter().any(|row| row.is_checked && row.outcome.is_none()) { longer } else { deadline };
+            let missing_bytes = self.attempt(&mut entries, &waiter, deadline.is_none(), longer.is_some()).await;
+            let deadline = if entries.iter().any(|entry| entry.is_comparing && entry.outcome.is_none()) {
+                longer
+            } else {
+                deadline
+            };
             let (Some(missing_bytes), Some(deadline)) = (missing_bytes, deadline) else { break };
             waiter.expect(count, missing_bytes);
             // Whether woken or late: the next attempt decides.
@@ -115,8 +118,8 @@ impl Fetch<'_> {
             tokio::task::consume_budget().await;
         }
 
-        let mut outcomes = Vec::with_capacity(rows.len());
-        for Row { window, outcome, stored, .. } in rows {
+        let mut outcomes = Vec::with_capacity(entries.len());
+        for PartitionFetch { window, outcome, stored, .. } in entries {
             let Err(error) = stored.confirmed().await else {
                 outcomes.push(outcome);
                 continue;
@@ -144,29 +147,29 @@ impl Fetch<'_> {
     /// Looks at all partitions once. Returns how many bytes to wait for, or `None` if the fetch is to be answered.
     async fn attempt(
         &self,
-        rows: &mut [Row],
+        entries: &mut [PartitionFetch],
         waiter: &Arc<FetchWaiter>,
         is_last: bool,
         awaits_comparisons: bool,
     ) -> Option<i64> {
         let (mut open, mut has_news, mut is_any_led) = (Vec::new(), false, false);
-        let mut is_any_checked = false;
-        for row in rows.iter_mut() {
-            if let Some(Err(failure)) = &row.outcome {
-                is_any_led |= failure.lasts();
+        let mut is_any_comparing = false;
+        for entry in entries.iter_mut() {
+            if let Some(Err(failure)) = &entry.outcome {
+                is_any_led |= failure.is_persistent();
                 continue;
             }
-            match self.look(row, waiter) {
+            match self.register_waiter(entry, waiter) {
                 Ok(found) => {
-                    (is_any_led, row.outcome) = (true, None);
-                    is_any_checked |= row.is_checked;
-                    open.extend(found.map(|(partition, window, from)| Open { row, partition, window, from }));
+                    (is_any_led, entry.outcome) = (true, None);
+                    is_any_comparing |= entry.is_comparing;
+                    open.extend(found.map(|(partition, window, from)| Acquirable { entry, partition, window, from }));
                 }
                 Err(failure) => {
                     // Answer at once only if the leader changed during the wait. After other errors a client would spin.
-                    has_news |= row.window.is_some() && !failure.lasts();
-                    is_any_led |= failure.lasts();
-                    row.outcome = Some(Err(failure));
+                    has_news |= entry.window.is_some() && !failure.is_persistent();
+                    is_any_led |= failure.is_persistent();
+                    entry.outcome = Some(Err(failure));
                 }
             }
         }
@@ -174,7 +177,7 @@ impl Fetch<'_> {
             return (is_any_led && !has_news).then_some(i64::from(self.min_bytes.max(1)));
         }
         // Wait for all comparisons. Otherwise a slow consumer would get only the partitions with the fastest share coordinator.
-        if is_any_checked && awaits_comparisons && !has_news {
+        if is_any_comparing && awaits_comparisons && !has_news {
             return Some(1);
         }
         if self.min_bytes > 1
@@ -187,7 +190,7 @@ impl Fetch<'_> {
 
         let (mut request, mut has_moved) = (self.request.clone(), false);
         let (mut bytes_left, each_bytes) = (self.max_bytes, self.max_bytes / open.len() as i32);
-        for Open { row, partition, window, from } in open {
+        for Acquirable { entry, partition, window, from } in open {
             let spec = self.spec(each_bytes.min(bytes_left), bytes_left == self.max_bytes);
             let outcome = self.deliver(&partition, &window, &request, spec).await.map_err(Failure::Partition);
             match &outcome {
@@ -201,10 +204,10 @@ impl Fetch<'_> {
                     (has_news, request.is_first) = (true, false);
                 }
                 Ok(_) => has_moved |= window.wanted(&request, self.config).is_some_and(|wanted| wanted.start != from),
-                Err(failure) => has_news |= !failure.lasts(),
+                Err(failure) => has_news |= !failure.is_persistent(),
             }
-            row.outcome = Some(outcome.map(|(delivered, stored)| {
-                row.stored = stored;
+            entry.outcome = Some(outcome.map(|(delivered, stored)| {
+                entry.stored = stored;
                 delivered
             }));
         }
@@ -214,40 +217,40 @@ impl Fetch<'_> {
 
     /// Registers the waiter. Returns the partition, its window and the offset to read from, if records may be acquired.
     #[expect(clippy::type_complexity, reason = "the parts of an `Open`")]
-    fn look(
+    fn register_waiter(
         &self,
-        row: &mut Row,
+        entry: &mut PartitionFetch,
         waiter: &Arc<FetchWaiter>,
     ) -> Result<Option<(Arc<Partition>, Arc<SharePartition>, Offset)>, Failure> {
-        if let Some(error) = row.window.as_ref().and_then(|window| window.failure()) {
+        if let Some(error) = entry.window.as_ref().and_then(|window| window.failure()) {
             return Err(Failure::State(error));
         }
-        let (partition, _) = self.shares.led(&row.key).map_err(Failure::Partition)?;
+        let (partition, _) = self.shares.led(&entry.key).map_err(Failure::Partition)?;
         partition.fetch_waiters.add(waiter);
         // Checked again: a change from here on wakes the waiter.
         let leader_epoch = partition.check_leader(-1).map_err(Failure::Partition)?;
         let window = self
             .shares
-            .open(&row.key, leader_epoch, waiter)
+            .open(&entry.key, leader_epoch, waiter)
             .ok_or(Failure::Partition(AccessError::NotLeader.into()))?;
         let was_unused = window.touch(self.shares.now());
-        if row.window.replace(Arc::clone(&window)).is_none() {
+        if entry.window.replace(Arc::clone(&window)).is_none() {
             partition.on_reader_waits(self.wait.max_ms);
             if was_unused {
                 window.doubt();
-                row.is_checked = true;
+                entry.is_comparing = true;
             }
         }
-        row.is_checked &= window.is_doubted();
+        entry.is_comparing &= window.is_doubted();
 
         window.on_log_start(self.shares, partition.log_start_offset(), self.config);
         Ok(window.wanted(&self.request, self.config).map(|wanted| (partition, window, wanted.start)))
     }
 
-    async fn missing_bytes(&self, open: &[Open<'_>]) -> i64 {
-        let wanted = |one: &Open<'_>| Wanted {
-            topic: TopicKey::Id(one.row.key.topic_id),
-            partition: one.row.key.partition,
+    async fn missing_bytes(&self, open: &[Acquirable<'_>]) -> i64 {
+        let wanted = |one: &Acquirable<'_>| Wanted {
+            topic: TopicKey::Id(one.entry.key.topic_id),
+            partition: one.entry.key.partition,
             position: Position {
                 current_leader_epoch: -1,
                 fetch_offset: one.from,
@@ -301,8 +304,8 @@ impl Fetch<'_> {
         if found.batches.is_empty() {
             let (path, position, cuts) = (local.check.path(), local.range.position, local.cuts);
             checked(partition, local).await?;
-            let damage = CorruptFile { path, position, reason: "the header of a batch cannot be read".to_owned() };
-            return Err(partition.on_read_error(ReadError::Undecodable(damage), cuts));
+            let corruption = CorruptFile { path, position, reason: "the header of a batch cannot be read".to_owned() };
+            return Err(partition.on_read_error(ReadError::Undecodable(corruption), cuts));
         }
         local.range.len = found.bytes();
         let chunk = checked(partition, local).await?;

@@ -31,7 +31,7 @@ use crate::coordinators::StateError;
 /// Pause before a failed write is repeated.
 const RETRY: Duration = Duration::from_millis(100);
 /// A request waits this long for the share coordinator. Clients give up after 30 s, and lose their locks then.
-const PATIENCE: Duration = Duration::from_secs(15);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 /// A window without locks checks this often whether the broker still leads its partition.
 const IDLE_MS: Millis = 30_000;
 /// After this time without a fetch, the group may have been empty, and an administrator may have reset it.
@@ -136,7 +136,7 @@ impl SharePartition {
             let failure = tokio::select! {
                 biased;
                 _ = has_stopped.wait_for(|has_stopped| *has_stopped) => Some(GONE),
-                ended = task.live(&shares, leader_epoch) => ended.err(),
+                ended = task.run(&shares, leader_epoch) => ended.err(),
                 () = task.write_letters(&shares) => None,
             };
             shares.forget(&task.key, &task);
@@ -287,7 +287,7 @@ impl SharePartition {
         state.window.iter_mut().for_each(Window::store_again);
         state.confirmations.push(sender);
         self.work.notify_one();
-        Stored(Some((Instant::now() + PATIENCE, receiver)))
+        Stored(Some((Instant::now() + COORDINATOR_TIMEOUT, receiver)))
     }
 
     /// Wakes the task if a lock that begins now would end before the task wakes by itself.
@@ -300,7 +300,7 @@ impl SharePartition {
     }
 
     /// Returns an error if the window could not be loaded.
-    async fn live(&self, shares: &Shares, leader_epoch: LeaderEpoch) -> Result<(), StateError> {
+    async fn run(&self, shares: &Shares, leader_epoch: LeaderEpoch) -> Result<(), StateError> {
         let mut confirmed = self.load(shares, leader_epoch).await?;
         let mut last_sent = confirmed.start_offset;
         while shares.led(&self.key).is_ok_and(|(_, leader_epoch)| self.continues_in(leader_epoch)) {

@@ -11,7 +11,7 @@ use milena_client::{
     mirrors::{Change, Mirror, Request, State},
     timestamp,
 };
-use milena_mirror::way_back::may_recover;
+use milena_mirror::failback::may_recover;
 use tokio::time::{Instant, sleep};
 
 use super::{

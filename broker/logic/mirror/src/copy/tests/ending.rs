@@ -4,7 +4,7 @@ use super::*;
 
 fn stop_offset(world: &mut World) -> Option<Offset> {
     world.run(10_000);
-    world.terms.stored.stop_offset
+    world.metadata.stored.stop_offset
 }
 
 #[test]
@@ -86,11 +86,11 @@ fn the_stop_offset_is_the_sources_end_after_a_gap_and_in_an_empty_log() {
 #[test]
 fn force_needs_no_source_and_reports_a_committed_end() {
     let mut world = World::caught_up();
-    world.answer = Some(SourceResponse::Broken("no connection".to_owned()));
+    world.response = Some(SourceResponse::Broken("no connection".to_owned()));
     world.committed_max = 10;
     world.set(MirrorState::Failed);
     world.set(MirrorState::Forced);
-    assert_eq!(world.copy.chore(world.local(), world.now()), Some(Chore::Force));
+    assert_eq!(world.copy.next_log_operation(world.local(), world.now()), Some(LogOperation::Force));
     assert_eq!(stop_offset(&mut world), None);
 
     world.committed_max = 20;
@@ -122,7 +122,7 @@ fn a_stopped_topic_does_not_fail_when_the_source_deletes_it() {
     let mut world = World::caught_up();
     world.set(MirrorState::Ending);
     world.run(5_000);
-    world.answer = Some(SourceResponse::Refused(ResponseError::UnknownTopicOrPartition.code()));
+    world.response = Some(SourceResponse::Refused(ResponseError::UnknownTopicOrPartition.code()));
     world.listings = Some(vec![Listing::Missing; 3]);
     world.check_waits("deleted the topic");
     assert_eq!(world.progress().late_records, None);

@@ -105,7 +105,8 @@ fn empty_answers_of_a_tier_or_a_full_answer_are_no_gap() {
     for (retention_ms, is_idle) in [(None, true), (Some(RETENTION_MS), false)] {
         let mut world = World::caught_up();
         world.compact(retention_ms);
-        world.answer = Some(SourceResponse::Records { records: Bytes::new(), start: 0, end: 30, lost: 0..0, is_idle });
+        world.response =
+            Some(SourceResponse::Records { records: Bytes::new(), start: 0, end: 30, lost: 0..0, is_idle });
         world.run(30_000);
         assert_eq!(world.progress().lag_records, Some(10));
     }
@@ -140,9 +141,10 @@ fn a_raised_value_or_another_policy_counts_only_after_the_copy_has_caught_up() {
 fn a_compaction_that_only_the_source_knows_fails_a_late_copy() {
     for is_compacted in [true, false] {
         let mut world = World::caught_up();
-        (world.answer, world.cleanup) = (Some(SourceResponse::Broken("no connection".to_owned())), None);
+        (world.response, world.cleanup) = (Some(SourceResponse::Broken("no connection".to_owned())), None);
         world.run(RETENTION_MS);
-        (world.answer, world.cleanup) = (None, Some(Cleanup { is_compacted, delete_retention_ms: RETENTION_MS }));
+        (world.response, world.cleanup) =
+            (None, Some(CleanupConfig { is_compacted, delete_retention_ms: RETENTION_MS }));
         with_gap(world, vec![batch(25, 30, 3)]).check_fails("offsets 20 to 24");
     }
 }
@@ -150,7 +152,7 @@ fn a_compaction_that_only_the_source_knows_fails_a_late_copy() {
 #[test]
 fn a_first_copy_takes_its_time_for_the_gaps_of_an_earlier_compaction() {
     let mut world = World::new(Log::of((1..9).map(|index| batch(index * 10, index * 10 + 5, 3))));
-    world.cleanup = Some(Cleanup { is_compacted: false, delete_retention_ms: 0 });
+    world.cleanup = Some(CleanupConfig { is_compacted: false, delete_retention_ms: 0 });
     world.check_copies_up_to(85);
 }
 

@@ -34,7 +34,7 @@ fn clean_elections_on_both_sides_change_nothing() {
 fn our_own_truncation_is_copied_again() {
     let mut world = World::caught_up();
     world.ours = Log::of([batch(0, 10, 0)]);
-    world.change(|terms| terms.leader_epoch = 2);
+    world.change(|metadata| metadata.leader_epoch = 2);
     world.check_copies_up_to(20);
 }
 
@@ -151,9 +151,9 @@ fn a_topic_is_lost_only_if_all_brokers_say_so() {
 fn a_missing_acl_is_named_and_fails_nothing() {
     let mut world = World::caught_up();
     let code = ResponseError::TopicAuthorizationFailed.code();
-    (world.answer, world.listings) = (Some(SourceResponse::Refused(code)), Some(vec![Listing::Refused(code); 3]));
+    (world.response, world.listings) = (Some(SourceResponse::Refused(code)), Some(vec![Listing::Refused(code); 3]));
     world.check_waits("needs Read and Describe");
-    (world.answer, world.listings) = (None, None);
+    (world.response, world.listings) = (None, None);
     world.check_copies_up_to(20);
 }
 
@@ -196,9 +196,9 @@ fn the_remaining_records_of_a_compacted_batch_are_compared() {
 #[test]
 fn a_damaged_batch_of_the_source_is_no_divergence() {
     let mut world = World::caught_up();
-    let mut damaged = batch(10, 20, 3).to_vec();
-    damaged[70] ^= 1;
-    world.source = Log::of([Bytes::from(damaged)]);
+    let mut corrupt = batch(10, 20, 3).to_vec();
+    corrupt[70] ^= 1;
+    world.source = Log::of([Bytes::from(corrupt)]);
     world.elect_here();
     world.check_waits("fails its CRC check");
 }
@@ -207,9 +207,9 @@ fn a_damaged_batch_of_the_source_is_no_divergence() {
 fn a_topic_joins_only_with_the_sources_end_and_batch() {
     let joining = |ours: Log| {
         let mut world = World::new(Log::of([batch(0, 10, 3), batch(10, 20, 3), batch(20, 30, 3)]));
-        (world.ours, world.terms.stored.joins_at) = (ours, Some(20));
+        (world.ours, world.metadata.stored.joins_at) = (ours, Some(20));
         // The controller stores this for a source that does not name the time of its stop.
-        world.terms.stored.reached = Some(Reached { offset: 20, at_ms: 0 });
+        world.metadata.stored.reached = Some(Reached { offset: 20, at_ms: 0 });
         world.compact(Some(DAY_MS));
         world.elect_here();
         world
@@ -231,7 +231,7 @@ fn an_empty_copy_notices_a_source_that_starts_lower_unless_its_start_is_its_own(
         world.source.delete_up_to(20);
         world.check_copies_up_to(20);
         world.source = Log::of([batch(0, 10, 3), other(10, 20, 4), other(20, 30, 4)]);
-        world.terms.stored.joined_at = joined_at;
+        world.metadata.stored.joined_at = joined_at;
         world.elect_here();
         world
     };

@@ -24,7 +24,7 @@ fn the_log_start_passes_lost_offsets_only_after_the_metadata_has_them() {
 
     world.records_losses = true;
     world.run(2_000);
-    assert_eq!((world.ours.start, world.terms.quarantine), (10, Quarantine::Recorded { start: 0, end: 10 }));
+    assert_eq!((world.ours.start, world.metadata.quarantine), (10, Quarantine::Recorded { start: 0, end: 10 }));
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn a_paused_copy_learns_of_a_loss_after_the_source_has_deleted_more() {
     world.source.delete_up_to(20);
     world.set(MirrorState::Mirroring);
     world.run(2_000);
-    assert_eq!((world.ours.start, world.terms.quarantine), (20, Quarantine::Recorded { start: 0, end: 10 }));
+    assert_eq!((world.ours.start, world.metadata.quarantine), (20, Quarantine::Recorded { start: 0, end: 10 }));
 }
 
 #[test]
@@ -53,13 +53,13 @@ fn a_new_copy_records_no_loss_below_its_start() {
     let mut world = World::new(Log::of([batch(0, 10, 3), batch(10, 20, 3)]));
     lose_below(&mut world, 10);
     world.check_copies_up_to(20);
-    assert_eq!(world.terms.quarantine, Quarantine::Recorded { start: 0, end: 0 });
+    assert_eq!(world.metadata.quarantine, Quarantine::Recorded { start: 0, end: 0 });
 }
 
 #[test]
 fn without_a_quarantine_lost_records_stay_until_the_source_deletes_newer_ones() {
     let mut world = World::caught_up();
-    world.change(|terms| terms.quarantine = Quarantine::Unavailable);
+    world.change(|metadata| metadata.quarantine = Quarantine::Unavailable);
     lose_below(&mut world, 10);
     world.run(2_000);
     assert_eq!(world.ours.start, 0);

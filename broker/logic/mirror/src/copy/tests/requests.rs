@@ -7,40 +7,41 @@ use kafka_protocol::protocol::{Encodable, StrBytes};
 use milena_protocol::TopicPartition;
 
 use super::*;
-use crate::copy::{Fetch, Limits, Listings, Session, Wanted};
+use crate::copy::{Fetch, Limits, Listings, PartitionRequest, Session};
 
 const LIMITS: Limits = Limits { version: 17, wait_ms: 500, bytes: 16 << 20 };
 
-fn wanted(index: i32, offset: Offset) -> Wanted {
+fn wanted(index: i32, offset: Offset) -> PartitionRequest {
     let route = Route { topic_id: SOURCE_ID, leader: 1, leader_epoch: 3 };
     let fetch = Fetch { offset, last_fetched_epoch: 2, compares: false, is_behind: true, is_probe: false };
     let request = SourceRequest { route, fetch: Some(fetch), step: 0, at: Now { steady_ms: 0, wall_ms: 0 } };
-    Wanted { name: TopicPartition::new("t", index), request }
+    PartitionRequest { name: TopicPartition::new("t", index), request }
 }
 
 /// An answer whose partitions end at 9.
-fn response(session_id: i32, rows: &[(i32, &'static str)]) -> FetchResponse {
-    let row = |&(index, records): &(i32, &'static str)| {
-        let row = PartitionData::default().with_partition_index(index).with_high_watermark(9);
-        row.with_log_start_offset(0).with_records(Some(Bytes::from_static(records.as_bytes())))
+fn response(session_id: i32, partitions: &[(i32, &'static str)]) -> FetchResponse {
+    let partition_data = |&(index, records): &(i32, &'static str)| {
+        let partition_data = PartitionData::default().with_partition_index(index).with_high_watermark(9);
+        partition_data.with_log_start_offset(0).with_records(Some(Bytes::from_static(records.as_bytes())))
     };
-    let topic =
-        FetchableTopicResponse::default().with_topic_id(SOURCE_ID).with_partitions(rows.iter().map(row).collect());
-    let topics = if rows.is_empty() { Vec::new() } else { vec![topic] };
+    let topic = FetchableTopicResponse::default()
+        .with_topic_id(SOURCE_ID)
+        .with_partitions(partitions.iter().map(partition_data).collect());
+    let topics = if partitions.is_empty() { Vec::new() } else { vec![topic] };
     FetchResponse::default().with_session_id(session_id).with_responses(topics)
 }
 
 fn named(request: &FetchRequest) -> Vec<i32> {
-    request.topics.iter().flat_map(|topic| &topic.partitions).map(|row| row.partition).collect()
+    request.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition).collect()
 }
 
 /// A session with the partitions 0 and 1.
-fn open() -> (Session, [Wanted; 2]) {
+fn open() -> (Session, [PartitionRequest; 2]) {
     let (mut session, both) = (Session::default(), [wanted(0, 9), wanted(1, 9)]);
     let (request, _) = session.request(&both, LIMITS);
     assert_eq!((request.session_epoch, named(&request)), (0, vec![0, 1]));
     assert_eq!(request.topics[0].partitions[0].partition_max_bytes, 8 << 20);
-    session.answers(2, response(5, &[(0, ""), (1, "")]));
+    session.responses(2, response(5, &[(0, ""), (1, "")]));
     (session, both)
 }
 
@@ -50,18 +51,18 @@ fn an_idle_partition_is_in_no_request_and_keeps_its_answer() {
     let (request, _) = session.request(&both, LIMITS);
     assert_eq!((request.session_id, request.session_epoch, named(&request)), (5, 1, vec![]));
     let unchanged = SourceResponse::Records { records: Bytes::new(), start: 0, end: 9, lost: 0..0, is_idle: true };
-    assert_eq!(session.answers(2, response(5, &[])), vec![Some(unchanged); 2]);
+    assert_eq!(session.responses(2, response(5, &[])), vec![Some(unchanged); 2]);
 
     let (request, _) = session.request(&[wanted(1, 12)], LIMITS);
     assert_eq!((named(&request), &request.forgotten_topics_data[0].partitions[..]), (vec![1], &[0][..]));
-    assert_eq!(session.answers(1, response(5, &[(0, "not asked for"), (7, "")])).len(), 1);
+    assert_eq!(session.responses(1, response(5, &[(0, "not asked for"), (7, "")])).len(), 1);
 }
 
 #[test]
 fn an_answer_that_a_quota_has_emptied_says_nothing() {
     let (mut session, both) = open();
     session.request(&both, LIMITS);
-    assert_eq!(session.answers(2, response(5, &[]).with_throttle_time_ms(100)), [None, None]);
+    assert_eq!(session.responses(2, response(5, &[]).with_throttle_time_ms(100)), [None, None]);
     assert_eq!(session.request(&both, LIMITS).0.session_epoch, 2);
 }
 
@@ -70,7 +71,7 @@ fn an_evicted_session_is_opened_again() {
     let (mut session, both) = open();
     session.request(&both, LIMITS);
     let evicted = response(0, &[]).with_error_code(ResponseError::FetchSessionIdNotFound.code());
-    assert_eq!(session.answers(2, evicted), [None, None]);
+    assert_eq!(session.responses(2, evicted), [None, None]);
     let (request, _) = session.request(&both, LIMITS);
     assert_eq!((request.session_epoch, named(&request)), (0, vec![0, 1]));
 }
@@ -80,7 +81,7 @@ fn without_a_session_the_partitions_take_turns() {
     let (mut session, all) = (Session::default(), [wanted(0, 1), wanted(1, 1), wanted(2, 1)]);
     for first in [0, 1, 2, 0] {
         assert_eq!(named(&session.request(&all, LIMITS).0)[0], first);
-        session.answers(3, response(0, &[(first, "records")]));
+        session.responses(3, response(0, &[(first, "records")]));
     }
 }
 
@@ -96,11 +97,11 @@ fn requests_fit_every_version_and_name_topics_without_an_id() {
         }
     }
     for version in 1..=10 {
-        for request in Wanted::bounds_requests(&[wanted(0, 9)], version) {
+        for request in PartitionRequest::bounds_requests(&[wanted(0, 9)], version) {
             assert_eq!(request.replica_id, BrokerId(-1));
             request.encode(&mut bytes::BytesMut::new(), version).unwrap();
         }
-        let request = Wanted::log_ends_request(&[wanted(0, 9)], version);
+        let request = PartitionRequest::log_ends_request(&[wanted(0, 9)], version);
         assert_eq!((request.replica_id, request.topics[0].partitions[0].timestamp), (BrokerId(-2), -1));
     }
 }
@@ -113,8 +114,8 @@ fn metadata_tells_a_missing_topic_from_a_refused_one() {
     };
     let partition = MetadataResponsePartition::default().with_leader_id(BrokerId(1)).with_leader_epoch(3);
     let topics = vec![topic("t", 0).with_partitions(vec![partition]), topic("gone", 3), topic("denied", 29)];
-    let answer = MetadataResponse::default().with_topics(topics);
-    let listings = Listings::new(&answer);
+    let metadata = MetadataResponse::default().with_topics(topics);
+    let listings = Listings::new(&metadata);
 
     assert_eq!(listings.of("t", 0), Listing::Found(wanted(0, 0).request.route));
     assert_eq!([listings.of("t", 1), listings.of("gone", 0)], [Listing::Missing; 2]);

@@ -43,14 +43,14 @@ pub(super) async fn read<'a>(
     magic: Magic,
 ) -> (Vec<PartitionRead>, Option<SemaphorePermit<'a>>) {
     loop {
-        let mut rows = read.planned(slots).await;
-        let found_bytes = rows.iter().any(|row| row.planned_bytes() > 0);
+        let mut partitions = read.planned(slots).await;
+        let found_bytes = partitions.iter().any(|entry| entry.planned_bytes() > 0);
         let account = context.connection.account.as_deref();
         let permit = if found_bytes { context.node.fetch_conversions.answer(account).await.ok() } else { None };
-        convert(context, read, max_bytes, magic, &mut rows).await;
-        let is_over = read.wait.deadline.is_none_or(|deadline| Instant::now() >= deadline);
-        if !found_bytes || is_over || rows.iter().any(|row| row.records.is_some() || row.has_news()) {
-            return (rows, permit);
+        convert(context, read, max_bytes, magic, &mut partitions).await;
+        let has_timed_out = read.wait.deadline.is_none_or(|deadline| Instant::now() >= deadline);
+        if !found_bytes || has_timed_out || partitions.iter().any(|entry| entry.records.is_some() || entry.has_news()) {
+            return (partitions, permit);
         }
 
         drop(permit);
@@ -59,35 +59,41 @@ pub(super) async fn read<'a>(
     }
 }
 
-async fn convert(context: &Context<'_>, read: &Read<'_>, max_bytes: i32, magic: Magic, rows: &mut [PartitionRead]) {
+async fn convert(
+    context: &Context<'_>,
+    read: &Read<'_>,
+    max_bytes: i32,
+    magic: Magic,
+    partitions: &mut [PartitionRead],
+) {
     let first = if context.version < MAX_BYTES { context.correlation_id.unsigned_abs() as usize } else { 0 };
-    let (image, count) = (context.node.image(), rows.len());
+    let (image, count) = (context.node.image(), partitions.len());
     let mut left = RESPONSE_BYTES_MAX.min(max_bytes.max(0) as usize);
-    let mut nothing_yet = true;
-    for place in (0..count).map(|place| (first + place) % count) {
-        let row = &mut rows[place];
-        let (Ok(fetched), Some(partition)) = (&mut row.outcome, &row.partition) else { continue };
+    let mut is_first = true;
+    for position in (0..count).map(|position| (first + position) % count) {
+        let entry = &mut partitions[position];
+        let (Ok(fetched), Some(partition)) = (&mut entry.outcome, &entry.partition) else { continue };
         if stores_zstd(context, &image, &partition.topic_partition.topic) {
-            row.outcome = Err(Failure::Conversion(DownConvertError::Zstd.into()));
+            entry.outcome = Err(Failure::Conversion(DownConvertError::Zstd.into()));
             continue;
         }
-        let Some(mut local) = fetched.found.take_local().filter(|_| nothing_yet || left > 0) else { continue };
-        if !nothing_yet {
+        let Some(mut local) = fetched.found.take_local().filter(|_| is_first || left > 0) else { continue };
+        if !is_first {
             local.range.len = local.range.len.min(left);
         }
 
-        match one(context, read, partition, local, &row.wanted, magic).await {
+        match convert_partition(context, read, partition, local, &entry.wanted, magic).await {
             Ok(chunk) => {
                 left = left.saturating_sub(chunk.len());
-                nothing_yet &= chunk.is_empty();
-                row.records = Some(chunk).filter(|chunk| !chunk.is_empty());
+                is_first &= chunk.is_empty();
+                entry.records = Some(chunk).filter(|chunk| !chunk.is_empty());
             }
-            Err(error) => row.outcome = Err(Failure::Conversion(error)),
+            Err(error) => entry.outcome = Err(Failure::Conversion(error)),
         }
     }
 }
 
-async fn one(
+async fn convert_partition(
     context: &Context<'_>,
     read: &Read<'_>,
     partition: &Arc<Partition>,

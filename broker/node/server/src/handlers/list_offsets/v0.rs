@@ -14,7 +14,8 @@ use milena_protocol::legacy::list_offsets::{self, RequestPartition, ResponsePart
 use milena_replica::replica::partition::{Partition, PartitionError};
 
 use super::{
-    CONSUMER, Context, Doubtful, EARLIEST, LATEST, OnTopic, Reply, check_role, code_of, encode_with, partition_by_name,
+    CONSUMER, Context, EARLIEST, LATEST, MaybeStale, OnTopic, Reply, check_role, code_of, encode_with,
+    partition_by_name,
 };
 
 /// Offsets in one answer: a row of 16 bytes may ask for as many as its log has segments, and there may be 65 thousand
@@ -28,34 +29,33 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
-    let rows = request
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(move |asked| (&*topic.name, asked.index, asked.timestamp)));
-    let doubtful = Doubtful::among(context, request.replica_id, rows.collect()).await;
+    let entries = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(move |requested| (&*topic.name, requested.index, requested.timestamp))
+    });
+    let maybe_stale = MaybeStale::among(context, request.replica_id, entries.collect()).await;
     let image = context.node.image();
     let mut left = OFFSETS_MAX;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             let allowed =
                 if left == 0 { Err(ResponseError::UnknownServerError) } else { describe.check(context, &topic.name) };
             let found = match allowed {
-                Ok(()) => find(context, &image, &topic.name, *asked, request.replica_id, &doubtful).await,
+                Ok(()) => find(context, &image, &topic.name, *requested, request.replica_id, &maybe_stale).await,
                 Err(error) => Err(error),
             };
             left = left.saturating_sub(found.as_ref().map_or(0, Vec::len));
             let error_code = found.as_ref().err().map_or(0, ResponseError::code);
             partitions.push(ResponsePartition {
-                index: asked.index,
+                index: requested.index,
                 error_code,
                 old_style_offsets: found.unwrap_or_default(),
             });
         }
         topics.push(ResponseTopic { name: topic.name.clone(), partitions });
     }
-    let outcome = topics.iter().flat_map(|topic| &topic.partitions).map(|row| row.error_code).collect();
+    let outcome = topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect();
     encode_with(context.head(), 64, outcome, |frame| {
         list_offsets::encode_response(frame, &topics);
         Ok::<(), Infallible>(())
@@ -66,29 +66,35 @@ async fn find(
     context: &Context<'_>,
     image: &MetadataImage,
     topic: &str,
-    asked: RequestPartition,
+    requested: RequestPartition,
     replica_id: i32,
-    doubtful: &Doubtful,
+    maybe_stale: &MaybeStale,
 ) -> Result<Vec<i64>, ResponseError> {
-    if asked.timestamp < EARLIEST {
+    if requested.timestamp < EARLIEST {
         return Err(ResponseError::UnsupportedVersion);
     }
-    let partition = partition_by_name(context, image, topic, asked.index)?;
+    let partition = partition_by_name(context, image, topic, requested.index)?;
     check_role(&partition, ANY_EPOCH, replica_id)?;
-    doubtful.check(&partition, asked.timestamp)?;
+    maybe_stale.check(&partition, requested.timestamp)?;
     // Kafka fails to make a list of fewer than no elements.
-    let most = usize::try_from(asked.max_num_offsets).map_err(|_| ResponseError::UnknownServerError)?;
-    let offsets =
-        look_up(&partition, asked.timestamp, most, context.node.now()).await.map_err(|error| code_of(&error))?;
+    let count_max = usize::try_from(requested.max_num_offsets).map_err(|_| ResponseError::UnknownServerError)?;
+    let offsets = look_up(&partition, requested.timestamp, count_max, context.node.now())
+        .await
+        .map_err(|error| code_of(&error))?;
     Ok(if replica_id == CONSUMER { visible(offsets, partition.high_watermark()) } else { offsets })
 }
 
-async fn look_up(partition: &Partition, timestamp: i64, most: usize, now: i64) -> Result<Vec<i64>, PartitionError> {
+async fn look_up(
+    partition: &Partition,
+    timestamp: i64,
+    count_max: usize,
+    now: i64,
+) -> Result<Vec<i64>, PartitionError> {
     let offsets = match timestamp {
-        EARLIEST => vec![partition.log_start_offset(); most.min(1)],
-        LATEST => partition.read(|reader| reader.segment_offsets_before(None, most, now))?,
+        EARLIEST => vec![partition.log_start_offset(); count_max.min(1)],
+        LATEST => partition.read(|reader| reader.segment_offsets_before(None, count_max, now))?,
         // The times of files are asked of the disk.
-        timestamp => partition.search(|reader| reader.segment_offsets_before(Some(timestamp), most, now)).await?,
+        timestamp => partition.search(|reader| reader.segment_offsets_before(Some(timestamp), count_max, now)).await?,
     };
     Ok(offsets)
 }

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::super::context::Context;
 use super::super::support::partitions::hosted;
-use super::{ProduceError, refusal_of};
+use super::{ProduceError, error_of_append};
 use crate::coordinators::TransactionSupport;
 
 /// First version that knows TRANSACTION_ABORTABLE.
@@ -92,35 +92,35 @@ async fn admit_once(
     support: TransactionSupport,
 ) -> (Admissions, bool) {
     let mut admissions = Admissions::new();
-    let mut asked = Partitions::new();
+    let mut unverified = Partitions::new();
     for Batch { topic, index, header } in batches {
         let begun = match hosted(context, topic.id, *index) {
             Ok(partition) => partition
                 .begin_verification(TransactionalWriter::of(header), support.verification(), context.node.now())
                 .await
-                .map_err(|failure: AppendFailure| refusal_of(&failure, -1)),
+                .map_err(|failure: AppendFailure| error_of_append(&failure, -1)),
             Err(error) => Err(error.into()),
         };
         if let Ok(Some(_)) = begun {
-            asked.entry(Arc::clone(&topic.name)).or_default().insert(*index);
+            unverified.entry(Arc::clone(&topic.name)).or_default().insert(*index);
         }
         admissions.insert((topic.id, *index), begun.map(AppendOrigin::Verified));
     }
-    if asked.is_empty() {
+    if unverified.is_empty() {
         return (admissions, false);
     }
-    let errors = context.node.coordinators.add_or_verify(transactional_id, producer, asked, support).await;
+    let errors = context.node.coordinators.add_or_verify(transactional_id, producer, unverified, support).await;
     let is_ending = errors.values().any(|error| *error == ResponseError::ConcurrentTransactions);
     for Batch { topic, index, .. } in batches {
         if let Some(error) = errors.get(&(Arc::clone(&topic.name), *index)) {
-            admissions.insert((topic.id, *index), Err(refusal(*error, support)));
+            admissions.insert((topic.id, *index), Err(error_of_coordinator(*error, support)));
         }
     }
     (admissions, is_ending)
 }
 
 /// What a producer hears for an error of its coordinator: old ones do not try again for all that pass.
-fn refusal(error: ResponseError, support: TransactionSupport) -> ProduceError {
+fn error_of_coordinator(error: ResponseError, support: TransactionSupport) -> ProduceError {
     let underlying = match error {
         ResponseError::InvalidTxnState => {
             let message = Some("Partition was not added to the transaction".to_owned());
@@ -153,7 +153,7 @@ mod tests {
             (ResponseError::InvalidTxnState, Verify, ResponseError::InvalidTxnState),
             (ResponseError::InvalidProducerEpoch, AddPartition, ResponseError::InvalidProducerEpoch),
         ] {
-            assert_eq!(refusal(error, support).code, told.code(), "{error:?}");
+            assert_eq!(error_of_coordinator(error, support).code, told.code(), "{error:?}");
         }
     }
 }

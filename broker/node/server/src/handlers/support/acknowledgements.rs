@@ -65,13 +65,13 @@ impl Acknowledged {
         may_renew: bool,
     ) -> Self {
         let (image, shares) = (context.node.image(), &context.node.shares);
-        let rows = topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|row| ((topic.topic_id, row.partition_index), &row.acknowledgement_batches[..]))
+        let by_partition = topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|it| ((topic.topic_id, it.partition_index), &it.acknowledgement_batches[..]))
         });
-        let rows: BTreeMap<PartitionId, &[AcknowledgementBatch]> = rows.collect();
+        let by_partition: BTreeMap<PartitionId, &[AcknowledgementBatch]> = by_partition.collect();
 
         let (mut acknowledged, mut has_batches) = (BTreeMap::new(), false);
-        for (&partition, batches) in &rows {
+        for (&partition, batches) in &by_partition {
             let checked = match check_partition(context, &image, read, partition) {
                 Err(ResponseError::UnknownTopicId) => Err(ResponseError::UnknownTopicId),
                 _ if !are_well_formed(batches, may_renew) => Err(ResponseError::InvalidRequest),

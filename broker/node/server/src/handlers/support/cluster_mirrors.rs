@@ -21,20 +21,20 @@ const DESCRIBE_BYTES_MAX: usize = 1024;
 
 /// Returns the error code and what follows it.
 pub(super) async fn handle(context: &Context<'_>, body: &[u8]) -> (i16, Vec<u8>) {
-    match answer(context, body).await {
+    match serve(context, body).await {
         Ok(json) => (0, json),
         Err(OperationError { code, message }) => (code, message.into_bytes()),
     }
 }
 
-async fn answer(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, OperationError> {
-    let answer = match admit(context, body)? {
+async fn serve(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, OperationError> {
+    let response = match admit(context, body)? {
         Request::DescribeClusterMirrors { mirror } => {
             Response { topics: Vec::new(), mirrors: describe(context, mirror) }
         }
         request => Response { topics: Box::pin(perform(context, request)).await?, mirrors: Vec::new() },
     };
-    serde_json::to_vec(&answer)
+    serde_json::to_vec(&response)
         .map_err(|error| OperationError::new(ResponseError::UnknownServerError, error.to_string()))
 }
 
@@ -97,7 +97,7 @@ async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>,
             (mirror, format!("marked the diverged topics {names:?} as failed so that they can be recovered"))
         }
         Request::RefreshClusterMirror { mirror } => {
-            let may_see = |error: &MirrorError| shows_trouble(context, error);
+            let may_see = |error: &MirrorError| may_see_error(context, error);
             operations::refresh(node, checked(&mirror)?, may_see).await?;
             return Ok(topics);
         }
@@ -129,12 +129,12 @@ fn describe(context: &Context<'_>, name: Option<String>) -> Vec<Mirror> {
         for group in &mut mirror.groups {
             group.topics_not_copied.retain(|topic| OnTopic::listed(Describe).allows(context, topic.as_str()));
         }
-        mirror.errors.retain(|error| shows_trouble(context, error));
+        mirror.errors.retain(|error| may_see_error(context, error));
     }
     mirrors
 }
 
-fn shows_trouble(context: &Context<'_>, error: &MirrorError) -> bool {
+fn may_see_error(context: &Context<'_>, error: &MirrorError) -> bool {
     error.topic.as_deref().is_none_or(|topic| OnTopic::listed(Describe).allows(context, topic))
         && error.group.as_deref().is_none_or(|group| OnGroup::listed(Describe).allows(context, group))
 }

@@ -46,9 +46,9 @@ impl OnConfigs {
 }
 
 /// The checks for repeated resources, repeated keys and null values. Kafka's controller leaves them to the broker.
-pub(crate) struct Shapes<'a>(BTreeSet<(i8, &'a str)>);
+pub(crate) struct ShapeChecks<'a>(BTreeSet<(i8, &'a str)>);
 
-impl<'a> Shapes<'a> {
+impl<'a> ShapeChecks<'a> {
     pub(crate) fn of(resources: &'a [(i8, String)]) -> Self {
         Self(repeated_resources(resources.iter().map(|(resource_type, name)| (*resource_type, name.as_str()))))
     }
@@ -106,11 +106,11 @@ pub(crate) fn validate_with_files(
         let message = "Too many changes of broker configs are being validated. Check the volumes of the keystores.";
         return Err((ResponseError::RequestTimedOut, message.to_owned()));
     };
-    milena_replica::env::blocking(validate).map_err(refusal_of)
+    milena_replica::env::blocking(validate).map_err(error_of_alteration)
 }
 
 /// The error code and the message for a config that is refused.
-pub(crate) fn refusal_of(error: InvalidAlteration) -> (ResponseError, String) {
+pub(crate) fn error_of_alteration(error: InvalidAlteration) -> (ResponseError, String) {
     match error {
         InvalidAlteration::InvalidRequest(message) => (ResponseError::InvalidRequest, message),
         InvalidAlteration::InvalidConfig(message) => (ResponseError::InvalidConfig, message),
@@ -118,10 +118,10 @@ pub(crate) fn refusal_of(error: InvalidAlteration) -> (ResponseError, String) {
 }
 
 /// Sorts the rows of an answer into the order of the request's resources. A resource may be named more than once.
-pub(crate) fn in_order<K: Ord, R>(order: &[K], rows: Vec<(K, R)>) -> Vec<R> {
+pub(crate) fn in_order<K: Ord, R>(order: &[K], results: Vec<(K, R)>) -> Vec<R> {
     let mut by_key: BTreeMap<K, VecDeque<R>> = BTreeMap::new();
-    for (key, row) in rows {
-        by_key.entry(key).or_default().push_back(row);
+    for (key, result) in results {
+        by_key.entry(key).or_default().push_back(result);
     }
     order.iter().filter_map(|key| by_key.get_mut(key)?.pop_front()).collect()
 }

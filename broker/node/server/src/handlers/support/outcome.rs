@@ -71,8 +71,8 @@ macro_rules! error_codes {
     };
     (@ $outcome:ident, $within:ident, $code:ident) => { $outcome.add($within.$code) };
     (@ $outcome:ident, $within:ident, $array:ident $($rest:ident)+) => {
-        for row in &$within.$array {
-            error_codes!(@ $outcome, row, $($rest)+);
+        for entry in &$within.$array {
+            error_codes!(@ $outcome, entry, $($rest)+);
         }
     };
 }
@@ -197,8 +197,8 @@ mod tests {
 
     #[test]
     fn counts_each_error_of_each_row() {
-        let rows = [6, 0, 19, 6].map(|code| PartitionProduceResponse::default().with_error_code(code));
-        let topic = TopicProduceResponse::default().with_partition_responses(rows.into());
+        let entries = [6, 0, 19, 6].map(|code| PartitionProduceResponse::default().with_error_code(code));
+        let topic = TopicProduceResponse::default().with_partition_responses(entries.into());
         assert_eq!(ProduceResponse::default().with_responses(vec![topic; 2]).outcome().errors, [(6, 4), (19, 2)]);
     }
 }

@@ -82,8 +82,8 @@ pub(crate) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
     throttling::charge(context, frame.len(), handler).await
 }
 
-fn with_code(answer: Result<Vec<u8>, ResponseError>) -> (i16, Vec<u8>) {
-    answer.map_or_else(|error| (error.code(), Vec::new()), |body| (0, body))
+fn with_code(result: Result<Vec<u8>, ResponseError>) -> (i16, Vec<u8>) {
+    result.map_or_else(|error| (error.code(), Vec::new()), |body| (0, body))
 }
 
 fn client_id_and_body(frame: &[u8]) -> Option<(&str, &[u8])> {
@@ -94,11 +94,11 @@ fn client_id_and_body(frame: &[u8]) -> Option<(&str, &[u8])> {
 
 fn high_watermarks(context: &Context<'_>, mut body: &[u8]) -> Result<Vec<u8>, ResponseError> {
     OnCluster::listed(ClusterAction).check(context)?;
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     while let (Ok(topic_id), Ok(index)) = (body.try_get_u128(), body.try_get_i32()) {
-        answer.put_i64(context.node.led_high_watermark(Uuid::from_u128(topic_id), index).unwrap_or(-1));
+        response.put_i64(context.node.led_high_watermark(Uuid::from_u128(topic_id), index).unwrap_or(-1));
     }
-    Ok(answer)
+    Ok(response)
 }
 
 async fn schema_log(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
@@ -257,7 +257,7 @@ fn quarantined(context: &Context<'_>) -> Vec<QuarantineUsage> {
         let (count, bytes) = directory.quarantined();
         QuarantineUsage { log_dir: directory.path.display().to_string(), count, bytes }
     });
-    all.filter(|aside| aside.count > 0).collect()
+    all.filter(|usage| usage.count > 0).collect()
 }
 
 fn tiering(context: &Context<'_>) -> Option<Tiering> {

@@ -66,7 +66,7 @@ pub(crate) fn take_refused<P>(
         Ok(()) => (image.topics.by_name(topic), ResponseError::UnknownTopicOrPartition),
         Err(denial) => (None, denial),
     };
-    let refused =
-        partitions.extract_if(.., |row| topic.is_none_or(|topic| !topic.partitions.contains_key(&index(row))));
-    (refused.map(|row| index(&row)).collect(), error)
+    let refused = partitions
+        .extract_if(.., |partition| topic.is_none_or(|topic| !topic.partitions.contains_key(&index(partition))));
+    (refused.map(|partition| index(&partition)).collect(), error)
 }

@@ -20,14 +20,14 @@ impl<T: Clone + Ord> TwiceAtMost<T> {
     }
 
     /// Whether this is the first or the second time that `name` comes.
-    pub(crate) fn lets_pass(&mut self, name: T) -> bool {
+    pub(crate) fn accepts(&mut self, name: T) -> bool {
         self.0.insert((name.clone(), false)) || self.0.insert((name, true))
     }
 
     /// Removes every name that comes for the third time or later.
     pub(crate) fn of(mut names: Vec<T>) -> Vec<T> {
         let mut named = Self::new();
-        names.retain(|name| named.lets_pass(name.clone()));
+        names.retain(|name| named.accepts(name.clone()));
         names
     }
 }

@@ -11,20 +11,20 @@ use milena_coordinator::Millis;
 use milena_coordinator::share_state::{SharePartitionKey, StateError, StateReply, StateRequest};
 use uuid::Uuid;
 
-use super::ask_coordinator::side_by_side;
+use super::coordinator_calls::map_concurrently;
 use crate::handlers::context::Context;
 
 /// The answer for one partition.
-pub(crate) struct Row {
+pub(crate) struct PartitionReply {
     pub(crate) partition: i32,
     pub(crate) error_code: i16,
     pub(crate) error_message: Option<Arc<str>>,
     pub(crate) reply: StateReply,
 }
 
-impl Row {
-    fn new(partition: i32, answer: Result<StateReply, StateError>) -> Self {
-        let (error_code, error_message, reply) = match answer {
+impl PartitionReply {
+    fn new(partition: i32, result: Result<StateReply, StateError>) -> Self {
+        let (error_code, error_message, reply) = match result {
             Ok(reply) => (0, None, reply),
             Err(StateError { error, message }) => (error.code(), message, StateReply::default()),
         };
@@ -42,40 +42,43 @@ pub(crate) type Topics = Vec<(Uuid, Vec<(i32, StateRequest)>)>;
 
 /// Answers each partition once; its last row counts. As in Kafka, the answer is empty if the group's id is, or if a topic has no
 /// partitions.
-pub(crate) async fn ask_share_coordinator(
+pub(crate) async fn call_share_coordinator(
     context: &Context<'_>,
     allowed: Result<(), ResponseError>,
     group: &str,
     topics: Topics,
-) -> Vec<(Uuid, Vec<Row>)> {
+) -> Vec<(Uuid, Vec<PartitionReply>)> {
     if let Err(denial) = allowed {
         let denial = StateError::from(denial);
-        let denied = |(partition, _)| Row::new(partition, Err(denial.clone()));
-        return topics.into_iter().map(|(topic_id, rows)| (topic_id, rows.into_iter().map(denied).collect())).collect();
+        let denied = |(partition, _)| PartitionReply::new(partition, Err(denial.clone()));
+        return topics
+            .into_iter()
+            .map(|(topic_id, partitions)| (topic_id, partitions.into_iter().map(denied).collect()))
+            .collect();
     }
-    if group.is_empty() || topics.iter().any(|(_, rows)| rows.is_empty()) {
+    if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         return Vec::new();
     }
 
     let (group, mut requests) = (Arc::<str>::from(group), BTreeMap::new());
-    for (topic_id, rows) in topics {
-        for (partition, request) in rows {
+    for (topic_id, partitions) in topics {
+        for (partition, request) in partitions {
             requests.insert(SharePartitionKey { group: Arc::clone(&group), topic_id, partition }, request);
         }
     }
-    let answers = side_by_side(requests.into_iter().collect(), |(key, request)| ask(context, key, request)).await;
-    if let Some(answered_at) = &mut *context.connection.state.peer_answered_at.lock() {
-        *answered_at = context.node.clock.monotonic();
+    let replies = map_concurrently(requests.into_iter().collect(), |(key, request)| call(context, key, request)).await;
+    if let Some(response_at) = &mut *context.connection.state.peer_response_at.lock() {
+        *response_at = context.node.clock.monotonic();
     }
 
-    let mut topics = BTreeMap::<Uuid, Vec<Row>>::new();
-    for (topic_id, row) in answers {
-        topics.entry(topic_id).or_default().push(row);
+    let mut topics = BTreeMap::<Uuid, Vec<PartitionReply>>::new();
+    for (topic_id, reply) in replies {
+        topics.entry(topic_id).or_default().push(reply);
     }
     topics.into_iter().collect()
 }
 
-async fn ask(context: &Context<'_>, key: SharePartitionKey, request: StateRequest) -> (Uuid, Row) {
+async fn call(context: &Context<'_>, key: SharePartitionKey, request: StateRequest) -> (Uuid, PartitionReply) {
     let operation = match request {
         StateRequest::Initialize { .. } => "initialize share group state",
         StateRequest::Read { .. } => "read share group state",
@@ -84,13 +87,13 @@ async fn ask(context: &Context<'_>, key: SharePartitionKey, request: StateReques
         StateRequest::Delete => "delete share group state",
     };
     let (topic_id, partition, name) = (key.topic_id, key.partition, key.to_string());
-    let sent_after = context.connection.state.peer_answered_at.lock().map(|time| time.as_millis() as Millis);
-    let answer = context.node.coordinators.share_coordinator.call(&name, (key, request, sent_after)).await;
+    let sent_after = context.connection.state.peer_response_at.lock().map(|time| time.as_millis() as Millis);
+    let result = context.node.coordinators.share_coordinator.call(&name, (key, request, sent_after)).await;
     drop(name);
 
-    let answer = answer.settled().await.unwrap_or_else(|error| {
+    let result = result.settled().await.unwrap_or_else(|error| {
         let reason = StateError::from(error).message.unwrap_or_else(|| error.to_string().into());
         Err(StateError { error, message: Some(format!("Unable to {operation}: {reason}").into()) })
     });
-    (topic_id, Row::new(partition, answer))
+    (topic_id, PartitionReply::new(partition, result))
 }

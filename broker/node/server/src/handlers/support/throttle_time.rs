@@ -71,11 +71,11 @@ mod tests {
     use super::*;
     use crate::handlers::{HasOutcome, encode};
 
-    fn check<T: Encodable + HasOutcome + Message>(key: ApiKey, answer: impl Fn(i32) -> T) {
+    fn check<T: Encodable + HasOutcome + Message>(key: ApiKey, response: impl Fn(i32) -> T) {
         for version in 0..=T::VERSIONS.max {
             let head = Head { key: key as i16, version, correlation_id: 7 };
-            match (with_throttle_time(encode(head, &answer(0)), head, 1234), encode(head, &answer(1234))) {
-                (Reply::Response(written, _), Reply::Answer(encoded, _)) => {
+            match (with_throttle_time(encode(head, &response(0)), head, 1234), encode(head, &response(1234))) {
+                (Reply::Response(written, _), Reply::Response(encoded, _)) => {
                     assert_eq!(written, encoded, "{key:?} v{version}");
                 }
                 _ => panic!("{key:?} v{version} cannot be encoded"),

@@ -7,25 +7,25 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ListOffsetsResponse};
-use milena_mirror::copy::{Limits, Session, SourceResponse, Wanted};
+use milena_mirror::copy::{Limits, PartitionRequest, Session, SourceResponse};
 use milena_system::memory_of_this_process;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::led::Led;
+use super::led::LedPartition;
 use super::now;
 use crate::mirroring::source::{SourceConnection, SourceError};
 use crate::mirroring::{LOGGER, Link};
 
 /// The sizes of an answer. The largest carries 100 MB/s over a round trip of 50 ms, with time left for the append.
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
-const ANSWER_BYTES_MIN: u64 = 16 << 10;
+const RESPONSE_BYTES_MIN: u64 = 16 << 10;
 /// One round of answers of all fetchers takes at most this part of the process's memory. The appends copy it once.
 const MEMORY_PART: u64 = 32;
 /// How many answers' worth of records may wait for slow appends.
-const ANSWERS_WAITING_MAX: usize = 4;
+const RESPONSES_WAITING_MAX: usize = 4;
 /// How long the source may hold a Fetch without records.
 const WAIT_MS: i32 = 500;
 /// The wait of a probe, and of a Fetch while a partition is appending or its cut-over is ending.
@@ -39,7 +39,7 @@ const ROUND_PER_PARTITION: Duration = Duration::from_micros(10);
 /// Maximum pause for a quota of the source.
 const THROTTLE_MAX_MS: i32 = 60_000;
 
-type Partitions = Arc<[Arc<Led>]>;
+type Partitions = Arc<[Arc<LedPartition>]>;
 
 /// The fetchers of one mirror. They end with this value.
 pub(super) struct Fetchers {
@@ -54,7 +54,7 @@ struct Shared {
     memory_bytes: u64,
     count: AtomicUsize,
     /// When the throttle `mirror.replication.throttled.rate` has allowed all bytes fetched so far.
-    paid_at: Mutex<Instant>,
+    throttled_until: Mutex<Instant>,
 }
 
 struct Fetcher {
@@ -70,9 +70,9 @@ struct Fetcher {
 
 /// The questions of one request.
 #[derive(Default)]
-struct Questions<'a> {
-    partitions: Vec<&'a Arc<Led>>,
-    wanted: Vec<Wanted>,
+struct PartitionRequests<'a> {
+    partitions: Vec<&'a Arc<LedPartition>>,
+    wanted: Vec<PartitionRequest>,
 }
 
 impl Fetchers {
@@ -81,15 +81,15 @@ impl Fetchers {
             link: Arc::clone(link),
             memory_bytes: memory_of_this_process() / MEMORY_PART,
             count: AtomicUsize::new(0),
-            paid_at: Mutex::new(Instant::now()),
+            throttled_until: Mutex::new(Instant::now()),
         };
         Self { shared: Arc::new(shared), running: BTreeMap::new(), tasks: JoinSet::new() }
     }
 
     /// Gives each partition to a fetcher of its leader at the source.
-    pub(super) fn assign(&mut self, all: &[&Arc<Led>]) {
+    pub(super) fn assign(&mut self, all: &[&Arc<LedPartition>]) {
         let connections = u128::from(self.shared.link.settings.fetchers.max(1));
-        let mut wanted: BTreeMap<(i32, u8), Vec<Arc<Led>>> = BTreeMap::new();
+        let mut wanted: BTreeMap<(i32, u8), Vec<Arc<LedPartition>>> = BTreeMap::new();
         for led in all {
             let Some(broker) = led.copy.lock().source_leader() else { continue };
             let (topic, index) = (led.partition.topic_id.as_u128(), led.partition.topic_partition.partition);
@@ -123,17 +123,18 @@ impl Fetchers {
 
 impl Shared {
     /// The size limit of one answer. With a throttle, all fetchers together get at most one second's worth of bytes.
-    fn answer_bytes(&self) -> usize {
+    fn response_bytes_max(&self) -> usize {
         let all = self.link.settings.throttled_rate.unwrap_or(u64::MAX).min(self.memory_bytes);
-        (all / self.count.load(Ordering::Relaxed).max(1) as u64).clamp(ANSWER_BYTES_MIN, RESPONSE_BYTES_MAX) as usize
+        (all / self.count.load(Ordering::Relaxed).max(1) as u64).clamp(RESPONSE_BYTES_MIN, RESPONSE_BYTES_MAX) as usize
     }
 
     /// When the throttle allows the next Fetch, after one that began at `began` and brought `bytes`.
-    fn pay(&self, bytes: usize, began: Instant) -> Instant {
+    fn charge_throttle(&self, bytes: usize, began: Instant) -> Instant {
         let Some(rate) = self.link.settings.throttled_rate.filter(|_| bytes > 0) else { return began };
-        let mut paid_at = self.paid_at.lock();
-        *paid_at = (*paid_at).max(began) + Duration::from_micros(bytes as u64 * 1_000_000 / rate.max(1));
-        *paid_at
+        let mut throttled_until = self.throttled_until.lock();
+        *throttled_until =
+            (*throttled_until).max(began) + Duration::from_micros(bytes as u64 * 1_000_000 / rate.max(1));
+        *throttled_until
     }
 }
 
@@ -147,12 +148,13 @@ impl Fetcher {
     }
 
     /// Asks all questions once, and waits until the next round may begin.
-    async fn round(&mut self, partitions: &[Arc<Led>]) {
+    async fn round(&mut self, partitions: &[Arc<LedPartition>]) {
         let (began, at) = (Instant::now(), now(&self.shared.link.node));
-        let (mut bounds, mut probes, mut fetches) = (Questions::default(), Questions::default(), Questions::default());
+        let (mut bounds, mut probes, mut fetches) =
+            (PartitionRequests::default(), PartitionRequests::default(), PartitionRequests::default());
         let mut wait_ms = WAIT_MS;
         for led in partitions {
-            if led.is_taking() {
+            if led.is_processing() {
                 wait_ms = SHORT_WAIT_MS;
                 continue;
             }
@@ -165,13 +167,13 @@ impl Fetcher {
             else {
                 continue;
             };
-            let questions = match request.fetch {
+            let requests = match request.fetch {
                 None => &mut bounds,
                 Some(fetch) if fetch.is_probe => &mut probes,
                 Some(_) => &mut fetches,
             };
-            questions.partitions.push(led);
-            questions.wanted.push(Wanted { name: led.partition.topic_partition.clone(), request });
+            requests.partitions.push(led);
+            requests.wanted.push(PartitionRequest { name: led.partition.topic_partition.clone(), request });
         }
 
         let mut next = began + ROUND_PER_PARTITION * partitions.len() as u32;
@@ -188,14 +190,14 @@ impl Fetcher {
 
         match self.call(&bounds, &probes, &fetches, wait_ms).await {
             Ok(bytes) => {
-                if bytes >= self.shared.answer_bytes() / 16 {
+                if bytes >= self.shared.response_bytes_max() / 16 {
                     next = began;
                 } else {
                     next += ROUND_MIN;
                 }
-                next = next.max(self.shared.pay(bytes, began));
+                next = next.max(self.shared.charge_throttle(bytes, began));
             }
-            Err(error) => self.on_broken(&error, [&bounds, &probes, &fetches]),
+            Err(error) => self.on_request_failed(&error, [&bounds, &probes, &fetches]),
         }
         self.wait_for_appends(slow).await;
         if next > Instant::now() {
@@ -206,14 +208,14 @@ impl Fetcher {
     /// Returns the size of the records.
     async fn call(
         &mut self,
-        bounds: &Questions<'_>,
-        probes: &Questions<'_>,
-        fetches: &Questions<'_>,
+        bounds: &PartitionRequests<'_>,
+        probes: &PartitionRequests<'_>,
+        fetches: &PartitionRequests<'_>,
         wait_ms: i32,
     ) -> Result<usize, SourceError> {
         let mut bytes = 0;
         if !bounds.wanted.is_empty() {
-            Box::pin(self.ask_bounds(bounds)).await?;
+            Box::pin(self.request_bounds(bounds)).await?;
         }
         if !probes.wanted.is_empty() {
             bytes += Box::pin(self.fetch(probes, Some(Session::none()), SHORT_WAIT_MS)).await?;
@@ -224,23 +226,23 @@ impl Fetcher {
         Ok(bytes)
     }
 
-    async fn ask_bounds(&mut self, questions: &Questions<'_>) -> Result<(), SourceError> {
+    async fn request_bounds(&mut self, requests: &PartitionRequests<'_>) -> Result<(), SourceError> {
         let mut connection = self.connect().await?;
         let version = connection.version::<ListOffsetsRequest>()?;
-        let is_ending = questions.partitions.iter().any(|led| led.copy.lock().is_ending());
+        let is_ending = requests.partitions.iter().any(|led| led.copy.lock().is_ending());
         let log_ends = if is_ending {
-            let request = Wanted::log_ends_request(&questions.wanted, version);
+            let request = PartitionRequest::log_ends_request(&requests.wanted, version);
             Box::pin(connection.call(&request, version)).await?
         } else {
             ListOffsetsResponse::default()
         };
-        let [starts, ends] = Wanted::bounds_requests(&questions.wanted, version);
+        let [starts, ends] = PartitionRequest::bounds_requests(&requests.wanted, version);
         let starts = Box::pin(connection.call(&starts, version)).await?;
         let ends = Box::pin(connection.call(&ends, version)).await?;
         (self.connection, self.has_warned) = (Some(connection), false);
 
-        let answers = Wanted::bounds(&questions.wanted, &starts, &ends, &log_ends);
-        self.hand_over(questions, answers.into_iter().map(Some).collect());
+        let responses = PartitionRequest::bounds(&requests.wanted, &starts, &ends, &log_ends);
+        self.distribute(requests, responses.into_iter().map(Some).collect());
         throttle(ends.throttle_time_ms).await;
         Ok(())
     }
@@ -248,21 +250,21 @@ impl Fetcher {
     /// Sends one Fetch. It uses the fetch session `other` if there is one, and this fetcher's own otherwise.
     async fn fetch(
         &mut self,
-        questions: &Questions<'_>,
+        requests: &PartitionRequests<'_>,
         mut other: Option<Session>,
         wait_ms: i32,
     ) -> Result<usize, SourceError> {
         let mut connection = self.connect().await?;
-        let bytes = self.shared.answer_bytes() as i32;
+        let bytes = self.shared.response_bytes_max() as i32;
         let limits = Limits { version: connection.version::<FetchRequest>()?, wait_ms, bytes };
         let session = other.as_mut().unwrap_or(&mut self.session);
-        let (request, version) = session.request(&questions.wanted, limits);
+        let (request, version) = session.request(&requests.wanted, limits);
         let response = Box::pin(connection.call(&request, version)).await?;
         let throttle_time_ms = response.throttle_time_ms;
-        let answers = session.answers(questions.wanted.len(), response);
+        let responses = session.responses(requests.wanted.len(), response);
         (self.connection, self.has_warned) = (Some(connection), false);
 
-        let bytes = self.hand_over(questions, answers);
+        let bytes = self.distribute(requests, responses);
         throttle(throttle_time_ms).await;
         Ok(bytes)
     }
@@ -275,32 +277,36 @@ impl Fetcher {
     }
 
     /// Gives each partition its answer, and starts the work on its log. Returns the size of the records.
-    fn hand_over(&mut self, questions: &Questions<'_>, answers: Vec<Option<SourceResponse>>) -> usize {
+    fn distribute(&mut self, requests: &PartitionRequests<'_>, responses: Vec<Option<SourceResponse>>) -> usize {
         let link = &self.shared.link;
         let (at, mut all_bytes, mut has_news) = (now(&link.node), 0, false);
-        for ((led, Wanted { request, .. }), answer) in questions.partitions.iter().zip(&questions.wanted).zip(answers) {
-            let Some(answer) = answer else { continue };
-            let bytes = if let SourceResponse::Records { records, .. } = &answer { records.len() } else { 0 };
-            has_news |=
-                matches!(answer, SourceResponse::Refused(_) | SourceResponse::Diverging(_) | SourceResponse::Broken(_));
+        for ((led, PartitionRequest { request, .. }), response) in
+            requests.partitions.iter().zip(&requests.wanted).zip(responses)
+        {
+            let Some(response) = response else { continue };
+            let bytes = if let SourceResponse::Records { records, .. } = &response { records.len() } else { 0 };
+            has_news |= matches!(
+                response,
+                SourceResponse::Refused(_) | SourceResponse::Diverging(_) | SourceResponse::Broken(_)
+            );
             all_bytes += bytes;
-            let Some(taking) = led.begin_taking() else { continue };
+            let Some(guard) = led.begin_processing() else { continue };
 
             if bytes > 0 && request.fetch.is_some_and(|fetch| fetch.compares) {
-                self.tasks.spawn(Box::pin(taking.compare(Arc::clone(link), *request, answer).map(move |()| bytes)));
+                self.tasks.spawn(Box::pin(guard.compare(Arc::clone(link), *request, response).map(move |()| bytes)));
                 self.waiting_bytes += bytes;
-            } else if let Some((append, leader_epoch)) = led.decide(request, answer, None, at) {
-                self.tasks.spawn(Box::pin(taking.append(Arc::clone(link), append, leader_epoch).map(move |()| bytes)));
+            } else if let Some((append, leader_epoch)) = led.decide(request, response, None, at) {
+                self.tasks.spawn(Box::pin(guard.append(Arc::clone(link), append, leader_epoch).map(move |()| bytes)));
                 self.waiting_bytes += bytes;
             }
         }
         if has_news {
-            link.copying.look.notify_one();
+            link.copying.scan_needed.notify_one();
         }
         all_bytes
     }
 
-    fn on_broken(&mut self, error: &SourceError, all: [&Questions<'_>; 3]) {
+    fn on_request_failed(&mut self, error: &SourceError, all: [&PartitionRequests<'_>; 3]) {
         if !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
                 target: LOGGER,
@@ -309,8 +315,8 @@ impl Fetcher {
             );
         }
         self.session.reset();
-        for questions in all {
-            self.hand_over(questions, vec![Some(SourceResponse::Broken(error.to_string())); questions.wanted.len()]);
+        for requests in all {
+            self.distribute(requests, vec![Some(SourceResponse::Broken(error.to_string())); requests.wanted.len()]);
         }
     }
 
@@ -318,7 +324,7 @@ impl Fetcher {
     async fn wait_for_appends(&mut self, slow: usize) {
         let deadline = Instant::now() + APPEND_WAIT;
         loop {
-            let is_full = self.waiting_bytes > ANSWERS_WAITING_MAX * self.shared.answer_bytes();
+            let is_full = self.waiting_bytes > RESPONSES_WAITING_MAX * self.shared.response_bytes_max();
             let finished = match self.tasks.try_join_next() {
                 Some(finished) => Some(finished),
                 None if is_full => self.tasks.join_next().await,

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use milena_mirror::api::Transaction;
-use milena_mirror::copy::{Append, Chore, Local, Now, PartitionCopy, SourceRequest, SourceResponse, Terms};
+use milena_mirror::copy::{
+    Append, CopyMetadata, LocalLog, LogOperation, Now, PartitionCopy, SourceRequest, SourceResponse,
+};
 use milena_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use milena_replica::mirroring::{follow_source_start, record_source_loss, start_mirror_at};
 use milena_replica::replica::partition::Partition;
@@ -20,84 +22,87 @@ use crate::mirroring::{LOGGER, Link};
 /// How long an append waits for the commit of the one before. After that, the next append shows what is wrong.
 const COMMIT_WAIT: Duration = Duration::from_secs(5);
 
-pub(super) struct Led {
+pub(super) struct LedPartition {
     pub(super) partition: Arc<Partition>,
     pub(super) copy: Mutex<PartitionCopy>,
     /// Whether a task works on an answer. The partition asks nothing meanwhile.
-    is_taking: AtomicBool,
-    has_chore: AtomicBool,
+    is_processing: AtomicBool,
+    has_log_operation: AtomicBool,
 }
 
 /// Keeps a partition out of the fetches until it is dropped.
-pub(super) struct Taking(Arc<Led>);
+pub(super) struct ResponseGuard(Arc<LedPartition>);
 
-impl Drop for Taking {
+impl Drop for ResponseGuard {
     fn drop(&mut self) {
-        self.0.is_taking.store(false, Ordering::Release);
+        self.0.is_processing.store(false, Ordering::Release);
     }
 }
 
-impl Led {
-    pub(super) fn new(partition: Arc<Partition>, terms: Terms) -> Self {
-        let copy = Mutex::new(PartitionCopy::new(terms, local(&partition)));
-        Self { partition, copy, is_taking: AtomicBool::new(false), has_chore: AtomicBool::new(false) }
+impl LedPartition {
+    pub(super) fn new(partition: Arc<Partition>, metadata: CopyMetadata) -> Self {
+        let copy = Mutex::new(PartitionCopy::new(metadata, local(&partition)));
+        Self { partition, copy, is_processing: AtomicBool::new(false), has_log_operation: AtomicBool::new(false) }
     }
 
-    pub(super) fn local(&self) -> Local {
+    pub(super) fn local(&self) -> LocalLog {
         local(&self.partition)
     }
 
-    pub(super) fn is_taking(&self) -> bool {
-        self.is_taking.load(Ordering::Acquire)
+    pub(super) fn is_processing(&self) -> bool {
+        self.is_processing.load(Ordering::Acquire)
     }
 
     /// `None` if another task works on an answer. That happens when the partition moves to another fetcher.
-    pub(super) fn begin_taking(self: &Arc<Self>) -> Option<Taking> {
-        (!self.is_taking.swap(true, Ordering::AcqRel)).then(|| Taking(Arc::clone(self)))
+    pub(super) fn begin_processing(self: &Arc<Self>) -> Option<ResponseGuard> {
+        (!self.is_processing.swap(true, Ordering::AcqRel)).then(|| ResponseGuard(Arc::clone(self)))
     }
 
     /// Starts the next work on the log, unless the last one is still under way.
-    pub(super) fn start_chore(self: &Arc<Self>, link: &Arc<Link>, tasks: &mut JoinSet<()>, at: Now) {
-        if self.has_chore.load(Ordering::Acquire) {
+    pub(super) fn start_log_operation(self: &Arc<Self>, link: &Arc<Link>, tasks: &mut JoinSet<()>, at: Now) {
+        if self.has_log_operation.load(Ordering::Acquire) {
             return;
         }
         let local = self.local();
         let mut copy = self.copy.lock();
-        let (chore, lists, leader_epoch) = (copy.chore(local, at), copy.lists_transactions(local), copy.leader_epoch());
+        let (operation, lists, leader_epoch) =
+            (copy.next_log_operation(local, at), copy.lists_transactions(local), copy.leader_epoch());
         drop(copy);
-        if chore.is_none() && !lists {
+        if operation.is_none() && !lists {
             return;
         }
 
-        self.has_chore.store(true, Ordering::Release);
+        self.has_log_operation.store(true, Ordering::Release);
         let (led, link) = (Arc::clone(self), Arc::clone(link));
         tasks.spawn(Box::pin(async move {
-            if let Some(chore) = chore {
-                Box::pin(led.do_chore(&link, leader_epoch, chore)).await;
+            if let Some(operation) = operation {
+                Box::pin(led.run_log_operation(&link, leader_epoch, operation)).await;
             }
             if lists {
                 let open = transactions(led.partition.open_transactions().await);
                 led.copy.lock().on_open_transactions(open);
             }
-            led.has_chore.store(false, Ordering::Release);
+            led.has_log_operation.store(false, Ordering::Release);
         }));
     }
 
-    async fn do_chore(&self, link: &Link, leader_epoch: LeaderEpoch, chore: Chore) {
-        let prepared = match chore {
-            Chore::FollowStart(start) => {
+    async fn run_log_operation(&self, link: &Link, leader_epoch: LeaderEpoch, operation: LogOperation) {
+        let prepared = match operation {
+            LogOperation::FollowStart(start) => {
                 if let Err(error) = follow_source_start(&link.node, &self.partition, leader_epoch, start).await {
                     self.copy.lock().on_start_refused(&error.to_string());
                 }
                 return;
             }
-            Chore::RecordLoss(lost) => return Box::pin(record_source_loss(&link.node, &self.partition, lost)).await,
-            Chore::Close { filler: None } => Ok(()),
-            Chore::Close { filler: Some((at, batch)) } => {
+            LogOperation::RecordLoss(lost) => {
+                return Box::pin(record_source_loss(&link.node, &self.partition, lost)).await;
+            }
+            LogOperation::Close { filler: None } => Ok(()),
+            LogOperation::Close { filler: Some((at, batch)) } => {
                 let appended = self.partition.append_mirrored(leader_epoch, at, batch, link.node.now()).await;
                 appended.map(drop).map_err(|error| error.to_string())
             }
-            Chore::Force => self.abort(link, leader_epoch).await,
+            LogOperation::Force => self.abort(link, leader_epoch).await,
         };
         let outcome = match prepared {
             Ok(()) => self.partition.end_mirror(leader_epoch).await.map_err(|error| error.to_string()),
@@ -135,21 +140,21 @@ impl Led {
     pub(super) fn decide(
         &self,
         request: &SourceRequest,
-        answer: SourceResponse,
+        response: SourceResponse,
         last_batch: Option<&[u8]>,
         at: Now,
     ) -> Option<(Append, LeaderEpoch)> {
         let local = self.local();
         let mut copy = self.copy.lock();
-        copy.on_response(request, answer, last_batch, local, at).map(|append| (append, copy.leader_epoch()))
+        copy.on_response(request, response, last_batch, local, at).map(|append| (append, copy.leader_epoch()))
     }
 }
 
-impl Taking {
+impl ResponseGuard {
     /// Compares the answer with our last batch.
-    pub(super) async fn compare(self, link: Arc<Link>, request: SourceRequest, answer: SourceResponse) {
-        let (answer, last_batch) = match self.0.partition.last_batch().await {
-            Ok(last_batch) => (answer, last_batch),
+    pub(super) async fn compare(self, link: Arc<Link>, request: SourceRequest, response: SourceResponse) {
+        let (response, last_batch) = match self.0.partition.last_batch().await {
+            Ok(last_batch) => (response, last_batch),
             Err(error) => (
                 SourceResponse::Broken(format!(
                     "this broker cannot read its last batch of the mirrored partition: {error}"
@@ -157,7 +162,7 @@ impl Taking {
                 None,
             ),
         };
-        self.0.decide(&request, answer, last_batch.as_deref(), now(&link.node));
+        self.0.decide(&request, response, last_batch.as_deref(), now(&link.node));
     }
 
     /// Appends, and waits until the previous append is committed. So the copy goes no faster than its followers.
@@ -183,9 +188,9 @@ impl Taking {
     }
 }
 
-fn local(partition: &Partition) -> Local {
+fn local(partition: &Partition) -> LocalLog {
     let (high_watermark, reader) = (partition.high_watermark(), partition.reader());
-    Local {
+    LocalLog {
         start: partition.log_start_offset(),
         end: reader.log_end_offset(),
         high_watermark,

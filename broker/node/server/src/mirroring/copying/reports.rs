@@ -9,7 +9,7 @@ use milena_mirror::copy::Now;
 use milena_protocol::LeaderEpoch;
 use tokio::task::JoinSet;
 
-use super::led::Led;
+use super::led::LedPartition;
 use crate::mirroring::{LOGGER, Link, RETRY};
 
 /// Maximum reports or failures in one request.
@@ -19,13 +19,13 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a partition cannot go on, as one leadership has found.
 struct Failure {
-    led: Arc<Led>,
+    led: Arc<LedPartition>,
     leader_epoch: LeaderEpoch,
     reason: Arc<str>,
 }
 
 /// Starts a task if there is something to tell.
-pub(super) fn start(link: &Arc<Link>, all: &[&Arc<Led>], task: &mut JoinSet<()>, now: Now) {
+pub(super) fn start(link: &Arc<Link>, all: &[&Arc<LedPartition>], task: &mut JoinSet<()>, now: Now) {
     let (mut reports, mut failures) = (Vec::new(), Vec::new());
     for led in all {
         let (topic_id, name, local) = (led.partition.topic_id, &led.partition.topic_partition, led.local());
@@ -39,11 +39,11 @@ pub(super) fn start(link: &Arc<Link>, all: &[&Arc<Led>], task: &mut JoinSet<()>,
         }
     }
     if !reports.is_empty() || !failures.is_empty() {
-        task.spawn(Box::pin(tell(Arc::clone(link), reports, failures)));
+        task.spawn(Box::pin(send_all(Arc::clone(link), reports, failures)));
     }
 }
 
-async fn tell(link: Arc<Link>, reports: Vec<PartitionReport>, failures: Vec<Failure>) {
+async fn send_all(link: Arc<Link>, reports: Vec<PartitionReport>, failures: Vec<Failure>) {
     let mut is_stored = failures.is_empty() || Box::pin(fail(&link, failures)).await;
     for some in reports.chunks(BATCH_MAX) {
         is_stored = is_stored && report(&link, some).await;

@@ -6,18 +6,18 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_metadata::image::MetadataImage;
 use milena_metadata::mirror::MirrorState;
+use milena_mirror::failback::{copies, follows_back};
 use milena_mirror::offsets::{End, Partition};
-use milena_mirror::way_back::{copies, follows_back};
 use milena_protocol::Offset;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::Troubles;
+use super::RoundErrors;
 use crate::mirroring::Link;
 use crate::node::Node;
 
 /// Time limit for the answer of another broker of this cluster.
-const PATIENCE: Duration = Duration::from_secs(3);
+const BROKER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The stopped partitions that the source mirrors from this cluster, each with the epoch of its stop.
 pub(super) type FollowedBack = BTreeSet<(Partition, Option<i32>)>;
@@ -27,7 +27,7 @@ pub(super) type FollowedBack = BTreeSet<(Partition, Option<i32>)>;
 pub(super) async fn find(
     link: &Link,
     mut partitions: BTreeSet<Partition>,
-    errors: &Troubles,
+    errors: &RoundErrors,
 ) -> BTreeMap<Partition, End> {
     let image = link.node.image();
     skip_followed_back(link, &image, &mut partitions, errors).await;
@@ -55,7 +55,7 @@ async fn skip_followed_back(
     link: &Link,
     image: &MetadataImage,
     partitions: &mut BTreeSet<Partition>,
-    errors: &Troubles,
+    errors: &RoundErrors,
 ) {
     let stored = |&(id, index): &Partition| image.mirrors.partition(id, index);
     let key = |partition: &Partition| (*partition, stored(partition).stop_epoch);
@@ -92,7 +92,7 @@ async fn source_ids(
     link: &Link,
     image: &MetadataImage,
     partitions: &BTreeSet<Partition>,
-    errors: &Troubles,
+    errors: &RoundErrors,
 ) -> BTreeMap<Uuid, Uuid> {
     let mut topics: BTreeMap<&str, Uuid> = BTreeMap::new();
     for (id, _) in partitions {
@@ -102,10 +102,10 @@ async fn source_ids(
         }
     }
     let (names, mut ids) = (topics.keys().copied().collect::<Vec<_>>(), BTreeMap::new());
-    let answer = link.source.metadata(Some(names.as_slice())).await;
-    let Ok(answer) = answer.inspect_err(|error| errors.of_all(error)) else { return ids };
+    let response = link.source.metadata(Some(names.as_slice())).await;
+    let Ok(response) = response.inspect_err(|error| errors.of_all(error)) else { return ids };
 
-    for topic in answer.topics.iter().filter(|topic| topic.error_code == 0) {
+    for topic in response.topics.iter().filter(|topic| topic.error_code == 0) {
         if let Some(id) = topic.name.as_ref().and_then(|name| topics.remove(name.as_str())) {
             ids.insert(id, topic.topic_id);
         }
@@ -131,19 +131,19 @@ async fn high_watermarks(
         }
     }
 
-    let mut asked = Vec::with_capacity(by_leader.len());
+    let mut calls = Vec::with_capacity(by_leader.len());
     for (leader, partitions) in by_leader {
-        asked.push(call_leader(node, leader, partitions));
+        calls.push(call_leader(node, leader, partitions));
     }
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(calls).await.into_iter().flatten().collect()
 }
 
 async fn call_leader(node: &Node, leader: i32, partitions: Vec<Partition>) -> Vec<(Partition, Offset)> {
     let offsets: Vec<Option<Offset>> = if leader == node.id {
         partitions.iter().map(|(id, index)| node.led_high_watermark(*id, *index)).collect()
     } else {
-        let answer = timeout(PATIENCE, node.brokers.high_watermarks(leader, &partitions)).await;
-        answer.ok().and_then(Result::ok).unwrap_or_default()
+        let response = timeout(BROKER_TIMEOUT, node.brokers.high_watermarks(leader, &partitions)).await;
+        response.ok().and_then(Result::ok).unwrap_or_default()
     };
     partitions.into_iter().zip(offsets).filter_map(|(partition, offset)| Some((partition, offset?))).collect()
 }

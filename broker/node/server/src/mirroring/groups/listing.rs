@@ -12,7 +12,7 @@ use milena_mirror::api::Comparison;
 use milena_mirror::offsets::GROUPS_MAX;
 use milena_mirror::offsets::requests::Coordinators;
 
-use super::Troubles;
+use super::RoundErrors;
 use crate::coordinators::OFFSETS_TOPIC;
 use crate::mirroring::Link;
 
@@ -33,7 +33,7 @@ pub(super) struct Listed {
 }
 
 /// The groups that the mirror copies, and whether these are all. Without a trouble, none of the `known` groups is missing.
-pub(super) async fn list(link: &Link, known: &[Arc<str>], errors: &Troubles) -> (Vec<Listed>, Comparison) {
+pub(super) async fn list(link: &Link, known: &[Arc<str>], errors: &RoundErrors) -> (Vec<Listed>, Comparison) {
     let mut listed = Vec::new();
     let outcome = list_into(&mut listed, link, known, errors).await;
     let is_hidden = outcome.inspect_err(|reason| errors.of_all(reason)).unwrap_or(true);
@@ -46,18 +46,18 @@ async fn list_into(
     listed: &mut Vec<Listed>,
     link: &Link,
     known: &[Arc<str>],
-    errors: &Troubles,
+    errors: &RoundErrors,
 ) -> Result<bool, String> {
     let describe = async || link.source.metadata(Some(&[OFFSETS_TOPIC])).await.map_err(|error| error.to_string());
     let before = describe().await?;
     let (mut bytes, mut has_registry) = (0, false);
     for some in before.brokers.chunks(BROKERS_AT_ONCE) {
-        let mut asked = Vec::with_capacity(some.len());
+        let mut calls = Vec::with_capacity(some.len());
         for broker in some {
-            asked.push(list_at(link, broker.node_id.0));
+            calls.push(list_at(link, broker.node_id.0));
         }
-        for answer in join_all(asked).await {
-            let (groups, is_writing) = answer.inspect_err(|reason| errors.of_all(reason)).unwrap_or_default();
+        for response in join_all(calls).await {
+            let (groups, is_writing) = response.inspect_err(|reason| errors.of_all(reason)).unwrap_or_default();
             has_registry |= is_writing;
             for group in groups {
                 bytes += group.name.len();
@@ -91,20 +91,20 @@ async fn list_into(
 
 /// The groups of one broker, and whether a registry in one of them writes to a mirrored topic.
 async fn list_at(link: &Link, coordinator: i32) -> Result<(Vec<Listed>, bool), String> {
-    let answer = link.source.call(Some(coordinator), |_| ListGroupsRequest::default()).await;
-    let answer = answer.map_err(|error| error.to_string())?;
-    if let Some(error) = ResponseError::try_from_code(answer.error_code) {
+    let response = link.source.call(Some(coordinator), |_| ListGroupsRequest::default()).await;
+    let response = response.map_err(|error| error.to_string())?;
+    if let Some(error) = ResponseError::try_from_code(response.error_code) {
         return Err(format!("broker {coordinator} of the source failed to list its groups: {error}"));
     }
 
     let config = &link.node.config;
     let has_schemas = link.node.image().topics.by_name(config.schema_topic()).is_some();
     let is_writing =
-        match answer.groups.iter().find(|group| has_schemas && group.group_id.as_str() == config.schema_group()) {
+        match response.groups.iter().find(|group| has_schemas && group.group_id.as_str() == config.schema_group()) {
             Some(group) => has_members(link, coordinator, group).await?,
             None => false,
         };
-    let groups = answer.groups.iter().filter(|group| link.settings.copies_group(group.group_id.as_str()));
+    let groups = response.groups.iter().filter(|group| link.settings.copies_group(group.group_id.as_str()));
     let listed = groups.map(|group| {
         let is_share_group = group.group_type.eq_ignore_ascii_case("share");
         Listed { name: Arc::from(group.group_id.as_str()), is_share_group, coordinator }
@@ -118,15 +118,16 @@ async fn has_members(link: &Link, coordinator: i32, group: &ListedGroup) -> Resu
         return Ok(!["Empty", "Dead"].contains(&group.group_state.as_str()));
     }
     let request = DescribeGroupsRequest::default().with_groups(vec![group.group_id.clone()]);
-    let answer = link.source.call(Some(coordinator), move |_| request).await.map_err(|error| error.to_string())?;
-    Ok(answer.groups.first().is_none_or(|it| it.error_code != 0 || !it.members.is_empty()))
+    let response = link.source.call(Some(coordinator), move |_| request).await.map_err(|error| error.to_string())?;
+    Ok(response.groups.first().is_none_or(|it| it.error_code != 0 || !it.members.is_empty()))
 }
 
 /// Fails if a group that no broker lists has no coordinator. Otherwise it is deleted, or hidden from the mirror's user.
 async fn check_coordinator(link: &Link, group: &str) -> Result<(), String> {
     let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_owned()));
-    let answer = link.source.call_up_to(None, SINGLE_KEY, move |_| request).await.map_err(|error| error.to_string())?;
-    match ResponseError::try_from_code(answer.error_code) {
+    let response =
+        link.source.call_up_to(None, SINGLE_KEY, move |_| request).await.map_err(|error| error.to_string())?;
+    match ResponseError::try_from_code(response.error_code) {
         None | Some(ResponseError::GroupAuthorizationFailed) => Ok(()),
         Some(error) => Err(format!("a group has no coordinator at the source: {error}")),
     }

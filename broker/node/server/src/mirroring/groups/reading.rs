@@ -11,7 +11,7 @@ use milena_mirror::offsets::Offsets;
 use milena_mirror::offsets::requests::{self, Committed, GroupResult, MANY_GROUPS, TOPIC_NAMES};
 use uuid::Uuid;
 
-use super::Troubles;
+use super::RoundErrors;
 use super::listing::{BROKERS_AT_ONCE, BYTES_MAX, Listed, TOO_MANY};
 use crate::mirroring::Link;
 use crate::mirroring::source::SourceError;
@@ -30,7 +30,7 @@ pub(super) struct Read {
 }
 
 /// The groups whose offsets the source has named. Share groups come last, because they are slower to write.
-pub(super) async fn read(link: &Link, image: &MetadataImage, listed: Vec<Listed>, errors: &Troubles) -> Vec<Read> {
+pub(super) async fn read(link: &Link, image: &MetadataImage, listed: Vec<Listed>, errors: &RoundErrors) -> Vec<Read> {
     let mut lists: BTreeMap<(bool, i32), Vec<Arc<str>>> = BTreeMap::new();
     for Listed { name, is_share_group, coordinator } in listed {
         lists.entry((is_share_group, coordinator)).or_default().push(name);
@@ -39,12 +39,12 @@ pub(super) async fn read(link: &Link, image: &MetadataImage, listed: Vec<Listed>
     let reader = Reader { link, image, errors, bytes: AtomicUsize::new(0) };
     let (lists, mut read) = (lists.into_iter().collect::<Vec<_>>(), Vec::new());
     for some in lists.chunks(BROKERS_AT_ONCE) {
-        let mut asked = Vec::with_capacity(some.len());
+        let mut calls = Vec::with_capacity(some.len());
         for ((is_share_group, coordinator), groups) in some {
-            asked.push(reader.read_at(*coordinator, *is_share_group, groups));
+            calls.push(reader.read_at(*coordinator, *is_share_group, groups));
         }
-        let answers = join_all(asked).await;
-        read.extend(answers.into_iter().flatten());
+        let results = join_all(calls).await;
+        read.extend(results.into_iter().flatten());
     }
     read
 }
@@ -52,7 +52,7 @@ pub(super) async fn read(link: &Link, image: &MetadataImage, listed: Vec<Listed>
 struct Reader<'a> {
     link: &'a Link,
     image: &'a MetadataImage,
-    errors: &'a Troubles,
+    errors: &'a RoundErrors,
     /// The memory of the offsets that have been read.
     bytes: AtomicUsize,
 }
@@ -62,18 +62,18 @@ impl Reader<'_> {
         let (mut read, mut version) = (Vec::new(), MANY_GROUPS);
         while !groups.is_empty() {
             let some = &groups[..groups.len().min(GROUPS_PER_REQUEST)];
-            let answers = if is_share_group {
+            let results = if is_share_group {
                 self.start_offsets(broker, some).await
             } else {
                 self.committed(broker, some, &mut version).await
             };
-            let Ok(answers) = answers.inspect_err(|error| self.errors.of_all(error)) else { break };
+            let Ok(results) = results.inspect_err(|error| self.errors.of_all(error)) else { break };
 
-            let (answered, rest) = groups.split_at(answers.len());
+            let (finished, rest) = groups.split_at(results.len());
             groups = rest;
-            for (name, answer) in answered.iter().zip(answers) {
-                match answer {
-                    Ok(committed) if self.has_room_for(&committed.offsets) => {
+            for (name, result) in finished.iter().zip(results) {
+                match result {
+                    Ok(committed) if self.reserve_memory(&committed.offsets) => {
                         read.push(Read { name: Arc::clone(name), is_share_group, committed });
                     }
                     Ok(_) => {
@@ -99,19 +99,19 @@ impl Reader<'_> {
         groups: &[Arc<str>],
         version: &mut i16,
     ) -> Result<Vec<GroupResult>, SourceError> {
-        let mut asked = Vec::new();
+        let mut calls = Vec::new();
         if *version < MANY_GROUPS {
             for one in groups.chunks(1).take(SINGLE_REQUESTS) {
-                asked.push(self.offset_fetch(broker, one));
+                calls.push(self.offset_fetch(broker, one));
             }
         } else {
-            asked.push(self.offset_fetch(broker, groups));
+            calls.push(self.offset_fetch(broker, groups));
         }
 
         let mut all = Vec::new();
-        for (used, answers) in try_join_all(asked).await? {
+        for (used, results) in try_join_all(calls).await? {
             *version = used;
-            all.extend(answers);
+            all.extend(results);
         }
         Ok(all)
     }
@@ -143,7 +143,7 @@ impl Reader<'_> {
         (is_own && is_copy).then_some(id)
     }
 
-    fn has_room_for(&self, offsets: &Offsets) -> bool {
+    fn reserve_memory(&self, offsets: &Offsets) -> bool {
         let bytes: usize = offsets.values().map(|offset| OFFSET_BYTES + offset.metadata.len()).sum();
         self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= BYTES_MAX
     }

@@ -16,7 +16,7 @@ use crate::coordinators::StateError;
 use crate::node::Node;
 
 /// Maximum partitions of one group that wait for the share coordinator at the same time.
-const SIDE_BY_SIDE: usize = 100;
+const CONCURRENCY_MAX: usize = 100;
 
 /// Returns the group as it is afterwards, or the cause of the failure and its cure.
 pub(super) async fn write(
@@ -103,12 +103,12 @@ async fn start_offsets(
     let key = |&(topic_id, partition): &Partition| SharePartitionKey { group: Arc::clone(name), topic_id, partition };
     let keys: Vec<_> = steps.iter().filter_map(|step| initialized.get(&step.partition)).map(key).collect();
 
-    for some in keys.chunks(SIDE_BY_SIDE) {
-        let mut asked = Vec::with_capacity(some.len());
+    for some in keys.chunks(CONCURRENCY_MAX) {
+        let mut calls = Vec::with_capacity(some.len());
         for key in some {
-            asked.push(node.coordinators.share_states.summary(key));
+            calls.push(node.coordinators.share_states.summary(key));
         }
-        let summaries = try_join_all(asked).await?;
+        let summaries = try_join_all(calls).await?;
         for (key, summary) in some.iter().zip(summaries).filter(|(_, summary)| summary.start_offset >= 0) {
             present.insert((key.topic_id, key.partition), summary.start_offset);
         }

@@ -151,9 +151,9 @@ impl fmt::Display for Peer {
 
 /// Explains a failure of TLS or SASL.
 fn refusal(cause: &io::Error) -> Option<String> {
-    let (reason, cure) = if let Some(failure) = TlsFailure::find_in(cause) {
+    let (reason, advice) = if let Some(failure) = TlsFailure::find_in(cause) {
         let reason = failure.to_string();
-        let cures = [
+        let advice_by_text = [
             ("does not speak TLS", "set security.protocol to PLAINTEXT or SASL_PLAINTEXT"),
             (
                 "No name matching",
@@ -164,18 +164,18 @@ fn refusal(cause: &io::Error) -> Option<String> {
                 "the certificate must be valid, and ssl.truststore.location must contain its certificate authority",
             ),
         ];
-        let cure = cures.into_iter().find(|(words, _)| reason.contains(words)).map(|(_, cure)| cure);
-        (reason, cure.unwrap_or("check ssl.keystore.location, ssl.truststore.location and ssl.enabled.protocols"))
+        let advice = advice_by_text.into_iter().find(|(words, _)| reason.contains(words)).map(|(_, advice)| advice);
+        (reason, advice.unwrap_or("check ssl.keystore.location, ssl.truststore.location and ssl.enabled.protocols"))
     } else {
         let refusal = cause.get_ref()?.downcast_ref::<ClientError>()?;
-        let cure = match refusal {
+        let advice = match refusal {
             ClientError::UnsupportedMechanism(_) => "correct sasl.mechanism",
             ClientError::IllegalState(_) => "if that port does not use SASL, correct security.protocol",
             ClientError::Failed(_) => "check the credentials in sasl.jaas.config and the other sasl.* keys",
         };
-        (refusal.to_string(), cure)
+        (refusal.to_string(), advice)
     };
-    Some(format!("failed authentication ({}): {cure}", line(&reason)))
+    Some(format!("failed authentication ({}): {advice}", line(&reason)))
 }
 
 /// The beginning of the first line. Later lines of an error of AWS may repeat the signed request.

@@ -42,7 +42,7 @@ pub(super) struct Access {
     pub(super) connector: Connector,
     pub(super) client_id: String,
     /// `request.timeout.ms`: how long to wait for the next bytes of an answer.
-    pub(super) silence: Duration,
+    pub(super) request_timeout: Duration,
 }
 
 impl Keys {
@@ -96,7 +96,7 @@ impl Keys {
         let limits = self.jvm.only_limits();
         let login = || Login::of_mirror(&keys, &limits, self).map_err(|error| error.0);
         let connector = Connector::of_client(&keys, &client_id, setup, || self.tls(&keys, &limits), login)?;
-        Ok(Access { bootstrap, connector, client_id, silence: self.time("request.timeout.ms", 30_000)? })
+        Ok(Access { bootstrap, connector, client_id, request_timeout: self.time("request.timeout.ms", 30_000)? })
     }
 
     fn tls(&self, keys: &BTreeMap<String, String>, limits: &JvmOptions) -> Result<Settings, String> {

@@ -70,16 +70,16 @@ impl Server {
         let (mut stream, mut is_known) = (PeerStream::from(incoming), self.password.is_none());
         loop {
             let request = stream.receive(1 << 20).await.ok()??;
-            let answer = self.answer(request, port, &mut is_known)?;
-            stream.send(&answer).await.ok()?;
+            let frame = self.respond(request, port, &mut is_known)?;
+            stream.send(&frame).await.ok()?;
         }
     }
 
-    fn answer(self, mut body: Bytes, port: u16, is_known: &mut bool) -> Option<BytesMut> {
+    fn respond(self, mut body: Bytes, port: u16, is_known: &mut bool) -> Option<BytesMut> {
         let RequestHead { api_key, api_version: version, correlation_id, .. } = RequestHead::parse(&mut body).ok()?;
         let has = |text: &str| String::from_utf8_lossy(&body).contains(text);
-        let mut answer = BytesMut::new();
-        put_response_header(&mut answer, response_header_version(api_key, version), correlation_id);
+        let mut frame = BytesMut::new();
+        put_response_header(&mut frame, response_header_version(api_key, version), correlation_id);
 
         let encoded = match api_key {
             18 => {
@@ -89,7 +89,7 @@ impl Server {
                 let apis = [(if self.is_controller { 55 } else { 3 }, 12), (17, 1), (18, 5), (36, 2)];
                 let apis = apis.map(|(key, max)| ApiVersion::default().with_api_key(key).with_max_version(max));
                 let response = ApiVersionsResponse::default().with_error_code(code).with_api_keys(apis.into());
-                response.encode(&mut answer, version.min(4))
+                response.encode(&mut frame, version.min(4))
             }
             17 => {
                 let code = match self.password {
@@ -97,7 +97,7 @@ impl Server {
                     Some(_) if has("SCRAM") => ResponseError::UnsupportedSaslMechanism.code(),
                     Some(_) => 0,
                 };
-                SaslHandshakeResponse::default().with_error_code(code).encode(&mut answer, version)
+                SaslHandshakeResponse::default().with_error_code(code).encode(&mut frame, version)
             }
             36 => {
                 *is_known = has(self.password?);
@@ -106,18 +106,18 @@ impl Server {
                     .with_error_code(code)
                     .with_error_message(Some("Access denied\nThe signed request has pencil".into()))
                     .with_session_lifetime_ms(self.session_lifetime_ms);
-                response.encode(&mut answer, version)
+                response.encode(&mut frame, version)
             }
             3 if *is_known => {
                 let broker = MetadataResponseBroker::default().with_host("127.0.0.1".into()).with_port(port.into());
                 let brokers = [1_i32, 2].map(|id| broker.clone().with_node_id(id.into()));
                 let response = MetadataResponse::default().with_cluster_id(Some("old".into()));
-                response.with_brokers(brokers.into()).encode(&mut answer, version)
+                response.with_brokers(brokers.into()).encode(&mut frame, version)
             }
             _ => return None,
         };
         encoded.unwrap();
-        Some(answer)
+        Some(frame)
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_mirror::api::{Change, Request, State, Topic};
-use milena_mirror::way_back::may_recover;
+use milena_mirror::failback::may_recover;
 use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::record_batch::{BatchView, batches};
 use milena_protocol::records::records;

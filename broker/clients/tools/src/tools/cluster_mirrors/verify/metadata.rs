@@ -21,15 +21,15 @@ use milena_metadata::{
     decide::{OFFSETS_TOPIC, is_internal},
 };
 use milena_mirror::{
-    acls::{self, Here},
+    acls::{self, TargetCluster},
     configs,
+    failback::follows_back,
     offsets::requests::Coordinators,
     settings::Settings,
     verify::{
         Finding,
         metadata::{compare_acls, compare_configs, is_compacted, offset_difference},
     },
-    way_back::follows_back,
 };
 use tokio::time::{Instant, sleep};
 
@@ -118,7 +118,7 @@ impl<'a> Comparison<'a> {
     }
 
     async fn acl_findings(&mut self, selected: &Patterns) -> Result<Vec<Finding>, Error> {
-        let mut here = Here { takes_networks: true, ..Here::default() };
+        let mut here = TargetCluster { takes_networks: true, ..TargetCluster::default() };
         for topic in &self.mirror.topics {
             let names =
                 if topic.state == State::Stopped || topic.is_ending { &mut here.ended } else { &mut here.mirrored };
@@ -135,7 +135,7 @@ impl<'a> Comparison<'a> {
             Box::pin(self.copy.operation("listTopics", async |client| client.topics(None, false).await)).await?;
         let is_own = |name: &&str| !is_internal(name) && !here.mirrored.contains(name) && !here.ended.contains(name);
         let own = topics.keys().map(String::as_str).filter(is_own).collect();
-        let here = Here { own, acls: ours.iter().collect(), ..here };
+        let here = TargetCluster { own, acls: ours.iter().collect(), ..here };
         Ok(compare_acls(&source, &here, &self.settings, |topic| selected.matches(topic)))
     }
 

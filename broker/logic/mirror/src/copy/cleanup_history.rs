@@ -10,26 +10,26 @@ use super::Now;
 /// How long a reading is good enough to cross a gap.
 const FRESH_MS: i64 = 5_000;
 /// The pause between two readings while the copy meets gaps, and after a failure.
-const BUSY_MS: i64 = 2_000;
+const SHORT_INTERVAL_MS: i64 = 2_000;
 
 /// The configs of the source's topic that decide when tombstones and markers go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cleanup {
+pub struct CleanupConfig {
     /// Whether `cleanup.policy` has `compact`.
     pub is_compacted: bool,
     /// `delete.retention.ms`
     pub delete_retention_ms: i64,
 }
 
-impl Cleanup {
+impl CleanupConfig {
     pub(super) fn tombstones_ms(self) -> Option<i64> {
         self.is_compacted.then_some(self.delete_retention_ms)
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Past {
-    current: Option<Cleanup>,
+pub(super) struct CleanupHistory {
+    current: Option<CleanupConfig>,
     /// Earlier values, each with the time at which its successor was seen. Both rise.
     earlier: Vec<(i64, Timestamp)>,
     /// When the configs were last read. A pause or a failed fetch clears it, because they may have changed since.
@@ -37,25 +37,26 @@ pub(super) struct Past {
     /// When the last reading ended, also without success.
     tried_ms: Option<i64>,
     meets_gaps: bool,
-    pub(super) refusal: Option<String>,
+    pub(super) read_error: Option<String>,
 }
 
-impl Past {
-    pub(super) fn current(&self) -> Option<Cleanup> {
+impl CleanupHistory {
+    pub(super) fn current(&self) -> Option<CleanupConfig> {
         self.current
     }
 
     /// Whether to read the source's configs now.
     pub(super) fn is_due(&self, interval_ms: i64, now: Now) -> bool {
-        let pause_ms = if self.meets_gaps || self.read_ms.is_none() { BUSY_MS.min(interval_ms) } else { interval_ms };
+        let pause_ms =
+            if self.meets_gaps || self.read_ms.is_none() { SHORT_INTERVAL_MS.min(interval_ms) } else { interval_ms };
         self.tried_ms.is_none_or(|tried| now.steady_ms - tried >= pause_ms)
     }
 
     /// `inherited` is the smallest value that is known from before this leadership.
-    pub(super) fn on_reading(&mut self, reading: Result<Cleanup, String>, inherited: Option<i64>, now: Now) {
-        (self.tried_ms, self.refusal) = (Some(now.steady_ms), reading.as_ref().err().cloned());
+    pub(super) fn on_reading(&mut self, reading: Result<CleanupConfig, String>, inherited: Option<i64>, now: Now) {
+        (self.tried_ms, self.read_error) = (Some(now.steady_ms), reading.as_ref().err().cloned());
         let Ok(cleanup) = reading else { return };
-        let before = self.current.map_or(inherited, Cleanup::tombstones_ms);
+        let before = self.current.map_or(inherited, CleanupConfig::tombstones_ms);
         if let Some(value) = before.filter(|_| before != cleanup.tombstones_ms()) {
             self.earlier.retain(|(other, _)| *other < value);
             self.earlier.push((value, now.wall_ms));
@@ -63,19 +64,19 @@ impl Past {
         (self.current, self.read_ms, self.meets_gaps) = (Some(cleanup), Some(now.steady_ms), false);
     }
 
-    pub(super) fn on_silence(&mut self) {
+    pub(super) fn on_route_lost(&mut self) {
         self.read_ms = None;
     }
 
     /// Notes a gap in the answer to a fetch from that time. Returns whether the last reading is new enough to judge it.
-    pub(super) fn on_gap(&mut self, asked: Now) -> bool {
+    pub(super) fn on_gap(&mut self, sent_at: Now) -> bool {
         self.meets_gaps = true;
-        self.read_ms.is_some_and(|read| asked.steady_ms - read <= FRESH_MS)
+        self.read_ms.is_some_and(|read| sent_at.steady_ms - read <= FRESH_MS)
     }
 
     /// The smallest `delete.retention.ms` with which the source has compacted since that time.
     pub(super) fn tombstones_ms(&self, since: Timestamp, inherited: Option<i64>) -> Option<i64> {
         let earlier = self.earlier.iter().filter(|(_, until)| *until >= since).map(|(value, _)| *value);
-        earlier.chain(self.current.map_or(inherited, Cleanup::tombstones_ms)).min()
+        earlier.chain(self.current.map_or(inherited, CleanupConfig::tombstones_ms)).min()
     }
 }

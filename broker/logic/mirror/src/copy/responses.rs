@@ -9,11 +9,13 @@ use milena_metadata::mirror::Reached;
 use milena_protocol::{LeaderEpoch, Offset};
 
 use super::batches::{self, Batch};
-use super::routing::refusal;
-use super::{Fetch, Gap, Local, Now, PAUSE_MAX_MS, PAUSE_MIN_MS, PROOFS, PartitionCopy, Phase, SourceRequest};
+use super::routing::describe_error;
+use super::{
+    BACKOFF_MAX_MS, BACKOFF_MIN_MS, Fetch, GAP_PROOFS, Gap, LocalLog, Now, PartitionCopy, Phase, SourceRequest,
+};
 
 /// How long a compacted partition gets no records before the first probe.
-const STARVED_MS: i64 = 1_000;
+const PROBE_DELAY_MS: i64 = 1_000;
 /// The pause after an empty answer at a gap. The source does not let such a fetch wait.
 const GAP_PAUSE_MS: i64 = 250;
 
@@ -70,7 +72,7 @@ struct Served<'a> {
     start: Offset,
     end: Offset,
     is_idle: bool,
-    local: Local,
+    local: LocalLog,
     now: Now,
 }
 
@@ -79,15 +81,15 @@ impl PartitionCopy {
     pub fn on_response(
         &mut self,
         request: &SourceRequest,
-        answer: SourceResponse,
+        response: SourceResponse,
         last_batch: Option<&[u8]>,
-        local: Local,
+        local: LocalLog,
         now: Now,
     ) -> Option<Append> {
-        if request.step != self.step || (self.terms.copies() && local.end != self.end) {
+        if request.step != self.step || (self.metadata.copies() && local.end != self.end) {
             return None;
         }
-        match (answer, request.fetch) {
+        match (response, request.fetch) {
             (SourceResponse::Records { records, start, end, lost, is_idle }, Some(fetch)) if end >= 0 => {
                 self.source_lost = cover(&self.source_lost, &lost);
                 let served = Served { request, fetch, records, start, end, is_idle, local, now };
@@ -109,8 +111,8 @@ impl PartitionCopy {
             (SourceResponse::Refused(code), Some(fetch)) if code == ResponseError::OffsetOutOfRange.code() => {
                 self.enter(Phase::Locating { refused: Some(fetch.offset) });
             }
-            (SourceResponse::Refused(code), _) => self.start_over(refusal(code), now),
-            (SourceResponse::Broken(trouble), _) => self.start_over(trouble, now),
+            (SourceResponse::Refused(code), _) => self.start_over(describe_error(code), now),
+            (SourceResponse::Broken(reason), _) => self.start_over(reason, now),
             _ => self.start_over("the source's response does not match the request".to_owned(), now),
         }
         None
@@ -121,9 +123,9 @@ impl PartitionCopy {
         match outcome {
             Ok(end) => {
                 (self.end, self.last_epoch) = (end, append.last_epoch);
-                (self.is_new, self.setbacks, self.error) = (false, 0, None);
+                (self.is_new, self.failure_count, self.error) = (false, 0, None);
             }
-            Err(error) => self.rest(format!("this broker cannot append at offset {}: {error}", append.at), now),
+            Err(error) => self.back_off(format!("this broker cannot append at offset {}: {error}", append.at), now),
         }
     }
 
@@ -135,7 +137,7 @@ impl PartitionCopy {
         }
         if batches.is_empty() && end < local.end.max(self.lag.source_end().unwrap_or(0)) {
             // Either the source has lost records, or its new leader does not know the high watermark yet.
-            self.lag.on_silence();
+            self.lag.on_route_lost();
             self.enter(Phase::Locating { refused: None });
             return Ok(None);
         }
@@ -224,7 +226,7 @@ impl PartitionCopy {
 
         self.checked = Some(request.route);
         self.routing.trust();
-        if self.terms.stored.joins_at.is_some() {
+        if self.metadata.stored.joins_at.is_some() {
             self.enter(Phase::Joined);
             return Ok(None);
         }
@@ -254,11 +256,11 @@ impl PartitionCopy {
         if !is_exhausted {
             return;
         }
-        (self.is_new, self.setbacks, self.error) = (false, 0, None);
+        (self.is_new, self.failure_count, self.error) = (false, 0, None);
         if self.is_ending() && local.high_watermark == local.end && !local.has_open_transaction {
             self.enter(Phase::Locating { refused: None });
         } else if end > local.end {
-            self.rests_until_ms = now.steady_ms + GAP_PAUSE_MS;
+            self.backoff_until_ms = now.steady_ms + GAP_PAUSE_MS;
         }
     }
 
@@ -270,19 +272,20 @@ impl PartitionCopy {
             return false;
         }
         let known = self.gap.filter(|gap| (gap.offset, gap.source_end) == (fetch.offset, end));
-        let new = Gap { offset: fetch.offset, source_end: end, proofs: 0, probes_at_ms: now.steady_ms + STARVED_MS };
+        let new =
+            Gap { offset: fetch.offset, source_end: end, proofs: 0, next_probe_ms: now.steady_ms + PROBE_DELAY_MS };
         let gap = self.gap.insert(known.unwrap_or(new));
         if fetch.is_probe {
             gap.proofs += u8::from(is_idle);
-            gap.probes_at_ms = now.steady_ms + if is_idle { GAP_PAUSE_MS } else { STARVED_MS };
+            gap.next_probe_ms = now.steady_ms + if is_idle { GAP_PAUSE_MS } else { PROBE_DELAY_MS };
         }
-        gap.proofs >= PROOFS
+        gap.proofs >= GAP_PROOFS
     }
 
     /// An empty log has no batch to compare. But it has its log start from the source, so the source cannot start lower.
     fn has_lost_history(&self, served: &Served<'_>) -> bool {
         let &Served { fetch, start, local, .. } = served;
-        let is_own_start = self.terms.stored.joined_at.is_some_and(|joined_at| local.start <= joined_at);
+        let is_own_start = self.metadata.stored.joined_at.is_some_and(|joined_at| local.start <= joined_at);
         local.is_empty()
             && !self.is_new
             && !is_own_start
@@ -294,22 +297,22 @@ impl PartitionCopy {
     /// or a marker that our records need.
     fn may_cross(&mut self, gap: Range<Offset>, served: &Served<'_>) -> bool {
         let &Served { request, local, now, .. } = served;
-        if !self.past.on_gap(request.at) {
-            let refusal = self.past.refusal.as_ref();
-            self.error = refusal.map(|reason| {
+        if !self.cleanup_history.on_gap(request.at) {
+            let read_error = self.cleanup_history.read_error.as_ref();
+            self.error = read_error.map(|reason| {
                 format!(
                     "the source has a gap in its offsets, and the topic's configs cannot be \
                     read to check whether compaction caused it: {reason}"
                 )
             });
-            self.rests_until_ms = now.steady_ms + GAP_PAUSE_MS;
+            self.backoff_until_ms = now.steady_ms + GAP_PAUSE_MS;
             return false;
         }
 
         // A gap above an earlier end of the source proves a compaction, even if no reading has seen that policy.
         let reached = self.reached(local);
-        let is_new = self.lag.has_been_complete || self.terms.stored.reached.is_some_and(|it| it.offset > 0);
-        let unseen = self.past.current().filter(|_| is_new).map(|cleanup| cleanup.delete_retention_ms);
+        let is_new = self.lag.has_been_complete || self.metadata.stored.reached.is_some_and(|it| it.offset > 0);
+        let unseen = self.cleanup_history.current().filter(|_| is_new).map(|cleanup| cleanup.delete_retention_ms);
         let Some(retention_ms) = self.tombstones_ms(reached).or(unseen) else { return true };
         if reached.is_some_and(|it| now.wall_ms.saturating_sub(it.at_ms) < retention_ms) {
             return true;
@@ -328,7 +331,7 @@ impl PartitionCopy {
         request: &SourceRequest,
         bounds: Range<Offset>,
         log_end: Option<Offset>,
-        local: Local,
+        local: LocalLog,
         now: Now,
     ) {
         let Range { start, end } = bounds;
@@ -336,7 +339,7 @@ impl PartitionCopy {
         let Phase::Locating { refused } = self.phase else {
             // The partition has a stop offset.
             self.lag.on_end(end, request.at, now);
-            (self.rests_until_ms, self.setbacks, self.error) = (now.steady_ms + PAUSE_MAX_MS, 0, None);
+            (self.backoff_until_ms, self.failure_count, self.error) = (now.steady_ms + BACKOFF_MAX_MS, 0, None);
             return;
         };
 
@@ -359,7 +362,7 @@ impl PartitionCopy {
             // The source has deleted the batch to compare, but nothing after it.
             self.checked = Some(request.route);
         } else if !self.may_end_at(end, request, local) {
-            self.rests_until_ms = now.steady_ms + PAUSE_MIN_MS;
+            self.backoff_until_ms = now.steady_ms + BACKOFF_MIN_MS;
         } else if let Some(log_end) = log_end.filter(|log_end| *log_end > end) {
             // The source has acknowledged these records if their producer uses acks=1.
             let last = log_end - 1;
@@ -368,15 +371,15 @@ impl PartitionCopy {
                  min.insync.replicas (both in the source cluster)"
             );
             self.enter(Phase::Locating { refused: None });
-            self.rest(error, now);
+            self.back_off(error, now);
         } else {
             self.enter(Phase::Complete(end));
         }
     }
 
-    fn may_end_at(&self, end: Offset, request: &SourceRequest, local: Local) -> bool {
+    fn may_end_at(&self, end: Offset, request: &SourceRequest, local: LocalLog) -> bool {
         self.is_ending()
-            && self.terms.stored.joins_at.is_none()
+            && self.metadata.stored.joins_at.is_none()
             && self.checked == Some(request.route)
             && self.committed_up_to(local) == end
             && !local.has_open_transaction

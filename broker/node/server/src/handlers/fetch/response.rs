@@ -23,7 +23,7 @@ const NODE_ENDPOINTS: i16 = 16;
 const STORAGE_ERROR: i16 = 6;
 
 /// An answer that is being made.
-struct Answer<'a> {
+struct ResponseBuilder<'a> {
     context: &'a Context<'a>,
     topics: Vec<TopicResponse>,
     last_topic: Option<TopicKey>,
@@ -33,31 +33,32 @@ struct Answer<'a> {
     leaders: Vec<i32>,
 }
 
-/// The answer with `rows`, and in a full fetch also with the quiet slots.
+/// The answer with `reads`, and in a full fetch also with the quiet slots.
 pub(super) fn make(
     context: &Context<'_>,
     kind: Kind,
     isolation: Isolation,
     slots: &mut Slots,
-    mut rows: Vec<PartitionRead>,
+    mut reads: Vec<PartitionRead>,
 ) -> FetchResponse {
-    let mut answer = Answer { context, topics: Vec::new(), last_topic: None, unknown: Vec::new(), leaders: Vec::new() };
-    rows.retain(|row| slots.send(row.slot, row.sent()));
-    let mut rows = rows.into_iter();
+    let mut builder =
+        ResponseBuilder { context, topics: Vec::new(), last_topic: None, unknown: Vec::new(), leaders: Vec::new() };
+    reads.retain(|read| slots.send(read.slot, read.sent()));
+    let mut reads = reads.into_iter();
     if !matches!(kind, Kind::Incremental { .. }) {
         for of_topic in slots.of_full_fetch() {
-            let room = of_topic.len();
+            let capacity = of_topic.len();
             for (wanted, offsets) in of_topic {
                 if let Some(offsets) = offsets {
-                    answer.push(&wanted.topic, quiet(wanted.partition, offsets, isolation), room);
-                } else if let Some(row) = rows.next() {
-                    answer.add(row, room);
+                    builder.push(&wanted.topic, quiet(wanted.partition, offsets, isolation), capacity);
+                } else if let Some(read) = reads.next() {
+                    builder.add(read, capacity);
                 }
             }
         }
     }
-    rows.for_each(|row| answer.add(row, 1));
-    answer.finish()
+    reads.for_each(|read| builder.add(read, 1));
+    builder.finish()
 }
 
 /// Tells a mirror which offsets are lost. Call it after the read: a loss is recorded before the log start passes it.
@@ -65,19 +66,19 @@ pub(super) fn add_losses(context: &Context<'_>, response: &mut FetchResponse) {
     let image = context.node.image();
     for topic in &mut response.responses {
         let topic_id = image.topics.by_name(&topic.topic).map_or(topic.topic_id, |named| named.id);
-        for row in topic.partitions.iter_mut().filter(|row| row.error_code == 0) {
-            row.lost = lost_offsets(context.node, topic_id, row.partition_index);
+        for partition in topic.partitions.iter_mut().filter(|partition| partition.error_code == 0) {
+            partition.lost = lost_offsets(context.node, topic_id, partition.partition_index);
         }
     }
 }
 
-impl Answer<'_> {
-    /// Adds a row. If it begins a topic, that gets `room` for so many rows.
-    fn add(&mut self, row: PartitionRead, room: usize) {
-        if !row.is_known() {
-            return self.unknown.push(row);
+impl ResponseBuilder<'_> {
+    /// Adds a row. If it begins a topic, that gets `capacity` for so many rows.
+    fn add(&mut self, read: PartitionRead, capacity: usize) {
+        if !read.is_known() {
+            return self.unknown.push(read);
         }
-        let PartitionRead { wanted, partition, outcome, records, .. } = row;
+        let PartitionRead { wanted, partition, outcome, records, .. } = read;
         if let Some(partition) = partition {
             let has_failed =
                 matches!(outcome, Err(Failure::Partition(PartitionError::Storage(_) | PartitionError::Tier(_))));
@@ -88,16 +89,16 @@ impl Answer<'_> {
             Ok(fetched) => served(wanted.partition, fetched, records),
             Err(failure) => self.refused(&wanted, &failure, true),
         };
-        self.push(&wanted.topic, response, room);
+        self.push(&wanted.topic, response, capacity);
     }
 
-    fn push(&mut self, key: &TopicKey, response: PartitionResponse, room: usize) {
+    fn push(&mut self, key: &TopicKey, response: PartitionResponse, capacity: usize) {
         if self.last_topic.as_ref() != Some(key) {
             let (topic, topic_id) = match key {
                 TopicKey::Name(name) => (Arc::clone(name), Uuid::nil()),
                 TopicKey::Id(id) => (Arc::default(), *id),
             };
-            self.topics.push(TopicResponse { topic, topic_id, partitions: Vec::with_capacity(room) });
+            self.topics.push(TopicResponse { topic, topic_id, partitions: Vec::with_capacity(capacity) });
             self.last_topic = Some(key.clone());
         }
         if let Some(topic) = self.topics.last_mut() {
@@ -109,8 +110,8 @@ impl Answer<'_> {
     fn refused(&mut self, wanted: &Wanted, failure: &Failure, is_known: bool) -> PartitionResponse {
         let (node, error) = (self.context.node, code_of_failure(failure));
         let is_unknown_error = error == ResponseError::KafkaStorageError && self.context.version < STORAGE_ERROR;
-        let told = if is_unknown_error { ResponseError::NotLeaderOrFollower } else { error };
-        let mut response = PartitionResponse::new(wanted.partition, told.code());
+        let sent_error = if is_unknown_error { ResponseError::NotLeaderOrFollower } else { error };
+        let mut response = PartitionResponse::new(wanted.partition, sent_error.code());
         // Rows that no read was tried for carry an empty list, those whose read failed none.
         response.aborted_transactions = (!is_known).then(Vec::new);
 
@@ -128,7 +129,7 @@ impl Answer<'_> {
     fn finish(mut self) -> FetchResponse {
         // Kafka answers the partitions that it has read first, then unknown topic ids, then the other refused partitions.
         let mut unknown = std::mem::take(&mut self.unknown);
-        unknown.sort_by_key(|row| !matches!(row.outcome, Err(Failure::UnknownTopicId)));
+        unknown.sort_by_key(|read| !matches!(read.outcome, Err(Failure::UnknownTopicId)));
         for PartitionRead { wanted, outcome, .. } in unknown {
             if let Err(failure) = outcome {
                 let response = self.refused(&wanted, &failure, false);

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use milena_metadata::MetadataImage;
 use milena_metadata::mirror::{Join, SourceTopic};
 use milena_mirror::api::{Diverged, Mirror, Topic};
+use milena_mirror::failback::{COLLISION, FailbackPlan, compare, is_stopped_copy};
 use milena_mirror::topics::Listed;
-use milena_mirror::way_back::{COLLISION, Way, compare, is_stopped_copy};
 use uuid::Uuid;
 
 use super::Link;
-use super::admin::Found;
+use super::admin::RoundReport;
 use super::topics::{Topics, with_own_configs};
 use crate::node::Node;
 
@@ -29,7 +29,7 @@ pub(super) async fn offered(
     image: &MetadataImage,
     own: &Topics<'_>,
     stopped: &Topics<'_>,
-    found: &mut Found,
+    found: &mut RoundReport,
 ) -> Vec<SourceTopic> {
     if own.is_empty() && stopped.is_empty() {
         return Vec::new();
@@ -61,8 +61,8 @@ pub(super) async fn offered(
         let count = image.topics.by_id(id).map_or(0, |topic| topic.partition_count());
         let ours: Vec<_> =
             (0..count).map(|index| (ends.get(&(id, index)).copied(), image.mirrors.partition(id, index))).collect();
-        let Ok(way) = compare(copy, &ours).map_err(|reason| found.error(Some(name), reason)) else { continue };
-        let Way { shared_ends: offsets, divergence, stopped_at_ms } = way;
+        let Ok(plan) = compare(copy, &ours).map_err(|reason| found.error(Some(name), reason)) else { continue };
+        let FailbackPlan { shared_ends: offsets, divergence, stopped_at_ms } = plan;
         if let Some((reason, own_from)) = divergence.clone() {
             found.error(Some(name), format!("{reason}; --recover quarantines the logs and copies the topic again"));
             found.diverged.push(Diverged { topic: name.to_owned(), reason, own_from });

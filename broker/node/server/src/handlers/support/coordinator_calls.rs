@@ -12,64 +12,64 @@ use crate::coordinators::{Answer, Coordinators};
 use crate::handlers::context::Context;
 
 /// So many rows of a request wait together for the replicas of their coordinators. Each takes kilobytes meanwhile.
-const SIDE_BY_SIDE: usize = 500;
+const CONCURRENCY_MAX: usize = 500;
 
 /// Answers the groups or transactions of a request in their order. They share their waits for replicas.
-pub(crate) async fn side_by_side<T, F: Future>(rows: Vec<T>, answer: impl Fn(T) -> F) -> Vec<F::Output> {
-    let (mut answers, mut rest) = (Vec::with_capacity(rows.len()), rows.into_iter());
+pub(crate) async fn map_concurrently<T, F: Future>(entries: Vec<T>, serve: impl Fn(T) -> F) -> Vec<F::Output> {
+    let (mut results, mut rest) = (Vec::with_capacity(entries.len()), entries.into_iter());
     while rest.len() > 0 {
-        answers.extend(join_all(rest.by_ref().take(SIDE_BY_SIDE).map(&answer)).await);
+        results.extend(join_all(rest.by_ref().take(CONCURRENCY_MAX).map(&serve)).await);
     }
-    answers
+    results
 }
 
 /// Sends a request to the coordinator of a group. `refused` makes the answer if this broker has no such coordinator.
-pub(crate) async fn ask_group<T: Send + 'static>(
+pub(crate) async fn call_group_coordinator<T: Send + 'static>(
     context: &Context<'_>,
     group: &str,
     request: GroupRequest,
-    answer: fn(GroupReply) -> Option<T>,
+    extract: fn(GroupReply) -> Option<T>,
     refused: impl FnOnce(ResponseError) -> T + Send + 'static,
 ) -> Answer<T> {
     let reply = context.node.coordinators.groups.call(group, request).await;
     reply.map(move |reply| match reply {
-        Ok(reply) => answer(reply).expect("a coordinator answers what it was asked"),
+        Ok(reply) => extract(reply).expect("a coordinator answers what it was asked"),
         Err(error) => refused(error),
     })
 }
 
 /// Sends a request to the coordinator of a transaction and returns the producer id and epoch to use from now on. If the
 /// coordinator needs a new producer id, takes one and asks again.
-pub(crate) async fn ask_for_producer(
+pub(crate) async fn call_for_producer(
     context: &Context<'_>,
     transactional_id: &str,
     request: TransactionRequest,
 ) -> Answer<Result<ProducerIdAndEpoch, ResponseError>> {
-    let answer = match context.node.coordinators.transactions.call(transactional_id, request.clone()).await {
+    let pending = match context.node.coordinators.transactions.call(transactional_id, request.clone()).await {
         Answer::Now(Ok(TransactionReply::NeedsProducerId)) => {
-            ask_with_new_id(&context.node.coordinators, transactional_id, request).await
+            call_with_new_id(&context.node.coordinators, transactional_id, request).await
         }
         Answer::Later(first) => {
             let (node, name) = (Arc::clone(context.node), transactional_id.to_owned());
             Answer::Later(Box::pin(async move {
                 match first.await {
                     Ok(TransactionReply::NeedsProducerId) => {
-                        ask_with_new_id(&node.coordinators, &name, request).await.settled().await
+                        call_with_new_id(&node.coordinators, &name, request).await.settled().await
                     }
                     reply => reply,
                 }
             }))
         }
-        answer @ Answer::Now(_) => answer,
+        pending @ Answer::Now(_) => pending,
     };
-    answer.map(|reply| match reply {
+    pending.map(|reply| match reply {
         Ok(TransactionReply::Producer(producer)) => Ok(producer),
         Ok(TransactionReply::Error(error)) | Err(error) => Err(error),
         Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
     })
 }
 
-async fn ask_with_new_id(
+async fn call_with_new_id(
     coordinators: &Coordinators,
     transactional_id: &str,
     request: TransactionRequest,

@@ -16,7 +16,7 @@ pub const COLLISION: &str = "a topic with this name exists here. An existing top
 
 /// What the ends of a topic's partitions allow.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Way {
+pub struct FailbackPlan {
     /// Consumers of both clusters get the same records below these offsets.
     pub shared_ends: Vec<i64>,
     /// If the topic cannot join: a reason that names each differing partition, and `own_from` of all partitions.
@@ -43,7 +43,7 @@ pub fn follows_back(copy: &Topic, index: i32, stop_offset: i64, stopped_at_ms: O
 }
 
 /// Compares each of our partitions, with its high watermark and its stored state, with the stopped `copy`.
-pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Result<Way, String> {
+pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Result<FailbackPlan, String> {
     let (mut shared_ends, mut own_from, mut own, mut unclear) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (index, (end, stored)) in (0..).zip(ours) {
         let end =
@@ -77,7 +77,7 @@ pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Resul
     let reason = parts.collect::<Vec<_>>().join("; ");
     let stopped_at_ms = copy.partitions.iter().filter(|it| it.stop_offset.is_some());
     let stopped_at_ms = stopped_at_ms.map(|it| it.parting.map_or(0, |parting| parting.at_ms)).min().unwrap_or(0);
-    Ok(Way { shared_ends, divergence: (!reason.is_empty()).then_some((reason, own_from)), stopped_at_ms })
+    Ok(FailbackPlan { shared_ends, divergence: (!reason.is_empty()).then_some((reason, own_from)), stopped_at_ms })
 }
 
 /// Whether a recovery may remove this topic. A broker that has not heard that a diverged topic has failed would delete its log.
@@ -109,7 +109,7 @@ mod tests {
         Topic { state: State::Stopped, partitions, source_topic_id, ..Topic::default() }
     }
 
-    fn way(copy: &Topic, ends: &[i64]) -> Way {
+    fn plan(copy: &Topic, ends: &[i64]) -> FailbackPlan {
         compare(copy, &ends.iter().map(|end| (Some(*end), MirroredPartition::default())).collect::<Vec<_>>()).unwrap()
     }
 
@@ -121,25 +121,28 @@ mod tests {
 
     #[test]
     fn a_topic_joins_if_every_partition_ends_at_its_stop_offset() {
-        let joined = Way { shared_ends: vec![5, 0], divergence: None, stopped_at_ms: 100 };
-        assert_eq!(way(&copy(&[[5; 3], [0; 3]]), &[5, 0]), joined);
+        let joined = FailbackPlan { shared_ends: vec![5, 0], divergence: None, stopped_at_ms: 100 };
+        assert_eq!(plan(&copy(&[[5; 3], [0; 3]]), &[5, 0]), joined);
         assert!(compare(&copy(&[[5; 3]]), &[(None, MirroredPartition::default())]).is_err());
     }
 
     #[test]
     fn every_differing_partition_is_named_from_its_first_aborted_record() {
-        let way = way(&copy(&[[2; 3], [5; 3], [1, 2, 3], [1, 2, 3]]), &[3, 5, 5, 3]);
+        let plan = plan(&copy(&[[2; 3], [5; 3], [1, 2, 3], [1, 2, 3]]), &[3, 5, 5, 3]);
         let reason = "only this cluster has the offsets 2 to 2 of partition 0, the offsets 1 to 4 of partition 2, the offsets 1 to 2 \
                       of partition 3";
-        assert_eq!((way.shared_ends, way.divergence), (vec![2, 5, 1, 1], Some((reason.to_owned(), vec![2, 5, 2, 2]))));
+        assert_eq!(
+            (plan.shared_ends, plan.divergence),
+            (vec![2, 5, 1, 1], Some((reason.to_owned(), vec![2, 5, 2, 2])))
+        );
     }
 
     #[test]
     fn nothing_counts_as_shared_without_evidence() {
         let mut older = copy(&[[5; 3], [5; 3]]);
         older.partitions[0].parting = None;
-        assert_eq!(way(&older, &[5, 5]), Way { shared_ends: vec![5, 5], divergence: None, stopped_at_ms: 0 });
-        let (reason, own_from) = way(&older, &[7, 4, 9]).divergence.unwrap();
+        assert_eq!(plan(&older, &[5, 5]), FailbackPlan { shared_ends: vec![5, 5], divergence: None, stopped_at_ms: 0 });
+        let (reason, own_from) = plan(&older, &[7, 4, 9]).divergence.unwrap();
         assert_eq!((reason.matches("any offset").count(), own_from), (3, vec![0; 3]));
     }
 

@@ -43,14 +43,14 @@ pub(crate) type Sequence = Option<(ProducerId, i32)>;
 
 /// Remembers the last retriable Produce error of each partition on one connection.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals {
+pub(crate) struct RecentProduceErrors {
     last: BTreeMap<(Uuid, i32), (i16, Duration)>,
     /// The producer and the base sequence of the refused batch, until it or an earlier one is sent again.
     awaited: BTreeMap<(Uuid, i32), (ProducerId, i32)>,
     next_sweep: Duration,
 }
 
-impl Refusals {
+impl RecentProduceErrors {
     /// Returns an error code if an earlier batch of this producer was refused and has not been sent again.
     pub(crate) fn overtaking(
         &mut self,
@@ -103,7 +103,7 @@ mod tests {
         let partition = (Uuid::nil(), 0);
         let codes = [NotLeaderOrFollower, UnknownTopicOrPartition, UnknownTopicId].map(|error| error.code());
         for (code, number, ms) in codes.into_iter().flat_map(|code| [(code, 0, 0), (code, 1, 1000)]) {
-            let mut refusals = Refusals::default();
+            let mut refusals = RecentProduceErrors::default();
             refusals.code(partition, Some((7, 0)), code, Duration::ZERO);
             let mut check = |sequence, ms| refusals.overtaking(partition, Some(sequence), || Duration::from_millis(ms));
             assert_eq!([check((8, 1), 0), check((7, 1), 0)], [None, Some(code)]);
@@ -116,7 +116,7 @@ mod tests {
     fn a_refused_batch_holds_back_later_ones_whatever_its_sequence() {
         let (partition, unknown) = ((Uuid::nil(), 0), UnknownTopicOrPartition.code());
         for (number, expected) in [(51, Some(unknown)), (50, None), (49, None), (0, None)] {
-            let mut refusals = Refusals::default();
+            let mut refusals = RecentProduceErrors::default();
             refusals.code(partition, Some((7, 50)), unknown, Duration::ZERO);
             assert_eq!(refusals.overtaking(partition, Some((7, number)), || Duration::ZERO), expected, "{number}");
         }
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn invented_partitions_take_bounded_memory() {
-        let mut refusals = Refusals::default();
+        let mut refusals = RecentProduceErrors::default();
         for index in 0..2 * PARTITIONS_MAX as i32 {
             refusals.code((Uuid::nil(), index), Some((7, 0)), UnknownTopicOrPartition.code(), Duration::ZERO);
         }
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn only_a_gap_that_this_broker_has_just_made_is_hidden() {
         let (gap, too_few) = (OutOfOrderSequenceNumber.code(), NotEnoughReplicas.code());
-        let mut refusals = Refusals::default();
+        let mut refusals = RecentProduceErrors::default();
         let mut code = |index, code, ms| refusals.code((Uuid::nil(), index), None, code, Duration::from_millis(ms));
         assert_eq!([code(0, gap, 0), code(0, too_few, 500)], [gap, too_few]);
         assert_eq!([code(0, gap, 1499), code(1, gap, 1499), code(0, -1, 1499)], [too_few, gap, -1]);
