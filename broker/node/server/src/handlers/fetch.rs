@@ -73,29 +73,38 @@ impl Access {
 
     /// The partitions that the sender may read, one result for each of `wanted`.
     fn find(self, context: &Context<'_>, wanted: &[&Wanted]) -> Vec<Readable> {
-        let (image, mut found) = (context.node.image(), Vec::with_capacity(wanted.len()));
-        let replicas = &context.node.replicas;
+        let image = context.node.image();
+        let mut found = Vec::with_capacity(wanted.len());
         for of_topic in wanted.chunk_by(|one, next| one.topic == next.topic) {
             let topic = self.topic(context, &image, &of_topic[0].topic);
-            let is_served = matches!(self, Self::Consumer(_));
-            let hosted = topic.as_ref().ok().filter(|_| is_served).and_then(|topic| replicas.of_topic(topic.id));
-            let look_up = |wanted: &Wanted| match topic {
-                Ok(topic) if topic.partitions.contains_key(&wanted.partition) => {
-                    let partition = replicas.get(topic.id, wanted.partition);
-                    let partition = partition.map_err(|refusal| Failure::Partition(refusal.into()))?;
-                    // Registered followers do not come this way.
-                    if matches!(self, Self::Replica) { Err(Failure::NoFollower) } else { Ok(partition) }
-                }
-                Ok(_) | Err(Failure::UnknownPartition) => Err(Failure::UnknownPartition),
-                Err(Failure::UnknownTopicId) => Err(Failure::UnknownTopicId),
-                Err(_) => Err(Failure::Denied),
+            let hosted = match (self, &topic) {
+                (Self::Consumer(_), Ok(topic)) => context.node.replicas.of_topic(topic.id),
+                _ => None,
             };
+
             found.extend(of_topic.iter().map(|wanted| {
-                let partition = hosted.as_ref().and_then(|hosted| hosted.get(&wanted.partition));
-                partition.map_or_else(|| look_up(wanted), |partition| Ok(Arc::clone(partition)))
+                match hosted.as_ref().and_then(|hosted| hosted.get(&wanted.partition)) {
+                    Some(partition) => Ok(Arc::clone(partition)),
+                    None => self.find_one(context, &topic, wanted.partition),
+                }
             }));
         }
         found
+    }
+
+    /// Looks up a single partition, or returns the reason why the sender cannot read it.
+    fn find_one(self, context: &Context<'_>, topic: &Result<&TopicImage, Failure>, index: i32) -> Readable {
+        match topic {
+            Ok(topic) if topic.partitions.contains_key(&index) => {
+                let partition = context.node.replicas.get(topic.id, index);
+                let partition = partition.map_err(|error| Failure::Partition(error.into()))?;
+                // A registered follower is served by `follower::handle`, so this replica is not one.
+                if matches!(self, Self::Replica) { Err(Failure::NoFollower) } else { Ok(partition) }
+            }
+            Ok(_) | Err(Failure::UnknownPartition) => Err(Failure::UnknownPartition),
+            Err(Failure::UnknownTopicId) => Err(Failure::UnknownTopicId),
+            Err(_) => Err(Failure::Denied),
+        }
     }
 }
 
@@ -112,6 +121,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         Err(error) => return undecodable(context, &error),
     };
     drop(body);
+
     let access = if request.replica.id >= 0 {
         cluster_action.check(context).map_or(Access::Denied, |()| Access::Replica)
     } else {
@@ -121,6 +131,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
     if is_replica && follower::is_follower(context, &request) {
         return follower::handle(context, request).await;
     }
+
     let Some(isolation) = isolation(request.isolation_level) else { return refuse_isolation(context, &request) };
     let (kind, mut slots) = match begin_session(context, &request, is_replica) {
         Ok(begun) => begun,
@@ -135,10 +146,11 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         rack: Arc::clone(&request.rack_id),
     });
 
-    let quotas = ConsumerQuotas::of(context).filter(|_| !is_replica);
+    let quotas = if is_replica { None } else { ConsumerQuotas::of(context) };
     if let Some(quotas) = &quotas {
         request.max_bytes = request.max_bytes.min(quotas.bytes_max(context));
     }
+
     let reading = async {
         let magic = converted::magic(context.version);
         let read = Read {
@@ -156,7 +168,8 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
             return Box::pin(converted::read(context, &read, &mut slots, request.max_bytes, magic)).await;
         }
         let is_unverified = context.node.settings().unverified_device_reads_enable;
-        (read.records(&mut slots, if is_unverified { ColdReads::Unverified } else { ColdReads::Verified }).await, None)
+        let cold_reads = if is_unverified { ColdReads::Unverified } else { ColdReads::Verified };
+        (read.records(&mut slots, cold_reads).await, None)
     };
     let found = {
         let reading = pin!(reading);
@@ -165,6 +178,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
             None => Ok(reading.await),
         }
     };
+
     let (mut response, _conversion_permit) = match found {
         Ok((reads, conversion_permit)) => {
             (response::make(context, kind, isolation, &mut slots, reads), conversion_permit)
@@ -175,6 +189,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
     if request.replica.is_mirror {
         response::add_losses(context, &mut response);
     }
+
     match kind {
         Kind::Sessionless => context.connection.state.fetch_session.lock().keep(slots, &context.node.hidden_room),
         Kind::New { .. } if response.throttle_time_ms > 0 => {}
@@ -207,17 +222,21 @@ fn begin_session(
         if by_id { TopicKey::Id(topic.id) } else { TopicKey::Name(Arc::clone(&topic.name)) }
     }
 
-    let (&FetchRequest { session_id, session_epoch, .. }, by_id) = (request, context.version >= TOPIC_IDS);
-    let name = |slots: &mut Slots| request.topics.iter().for_each(|it| slots.name(&key(it, by_id), &it.partitions));
-    let (sessions, session) =
-        (&context.node.fetch_sessions, SessionRequest { session_id, session_epoch, by_id, privileged });
+    let FetchRequest { session_id, session_epoch, .. } = *request;
+    let by_id = context.version >= TOPIC_IDS;
+    let add_partitions =
+        |slots: &mut Slots| request.topics.iter().for_each(|it| slots.name(&key(it, by_id), &it.partitions));
+
+    let sessions = &context.node.fetch_sessions;
+    let session = SessionRequest { session_id, session_epoch, by_id, privileged };
     let (mut kind, slots) = match (session_id, session_epoch) {
         (NO_SESSION, FINAL_EPOCH) => (Kind::Sessionless, None),
         _ => sessions.lock().begin(session, context.node.now())?,
     };
+
     if let Some(mut slots) = slots {
         slots.begin_incremental();
-        name(&mut slots);
+        add_partitions(&mut slots);
         request.forgotten.iter().for_each(|topic| slots.forget(&key(topic, by_id), &topic.partitions));
         if !slots.is_empty() {
             return Ok((kind, slots));
@@ -230,7 +249,7 @@ fn begin_session(
     let hidden = &context.connection.state.fetch_session;
     let mut slots = if kind == Kind::Sessionless { hidden.lock().take() } else { Box::default() };
     slots.begin_full();
-    name(&mut slots);
+    add_partitions(&mut slots);
     Ok((kind, slots))
 }
 
@@ -249,12 +268,12 @@ fn source<'a>(context: &Context<'a>, request: &'a FetchRequest) -> Source<'a> {
 fn refuse_isolation(context: &Context<'_>, request: &FetchRequest) -> Reply {
     let error_code = ResponseError::UnknownServerError.code();
     // By id Kafka has not resolved the names yet when it fails, and answers no row.
-    let named = request.topics.iter().filter(|_| context.version < TOPIC_IDS);
+    let topics = if context.version < TOPIC_IDS { &request.topics[..] } else { &[] };
     let refused = |partition| PartitionResponse {
         aborted_transactions: Some(Vec::new()),
         ..PartitionResponse::new(partition, error_code)
     };
-    let responses = named.map(|topic| TopicResponse {
+    let responses = topics.iter().map(|topic| TopicResponse {
         topic: Arc::clone(&topic.name),
         topic_id: topic.id,
         partitions: topic.partitions.iter().map(|requested| refused(requested.index)).collect(),

@@ -65,6 +65,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
+
     let entries = request.topics.iter().flat_map(|topic| {
         topic
             .partitions
@@ -72,18 +73,22 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
             .map(move |requested| (topic.name.as_str(), requested.partition_index, requested.timestamp))
     });
     let maybe_stale = MaybeStale::among(context, request.replica_id.0, entries.collect()).await;
+
     let image = context.node.image();
     let repeated = repeated_partitions(&request);
-    let (mut topics, mut searches) = (Vec::with_capacity(request.topics.len()), Vec::new());
+    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut searches = Vec::new();
     for topic in &request.topics {
         let mut entries = Vec::with_capacity(topic.partitions.len());
         let allowed = describe.check(context, &topic.name);
         let mut reported = BTreeSet::new();
         let repeated = repeated.get(topic.name.as_str());
+
         for requested in &topic.partitions {
             let found = if let Err(error) = allowed {
                 Err(error)
             } else if repeated.is_some_and(|repeated| repeated.contains(&requested.partition_index)) {
+                // A repeated partition gets one error in each topic entry that names it.
                 if !reported.insert(requested.partition_index) {
                     continue;
                 }
@@ -92,6 +97,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
                 prepare_lookup(context, &image, &topic.name, requested, &request).and_then(|lookup| {
                     maybe_stale.check(&lookup.partition, requested.timestamp)?;
                     if is_searched(requested.timestamp) {
+                        // `search_all` replaces this entry.
                         searches.push(((topics.len(), entries.len()), lookup));
                         return Ok(NO_OFFSET);
                     }
@@ -102,6 +108,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
         }
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(entries));
     }
+
     if !searches.is_empty() {
         Box::pin(search_all(context, &request, searches, &mut topics)).await;
     }
@@ -163,9 +170,12 @@ async fn search_all(
     let searching =
         searches.iter().map(|(_, lookup)| timeout(Duration::from_millis(timeout_ms as u64), lookup.search()));
     let outcomes = join_all(searching.collect::<Vec<_>>()).await;
+
     for (((topic, position), _), outcome) in searches.iter().zip(outcomes) {
-        let found = outcome.map_err(|_| ResponseError::RequestTimedOut);
-        let found = found.and_then(|found| found.map_err(|error| code_for_version(context.version, &error)));
+        let found = match outcome {
+            Ok(found) => found.map_err(|error| code_for_version(context.version, &error)),
+            Err(_) => Err(ResponseError::RequestTimedOut),
+        };
         let response = &mut topics[*topic].partitions[*position];
         *response = partition_response(context.version, response.partition_index, found);
     }
@@ -199,6 +209,7 @@ fn prepare_lookup(
     if context.version < first_version {
         return Err(ResponseError::UnsupportedVersion);
     }
+
     let partition = partition_by_name(context, image, topic, requested.partition_index)?;
     let replica_id = request.replica_id.0;
     let leader_epoch = check_role(&partition, requested.current_leader_epoch, replica_id)?;

@@ -114,8 +114,9 @@ pub(super) async fn handle(
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
-    let (acks, timeout_ms) = (request.acks, request.timeout_ms);
+    let ProduceRequest { acks, timeout_ms, .. } = request;
     context.connection.state.has_produced.store(true, Ordering::Relaxed);
+
     let now = context.node.now();
     let topics = append_all(context, request, now, write_transaction, write_topic).await;
     if acks == 0 {
@@ -124,6 +125,7 @@ pub(super) async fn handle(
             None => Reply::Nothing,
         };
     }
+
     let head = context.head();
     let waits = topics.iter().flat_map(|topic| &topic.partitions).any(|result| match &result.outcome {
         Outcome::Appended { appended, .. } => appended.wait.is_some(),
@@ -132,7 +134,9 @@ pub(super) async fn handle(
     if !waits {
         return encode(head, &make_response(head, context.node, &context.connection.listener, topics));
     }
-    let (node, listener) = (Arc::clone(context.node), Arc::clone(&context.connection.listener));
+
+    let node = Arc::clone(context.node);
+    let listener = Arc::clone(&context.connection.listener);
     // From now on, not from when the answers before this one have left.
     let deadline = tokio::time::Instant::now() + Duration::from_millis(timeout_ms.max(0) as u64);
     Reply::Later(Box::pin(async move {
@@ -157,53 +161,51 @@ async fn append_all(
 ) -> Vec<TopicResult> {
     let image = context.node.image();
     let ProduceRequest { transactional_id, acks, mut topics, .. } = request;
-    let all = || topics.iter().flat_map(|topic| &topic.partitions);
-    // Kafka looks for transactional batches before anything else: one that is malformed fails every row, and one
-    // without a transactional id refuses every row (`RequestUtils`).
-    let malformed = all().find_map(|partition| {
-        match check_produce(partition.records.as_deref().unwrap_or_default(), context.version) {
-            Err(error @ ValidationError::MalformedFirstBatch(_)) => Some(error),
-            _ => None,
-        }
-    });
-    let is_transactional = all().any(|partition| transactional_header(partition).is_some());
-    let mut refusal = match (&malformed, &transactional_id) {
-        (Some(error), _) => Some(error_of_validation(error, -1)),
-        (None, None) if is_transactional => Some(ResponseError::TransactionalIdAuthorizationFailed.into()),
-        (None, Some(id)) if is_transactional => write_transaction.check(context, id).err().map(ProduceError::from),
-        (None, _) => None,
-    };
+
+    let is_transactional =
+        topics.iter().flat_map(|topic| &topic.partitions).any(|partition| transactional_header(partition).is_some());
+    let mut request_error =
+        check_request(context, &topics, is_transactional, transactional_id.as_deref(), write_transaction).err();
+
     for topic in &mut topics {
         topic.partitions = keep_last_of_each(std::mem::take(&mut topic.partitions));
     }
     let found: Vec<_> = topics.iter().map(|topic| find_topic(context, &image, topic, write_topic)).collect();
+
     let mut admissions = Admissions::new();
-    if let (None, true, Some(transactional_id)) = (&refusal, is_transactional, &transactional_id) {
+    if request_error.is_none()
+        && is_transactional
+        && let Some(transactional_id) = &transactional_id
+    {
         let batches = transactional_batches(context, &topics, &found);
         match transaction::admit(context, transactional_id, &batches).await {
             Ok(admitted) => admissions = admitted,
-            Err(error) => refusal = Some(error),
+            Err(error) => request_error = Some(error),
         }
     }
+
     let mut topic_results = Vec::with_capacity(topics.len());
     for (ProduceTopic { name, topic_id, partitions }, topic) in topics.into_iter().zip(found) {
-        let (key, mut results) = (topic_key(&name, topic_id), Vec::with_capacity(partitions.len()));
+        let key = topic_key(&name, topic_id);
+        let mut results = Vec::with_capacity(partitions.len());
         for partition in partitions {
-            let (index, bytes) = (partition.index, partition.records.as_deref().map_or(0, <[u8]>::len));
-            let outcome = match &refusal {
-                Some(refusal) => Err(refusal.clone()),
+            let index = partition.index;
+            let bytes = partition.records.as_deref().map_or(0, <[u8]>::len);
+            let appended = match &request_error {
+                Some(error) => Err(error.clone()),
                 None => append_in_order(context, key, topic, partition, &admissions, acks, now).await,
             };
-            let outcome = match outcome {
+            let outcome = match appended {
                 Ok((appended, partition)) => Outcome::Appended { appended, partition },
-                Err(refusal) => {
-                    record_error(context, topic.ok(), bytes, &refusal);
-                    Outcome::Refused(refusal)
+                Err(error) => {
+                    record_error(context, topic.ok(), bytes, &error);
+                    Outcome::Refused(error)
                 }
             };
             results.push(PartitionResult { index, outcome, current_leader: None });
         }
-        // Kafka's answer is made from its rows: a topic without partitions leaves no trace.
+
+        // As in Kafka, the response omits a topic without partitions.
         if results.is_empty() {
             continue;
         }
@@ -217,6 +219,29 @@ async fn append_all(
         });
     }
     topic_results
+}
+
+/// The checks that fail every partition of the request. Kafka looks for transactional batches before anything else
+/// (`RequestUtils`), so one malformed batch, or one transactional batch without a transactional id, fails them all.
+fn check_request(
+    context: &Context<'_>,
+    topics: &[ProduceTopic],
+    is_transactional: bool,
+    transactional_id: Option<&str>,
+    write_transaction: OnTransactionalId,
+) -> Result<(), ProduceError> {
+    for partition in topics.iter().flat_map(|topic| &topic.partitions) {
+        let records = partition.records.as_deref().unwrap_or_default();
+        if let Err(error @ ValidationError::MalformedFirstBatch(_)) = check_produce(records, context.version) {
+            return Err(error_of_validation(&error, -1));
+        }
+    }
+
+    if is_transactional {
+        let transactional_id = transactional_id.ok_or(ResponseError::TransactionalIdAuthorizationFailed)?;
+        write_transaction.check(context, transactional_id)?;
+    }
+    Ok(())
 }
 
 /// The topic to write to. A client without permission does not learn whether a name exists.
@@ -236,14 +261,16 @@ fn find_topic<'a>(
 
 /// Keeps a refusal for the doctor and the console.
 fn record_error(context: &Context<'_>, topic: Option<&TopicImage>, bytes: usize, error: &ProduceError) {
-    let (node, client) = (context.node, &context.connection.state.connected);
+    let node = context.node;
+    let client = &context.connection.state.connected;
     node.counters.clients.on_error(node.now(), client, (context.key, error.code), || {
         let Some(topic) = topic else { return (None, String::new()) };
         let detail = if error.code == ResponseError::MessageTooLarge.code() {
             let limit = node.log_config(&node.image(), &topic.name).max_message_bytes;
             format!("the batch has {bytes} bytes, and max.message.bytes is {limit}")
         } else {
-            error.record_errors.first().map(|(_, text)| text).or(error.message.as_ref()).cloned().unwrap_or_default()
+            let first = error.record_errors.first().map(|(_, text)| text);
+            first.or(error.message.as_ref()).cloned().unwrap_or_default()
         };
         (Some(Subject::Topic(topic.name.to_string())), detail)
     });
@@ -267,7 +294,9 @@ fn transactional_batches<'a>(
         for partition in partitions.iter().filter(|partition| topic.partitions.contains_key(&partition.index)) {
             let header = transactional_header(partition).filter(BatchHeader::has_producer_id);
             let is_valid = check_produce(partition.records.as_deref().unwrap_or_default(), context.version).is_ok();
-            batches.extend(header.filter(|_| is_valid).map(|header| Batch { topic, index: partition.index, header }));
+            if is_valid && let Some(header) = header {
+                batches.push(Batch { topic, index: partition.index, header });
+            }
         }
     }
     batches
@@ -278,13 +307,15 @@ fn keep_last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition>
     if partitions.len() < 2 {
         return partitions;
     }
+
     let last: BTreeMap<i32, usize> =
         partitions.iter().enumerate().map(|(position, partition)| (partition.index, position)).collect();
     let mut position = 0;
     let mut kept = partitions;
     kept.retain(|partition| {
+        let is_last = last.get(&partition.index) == Some(&position);
         position += 1;
-        last.get(&partition.index) == Some(&(position - 1))
+        is_last
     });
     kept
 }
@@ -300,17 +331,23 @@ async fn append_in_order(
     now: Timestamp,
 ) -> Result<(Appended, Arc<Partition>), ProduceError> {
     let produce_errors = &context.connection.state.produce_errors;
-    let (key, steady) = ((topic_key, partition.index), || context.node.clock.monotonic());
+    let index = partition.index;
+    let key = (topic_key, index);
+    let steady = || context.node.clock.monotonic();
     let header = partition.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());
     let sequence = header.filter(BatchHeader::has_producer_id).map(|header| (header.producer_id, header.base_sequence));
-    let overtaking = sequence.and_then(|_| produce_errors.lock().overtaking(key, sequence, steady));
-    if let Some(error) = overtaking.and_then(ResponseError::try_from_code) {
-        return Err(error.into());
+
+    if sequence.is_some() {
+        let earlier_code = produce_errors.lock().overtaking(key, sequence, steady);
+        if let Some(error) = earlier_code.and_then(ResponseError::try_from_code) {
+            return Err(error.into());
+        }
     }
+
     let appended = append(context, topic, partition, admissions, acks, now).await;
     appended.map_err(|refusal| {
         let code = produce_errors.lock().code(key, sequence, refusal.code, steady());
-        let message = refusal.message.or_else(|| mirror_message(context, topic.ok()?, key.1, code));
+        let message = refusal.message.or_else(|| mirror_message(context, topic.ok()?, index, code));
         ProduceError { code, message, ..refusal }
     })
 }
@@ -340,6 +377,7 @@ async fn append(
     if !topic.partitions.contains_key(&partition.index) {
         return Err(ResponseError::UnknownTopicOrPartition.into());
     }
+
     let records = partition.records.unwrap_or_default();
     check_produce(&records, context.version).map_err(|error| error_of_validation(&error, -1))?;
     let origin = match admissions.get(&(topic.id, partition.index)) {
@@ -347,19 +385,21 @@ async fn append(
         None if context.version < BATCHES => AppendOrigin::OldClient,
         None => AppendOrigin::Client,
     };
+
     if !(-1..=1).contains(&acks) {
         return Err(ResponseError::InvalidRequiredAcks.into());
     }
     if is_internal(&topic.name) && context.client_id != ADMIN_CLIENT {
         return Err(ResponseError::InvalidTopicException.into());
     }
+
     let partition = hosted(context, topic.id, partition.index)?;
     let refusal = match partition.append(records, origin, acks, now).await {
         Ok(appended) => return Ok((appended, partition)),
         Err(failure) => error_of_append(&failure, partition.log_start_offset()),
     };
-    partition
-        .count(Counted::FailedProduceRequests, (!UNCOUNTED_ERRORS.iter().any(|it| it.code() == refusal.code)).into());
+    let is_counted = !UNCOUNTED_ERRORS.iter().any(|error| error.code() == refusal.code);
+    partition.count(Counted::FailedProduceRequests, is_counted.into());
     Err(refusal)
 }
 
@@ -373,6 +413,7 @@ fn error_of_append(failure: &AppendFailure, log_start_offset: i64) -> ProduceErr
         AppendFailure::Partition(error) => return code_of(error).into(),
         AppendFailure::Log(error) => error,
     };
+
     let code = match error {
         AppendError::Validation(error) => return error_of_validation(error, log_start_offset),
         AppendError::Producer(error) => {
@@ -441,6 +482,7 @@ fn add_current_leaders(node: &Node, listener: &str, topics: &mut [TopicResult]) 
     if leaders.is_empty() {
         return Vec::new();
     }
+
     let image = node.image();
     let brokers = leaders.into_iter().filter_map(|id| advertised(node, listener, image.brokers.get(id)?, None));
     let endpoint = |Endpoint { id, host, port, rack }| {
@@ -470,34 +512,35 @@ fn partition_response(version: i16, result: PartitionResult) -> PartitionProduce
             .with_base_offset(info.first_offset)
             .with_log_append_time_ms(info.log_append_time)
             .with_log_start_offset(partition.log_start_offset()),
-        Outcome::Refused(error) => {
-            let is_unknown = version < STORAGE_ERROR && error.code == ResponseError::KafkaStorageError.code();
-            let code = if is_unknown { ResponseError::NotLeaderOrFollower.code() } else { error.code };
-            let mut response = response
-                .with_error_code(code)
-                .with_base_offset(-1)
-                .with_log_append_time_ms(-1)
-                .with_log_start_offset(error.log_start_offset);
-            if version >= RECORD_ERRORS {
-                response.error_message = error.message.as_deref().map(text);
-                response.record_errors = error
-                    .record_errors
-                    .into_iter()
-                    .map(|(index, message)| {
-                        BatchIndexAndErrorMessage::default()
-                            .with_batch_index(index)
-                            .with_batch_index_error_message(Some(text(&message)))
-                    })
-                    .collect();
-            }
-            response
-        }
+        Outcome::Refused(error) => with_error(response, version, error),
     };
+
     if version < 5 {
         response.log_start_offset = -1;
     }
     if let Some((leader, epoch)) = result.current_leader {
         response.current_leader = LeaderIdAndEpoch::default().with_leader_id(BrokerId(leader)).with_leader_epoch(epoch);
+    }
+    response
+}
+
+fn with_error(response: PartitionProduceResponse, version: i16, error: ProduceError) -> PartitionProduceResponse {
+    let is_unknown_to_client = version < STORAGE_ERROR && error.code == ResponseError::KafkaStorageError.code();
+    let code = if is_unknown_to_client { ResponseError::NotLeaderOrFollower.code() } else { error.code };
+    let mut response = response
+        .with_error_code(code)
+        .with_base_offset(-1)
+        .with_log_append_time_ms(-1)
+        .with_log_start_offset(error.log_start_offset);
+
+    if version >= RECORD_ERRORS {
+        response.error_message = error.message.as_deref().map(text);
+        let record_errors = error.record_errors.into_iter().map(|(index, message)| {
+            BatchIndexAndErrorMessage::default()
+                .with_batch_index(index)
+                .with_batch_index_error_message(Some(text(&message)))
+        });
+        response.record_errors = record_errors.collect();
     }
     response
 }

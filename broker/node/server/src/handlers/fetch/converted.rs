@@ -48,6 +48,7 @@ pub(super) async fn read<'a>(
         let account = context.connection.account.as_deref();
         let permit = if found_bytes { context.node.fetch_conversions.answer(account).await.ok() } else { None };
         convert(context, read, max_bytes, magic, &mut partitions).await;
+
         let has_timed_out = read.wait.deadline.is_none_or(|deadline| Instant::now() >= deadline);
         if !found_bytes || has_timed_out || partitions.iter().any(|entry| entry.records.is_some() || entry.has_news()) {
             return (partitions, permit);
@@ -67,9 +68,11 @@ async fn convert(
     partitions: &mut [PartitionRead],
 ) {
     let first = if context.version < MAX_BYTES { context.correlation_id.unsigned_abs() as usize } else { 0 };
-    let (image, count) = (context.node.image(), partitions.len());
+    let image = context.node.image();
+    let count = partitions.len();
     let mut left = RESPONSE_BYTES_MAX.min(max_bytes.max(0) as usize);
     let mut is_first = true;
+
     for position in (0..count).map(|position| (first + position) % count) {
         let entry = &mut partitions[position];
         let (Ok(fetched), Some(partition)) = (&mut entry.outcome, &entry.partition) else { continue };
@@ -77,8 +80,12 @@ async fn convert(
             entry.outcome = Err(Failure::Conversion(DownConvertError::Zstd.into()));
             continue;
         }
-        let Some(mut local) = fetched.found.take_local().filter(|_| is_first || left > 0) else { continue };
+
+        let Some(mut local) = fetched.found.take_local() else { continue };
         if !is_first {
+            if left == 0 {
+                continue;
+            }
             local.range.len = local.range.len.min(left);
         }
 
@@ -109,7 +116,9 @@ async fn convert_partition(
             "{} is not converted from offset {} on: {error}", partition.topic_partition, wanted.position.fetch_offset
         );
     })?;
-    let (is_limited, max_bytes) = (context.version < MAX_BYTES, wanted.position.max_bytes);
+
+    let is_limited = context.version < MAX_BYTES;
+    let max_bytes = wanted.position.max_bytes;
     Ok(Chunk::Bytes(if is_limited { first_messages(message_set, max_bytes as usize) } else { message_set }))
 }
 

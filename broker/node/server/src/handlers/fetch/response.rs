@@ -44,6 +44,7 @@ pub(super) fn make(
     let mut builder =
         ResponseBuilder { context, topics: Vec::new(), last_topic: None, unknown: Vec::new(), leaders: Vec::new() };
     reads.retain(|read| slots.send(read.slot, read.sent()));
+
     let mut reads = reads.into_iter();
     if !matches!(kind, Kind::Incremental { .. }) {
         for of_topic in slots.of_full_fetch() {
@@ -78,6 +79,7 @@ impl ResponseBuilder<'_> {
         if !read.is_known() {
             return self.unknown.push(read);
         }
+
         let PartitionRead { wanted, partition, outcome, records, .. } = read;
         if let Some(partition) = partition {
             let has_failed =
@@ -85,6 +87,7 @@ impl ResponseBuilder<'_> {
             partition.count(Counted::BytesOut, records.as_ref().map_or(0, Chunk::len) as u64);
             partition.count(Counted::FailedFetchRequests, has_failed.into());
         }
+
         let response = match outcome {
             Ok(fetched) => served(wanted.partition, fetched, records),
             Err(failure) => self.refused(&wanted, &failure, true),
@@ -108,7 +111,8 @@ impl ResponseBuilder<'_> {
 
     #[cold]
     fn refused(&mut self, wanted: &Wanted, failure: &Failure, is_known: bool) -> PartitionResponse {
-        let (node, error) = (self.context.node, code_of_failure(failure));
+        let node = self.context.node;
+        let error = code_of_failure(failure);
         let is_unknown_error = error == ResponseError::KafkaStorageError && self.context.version < STORAGE_ERROR;
         let sent_error = if is_unknown_error { ResponseError::NotLeaderOrFollower } else { error };
         let mut response = PartitionResponse::new(wanted.partition, sent_error.code());
@@ -161,6 +165,7 @@ fn served(index: i32, fetched: Fetched, records: Option<Chunk>) -> PartitionResp
     response.high_watermark = fetched.high_watermark;
     response.last_stable_offset = fetched.last_stable_offset;
     response.log_start_offset = fetched.log_start_offset;
+
     match fetched.found {
         Found::Diverging(end) => {
             response.diverging_epoch = Some(EpochEndOffset { epoch: end.leader_epoch, end_offset: end.end_offset });
@@ -168,6 +173,7 @@ fn served(index: i32, fetched: Fetched, records: Option<Chunk>) -> PartitionResp
         Found::OtherReplica(broker) => response.preferred_read_replica = broker,
         Found::Nothing | Found::Local(_) | Found::Downloading => {}
     }
+
     if let Some(aborted) = fetched.aborted {
         let list = response.aborted_transactions.insert(Vec::new());
         for transaction in aborted {

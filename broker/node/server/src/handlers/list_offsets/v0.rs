@@ -29,10 +29,12 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
+
     let entries = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(move |requested| (&*topic.name, requested.index, requested.timestamp))
     });
     let maybe_stale = MaybeStale::among(context, request.replica_id, entries.collect()).await;
+
     let image = context.node.image();
     let mut left = OFFSETS_MAX;
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -55,6 +57,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
         }
         topics.push(ResponseTopic { name: topic.name.clone(), partitions });
     }
+
     let outcome = topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect();
     encode_with(context.head(), 64, outcome, |frame| {
         list_offsets::encode_response(frame, &topics);
@@ -76,6 +79,7 @@ async fn find(
     let partition = partition_by_name(context, image, topic, requested.index)?;
     check_role(&partition, ANY_EPOCH, replica_id)?;
     maybe_stale.check(&partition, requested.timestamp)?;
+
     // Kafka fails to make a list of fewer than no elements.
     let count_max = usize::try_from(requested.max_num_offsets).map_err(|_| ResponseError::UnknownServerError)?;
     let offsets = look_up(&partition, requested.timestamp, count_max, context.node.now())

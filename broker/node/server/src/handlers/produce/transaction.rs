@@ -54,24 +54,26 @@ pub(super) async fn admit(
         ABORTABLE => TransactionSupport::VerifyAbortable,
         _ => TransactionSupport::Verify,
     };
+
     let producer_of = |batch: &Batch<'_>| (batch.header.producer_id, batch.header.producer_epoch);
     let Some((producer_id, producer_epoch)) = batches.first().map(producer_of) else { return Ok(Admissions::new()) };
     if batches.iter().any(|batch| producer_of(batch) != (producer_id, producer_epoch)) {
         let message = Some("Transactional records contained more than one producer ID".to_owned());
         return Err(ProduceError { message, ..ResponseError::InvalidProducerIdMapping.into() });
     }
-    let (backoff, backoff_max) = {
-        let settings = context.node.settings();
-        if support != TransactionSupport::AddPartition && !settings.transaction_partition_verification_enable {
-            return Ok(Admissions::new());
-        }
-        let [backoff, backoff_max] =
-            [settings.add_partitions_to_txn_retry_backoff_ms, settings.add_partitions_to_txn_retry_backoff_max_ms]
-                .map(|millis| Duration::from_millis(millis.max(0).unsigned_abs().into()));
-        (backoff, backoff_max)
-    };
+
+    let settings = context.node.settings();
+    if support != TransactionSupport::AddPartition && !settings.transaction_partition_verification_enable {
+        return Ok(Admissions::new());
+    }
+    let duration = |millis: i32| Duration::from_millis(millis.max(0).unsigned_abs().into());
+    let backoff = duration(settings.add_partitions_to_txn_retry_backoff_ms);
+    let backoff_max = duration(settings.add_partitions_to_txn_retry_backoff_max_ms);
+    drop(settings);
+
     let producer = ProducerIdAndEpoch { producer_id, producer_epoch };
-    let (started, mut pause) = (Instant::now(), FIRST_BACKOFF);
+    let started = Instant::now();
+    let mut pause = FIRST_BACKOFF;
     loop {
         let (admissions, is_ending) = admit_once(context, transactional_id, producer, batches, support).await;
         // The transaction before this one is about to end: waiting here is cheaper than sending everything again.
@@ -109,6 +111,7 @@ async fn admit_once(
     if unverified.is_empty() {
         return (admissions, false);
     }
+
     let errors = context.node.coordinators.add_or_verify(transactional_id, producer, unverified, support).await;
     let is_ending = errors.values().any(|error| *error == ResponseError::ConcurrentTransactions);
     for Batch { topic, index, .. } in batches {
