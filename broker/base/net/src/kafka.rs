@@ -206,12 +206,12 @@ impl Connection {
     }
 
     async fn receive_body(&mut self, id: i32, header_version: i16, silence: Duration) -> Result<Bytes, RequestError> {
-        let answer = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, silence).await?;
-        let mut answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-        if frame::parse_response_header(&mut answer, header_version).map_err(unreadable)? != id {
+        let response = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, silence).await?;
+        let mut response = response.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+        if frame::parse_response_header(&mut response, header_version).map_err(unreadable)? != id {
             return Err(RequestError::UnexpectedResponse);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 

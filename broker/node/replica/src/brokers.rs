@@ -22,7 +22,7 @@ use crate::replica::Replicas;
 pub(crate) use list_offsets::log_bounds;
 
 /// How long an answer may take. Markers wait for the disks of the other broker.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The API key of HighWatermarks, a request of our own (`handlers/support/own.rs`).
 pub const HIGH_WATERMARKS: i16 = 0x4D42;
@@ -132,9 +132,9 @@ impl Brokers {
             return Err(io::ErrorKind::TimedOut.into());
         }
 
-        let answer = exchange(&mut peer.stream, self.id, key, version, body).await?;
+        let response = exchange(&mut peer.stream, self.id, key, version, body).await?;
         self.keep((broker, epoch), peer);
-        Ok(answer)
+        Ok(response)
     }
 
     /// The version in which `broker` gets a request: `highest`, unless it is a Kafka that is too old for it.
@@ -176,11 +176,11 @@ impl Brokers {
             body.put_i32(*index);
         }
 
-        let mut answer = self.call(broker, HIGH_WATERMARKS, 0, &body).await?;
-        if answer.try_get_i16() != Ok(0) {
+        let mut response = self.call(broker, HIGH_WATERMARKS, 0, &body).await?;
+        if response.try_get_i16() != Ok(0) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        Ok(partitions.iter().map(|_| answer.try_get_i64().ok().filter(|offset| *offset >= 0)).collect())
+        Ok(partitions.iter().map(|_| response.try_get_i64().ok().filter(|offset| *offset >= 0)).collect())
     }
 
     /// A connection of its own to another broker. Without `receive_buffer_bytes` the system chooses.
@@ -196,7 +196,7 @@ impl Brokers {
         let has_gone = |_: &i64| !self.address(broker).is_ok_and(|(now, ..)| now == epoch);
         let open = async {
             let mut stream = connector.open(&host, port).await?;
-            let checked = tokio::time::timeout(ANSWER_TIMEOUT, self.check_identity(&mut stream, broker)).await;
+            let checked = tokio::time::timeout(RESPONSE_TIMEOUT, self.check_identity(&mut stream, broker)).await;
             checked.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?.map(|program| Peer { stream, program })
         };
         tokio::select! {
@@ -214,7 +214,7 @@ impl Brokers {
         let expected = anonymous.clone().with_cluster_id(Some(cluster_id)).with_node_id(broker);
 
         let mut version = IDENTITY_VERSION;
-        let (error, mut answer) = self.api_versions(stream, &expected, version).await?;
+        let (error, mut body) = self.api_versions(stream, &expected, version).await?;
         if error == Some(ResponseError::RebootstrapRequired) {
             return Err(io::Error::other("a different broker responds at its address than the metadata lists"));
         }
@@ -224,10 +224,10 @@ impl Brokers {
 
         if error == Some(ResponseError::UnsupportedVersion) {
             version = FEATURES_VERSION;
-            (_, answer) = self.api_versions(stream, &anonymous, version).await?;
+            (_, body) = self.api_versions(stream, &anonymous, version).await?;
         }
-        guard::check_response(api::API_VERSIONS, version, &answer).map_err(invalid)?;
-        let response = ApiVersionsResponse::decode(&mut answer, version).map_err(io::Error::other)?;
+        guard::check_response(api::API_VERSIONS, version, &body).map_err(invalid)?;
+        let response = ApiVersionsResponse::decode(&mut body, version).map_err(io::Error::other)?;
         ResponseError::try_from_code(response.error_code).map_or(Ok(Program::of(&response)), |it| Err(invalid(it)))
     }
 
@@ -235,19 +235,19 @@ impl Brokers {
     async fn api_versions(
         &self,
         stream: &mut PeerStream,
-        asked: &ApiVersionsRequest,
+        request: &ApiVersionsRequest,
         version: i16,
     ) -> io::Result<(Option<ResponseError>, Bytes)> {
         let mut body = Vec::new();
-        asked.encode(&mut body, version).map_err(io::Error::other)?;
-        let answer = kafka::exchange(stream, self.id, api::API_VERSIONS, version, &body, RESPONSE_BYTES_MAX).await?;
+        request.encode(&mut body, version).map_err(io::Error::other)?;
+        let response = kafka::exchange(stream, self.id, api::API_VERSIONS, version, &body, RESPONSE_BYTES_MAX).await?;
 
         // In every version, the body begins with the error code.
-        Ok((answer.clone().try_get_i16().ok().and_then(ResponseError::try_from_code), answer))
+        Ok((response.clone().try_get_i16().ok().and_then(ResponseError::try_from_code), response))
     }
 
     /// Returns the address of another broker for an error message, or the reason why it has none.
-    pub(crate) fn place_of(&self, broker: i32) -> String {
+    pub(crate) fn describe_address(&self, broker: i32) -> String {
         let listener = &self.listener;
         match self.address(broker) {
             Ok((_, host, port)) => format!("{listener}://{host}:{port}"),
@@ -283,11 +283,11 @@ impl Brokers {
 /// Sends a request with the broker id `from` as its client id. The guard checks the response, unless the API is our own.
 async fn exchange(stream: &mut PeerStream, from: i32, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
     let exchanged = kafka::exchange(stream, from, key, version, body, RESPONSE_BYTES_MAX);
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, exchanged).await.map_err(|_| io::ErrorKind::TimedOut)??;
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchanged).await.map_err(|_| io::ErrorKind::TimedOut)??;
     if !OWN_REQUESTS.contains(&key) {
-        guard::check_response(key, version, &answer).map_err(invalid)?;
+        guard::check_response(key, version, &response).map_err(invalid)?;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {

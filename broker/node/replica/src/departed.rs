@@ -3,7 +3,7 @@
 //! | workaround | needed by | without it |
 //! |---|---|---|
 //! | The answer waits until another broker leads, but never long. | Java | it sees no change, and asks again after up to a second |
-//! | The broker delays a producer's answer by `NEWS_DELAY`. | Java, librdkafka | the client notices the death before this broker does |
+//! | The broker delays a producer's answer by `DETECTION_DELAY`. | Java, librdkafka | the client notices the death before this broker does |
 //! | The answer goes on naming the departed broker for a moment. | librdkafka | it forgets a new leader if the same answer drops the old one |
 //! | The last broker that stops names itself. | librdkafka | it drops all brokers that are not named, and has none left to ask |
 //!
@@ -16,14 +16,14 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long after a departure answers wait. A proven death and its elections take a tenth of this.
-const PATIENCE: Duration = Duration::from_millis(500);
+const FAILOVER_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// How long after [`PATIENCE`] Metadata still lists the broker. librdkafka asks once a second while it lacks a leader.
-const STILL_NAMED: Duration = Duration::from_secs(1);
+/// How long after [`FAILOVER_WAIT_MAX`] Metadata still lists the broker. librdkafka asks once a second while it lacks a leader.
+const STILL_LISTED: Duration = Duration::from_secs(1);
 
 /// A dying process closes one socket after the other, so a producer may notice it this much earlier than a follower. A producer
 /// that is at work asks for metadata only every few minutes, unless it has lost a leader.
-const NEWS_DELAY: Duration = Duration::from_millis(10);
+const DETECTION_DELAY: Duration = Duration::from_millis(10);
 
 /// See the module.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl Default for Departed {
 impl Departed {
     /// The connection to this broker broke.
     pub(crate) fn add(&self, broker: i32) {
-        self.until.send_modify(|until| _ = until.insert(broker, Instant::now() + PATIENCE));
+        self.until.send_modify(|until| _ = until.insert(broker, Instant::now() + FAILOVER_WAIT_MAX));
     }
 
     /// The broker is there.
@@ -63,13 +63,18 @@ impl Departed {
         leads: impl Fn(i32) -> bool,
     ) {
         if may_have_lost_leader {
-            sleep(NEWS_DELAY).await;
+            sleep(DETECTION_DELAY).await;
         }
         self.replaced(metadata, leads).await;
     }
 
     fn recent(&self, now: Instant) -> Vec<i32> {
-        self.until.borrow().iter().filter(|(_, until)| now < **until + STILL_NAMED).map(|(broker, _)| *broker).collect()
+        self.until
+            .borrow()
+            .iter()
+            .filter(|(_, until)| now < **until + STILL_LISTED)
+            .map(|(broker, _)| *broker)
+            .collect()
     }
 
     /// Waits as long as a broker that has just departed `leads` something by the metadata, which changes with `metadata`. Cancel-safe.
@@ -118,18 +123,18 @@ mod tests {
 
         departed.add(LEADER);
         replaced().await;
-        assert_eq!(start.elapsed(), PATIENCE, "nobody takes over");
+        assert_eq!(start.elapsed(), FAILOVER_WAIT_MAX, "nobody takes over");
         assert_eq!(departed.recent(Instant::now()), [LEADER, LEADER + 1]);
-        assert!(departed.recent(Instant::now() + STILL_NAMED).is_empty());
+        assert!(departed.recent(Instant::now() + STILL_LISTED).is_empty());
 
-        let pause = PATIENCE / 5;
+        let pause = FAILOVER_WAIT_MAX / 5;
         departed.add(LEADER);
         tokio::join!(replaced(), async {
             sleep(pause).await;
             leader.store(LEADER + 2, Ordering::Relaxed);
             metadata.send_replace(1);
         });
-        assert_eq!(start.elapsed(), PATIENCE + pause);
+        assert_eq!(start.elapsed(), FAILOVER_WAIT_MAX + pause);
 
         leader.store(LEADER, Ordering::Relaxed);
         departed.add(LEADER);
@@ -137,6 +142,6 @@ mod tests {
             sleep(pause).await;
             departed.remove(LEADER);
         });
-        assert_eq!(start.elapsed(), PATIENCE + pause * 2);
+        assert_eq!(start.elapsed(), FAILOVER_WAIT_MAX + pause * 2);
     }
 }

@@ -19,7 +19,7 @@ use crate::metrics::LogCleanerMetrics;
 use crate::replica::Replicas;
 
 /// Pause before another controller is asked.
-const TRY_AGAIN: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A node without its listeners, coordinators and client quotas.
 pub struct ReplicaNode {
@@ -94,9 +94,9 @@ impl ReplicaNode {
                     return Ok(submitted.response);
                 }
                 Err(SubmitError::NotController { .. } | SubmitError::OutcomeUnknown)
-                    if Instant::now() + TRY_AGAIN < deadline =>
+                    if Instant::now() + RETRY_BACKOFF < deadline =>
                 {
-                    tokio::time::sleep(TRY_AGAIN).await;
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
                 Err(error) => return Err(code_of(&error)),
             }

@@ -38,8 +38,8 @@ use cache::Cache;
 pub use chunk::CachedChunk;
 use chunk::ChunkFiles;
 use health::{Health, Request};
-use limits::Pace;
-pub(crate) use limits::{Gate, Inside};
+use limits::RateLimiter;
+pub(crate) use limits::{Gate, GatePermit};
 pub(crate) use read::Wake;
 
 /// The memory for cached catalogs, and again for cached indexes.
@@ -119,8 +119,8 @@ pub struct Remote {
     /// The downloads that nobody awaits.
     pending: Mutex<BTreeSet<(Place, read::Download)>>,
     readers: Gate,
-    copy_pace: Pace,
-    fetch_pace: Pace,
+    copy_limiter: RateLimiter,
+    fetch_limiter: RateLimiter,
     /// Uploads of segments.
     pub copies: Counts,
     /// Reads from the store.
@@ -160,8 +160,8 @@ impl Remote {
             cache_readers: Arc::default(),
             pending: Mutex::default(),
             readers: Gate::default(),
-            copy_pace: Pace::default(),
-            fetch_pace: Pace::default(),
+            copy_limiter: RateLimiter::default(),
+            fetch_limiter: RateLimiter::default(),
             copies: Counts::default(),
             fetches: Counts::default(),
             deletions: Counts::default(),
@@ -195,7 +195,7 @@ impl Remote {
 
     /// Waits until `bytes` more may be uploaded.
     pub(crate) async fn pace_upload(&self, bytes: usize) {
-        self.copy_pace.admit(bytes, || self.live.settings().remote_log_manager_copy_max_bytes_per_second).await;
+        self.copy_limiter.admit(bytes, || self.live.settings().remote_log_manager_copy_max_bytes_per_second).await;
     }
 
     /// Writes an object. One without an answer is not written again: the first request may still change it.
@@ -360,7 +360,7 @@ impl Remote {
     }
 
     /// Gives the room of the cached chunks back to a full disk.
-    pub(crate) fn make_room(&self) {
+    pub(crate) fn free_disk_space(&self) {
         self.chunks.forget_if(CachedChunk::is_on_disk);
     }
 }

@@ -30,24 +30,24 @@ use crate::scrubbing::{LocalCopy, Scrubber};
 use crate::store_access::{Place, Remote};
 pub(crate) use led::commit_start;
 pub use led::raise_start;
-use led::{Duties, Led, Pauses};
+use led::{Backoff, LedPartition, TieringContext};
 
 /// The shortest and the longest time between two looks at the partitions.
-const LOOK_MIN: Duration = Duration::from_millis(100);
-const LOOK_MAX: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How often the store is probed while it fails, and while it works.
 const PROBE_FAILING: Duration = Duration::from_secs(10);
 const PROBE_WORKING: Duration = Duration::from_mins(1);
 
 /// Runs until `stop` turns true. Owned by `Broker`. `is_replaced`: this start has replaced the broker's metadata.
 pub async fn run(scrubber: Arc<Scrubber>, remote: Arc<Remote>, is_replaced: bool, mut stop: watch::Receiver<bool>) {
-    let duties = Arc::new(Duties::new(scrubber, remote));
+    let context = Arc::new(TieringContext::new(scrubber, remote));
     let work = async {
-        if is_replaced && !duties.node.image().tiers.is_empty() {
+        if is_replaced && !context.node.image().tiers.is_empty() {
             let nothing = TierRecord { topic_id: Uuid::nil(), partition_id: 0, tier: Tier::NONE };
-            led::submit(&duties.node, led::request(&duties.node, TierChange::Pause, -1, nothing)).await;
+            led::submit(&context.node, led::request(&context.node, TierChange::Pause, -1, nothing)).await;
         }
-        tokio::join!(biased; supervise(&duties), watch_store(&duties), deleted::remove(&duties));
+        tokio::join!(biased; supervise(&context), watch_store(&context), deleted::remove(&context));
     };
     tokio::select! {
         biased;
@@ -63,21 +63,22 @@ enum Task {
     /// The partition is elected, and awaits the tier.
     Restart,
     /// A follower's retention waits for the store.
-    Show,
+    VerifyObjects,
 }
 
 /// Keeps a task for each partition that needs one.
-async fn supervise(duties: &Arc<Duties>) {
-    let (node, mut tasks) = (&duties.node, JoinSet::new());
+async fn supervise(context: &Arc<TieringContext>) {
+    let (node, mut tasks) = (&context.node, JoinSet::new());
     let mut running: BTreeMap<(Place, Task), AbortHandle> = BTreeMap::new();
     let mut changes = node.replicas.changes();
     loop {
-        let image = duties.image();
+        let image = context.image();
         let is_tiered = |it: &Arc<Partition>| it.config().remote_storage_enable || it.tier_in(&image) != Tier::NONE;
         let wanted = node.replicas.all().into_iter().filter(is_tiered).filter_map(|partition| {
             let (state, led) = (&partition.tier_state, partition.leader_epoch().map(Task::Lead));
-            let task =
-                led.or(state.awaits_tier().then_some(Task::Restart)).or(state.wants_objects().then_some(Task::Show))?;
+            let task = led
+                .or(state.awaits_tier().then_some(Task::Restart))
+                .or(state.wants_objects().then_some(Task::VerifyObjects))?;
             Some(((partition.place(), task), partition))
         });
         let wanted: BTreeMap<_, _> = wanted.collect();
@@ -89,77 +90,77 @@ async fn supervise(duties: &Arc<Duties>) {
         for (key, partition) in wanted {
             running.entry(key).or_insert_with(|| match key.1 {
                 Task::Lead(leader_epoch) => {
-                    tasks.spawn(lead(Led { duties: Arc::clone(duties), partition, leader_epoch }))
+                    tasks.spawn(lead(LedPartition { context: Arc::clone(context), partition, leader_epoch }))
                 }
-                Task::Restart => tasks.spawn(restart(Arc::clone(duties), partition)),
-                Task::Show => tasks.spawn(show_to_retention(Arc::clone(duties), partition)),
+                Task::Restart => tasks.spawn(restart(Arc::clone(context), partition)),
+                Task::VerifyObjects => tasks.spawn(verify_objects_for_retention(Arc::clone(context), partition)),
             });
         }
         // A cache outside of the log dirs may share the disk of any.
         let directories = || node.replicas.directories().iter();
-        let home = directories().find(|directory| directory.holds(duties.remote.cache_dir()));
+        let home = directories().find(|directory| directory.holds(context.remote.cache_dir()));
         if home.map_or_else(|| directories().any(|it| it.health.is_full()), |home| home.health.is_full()) {
-            duties.remote.make_room();
+            context.remote.free_disk_space();
         }
 
-        sleep(LOOK_MIN).await;
-        _ = timeout(LOOK_MAX, changes.changed()).await;
+        sleep(CHECK_INTERVAL_MIN).await;
+        _ = timeout(CHECK_INTERVAL_MAX, changes.changed()).await;
     }
 }
 
 /// Retention does not wait for uploads, so it also works while the store hangs.
-async fn lead(led: Led) {
+async fn lead(led: LedPartition) {
     // After a restore, an earlier leadership may have had another tier.
     led.partition.tier_state.set_shown_end(0);
-    let show = show_to_retention(Arc::clone(&led.duties), Arc::clone(&led.partition));
-    tokio::join!(biased; Box::pin(manifests::keep(&led)), Box::pin(led.keep_retention()), Box::pin(show));
+    let verify = verify_objects_for_retention(Arc::clone(&led.context), Arc::clone(&led.partition));
+    tokio::join!(biased; Box::pin(manifests::keep(&led)), Box::pin(led.keep_retention()), Box::pin(verify));
 }
 
 /// Shows local retention the objects of the segments that it is about to remove. Runs for ever.
-async fn show_to_retention(duties: Arc<Duties>, partition: Arc<Partition>) {
-    let mut pauses = Pauses::new(&duties);
+async fn verify_objects_for_retention(context: Arc<TieringContext>, partition: Arc<Partition>) {
+    let mut backoff = Backoff::new(&context);
     loop {
         let wanted_end = partition.tier_state.wanted_end().await;
-        let shown = {
-            let _turn = duties.enter_as_remover().await;
+        let verified = {
+            let _turn = context.enter_as_remover().await;
             let copy = LocalCopy::of(&partition);
-            Box::pin(copy.show(&duties.node, &partition.tier_in(&duties.image()), wanted_end)).await
+            Box::pin(copy.ensure_in_store(&context.node, &partition.tier_in(&context.image()), wanted_end)).await
         };
-        if let Err(error) = shown {
-            pauses.after_failure(&partition, "delete its uploaded local segments", &error).await;
+        if let Err(error) = verified {
+            backoff.after_failure(&partition, "delete its uploaded local segments", &error).await;
             continue;
         }
-        pauses.on_success();
+        backoff.on_success();
         partition.tier_state.set_shown_end(wanted_end);
-        let (node, partition) = (Arc::clone(&duties.node), Arc::clone(&partition));
+        let (node, partition) = (Arc::clone(&context.node), Arc::clone(&partition));
         // Only a panic makes it fail.
         _ = crate::env::spawn_blocking(move || crate::maintenance::retain(&node, &partition, node.now())).await;
     }
 }
 
-async fn restart(duties: Arc<Duties>, partition: Arc<Partition>) {
-    let (node, mut pauses) = (&duties.node, Pauses::new(&duties));
+async fn restart(context: Arc<TieringContext>, partition: Arc<Partition>) {
+    let (node, mut backoff) = (&context.node, Backoff::new(&context));
     let mut rebuilds = manifests::Rebuilds::default();
     while partition.tier_state.awaits_tier() {
         let (topic_id, index) = partition.place();
-        let leader_epoch = duties.image().topics.partition_by_id(topic_id, index).map_or(-1, |it| it.leader_epoch);
-        let led = Led { duties: Arc::clone(&duties), partition: Arc::clone(&partition), leader_epoch };
+        let leader_epoch = context.image().topics.partition_by_id(topic_id, index).map_or(-1, |it| it.leader_epoch);
+        let led = LedPartition { context: Arc::clone(&context), partition: Arc::clone(&partition), leader_epoch };
         let restart = async {
             manifests::find_newest(&led, &mut rebuilds).await?;
             partition.restart_to_lead(node.now(), || node.replicas.write_bounds(&partition)).await
         };
         let Err(error) = Box::pin(restart).await else { return };
-        pauses.after_failure(&partition, "restart its log from remote storage", &error).await;
+        backoff.after_failure(&partition, "restart its log from remote storage", &error).await;
     }
 }
 
 /// Probes the store, so that a wrong configuration shows before the first upload.
-async fn watch_store(duties: &Duties) {
-    let (remote, mut probe_at) = (&duties.remote, Instant::now());
+async fn watch_store(context: &TieringContext) {
+    let (remote, mut probe_at) = (&context.remote, Instant::now());
     loop {
         if remote.health().state != StoreState::Ok || Instant::now() >= probe_at {
             probe_at = Instant::now() + PROBE_WORKING;
-            let image = duties.image();
+            let image = context.image();
             if let Err(error) =
                 if image.tiers.has_manifests() { remote.check_marker(&image).await } else { remote.probe().await }
             {
@@ -169,7 +170,7 @@ async fn watch_store(duties: &Duties) {
             }
         }
         remote.forget_idle();
-        duties.buffers.free_spare();
+        context.buffers.free_spare();
         sleep(PROBE_FAILING).await;
     }
 }

@@ -32,8 +32,8 @@ pub(crate) async fn log_bounds(
     for (bound, timestamp) in bounds.iter_mut().zip([EARLIEST, LATEST]) {
         let body = encode(follower, vec![topic(&name.topic, name.partition, leader_epoch, timestamp)])?;
         let response = decode(exchange(stream, follower, KEY, VERSION, &body).await?)?;
-        let row = response.topics.first().and_then(|topic| topic.partitions.first());
-        match row.map(|row| (ResponseError::try_from_code(row.error_code), row.offset)) {
+        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+        match partition.map(|partition| (ResponseError::try_from_code(partition.error_code), partition.offset)) {
             Some((None, offset @ 0..)) => *bound = offset,
             Some((Some(error), _)) => return Ok(Err(error)),
             _ => return Ok(Err(ResponseError::OffsetNotAvailable)),
@@ -56,18 +56,20 @@ pub(super) async fn high_watermarks(
     let response = decode(brokers.call(leader, KEY, VERSION, &encode(CONSUMER, topics)?).await?)?;
 
     for topic in &response.topics {
-        let rows = topic.partitions.iter().filter(|row| row.error_code == 0 && row.offset >= 0);
-        offsets.extend(rows.map(|row| ((topic.name.as_str(), row.partition_index), Some(row.offset))));
+        let valid = topic.partitions.iter().filter(|found| found.error_code == 0 && found.offset >= 0);
+        offsets.extend(valid.map(|found| ((topic.name.as_str(), found.partition_index), Some(found.offset))));
     }
     Ok(partitions.iter().map(|partition| *offsets.get(&name(partition)?)?).collect())
 }
 
 fn topic(name: &str, index: i32, leader_epoch: LeaderEpoch, timestamp: i64) -> ListOffsetsTopic {
-    let row = ListOffsetsPartition::default()
+    let partition = ListOffsetsPartition::default()
         .with_partition_index(index)
         .with_current_leader_epoch(leader_epoch)
         .with_timestamp(timestamp);
-    ListOffsetsTopic::default().with_name(StrBytes::from_string(name.to_owned()).into()).with_partitions(vec![row])
+    ListOffsetsTopic::default()
+        .with_name(StrBytes::from_string(name.to_owned()).into())
+        .with_partitions(vec![partition])
 }
 
 fn encode(replica_id: i32, topics: Vec<ListOffsetsTopic>) -> io::Result<Vec<u8>> {

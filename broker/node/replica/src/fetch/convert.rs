@@ -26,9 +26,9 @@ use crate::replica::partition::{AccessError, FetchSpec, LocalRange, Partition, P
 /// sends; here an answer is made before it is sent.
 pub const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Conversions that run at once in the whole process.
-const AT_ONCE: usize = 2;
+const CONVERSIONS_MAX: usize = 2;
 /// Answers of converted records that are made at once: what was made counts as an answer only when it is whole.
-const ANSWERS_AT_ONCE: usize = 4;
+const RESPONSES_MAX: usize = 4;
 /// Offset and size of a message, which its size does not count.
 const OVERHEAD_BYTES: usize = 12;
 
@@ -50,24 +50,24 @@ pub enum ConvertError {
 #[derive(Debug)]
 pub struct Conversions {
     running: Arc<Semaphore>,
-    answers: Semaphore,
+    responses: Semaphore,
 }
 
 impl Default for Conversions {
     fn default() -> Self {
-        Self { running: Arc::new(Semaphore::new(AT_ONCE)), answers: Semaphore::new(ANSWERS_AT_ONCE) }
+        Self { running: Arc::new(Semaphore::new(CONVERSIONS_MAX)), responses: Semaphore::new(RESPONSES_MAX) }
     }
 }
 
 impl Conversions {
     /// Waits until an answer may be made; to be held until it is. There was room when the request came, but many may
     /// have waited for records or for their turn since, and all that they are answered at once must not fill the memory.
-    pub async fn answer(&self, account: Option<&MemoryAccount>) -> Result<SemaphorePermit<'_>, ConvertError> {
+    pub async fn response_permit(&self, account: Option<&MemoryAccount>) -> Result<SemaphorePermit<'_>, ConvertError> {
         loop {
             if let Some(account) = account {
                 account.wait_for_response_memory().await;
             }
-            let permit = self.answers.acquire().await.map_err(|_| ConvertError::Ended)?;
+            let permit = self.responses.acquire().await.map_err(|_| ConvertError::Ended)?;
             if account.is_none_or(MemoryAccount::has_response_memory) {
                 return Ok(permit);
             }

@@ -81,7 +81,7 @@ pub struct PartitionRead {
 }
 
 /// What the partitions so far have left of an answer.
-struct Room {
+struct ResponseBudget {
     now: Timestamp,
     bytes: i32,
     is_empty: bool,
@@ -161,10 +161,10 @@ impl PartitionRead {
     }
 }
 
-impl Room {
-    fn take(&mut self, row: &PartitionRead) {
-        let bytes = row.planned_bytes();
-        if row.is_known() {
+impl ResponseBudget {
+    fn charge(&mut self, read: &PartitionRead) {
+        let bytes = read.planned_bytes();
+        if read.is_known() {
             self.bytes = self.bytes.saturating_sub(bytes as i32).max(0);
         }
         self.is_empty &= bytes == 0;
@@ -174,25 +174,25 @@ impl Room {
 impl Read<'_> {
     /// Waits for records. Returns a row for each slot that is not quiet, in the order of reading.
     pub async fn records(&self, slots: &mut Slots, cold: warm::ColdReads) -> Vec<PartitionRead> {
-        let mut rows = self.planned(slots).await;
-        for row in &mut rows {
-            let (Ok(fetched), Some(partition)) = (&mut row.outcome, &row.partition) else { continue };
+        let mut reads = self.planned(slots).await;
+        for read in &mut reads {
+            let (Ok(fetched), Some(partition)) = (&mut read.outcome, &read.partition) else { continue };
             let Some(local) = fetched.found.take_local() else { continue };
             match ready(partition, local, cold).await {
-                Ok(chunk) => row.records = Some(chunk),
-                Err(error) => row.outcome = Err(Failure::Partition(error)),
+                Ok(chunk) => read.records = Some(chunk),
+                Err(error) => read.outcome = Err(Failure::Partition(error)),
             }
         }
-        rows
+        reads
     }
 
     /// The same with plans instead of records, for a caller that may shorten them.
     pub async fn planned(&self, slots: &mut Slots) -> Vec<PartitionRead> {
-        let mut rows = self.plan_due(slots, Pass::First).await;
+        let mut reads = self.plan_due(slots, Pass::First).await;
         // As in Kafka, a read of the tier has a wait of its own, whatever the reader has asked for.
-        let mut deadline = self.download_wait(&rows).map(|wait| Instant::now() + wait).or(self.wait.deadline);
+        let mut deadline = self.download_wait(&reads).map(|wait| Instant::now() + wait).or(self.wait.deadline);
         while let Some(until) = deadline
-            && let Some(missing) = self.missing(&rows, slots.len()).await
+            && let Some(missing) = self.bytes_to_wait_for(&reads, slots.len()).await
         {
             slots.waiter.expect(self.enough_bytes(), missing);
             // Busy partitions may wake it before each wait. It must still yield, and end in time.
@@ -200,21 +200,21 @@ impl Read<'_> {
             if timeout_at(until, slots.waiter.woken()).await.is_err() || Instant::now() >= until {
                 deadline = None;
             }
-            rows = self.plan_due(slots, Pass::AfterWait).await;
+            reads = self.plan_due(slots, Pass::AfterWait).await;
         }
         if cfg!(debug_assertions) {
             Box::pin(self.check_quiet(slots)).await;
         }
-        rows
+        reads
     }
 
     /// How many more bytes a read of `wanted` would wait for; 0 if it would return at once.
     pub async fn missing_bytes(&self, wanted: &[&Wanted]) -> i64 {
-        let (mut room, mut rows) = (self.room(), Vec::with_capacity(wanted.len()));
+        let (mut budget, mut reads) = (self.full_budget(), Vec::with_capacity(wanted.len()));
         for (wanted, found) in wanted.iter().zip((self.find)(wanted)) {
-            rows.push(self.row(0, wanted, found, &mut room).await);
+            reads.push(self.plan_slot(0, wanted, found, &mut budget).await);
         }
-        self.missing(&rows, rows.len()).await.unwrap_or(0)
+        self.bytes_to_wait_for(&reads, reads.len()).await.unwrap_or(0)
     }
 
     /// Waits for records after those of the last plan, or whatever else the reader must hear of.
@@ -240,15 +240,15 @@ impl Read<'_> {
 
     /// Plans the due slots, and returns the rows of those that stay due. Whatever happens from here on reaches the waiter.
     async fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<PartitionRead> {
-        let (mut room, mut rows) = (self.room(), Vec::new());
+        let (mut budget, mut reads) = (self.full_budget(), Vec::new());
         slots.waiter.set_count(self.enough_bytes());
         // As in Kafka, a negative limit fails only the first partition, even if that one is quiet.
         if self.max_bytes < 0 {
             slots.plan_all_again();
         }
-        let due = slots.take_due(self.host.metadata_offset(), room.now);
+        let due = slots.take_due(self.host.metadata_offset(), budget.now);
         if due.is_empty() {
-            return rows;
+            return reads;
         }
 
         let found = (self.find)(&due.iter().map(|slot| slots.wanted(*slot)).collect::<Vec<_>>());
@@ -266,47 +266,53 @@ impl Read<'_> {
                 Err(_) => _ = slots.take_reads(slot),
             }
 
-            let row = self.row(slot, slots.wanted(slot), found, &mut room).await;
-            if let (Some(partition), Ok(Fetched { is_followed: true, .. })) = (&row.partition, &row.outcome) {
+            let read = self.plan_slot(slot, slots.wanted(slot), found, &mut budget).await;
+            if let (Some(partition), Ok(Fetched { is_followed: true, .. })) = (&read.partition, &read.outcome) {
                 partition.on_reader_waits(self.wait.max_ms);
             }
-            let at_end = row.offsets().filter(|_| self.each_bytes_max.is_none() && row.is_at_end(self.isolation));
-            if slots.planned(slot, row.is_known(), at_end) {
-                rows.push(row);
+            let at_end = read.offsets().filter(|_| self.each_bytes_max.is_none() && read.is_at_end(self.isolation));
+            if slots.planned(slot, read.is_known(), at_end) {
+                reads.push(read);
             }
         }
-        rows
+        reads
     }
 
     /// Panics if a quiet slot has missed a change.
     async fn check_quiet(&self, slots: &Slots) {
         let (quiet, metadata_offset) = slots.quiet();
         let found = (self.find)(&quiet.iter().map(|(slot, _)| slots.wanted(*slot)).collect::<Vec<_>>());
-        let mut room = self.room();
+        let mut budget = self.full_budget();
         for ((slot, offsets), found) in quiet.into_iter().zip(found) {
-            let row = self.row(slot, slots.wanted(slot), found, &mut room).await;
-            let diverges = matches!(row.outcome, Ok(Fetched { found: Found::Diverging(_), .. }));
+            let read = self.plan_slot(slot, slots.wanted(slot), found, &mut budget).await;
+            let diverges = matches!(read.outcome, Ok(Fetched { found: Found::Diverging(_), .. }));
             // Wait for the partition's locks first: by then it has reported any change.
-            let holds = (row.offsets() == Some(offsets) && !diverges)
-                || row.partition.as_ref().is_some_and(|partition| partition.may_report_later())
+            let holds = (read.offsets() == Some(offsets) && !diverges)
+                || read.partition.as_ref().is_some_and(|partition| partition.may_report_later())
                 || slots.waiter.has_changed(slot)
                 || Some(self.host.newest_image().offset) != metadata_offset;
             assert!(
                 holds,
                 "a fetch session has missed a change of a partition's offsets from {offsets:?} to {:?} for {:?}",
-                row.outcome, row.wanted
+                read.outcome, read.wanted
             );
         }
     }
 
-    async fn row(&self, slot: usize, wanted: &Wanted, found: Readable, room: &mut Room) -> PartitionRead {
+    async fn plan_slot(
+        &self,
+        slot: usize,
+        wanted: &Wanted,
+        found: Readable,
+        budget: &mut ResponseBudget,
+    ) -> PartitionRead {
         let (outcome, partition) = match found {
-            Ok(partition) => (self.plan(&partition, wanted.position, room).await, Some(partition)),
+            Ok(partition) => (self.plan(&partition, wanted.position, budget).await, Some(partition)),
             Err(failure) => (Err(failure), None),
         };
-        let row = PartitionRead { slot, wanted: wanted.clone(), partition, outcome, records: None };
-        room.take(&row);
-        row
+        let read = PartitionRead { slot, wanted: wanted.clone(), partition, outcome, records: None };
+        budget.charge(&read);
+        read
     }
 
     /// The bytes that end the wait.
@@ -314,14 +320,19 @@ impl Read<'_> {
         i64::from(self.min_bytes.min(self.max_bytes))
     }
 
-    fn room(&self) -> Room {
-        Room { now: self.host.now(), bytes: self.max_bytes, is_empty: true }
+    fn full_budget(&self) -> ResponseBudget {
+        ResponseBudget { now: self.host.now(), bytes: self.max_bytes, is_empty: true }
     }
 
-    async fn plan(&self, partition: &Partition, position: Position, room: &Room) -> Result<Fetched, Failure> {
-        let mut spec = self.spec(position, room.now);
-        spec.max_bytes = spec.max_bytes.min(room.bytes);
-        spec.min_one_batch |= room.is_empty;
+    async fn plan(
+        &self,
+        partition: &Partition,
+        position: Position,
+        budget: &ResponseBudget,
+    ) -> Result<Fetched, Failure> {
+        let mut spec = self.spec(position, budget.now);
+        spec.max_bytes = spec.max_bytes.min(budget.bytes);
+        spec.min_one_batch |= budget.is_empty;
         let fetched = match &self.source {
             Source::Leader => partition.fetch(spec).await,
             Source::AnyReplica(client) => partition.fetch_from_replica(spec, client.as_ref()).await,
@@ -331,41 +342,41 @@ impl Read<'_> {
     }
 
     /// `remote.fetch.max.wait.ms`, if a partition waits for the tier.
-    fn download_wait(&self, rows: &[PartitionRead]) -> Option<Duration> {
+    fn download_wait(&self, reads: &[PartitionRead]) -> Option<Duration> {
         let remote = self.host.remote.get()?;
-        rows.iter().any(PartitionRead::is_downloading).then(|| remote.fetch_wait())
+        reads.iter().any(PartitionRead::is_downloading).then(|| remote.fetch_wait())
     }
 
     /// The bytes to wait for; `None` if the read is to return. Those of its `partitions` that have no row are quiet.
-    async fn missing(&self, rows: &[PartitionRead], partitions: usize) -> Option<i64> {
+    async fn bytes_to_wait_for(&self, reads: &[PartitionRead], partitions: usize) -> Option<i64> {
         // No record of another partition waits for a download.
-        let awaits_download = self.download_wait(rows).is_some();
+        let awaits_download = self.download_wait(reads).is_some();
         let min_bytes = if awaits_download { 1 } else { self.enough_bytes() };
-        let bytes: usize = rows.iter().map(PartitionRead::planned_bytes).sum();
-        let is_any_known = partitions > rows.len() || rows.iter().any(PartitionRead::is_known);
-        if bytes as i64 >= min_bytes || !is_any_known || rows.iter().any(PartitionRead::has_news) {
+        let bytes: usize = reads.iter().map(PartitionRead::planned_bytes).sum();
+        let is_any_known = partitions > reads.len() || reads.iter().any(PartitionRead::is_known);
+        if bytes as i64 >= min_bytes || !is_any_known || reads.iter().any(PartitionRead::has_news) {
             return None;
         }
-        Some(min_bytes - self.bytes_to_be_had(rows).await).filter(|missing| *missing > 0)
+        Some(min_bytes - self.available_bytes(reads).await).filter(|missing| *missing > 0)
     }
 
     /// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
     /// or in the tier has a backlog and never waits, whatever its `min_bytes`.
-    async fn bytes_to_be_had(&self, rows: &[PartitionRead]) -> i64 {
+    async fn available_bytes(&self, reads: &[PartitionRead]) -> i64 {
         let mut bytes = 0;
-        for row in rows {
-            bytes += self.bytes_in(row).await.unwrap_or(0);
+        for read in reads {
+            bytes += self.bytes_in(read).await.unwrap_or(0);
         }
         bytes
     }
 
-    async fn bytes_in(&self, row: &PartitionRead) -> Option<i64> {
-        let Position { fetch_offset, max_bytes, .. } = row.wanted.position;
-        let bound = row.outcome.as_ref().ok()?.bound(self.isolation);
-        if fetch_offset >= bound || row.is_downloading() {
+    async fn bytes_in(&self, read: &PartitionRead) -> Option<i64> {
+        let Position { fetch_offset, max_bytes, .. } = read.wanted.position;
+        let bound = read.outcome.as_ref().ok()?.bound(self.isolation);
+        if fetch_offset >= bound || read.is_downloading() {
             return None;
         }
-        let partition = row.partition.as_ref()?;
+        let partition = read.partition.as_ref()?;
         let reader = partition.reader();
         if fetch_offset < reader.log_start_offset() || reader.is_in_older_segment(fetch_offset, bound) {
             return Some(i64::from(i32::MAX));

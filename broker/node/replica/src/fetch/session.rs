@@ -142,7 +142,7 @@ impl FetchSessions {
 
     fn create(&mut self, by_id: bool, privileged: bool, slots: Box<Slots>, now: Timestamp) -> i32 {
         let weight = slots.weight();
-        if weight > PARTITIONS_MAX || !self.make_room(privileged, weight, now) {
+        if weight > PARTITIONS_MAX || !self.evict_until_fits(privileged, weight, now) {
             return NO_SESSION;
         }
         let id = loop {
@@ -159,7 +159,7 @@ impl FetchSessions {
 
     /// Kafka's eviction: an idle session goes first; else a larger one takes the place of a smaller one that had its
     /// time; followers are never displaced by consumers.
-    fn make_room(&mut self, privileged: bool, weight: usize, now: Timestamp) -> bool {
+    fn evict_until_fits(&mut self, privileged: bool, weight: usize, now: Timestamp) -> bool {
         while self.sessions.len() >= self.sessions_max || self.weight() + weight > PARTITIONS_OF_ALL_MAX {
             if !self.evict(privileged, weight, now) {
                 return false;
@@ -222,13 +222,13 @@ impl HiddenSession {
     }
 
     /// Keeps the slots of an answered fetch, if there is room.
-    pub fn keep(&mut self, mut slots: Box<Slots>, room: &HiddenSessionMemory) {
+    pub fn keep(&mut self, mut slots: Box<Slots>, shared_memory: &HiddenSessionMemory) {
         slots.shrink(PARTITIONS_MAX);
         let weight = slots.weight();
         if self.memory.as_ref().map(OwnedSemaphorePermit::num_permits) != Some(weight) {
             self.memory = None;
             if weight <= PARTITIONS_MAX {
-                self.memory = Arc::clone(&room.0).try_acquire_many_owned(weight as u32).ok();
+                self.memory = Arc::clone(&shared_memory.0).try_acquire_many_owned(weight as u32).ok();
             }
         }
         self.slots = self.memory.is_some().then_some(slots);
@@ -289,13 +289,13 @@ mod tests {
         let id = open(&mut sessions, 1, 0);
         let other = if id == 7 { 8 } else { 7 };
         let by_id = SessionRequest { by_id: true, ..request(id, 1) };
-        for (asked, error) in [
+        for (requested, error) in [
             (request(other, 1), ResponseError::FetchSessionIdNotFound),
             (request(0, 3), ResponseError::FetchSessionIdNotFound),
             (request(id, 2), ResponseError::InvalidFetchSessionEpoch),
             (by_id, ResponseError::FetchSessionTopicIdError),
         ] {
-            assert_eq!(fetch(&mut sessions, asked, 0..0, 1), Err(error));
+            assert_eq!(fetch(&mut sessions, requested, 0..0, 1), Err(error));
         }
         assert_eq!(fetch(&mut sessions, request(id, 1), 0..0, 1), Ok(id));
     }
@@ -321,12 +321,12 @@ mod tests {
 
     #[test]
     fn hidden_sessions_share_their_room_and_free_it_with_their_connection() {
-        let room = HiddenSessionMemory(Arc::new(Semaphore::new(10)));
+        let shared_memory = HiddenSessionMemory(Arc::new(Semaphore::new(10)));
         let kept = |session: &mut HiddenSession, partitions| {
             let mut slots = session.take();
             slots.begin_full();
             name(&mut slots, 0..partitions);
-            session.keep(slots, &room);
+            session.keep(slots, &shared_memory);
             session.slots.is_some()
         };
         let (mut one, mut other) = (HiddenSession::default(), HiddenSession::default());

@@ -84,7 +84,7 @@ pub struct Offsets {
 
 impl Offsets {
     /// The offsets whose change gets a row in a session. As in Kafka, the last stable offset is not among them.
-    fn told(self) -> (Offset, Offset) {
+    fn tracked(self) -> (Offset, Offset) {
         (self.high_watermark, self.log_start)
     }
 }
@@ -131,10 +131,10 @@ enum State {
 struct Slot {
     wanted: Wanted,
     /// Its place in the order of reading.
-    place: u64,
+    rank: u64,
     state: State,
     /// What the session has last told the client; `None` after an error.
-    told: Option<(Offset, Offset)>,
+    last_sent: Option<(Offset, Offset)>,
     /// Whether its last plan found the partition in the metadata.
     is_known: bool,
     /// `Slots::fetches - counted` reads are not in the metrics yet.
@@ -151,8 +151,8 @@ pub struct Slots {
     /// The slots of a full fetch, in its order. `None` in an incremental fetch.
     order: Option<Vec<usize>>,
     /// A slot is listed, which means that the fetch reads it, if its place is at least this.
-    first_place: u64,
-    next_place: u64,
+    first_rank: u64,
+    next_rank: u64,
     listed: usize,
     weight: usize,
     /// The number of incremental fetches.
@@ -170,8 +170,8 @@ impl Default for Slots {
             indexes: HashMap::new(),
             due: Vec::new(),
             order: Some(Vec::new()),
-            first_place: 1,
-            next_place: 1,
+            first_rank: 1,
+            next_rank: 1,
             listed: 0,
             weight: 0,
             fetches: 0,
@@ -185,7 +185,7 @@ impl Default for Slots {
 impl Slots {
     /// Begins a fetch that names all its partitions, and gets a row for each.
     pub fn begin_full(&mut self) {
-        (self.first_place, self.listed) = (self.next_place, 0);
+        (self.first_rank, self.listed) = (self.next_rank, 0);
         self.order.get_or_insert_default().clear();
     }
 
@@ -199,18 +199,18 @@ impl Slots {
     pub fn name(&mut self, topic: &TopicKey, partitions: &[FetchPartition]) {
         // Consumers without a session keep their order, and only start at another partition.
         let mut guess = self.order.as_ref().and_then(|order| order.last()).map_or(0, |last| last + 1);
-        for asked in partitions {
+        for requested in partitions {
             let position = Position {
-                current_leader_epoch: asked.current_leader_epoch,
-                fetch_offset: asked.fetch_offset,
-                last_fetched_epoch: asked.last_fetched_epoch.max(NO_LEADER_EPOCH),
-                max_bytes: asked.max_bytes,
+                current_leader_epoch: requested.current_leader_epoch,
+                fetch_offset: requested.fetch_offset,
+                last_fetched_epoch: requested.last_fetched_epoch.max(NO_LEADER_EPOCH),
+                max_bytes: requested.max_bytes,
             };
-            let is_it = |slot: &Slot| slot.wanted.partition == asked.index && slot.wanted.topic == *topic;
-            let index = if self.all.get(guess).is_some_and(is_it) {
+            let is_requested = |slot: &Slot| slot.wanted.partition == requested.index && slot.wanted.topic == *topic;
+            let index = if self.all.get(guess).is_some_and(is_requested) {
                 guess
             } else {
-                self.find_or_add(Wanted { topic: topic.clone(), partition: asked.index, position })
+                self.find_or_add(Wanted { topic: topic.clone(), partition: requested.index, position })
             };
             self.list(index, position);
             guess = index + 1;
@@ -221,16 +221,16 @@ impl Slots {
         *self.indexes.entry((wanted.topic.clone(), wanted.partition)).or_insert_with(|| {
             self.weight += 1 + if let TopicKey::Name(name) = &wanted.topic { name.len() / SLOT_BYTES } else { 0 };
             let state = State::Unplanned;
-            self.all.push(Slot { wanted, place: 0, state, told: None, is_known: false, counted: 0 });
+            self.all.push(Slot { wanted, rank: 0, state, last_sent: None, is_known: false, counted: 0 });
             self.all.len() - 1
         })
     }
 
     fn list(&mut self, index: usize, position: Position) {
         let slot = &mut self.all[index];
-        if slot.place < self.first_place {
-            slot.place = self.next_place;
-            self.next_place += 1;
+        if slot.rank < self.first_rank {
+            slot.rank = self.next_rank;
+            self.next_rank += 1;
             self.listed += 1;
             if let Some(order) = &mut self.order {
                 order.push(index);
@@ -241,7 +241,7 @@ impl Slots {
         }
         let has_moved = std::mem::replace(&mut slot.wanted.position, position) != position;
         // If the consumer adds a partition to its session again, the next answer includes it.
-        if has_moved || slot.state == State::Unplanned || slot.told.is_none() {
+        if has_moved || slot.state == State::Unplanned || slot.last_sent.is_none() {
             self.mark(index);
         }
     }
@@ -251,8 +251,8 @@ impl Slots {
         for partition in partitions {
             let Some(&index) = self.indexes.get(&(topic.clone(), *partition)) else { continue };
             let slot = &mut self.all[index];
-            self.listed -= usize::from(slot.place >= self.first_place);
-            (slot.place, slot.told) = (0, None);
+            self.listed -= usize::from(slot.rank >= self.first_rank);
+            (slot.rank, slot.last_sent) = (0, None);
         }
     }
 
@@ -297,13 +297,13 @@ impl Slots {
 
         let (mut due, slots) = (std::mem::take(&mut self.due), &mut self.all);
         due.retain(|&index| {
-            let is_listed = slots[index].place >= self.first_place;
+            let is_listed = slots[index].rank >= self.first_rank;
             if !is_listed {
                 slots[index].state = State::Unplanned;
             }
             is_listed
         });
-        due.sort_unstable_by_key(|&index| slots[index].place);
+        due.sort_unstable_by_key(|&index| slots[index].rank);
         due
     }
 
@@ -330,9 +330,9 @@ impl Slots {
     pub(super) fn planned(&mut self, index: usize, is_known: bool, at_end: Option<Offsets>) -> bool {
         let slot = &mut self.all[index];
         slot.is_known = is_known;
-        let quiet = at_end.filter(|offsets| self.order.is_some() || slot.told == Some(offsets.told()));
+        let quiet = at_end.filter(|offsets| self.order.is_some() || slot.last_sent == Some(offsets.tracked()));
         match quiet {
-            Some(offsets) => (slot.state, slot.told) = (State::Quiet(offsets), Some(offsets.told())),
+            Some(offsets) => (slot.state, slot.last_sent) = (State::Quiet(offsets), Some(offsets.tracked())),
             None => self.due.push(index),
         }
         quiet.is_none()
@@ -341,7 +341,7 @@ impl Slots {
     /// The listed slots that are quiet, and the metadata offset of their plans.
     pub(super) fn quiet(&self) -> (Vec<(usize, Offsets)>, Option<i64>) {
         let quiet = self.all.iter().enumerate().filter_map(|(index, slot)| match slot.state {
-            State::Quiet(offsets) if slot.place >= self.first_place => Some((index, offsets)),
+            State::Quiet(offsets) if slot.rank >= self.first_rank => Some((index, offsets)),
             _ => None,
         });
         (quiet.collect(), self.planned_at.map(|(metadata_offset, _)| metadata_offset))
@@ -351,11 +351,11 @@ impl Slots {
     ///
     /// In a session, a partition with records moves to the tail, so that a small `max.bytes` reaches all partitions in turn.
     pub fn send(&mut self, index: usize, sent: Sent) -> bool {
-        let (slot, told) = (&mut self.all[index], sent.offsets.map(Offsets::told));
-        let has_changed = std::mem::replace(&mut slot.told, told) != told;
+        let (slot, last_sent) = (&mut self.all[index], sent.offsets.map(Offsets::tracked));
+        let has_changed = std::mem::replace(&mut slot.last_sent, last_sent) != last_sent;
         if self.order.is_none() && sent.has_records {
-            slot.place = self.next_place;
-            self.next_place += 1;
+            slot.rank = self.next_rank;
+            self.next_rank += 1;
         }
         self.order.is_some() || has_changed || sent.has_records || sent.has_news
     }
@@ -378,13 +378,13 @@ impl Slots {
             return;
         }
 
-        let Self { all: mut slots, first_place, .. } = std::mem::take(self);
-        slots.retain(|slot| slot.place >= first_place);
-        slots.sort_unstable_by_key(|slot| slot.place);
-        for Slot { wanted, told, .. } in slots {
+        let Self { all: mut slots, first_rank, .. } = std::mem::take(self);
+        slots.retain(|slot| slot.rank >= first_rank);
+        slots.sort_unstable_by_key(|slot| slot.rank);
+        for Slot { wanted, last_sent, .. } in slots {
             let (position, index) = (wanted.position, self.find_or_add(wanted));
             self.list(index, position);
-            (self.all[index].told, self.all[index].counted) = (told, 0);
+            (self.all[index].last_sent, self.all[index].counted) = (last_sent, 0);
         }
     }
 }

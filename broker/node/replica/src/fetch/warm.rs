@@ -63,7 +63,7 @@ impl ColdReadError {
     fn take_offline(self, partition: &Partition, cuts: Cuts) -> PartitionError {
         let error = match self {
             Self::Disk(error) => ReadError::Disk(error),
-            Self::Corrupt(damage) => ReadError::Corrupt(damage),
+            Self::Corrupt(corruption) => ReadError::Corrupt(corruption),
         };
         partition.on_read_error(error, cuts)
     }
@@ -161,9 +161,9 @@ impl Reading<'_> {
                 break;
             }
 
-            let (crc_is_valid, is_in_place) =
+            let (crc_is_valid, has_expected_offsets) =
                 if is_message { self.check_message(position, size, end)? } else { self.check_batch(position, end)? };
-            let is_sound = crc_is_valid && is_in_place;
+            let is_sound = crc_is_valid && has_expected_offsets;
             if !is_sound {
                 let reason = if crc_is_valid {
                     "the batch has unexpected offsets"
@@ -193,8 +193,8 @@ impl Reading<'_> {
         while next < end {
             let bytes = match self.bytes(next, 1, limit.max(end)) {
                 // The report names the batch, not the step.
-                Err(ColdReadError::Corrupt(damage)) => {
-                    return Err(ColdReadError::Corrupt(CorruptFile { position, ..damage }));
+                Err(ColdReadError::Corrupt(corruption)) => {
+                    return Err(ColdReadError::Corrupt(CorruptFile { position, ..corruption }));
                 }
                 bytes => bytes?,
             };
@@ -508,9 +508,9 @@ mod tests {
         assert_eq!(disk.bytes_read() - before, (whole + BATCH_HEADER_BYTES) as u64);
 
         for position in [batches[0].len() + BYTES_BEFORE_CHECKSUMMED, STEP_BYTES - 1, STEP_BYTES, whole - 1] {
-            let mut damaged = sound.clone();
-            damaged[position] ^= 1;
-            disk.set_bytes(&path, &damaged);
+            let mut corrupted = sound.clone();
+            corrupted[position] ^= 1;
+            disk.set_bytes(&path, &corrupted);
             assert!(!is_served(&log, 0, sound.len()), "byte {position}");
         }
     }

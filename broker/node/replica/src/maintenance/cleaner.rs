@@ -28,7 +28,7 @@ use super::retain;
 use crate::env;
 use crate::node::ReplicaNode;
 use crate::replica::partition::Partition;
-use crate::replica::repair::rewrite_locks::Turn;
+use crate::replica::repair::rewrite_locks::RewriteGuard;
 use throttle::Throttle;
 
 const TARGET: &str = "kafka.log.LogCleaner";
@@ -164,7 +164,7 @@ struct Logs {
     /// Their records cannot be decoded; with their log dir, and the `max.decompressed.message.bytes` of that attempt.
     uncleanable: Mutex<BTreeMap<Key, (usize, usize)>>,
     /// There was no room to clean them; said once.
-    without_room: Mutex<BTreeSet<Key>>,
+    disk_full: Mutex<BTreeSet<Key>>,
 }
 
 /// A log that was due when a pass rated it. It holds no segments, so that retention can free their files meanwhile.
@@ -232,7 +232,7 @@ impl Shared {
     }
 
     /// The log belongs to this thread until the result is dropped.
-    fn take(&self, partition: &Partition) -> Option<Turn<'_>> {
+    fn take(&self, partition: &Partition) -> Option<RewriteGuard<'_>> {
         let turn = self.node.replicas.host().rewriting.take(key(partition))?;
         self.may_clean(partition).then_some(turn)
     }
@@ -354,7 +354,7 @@ impl Shared {
             Outcome::Cleaned(stats) => {
                 let elapsed = self.node.clock.monotonic().saturating_sub(started);
                 self.node.log_cleaner_metrics.cleaned(&stats, elapsed);
-                self.logs.without_room.lock().remove(&key(partition));
+                self.logs.disk_full.lock().remove(&key(partition));
                 tracing::info!(
                     target: TARGET,
                     "Log cleaner thread {id} cleaned log {} (dirty section = [{}, {}]) in {:.1} seconds: {} bytes ({} messages) before, {} ({}) after",
@@ -415,7 +415,7 @@ impl Shared {
                     return Ok(Outcome::Aborted);
                 }
                 Err(StorageError::Disk(error)) => return Err(error.into()),
-                Err(StorageError::Corrupt(damage)) => return Err(ReadError::Corrupt(damage).into()),
+                Err(StorageError::Corrupt(corruption)) => return Err(ReadError::Corrupt(corruption).into()),
                 Err(
                     StorageError::InconsistentTopicId(_)
                     | StorageError::DirectoryInUse(_)
@@ -436,12 +436,12 @@ impl Shared {
         match error {
             CleaningError::Stopped | CleaningError::Read(ReadError::OffsetOutOfRange(_)) => {}
             CleaningError::Read(ReadError::Disk(error)) => {
-                if error.is_full() && self.logs.without_room.lock().insert(key(partition)) {
+                if error.is_full() && self.logs.disk_full.lock().insert(key(partition)) {
                     tracing::warn!(target: TARGET, "{name} cannot be compacted until disk space is freed: {error}");
                 }
                 let _ = partition.on_read_failure(error);
             }
-            CleaningError::Read(ReadError::Corrupt(damage)) => _ = partition.on_damage(&damage),
+            CleaningError::Read(ReadError::Corrupt(corruption)) => _ = partition.on_damage(&corruption),
             CleaningError::Read(ReadError::Undecodable(reason)) => {
                 tracing::warn!(
                     target: TARGET,

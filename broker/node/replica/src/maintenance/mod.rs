@@ -31,12 +31,12 @@ const RELEASE_MEMORY_MS: i64 = 30_000;
 
 /// A duty that comes again: pure, so that its times can be tested.
 #[derive(Debug, Clone, Copy)]
-struct Duty {
+struct PeriodicTask {
     interval_ms: i64,
     due_at: i64,
 }
 
-impl Duty {
+impl PeriodicTask {
     fn after(now_ms: i64, delay_ms: i64, interval_ms: i64) -> Self {
         Self { interval_ms, due_at: now_ms.saturating_add(delay_ms) }
     }
@@ -56,30 +56,30 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
     let settings = Arc::clone(&node.settings());
     let started = node.clock.monotonic().as_millis() as i64;
     let initial = settings.log_initial_task_delay_ms;
-    let every = |interval_ms: i64| Duty::after(started, interval_ms, interval_ms);
-    let mut retention = Duty::after(started, initial, settings.log_retention_check_interval_ms);
+    let every = |interval_ms: i64| PeriodicTask::after(started, interval_ms, interval_ms);
+    let mut retention = PeriodicTask::after(started, initial, settings.log_retention_check_interval_ms);
     let mut recovery_points = every(i64::from(settings.log_flush_offset_checkpoint_interval_ms));
     let mut log_starts = every(i64::from(settings.log_flush_start_offset_checkpoint_interval_ms));
     let mut high_watermarks = every(settings.replica_high_watermark_checkpoint_interval_ms);
     let mut producers = every(i64::from(settings.producer_id_expiration_check_interval_ms));
     let mut memory = every(RELEASE_MEMORY_MS);
-    let mut makes_room = false;
+    let mut frees_space = false;
     let mut single_replicas = single_replicas::SingleReplicas::default();
     let mut steps: Vec<Steps> = node.replicas.directories().iter().map(|_| Steps::default()).collect();
     let cleaner = tokio::spawn(cleaner::run(Arc::clone(&node), stop.clone()));
     let moves = tokio::spawn(moves::run(Arc::clone(&node), stop.clone()));
     loop {
-        makes_room = tokio::select! {
+        frees_space = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => break,
             () = tokio::time::sleep(STEP) => false,
             // A producer that is refused asks at once; one round a step is enough.
-            () = node.replicas.directories().room_wanted(), if !makes_room => true,
+            () = node.replicas.directories().room_wanted(), if !frees_space => true,
         };
         let now_ms = node.clock.monotonic().as_millis() as i64;
         let due = Due {
             flushes: node.replicas.host().flushes_by_time.load(Ordering::Relaxed),
             cuts: node.replicas.host().awaits_cuts.swap(false, Ordering::AcqRel),
-            retention: retention.take(now_ms) || makes_room,
+            retention: retention.take(now_ms) || frees_space,
             recovery_points: recovery_points.take(now_ms),
             log_starts: log_starts.take(now_ms),
             high_watermarks: high_watermarks.take(now_ms),
@@ -280,14 +280,14 @@ mod tests {
 
     #[test]
     fn a_duty_comes_after_its_delay_and_then_at_its_interval() {
-        let mut duty = Duty::after(100, 30, 5);
+        let mut duty = PeriodicTask::after(100, 30, 5);
         let times: Vec<i64> = (100..145).filter(|now| duty.take(*now)).collect();
         assert_eq!(times, [130, 135, 140]);
     }
 
     #[test]
     fn an_interval_of_for_ever_never_comes() {
-        let mut duty = Duty::after(100, i64::MAX, i64::MAX);
+        let mut duty = PeriodicTask::after(100, i64::MAX, i64::MAX);
         assert!(!duty.take(i64::MAX - 1));
     }
 }

@@ -23,7 +23,7 @@ const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const LAST_PIECE_BYTES: u64 = 1 << 20;
 const LAST_PIECE_BYTES_MAX: u64 = 64 << 20;
 /// How long a copier that has to wait does not look whether it is still wanted.
-const NAP: Duration = Duration::from_millis(100);
+const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs until `stop` turns true. Owned by maintenance.
 pub(super) async fn run(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
@@ -72,7 +72,7 @@ impl Copiers {
                         "Failed to move {name} to {to}, so it stays in its current log dir: {error}"
                     );
                 }
-                self.blame(&wanted, error);
+                self.report_error(&wanted, error);
                 env::blocking(|| replicas.give_up(&wanted));
             }
         }
@@ -123,8 +123,8 @@ impl Copiers {
             let now = copiers.node.clock.monotonic();
             let mut wait = rate.map_or(Duration::ZERO, |rate| copiers.limit.lock().wait_after(bytes, rate, now));
             while !wait.is_zero() && goes_on() && copiers.rate() == rate {
-                std::thread::sleep(wait.min(NAP));
-                wait = wait.saturating_sub(NAP);
+                std::thread::sleep(wait.min(CANCEL_CHECK_INTERVAL));
+                wait = wait.saturating_sub(CANCEL_CHECK_INTERVAL);
             }
             goes_on()
         }
@@ -137,13 +137,13 @@ impl Copiers {
     }
 
     /// Where the error belongs: to the disk that failed, or to the partition that is damaged.
-    fn blame(&self, wanted: &Move, error: MoveError) {
+    fn report_error(&self, wanted: &Move, error: MoveError) {
         match error {
             MoveError::Target(error) if error.is_device_failure() => {
                 self.node.replicas.directories().fail(wanted.target, &error);
             }
             MoveError::Source(ReadError::Disk(error)) => _ = wanted.partition.on_read_failure(error),
-            MoveError::Source(ReadError::Corrupt(damage)) => _ = wanted.partition.on_damage(&damage),
+            MoveError::Source(ReadError::Corrupt(corruption)) => _ = wanted.partition.on_damage(&corruption),
             MoveError::Source(ReadError::Undecodable(_) | ReadError::OffsetOutOfRange(_))
             | MoveError::Target(_)
             | MoveError::Corrupt

@@ -47,12 +47,12 @@ pub async fn report(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
 
 /// Reports the state of the replicas and the cordoned log dirs to the controller. The broker must stay fenced unless this returns true:
 /// the controller could elect a replica that has lost its records, or place a new one in a cordoned log dir.
-pub async fn told_at_start(node: &ReplicaNode) -> bool {
+pub async fn report_at_startup(node: &ReplicaNode) -> bool {
     let deadline = Instant::now() + node.quorum.registration_timeout;
-    while !(told_of_integrity(node, &Scope::ALL).await
-        && told_where_all_lie(node, &Scope::ALL).await
+    while !(report_integrity(node, &Scope::ALL).await
+        && report_assignments(node, &Scope::ALL).await
         && node.report_cordoned(TIMEOUT).await
-        && LogReporter::default().told(node, &Scope::ALL).await)
+        && LogReporter::default().report(node, &Scope::ALL).await)
     {
         if Instant::now() >= deadline || node.controller.failure().is_some() {
             return false;
@@ -71,19 +71,19 @@ async fn keep_reporting(node: &ReplicaNode) {
     loop {
         let failed = replicas.fail_what_lies_offline();
         let scope = Some(unreported.take()).filter(|_| !needs_all && failed.is_empty()).unwrap_or(Scope::ALL);
-        let mut told = told_where_all_lie(node, &scope).await && node.report_cordoned(TIMEOUT).await && {
-            let is_news = failed.iter().any(|id| !reported.contains(id));
-            !is_news || told_of_failures(node, failed.clone()).await
+        let mut has_succeeded = report_assignments(node, &scope).await && node.report_cordoned(TIMEOUT).await && {
+            let has_new_failure = failed.iter().any(|id| !reported.contains(id));
+            !has_new_failure || report_failed_log_dirs(node, failed.clone()).await
         };
-        if told {
+        if has_succeeded {
             reported = failed;
         }
-        told &= told_of_integrity(node, &scope).await;
-        told &= told_of_new_leaders(node, &scope).await;
-        told &= logs.told(node, &scope).await;
+        has_succeeded &= report_integrity(node, &scope).await;
+        has_succeeded &= report_new_leaders(node, &scope).await;
+        has_succeeded &= logs.report(node, &scope).await;
         withheld.log(node);
 
-        needs_all = !told || logs.has_reports() || withheld.is_pending();
+        needs_all = !has_succeeded || logs.has_reports() || withheld.is_pending();
         tokio::select! {
             () = failures.next() => {}
             () = unreported.added() => {}
@@ -92,7 +92,7 @@ async fn keep_reporting(node: &ReplicaNode) {
     }
 }
 
-async fn told_of_failures(node: &ReplicaNode, failed: Vec<Uuid>) -> bool {
+async fn report_failed_log_dirs(node: &ReplicaNode, failed: Vec<Uuid>) -> bool {
     let request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
@@ -107,7 +107,7 @@ fn is_final(error_code: i16) -> bool {
 }
 
 /// Whether the controller knows by now which replicas of this broker are incomplete.
-async fn told_of_integrity(node: &ReplicaNode, scope: &Scope) -> bool {
+async fn report_integrity(node: &ReplicaNode, scope: &Scope) -> bool {
     for part in node.replicas.integrity_reports(scope).chunks(PARTITIONS_MAX) {
         let request = IntegrityReport::request(node.id, node.broker_epoch, part);
         if node.submit((0, request), TIMEOUT).await.is_err() {
@@ -118,7 +118,7 @@ async fn told_of_integrity(node: &ReplicaNode, scope: &Scope) -> bool {
 }
 
 /// Whether the controller knows by now where every replica of this broker lies.
-async fn told_where_all_lie(node: &ReplicaNode, scope: &Scope) -> bool {
+async fn report_assignments(node: &ReplicaNode, scope: &Scope) -> bool {
     let mut misplaced = node.replicas.misplaced(scope);
     while !misplaced.is_empty() {
         let later = misplaced.split_off(misplaced.len().min(PARTITIONS_MAX));
@@ -136,15 +136,15 @@ async fn told_where_all_lie(node: &ReplicaNode, scope: &Scope) -> bool {
 
 /// Whether the controller knows by now which leaders have recovered from an unclean election, and which need a later epoch. Until
 /// then it accepts no other replica into the ISR of the first, and the second serve nobody.
-pub async fn told_of_new_leaders(node: &ReplicaNode, scope: &Scope) -> bool {
+pub async fn report_new_leaders(node: &ReplicaNode, scope: &Scope) -> bool {
     for part in node.replicas.new_leaders(scope).chunks(PARTITIONS_MAX) {
         let request = AlterPartitionRequest::default()
             .with_broker_id(BrokerId(node.id))
             .with_broker_epoch(node.broker_epoch)
             .with_topics(by_topic(part));
         let Ok(response) = node.submit((3, request), TIMEOUT).await else { return false };
-        let mut rows = response.topics.iter().flat_map(|topic| &topic.partitions);
-        if response.error_code != 0 || rows.any(|row| row.error_code != 0) {
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        if response.error_code != 0 || partitions.any(|partition| partition.error_code != 0) {
             return false;
         }
     }
@@ -157,29 +157,36 @@ fn by_topic(leaders: &[NewLeader]) -> Vec<alter_partition_request::TopicData> {
     let in_sync = |replica: &i32| BrokerState::default().with_broker_id(BrokerId(*replica)).with_broker_epoch(-1);
     let mut topics: BTreeMap<Uuid, Vec<alter_partition_request::PartitionData>> = BTreeMap::new();
     for NewLeader { topic_id, index, registration, epoch_ahead } in leaders {
-        let mut row = alter_partition_request::PartitionData::default()
+        let mut partition = alter_partition_request::PartitionData::default()
             .with_partition_index(*index)
             .with_leader_epoch(registration.leader_epoch)
             .with_partition_epoch(registration.partition_epoch)
             .with_new_isr_with_epochs(registration.isr.iter().map(in_sync).collect())
             .with_leader_recovery_state(LEADER_RECOVERED);
         if let Some(epoch) = epoch_ahead {
-            row.unknown_tagged_fields.insert(LOG_EPOCH, Bytes::copy_from_slice(&epoch.to_be_bytes()));
+            partition.unknown_tagged_fields.insert(LOG_EPOCH, Bytes::copy_from_slice(&epoch.to_be_bytes()));
         }
-        topics.entry(*topic_id).or_default().push(row);
+        topics.entry(*topic_id).or_default().push(partition);
     }
-    let topic = |(id, rows)| alter_partition_request::TopicData::default().with_topic_id(id).with_partitions(rows);
+    let topic =
+        |(id, partitions)| alter_partition_request::TopicData::default().with_topic_id(id).with_partitions(partitions);
     topics.into_iter().map(topic).collect()
 }
 
 fn by_directory(misplaced: Vec<(Uuid, Uuid, i32)>) -> Vec<DirectoryData> {
     let mut directories: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
     for (directory, topic, index) in misplaced {
-        let row = PartitionData::default().with_partition_index(index);
-        directories.entry(directory).or_default().entry(topic).or_default().push(row);
+        let partition = PartitionData::default().with_partition_index(index);
+        directories.entry(directory).or_default().entry(topic).or_default().push(partition);
     }
     let topics = |topics: BTreeMap<Uuid, Vec<PartitionData>>| {
-        topics.into_iter().map(|(id, rows)| TopicData::default().with_topic_id(id).with_partitions(rows)).collect()
+        topics
+            .into_iter()
+            .map(|(id, partitions)| TopicData::default().with_topic_id(id).with_partitions(partitions))
+            .collect()
     };
-    directories.into_iter().map(|(id, rows)| DirectoryData::default().with_id(id).with_topics(topics(rows))).collect()
+    directories
+        .into_iter()
+        .map(|(id, partitions)| DirectoryData::default().with_id(id).with_topics(topics(partitions)))
+        .collect()
 }

@@ -115,7 +115,7 @@ impl Following {
 }
 
 #[derive(Debug, Default)]
-struct OfLeader {
+struct LanePartitions {
     all: BTreeMap<Key, Weak<Partition>>,
     due: BTreeSet<Key>,
     /// The last one that was taken from `due`.
@@ -124,7 +124,7 @@ struct OfLeader {
     forgotten: BTreeSet<Key>,
 }
 
-impl OfLeader {
+impl LanePartitions {
     /// Takes due partitions in turn, so that busy ones do not keep the others out of every request.
     fn next_turn(&mut self, most: usize) -> Vec<Key> {
         let in_turn = self.due.range((Excluded(self.turn), Unbounded)).chain(self.due.range(..=self.turn));
@@ -140,7 +140,7 @@ impl OfLeader {
 /// The partitions of one fetcher.
 #[derive(Debug, Default)]
 pub struct Followed {
-    partitions: Mutex<OfLeader>,
+    partitions: Mutex<LanePartitions>,
     has_due: Notify,
 }
 
@@ -217,14 +217,14 @@ mod tests {
     /// Two requests of 1,000 busy partitions were always in flight, and all other partitions fell out of sync.
     #[test]
     fn partitions_that_are_always_due_take_turns() {
-        let (mut partitions, mut asked) = (OfLeader::default(), BTreeMap::<Key, u32>::new());
+        let (mut partitions, mut requested) = (LanePartitions::default(), BTreeMap::<Key, u32>::new());
         for _ in 0..10 {
             partitions.due.extend((0..25).map(|index| (7, index)));
             for key in partitions.next_turn(10) {
-                *asked.entry(key).or_default() += 1;
+                *requested.entry(key).or_default() += 1;
             }
         }
-        assert_eq!(asked.into_values().collect::<Vec<_>>(), [4; 25]);
+        assert_eq!(requested.into_values().collect::<Vec<_>>(), [4; 25]);
     }
 
     #[test]

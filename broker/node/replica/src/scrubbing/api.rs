@@ -1,6 +1,6 @@
 //! ReplicaCheck, a request of our own between brokers. It needs CLUSTER_ACTION.
 //!
-//! Its body is a [`Request`] as JSON. After the error code, the answer has the length of its JSON in four bytes, an [`Answer`] or
+//! Its body is a [`Request`] as JSON. After the error code, the answer has the length of its JSON in four bytes, an [`CheckResponse`] or
 //! the reason for a refusal as JSON, and the batches of a piece.
 
 use std::ops::Range;
@@ -18,11 +18,12 @@ pub(super) struct Request {
     /// The id of the topic.
     pub(super) topic: (u64, u64),
     pub(super) partition: i32,
-    pub(super) ask: Ask,
+    #[serde(rename = "ask")]
+    pub(super) operation: Operation,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Ask {
+pub(super) enum Operation {
     Status,
     /// Begins the job with this random id, or waits for it.
     Job(u64, Job),
@@ -48,7 +49,8 @@ pub(super) enum Job {
     /// Describes the log for the plan of a recovery. It reads the corrupt segments. An older broker rejects it.
     Describe,
     /// Repairs what the replica knows against its log.
-    Heal,
+    #[serde(rename = "Heal")]
+    Repair,
     /// The operator has preferred this replica: it gives up the records that it lacks.
     GiveUp,
     /// Fills the gaps in the segments that hold these offsets.
@@ -67,7 +69,7 @@ pub(super) enum Urgency {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(super) enum CheckResponse {
     Status(Status),
     /// The job goes on. Ask again, or it ends.
     Running,
@@ -99,7 +101,8 @@ pub(super) struct Status {
     /// How far it has compacted; `None` if it never has.
     pub(super) first_dirty_offset: Option<Offset>,
     pub(super) is_compacted: bool,
-    pub(super) is_healing: bool,
+    #[serde(rename = "is_healing")]
+    pub(super) is_copying: bool,
     /// Whether others may copy a range from it.
     pub(super) is_source: bool,
     /// Whether others may be rebuilt from it.
@@ -141,13 +144,13 @@ pub(super) struct Record {
 }
 
 /// An answer, or why there is none.
-pub(super) type Reply = Result<Answer, String>;
+pub(super) type Reply = Result<CheckResponse, String>;
 
 pub(super) fn encode(reply: &Reply) -> serde_json::Result<Vec<u8>> {
     let (json, mut body) = (serde_json::to_vec(reply)?, Vec::new());
     body.put_u32(json.len() as u32);
     body.extend(json);
-    if let Ok(Answer::Piece(piece)) = reply {
+    if let Ok(CheckResponse::Piece(piece)) = reply {
         body.extend_from_slice(&piece.batches);
     }
     Ok(body)
@@ -165,7 +168,7 @@ pub(super) fn decode(mut body: Bytes) -> Reply {
     let len = body.try_get_u32().map_err(|_| unreadable())?;
     let (json, batches) = body.split_at_checked(len as usize).ok_or_else(unreadable)?;
     match serde_json::from_slice::<Reply>(json).map_err(|_| unreadable())?? {
-        Answer::Piece(piece) => Ok(Answer::Piece(Piece { batches: batches.to_vec(), ..piece })),
-        answer => Ok(answer),
+        CheckResponse::Piece(piece) => Ok(CheckResponse::Piece(Piece { batches: batches.to_vec(), ..piece })),
+        response => Ok(response),
     }
 }

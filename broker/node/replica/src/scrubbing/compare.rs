@@ -16,7 +16,7 @@ use milena_storage::LogReader;
 use milena_storage::scrub::{Corruption, Digest, Method, Question};
 use tokio::time::sleep;
 
-use super::api::{Answer, Ask, Job, Status, Urgency};
+use super::api::{CheckResponse, Job, Operation, Status, Urgency};
 use super::scrubber::Scrubber;
 use crate::replica::repair::rewrite_locks::HOLD_TIME;
 use crate::store_access::Place;
@@ -87,21 +87,23 @@ impl Scrubber {
         id: u64,
         work: impl Future<Output = T>,
     ) -> T {
-        let ask_each = |ask: Ask| join_all(brokers.iter().map(move |broker| self.call(*broker, place, ask.clone())));
+        let call_each = |operation: Operation| {
+            join_all(brokers.iter().map(move |broker| self.call(*broker, place, operation.clone())))
+        };
         let renew = async {
             loop {
                 sleep(HOLD_TIME / 4).await;
-                ask_each(Ask::Renew(id)).await;
+                call_each(Operation::Renew(id)).await;
             }
         };
 
-        ask_each(Ask::Hold(id)).await;
+        call_each(Operation::Hold(id)).await;
         let outcome = tokio::select! {
             biased;
             outcome = work => outcome,
             outcome = renew => outcome,
         };
-        ask_each(Ask::Release(id)).await;
+        call_each(Operation::Release(id)).await;
         outcome
     }
 
@@ -114,7 +116,7 @@ impl Scrubber {
         let mut pauses = PAUSES_MS.into_iter().filter(|_| !is_of_old_log);
         loop {
             let (question, statuses, digests) = match self.call_all(comparison, &round).await {
-                Ok(answers) => answers,
+                Ok(responses) => responses,
                 Err(reason) => {
                     sleep(Duration::from_millis(pauses.next().ok_or(reason)?)).await;
                     continue;
@@ -200,8 +202,8 @@ impl Scrubber {
     pub(super) async fn status_of(self: &Arc<Self>, party: &Party, place: Place) -> Result<Status, String> {
         match party {
             Party::Old(_, status) => Ok(status.clone()),
-            Party::Replica(broker) => match self.call(*broker, place, Ask::Status).await? {
-                Answer::Status(status) => Ok(status),
+            Party::Replica(broker) => match self.call(*broker, place, Operation::Status).await? {
+                CheckResponse::Status(status) => Ok(status),
                 _ => Err(format!("broker {broker} did not return the status of its replica")),
             },
         }
@@ -236,7 +238,7 @@ impl Scrubber {
                 digest.map_err(|error| format!("the old log cannot be read: {error}"))
             }
             Party::Replica(broker) => match self.run_job(*broker, place, Job::Digest(question, urgency)).await? {
-                Answer::Digest(digest) => Ok(digest),
+                CheckResponse::Digest(digest) => Ok(digest),
                 _ => Err(format!("broker {broker} did not return a digest (checksum) of its records")),
             },
         }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 /// How long a request waits. Brokers and clients wait longer for an answer.
 const WAIT: Duration = Duration::from_secs(10);
 /// Work that no request has waited for in this time is dropped.
-const PATIENCE: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const JOBS_MAX: usize = 1_000;
 
 /// Why no work was begun.
@@ -29,7 +29,7 @@ pub(super) struct Jobs<T> {
 #[derive(Debug, Clone)]
 struct Job<T> {
     outcome: watch::Receiver<Option<T>>,
-    asked: Arc<Notify>,
+    requested: Arc<Notify>,
     task: AbortHandle,
 }
 
@@ -54,7 +54,7 @@ impl<T: Clone + Send + Sync + 'static> Jobs<T> {
     }
 
     async fn wait_for(&self, id: u64, mut job: Job<T>) -> Result<Option<T>, Busy> {
-        job.asked.notify_one();
+        job.requested.notify_one();
         let Ok(outcome) = timeout(WAIT, job.outcome.wait_for(Option::is_some)).await else { return Ok(None) };
         job.task.abort();
         self.jobs.lock().as_mut().and_then(|jobs| jobs.remove(&id));
@@ -72,8 +72,8 @@ impl<T: Clone + Send + Sync + 'static> Jobs<T> {
             return Err(Busy);
         }
 
-        let ((done, outcome), asked) = (watch::channel(None), Arc::new(Notify::new()));
-        let requests = Arc::clone(&asked);
+        let ((done, outcome), requested) = (watch::channel(None), Arc::new(Notify::new()));
+        let requests = Arc::clone(&requested);
         let task = tokio::spawn(async move {
             let work = async {
                 done.send_replace(Some(work.await));
@@ -83,10 +83,10 @@ impl<T: Clone + Send + Sync + 'static> Jobs<T> {
             tokio::select! {
                 biased;
                 () = work => {}
-                () = async { while timeout(PATIENCE, requests.notified()).await.is_ok() {} } => {}
+                () = async { while timeout(IDLE_TIMEOUT, requests.notified()).await.is_ok() {} } => {}
             }
         });
-        Ok(jobs.entry(id).or_insert(Job { outcome, asked, task: task.abort_handle() }).clone())
+        Ok(jobs.entry(id).or_insert(Job { outcome, requested, task: task.abort_handle() }).clone())
     }
 
     pub(super) fn abort_all(&self) {
@@ -119,7 +119,7 @@ mod tests {
     async fn work_without_requests_is_dropped() {
         let jobs = Jobs::new();
         assert_eq!(jobs.wait(1, after(1_000, 1)).await.unwrap(), None);
-        sleep(PATIENCE).await;
+        sleep(IDLE_TIMEOUT).await;
         assert_eq!(jobs.wait(1, after(0, 2)).await.unwrap(), Some(2));
     }
 }

@@ -43,7 +43,12 @@ impl<'a> LocalCopy<'a> {
     }
 
     /// Makes sure that the store has the objects for the tiered records of this log below `end`.
-    pub(crate) async fn show(&self, node: &ReplicaNode, tier: &Tier, end: Offset) -> Result<(), PartitionError> {
+    pub(crate) async fn ensure_in_store(
+        &self,
+        node: &ReplicaNode,
+        tier: &Tier,
+        end: Offset,
+    ) -> Result<(), PartitionError> {
         let start = self.reader.first_base_offset().max(tier.start);
         let Some(id) = ObjectId::of_manifest(tier).filter(|_| start < end.min(tier.end())) else { return Ok(()) };
         let remote = remote_of(node)?;
@@ -147,12 +152,12 @@ impl Objects<'_> {
 
         let (name, offsets) = (self.copy.name, segment.base..segment.extent.end);
         let reason = format!("the object {first} was missing or incomplete");
-        let sentence = format!(
+        let message = format!(
             "The offsets {} to {} of {name} were uploaded again to remote storage: {reason}",
             offsets.start,
             offsets.end - 1
         );
-        tracing::warn!(target: "kafka.log.remote.RemoteLogManager", "{sentence}");
+        tracing::warn!(target: "kafka.log.remote.RemoteLogManager", "{message}");
         let (time_ms, topic, partition) = (self.node.now(), name.topic.to_string(), name.partition);
         self.node.replicas.host().integrity.note_repair(Repair {
             time_ms,
@@ -162,7 +167,7 @@ impl Objects<'_> {
             log_dir: None,
             reason,
         });
-        Ok(Some(sentence))
+        Ok(Some(message))
     }
 
     async fn has(&self, kind: Kind, bytes: u64) -> Result<bool, TierError> {

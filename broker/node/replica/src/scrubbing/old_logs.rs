@@ -71,8 +71,8 @@ impl Scrubber {
                 Err(reason) => format!("{} uses {bytes} bytes: {reason}", path.display()),
             };
 
-            let trouble = LogProblem { topic: log.name.topic.to_string(), partition: log.name.partition, reason };
-            self.unverified.lock().insert(path.clone(), trouble);
+            let problem = LogProblem { topic: log.name.topic.to_string(), partition: log.name.partition, reason };
+            self.unverified.lock().insert(path.clone(), problem);
             let mut changes = replicas.changes();
             sleep(PAUSE).await;
             _ = timeout(pause.saturating_sub(PAUSE), changes.wait_for(|_| partition_epoch() != epoch)).await;
@@ -126,8 +126,8 @@ impl Scrubber {
                 is_alarm: true,
             }))
         };
-        let asked = if old.are_losses_recorded { &registration.isr } else { &registration.replicas };
-        let mut peers = self.peers(log.place, registration, asked).await;
+        let brokers = if old.are_losses_recorded { &registration.isr } else { &registration.replicas };
+        let mut peers = self.peers(log.place, registration, brokers).await;
         let broker = match old.next_step(registration, &peers) {
             Check::Compare(broker) => broker,
             Check::HasLost(offsets) => return lost(offsets),
@@ -180,8 +180,8 @@ impl Scrubber {
             // The remote store must have the old log's records below the new replica's log start offset.
             Outcome::Equal => {
                 let tier = self.node.image().tiers.get(log.place.0, log.place.1);
-                let shown = copy.show(&self.node, &tier, new.log_start_offset).await;
-                shown.map(|()| None).map_err(|error| error.to_string())
+                let verified = copy.ensure_in_store(&self.node, &tier, new.log_start_offset).await;
+                verified.map(|()| None).map_err(|error| error.to_string())
             }
             // That replica may have been emptied meanwhile. A partial copy of a compacted log lacks the newest values of some keys.
             Outcome::Different(Difference { is_of_keys: true, .. }) if !self.is_in_sync(log, broker) => {
@@ -201,7 +201,7 @@ impl Scrubber {
                 };
                 uncertain(format!("broker {broker} differs at the offsets {offsets}, but {doubt}"))
             }
-            Outcome::Corrupt(damage) => match (damage[0].first(), damage[1].first()) {
+            Outcome::Corrupt(corruptions) => match (corruptions[0].first(), corruptions[1].first()) {
                 (Some(own), _) => uncertain(format!(
                     "the old log is corrupt and cannot be compared with the current replicas: {}",
                     own.reason

@@ -24,7 +24,7 @@ const KEY_BYTES: usize = 64;
 /// The rate is looked at after this many bytes.
 const STEP_BYTES: usize = 64 << 10;
 /// How often a thread that waits for the rate looks whether it is still wanted.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Reading {
     node: Arc<ReplicaNode>,
@@ -44,16 +44,16 @@ impl Rate {
     pub(super) fn pay(&self, bytes: usize, bytes_per_second: i64, now: Duration) -> Duration {
         let mut paid_at = self.0.lock();
         // The time of the work since the last call counts, too.
-        *paid_at = now.saturating_sub(LOOK_AGAIN).max(*paid_at)
+        *paid_at = now.saturating_sub(POLL_INTERVAL).max(*paid_at)
             + Duration::from_secs_f64(bytes as f64 / bytes_per_second.max(1) as f64);
         *paid_at
     }
 }
 
 /// Tells a thread that its caller has gone.
-struct Wanted(Arc<AtomicBool>);
+struct CancelOnDrop(Arc<AtomicBool>);
 
-impl Drop for Wanted {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Relaxed);
     }
@@ -104,7 +104,7 @@ impl Reading {
         urgency: Urgency,
         read: impl FnOnce(&mut Pace<'_>) -> Result<T, ScrubError> + Send + 'static,
     ) -> Result<T, ScrubError> {
-        let (this, wanted) = (Arc::clone(self), Wanted(Arc::new(true.into())));
+        let (this, wanted) = (Arc::clone(self), CancelOnDrop(Arc::new(true.into())));
         let (is_wanted, urgency) = (Arc::clone(&wanted.0), if env::has_one_thread() { Urgency::Now } else { urgency });
         let work = move || {
             let mut unpaid = 0;
@@ -131,7 +131,7 @@ impl Reading {
         let clock = &self.node.clock;
         let until = self.rates[urgency as usize].pay(bytes, bytes_per_second, clock.monotonic());
         while let Some(rest) = until.checked_sub(clock.monotonic()).filter(|_| is_wanted.load(Ordering::Relaxed)) {
-            std::thread::sleep(rest.min(LOOK_AGAIN));
+            std::thread::sleep(rest.min(POLL_INTERVAL));
         }
     }
 }

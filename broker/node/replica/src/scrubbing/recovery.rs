@@ -15,7 +15,7 @@ use milena_metadata::planned_election::PlannedElection;
 use milena_protocol::TopicPartition;
 use tokio::time::{Instant, sleep};
 
-use super::api::{Answer, Job};
+use super::api::{CheckResponse, Job};
 use super::kafka_commands;
 use super::scrubber::Scrubber;
 use crate::store_access::Place;
@@ -23,7 +23,7 @@ use crate::store_access::Place;
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a replica may take to come back online after it has declared records lost.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(20);
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 fn is_waiting(partition: &PartitionRegistration) -> bool {
     !partition.has_leader() || !partition.integrity.incomplete.is_empty()
@@ -122,7 +122,7 @@ impl Scrubber {
             return self.condition(place).await;
         }
         match self.run_job(broker, place, Job::Describe).await {
-            Ok(Answer::Condition(condition)) => condition,
+            Ok(CheckResponse::Condition(condition)) => condition,
             _ => Condition::Silent,
         }
     }
@@ -168,10 +168,10 @@ impl Scrubber {
         let response = Box::pin(self.node.submit(request, ELECTION_TIMEOUT)).await;
         let response = response.map_err(|error| format!("the controller has not confirmed the election: {error}"))?;
 
-        let mut rows = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-        match rows.find(|row| row.error_code != 0) {
-            Some(row) => {
-                let reason = row.error_message.as_deref().unwrap_or("no reason was given");
+        let mut results = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+        match results.find(|result| result.error_code != 0) {
+            Some(result) => {
+                let reason = result.error_message.as_deref().unwrap_or("no reason was given");
                 Err(format!("the controller has refused the election: {reason}"))
             }
             None => Ok("The controller has run an unclean election.".to_owned()),
@@ -180,7 +180,7 @@ impl Scrubber {
 
     async fn declare_lost(self: &Arc<Self>, place: Place, broker: i32) -> Result<Vec<String>, String> {
         match self.run_job(broker, place, Job::GiveUp).await? {
-            Answer::Done(steps) => Ok(steps),
+            CheckResponse::Done(steps) => Ok(steps),
             _ => Err(format!("broker {broker} did not say which records it has declared lost")),
         }
     }
@@ -211,7 +211,7 @@ impl Scrubber {
                     return Some(step);
                 }
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
         None
     }

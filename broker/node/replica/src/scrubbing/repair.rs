@@ -34,7 +34,7 @@ use super::reading::Rate;
 use super::scrubber::{Scrubber, TARGET};
 use super::serve::PIECE_BYTES;
 use crate::replica::partition::Partition;
-use crate::replica::repair::rewrite_locks::{Rewriting, Turn};
+use crate::replica::repair::rewrite_locks::{RewriteGuard, Rewriting};
 use crate::store_access::Place;
 
 /// The pause between two attempts. It doubles up to `CHEAP_PAUSE_MAX`, or up to `PAUSE_MAX` if the attempts read segments.
@@ -43,7 +43,7 @@ const CHEAP_PAUSE_MAX: Duration = Duration::from_secs(4);
 const PAUSE_MAX: Duration = Duration::from_hours(1);
 /// How long an attempt waits for the controller, for the cleaner, or for another replica's repair.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What the repairs of a broker share.
 #[derive(Default)]
@@ -60,13 +60,13 @@ pub(super) struct Repairs {
 
 /// Why a replica was not repaired.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub(super) struct RepairError {
     pub(super) reason: String,
     /// Whether the attempt has read a segment.
     is_costly: bool,
 }
 
-impl Failure {
+impl RepairError {
     fn cheap(reason: impl ToString) -> Self {
         Self { reason: reason.to_string(), is_costly: false }
     }
@@ -127,7 +127,7 @@ impl Scrubber {
                 if end.take_if(|end| *end <= Instant::now()).is_some() {
                     let this = Arc::clone(self);
                     attempts.spawn(async move {
-                        let outcome = this.repair_apart(place, Job::Heal).await;
+                        let outcome = this.spawn_repair(place, Job::Repair).await;
                         (place, outcome.map_or_else(|failure| failure.is_costly, |repairs| !repairs.is_empty()))
                     });
                 }
@@ -143,26 +143,26 @@ impl Scrubber {
 
     /// Repairs in a separate task, so that its files are swapped in or removed even if the caller is dropped. Returns a sentence for
     /// each repair.
-    pub(super) fn repair_apart(
+    pub(super) fn spawn_repair(
         self: &Arc<Self>,
         place: Place,
         job: Job,
-    ) -> BoxFuture<'static, Result<Vec<String>, Failure>> {
+    ) -> BoxFuture<'static, Result<Vec<String>, RepairError>> {
         let this = Arc::clone(self);
         let task = tokio::spawn(async move {
             let _running = this.repairs.running.read().await;
             let _alone = this.take_turn(&this.repairs.replicas, place, Duration::MAX).await?;
-            let is_own = matches!(job, Job::Heal);
+            let is_own = matches!(job, Job::Repair);
             let outcome = Box::pin(this.repair(place, job)).await;
             if is_own && let Err(failure) = &outcome {
                 this.note_failure(place, failure);
             }
             outcome
         });
-        Box::pin(async { task.await.map_err(Failure::costly)? })
+        Box::pin(async { task.await.map_err(RepairError::costly)? })
     }
 
-    fn note_failure(&self, place: Place, Failure { reason, .. }: &Failure) {
+    fn note_failure(&self, place: Place, RepairError { reason, .. }: &RepairError) {
         let is_new = self.host().change_findings(place, |it| {
             it.obstacle.replace(reason.clone()).as_ref() != Some(reason) && it.integrity.needs_repair()
         });
@@ -171,18 +171,18 @@ impl Scrubber {
         }
     }
 
-    async fn repair(self: &Arc<Self>, place: Place, job: Job) -> Result<Vec<String>, Failure> {
+    async fn repair(self: &Arc<Self>, place: Place, job: Job) -> Result<Vec<String>, RepairError> {
         let (replicas, findings) = (&self.node.replicas, self.host().integrity.get(place));
         self.registration(place).inspect_err(|_| self.host().forget_findings(place))?;
         let (target, _reserved) = if let Some(log_dir) = findings.refused_in {
             let reserved = replicas.reserve(place).filter(|_| replicas.hosted(place).is_none());
-            let (reserved, config) = reserved.ok_or_else(|| Failure::cheap("its directory is in use"))?;
+            let (reserved, config) = reserved.ok_or_else(|| RepairError::cheap("its directory is in use"))?;
             let (reader, _) =
-                crate::env::blocking(|| replicas.read_refused(place, log_dir)).map_err(Failure::costly)?;
+                crate::env::blocking(|| replicas.read_refused(place, log_dir)).map_err(RepairError::costly)?;
             let (name, reader) = (reserved.1.clone(), Arc::new(reader));
             (Target { place, name, log_dir, reader, config, partition: None }, Some(reserved))
         } else {
-            let partition = replicas.hosted(place).ok_or_else(|| Failure::cheap("its replica is offline"))?;
+            let partition = replicas.hosted(place).ok_or_else(|| RepairError::cheap("its replica is offline"))?;
             let (name, log_dir, reader) =
                 (partition.topic_partition.clone(), partition.log_dir(), partition.shared_reader());
             (Target { place, name, log_dir, reader, config: partition.config(), partition: Some(partition) }, None)
@@ -196,7 +196,7 @@ impl Scrubber {
             Job::Fill(offsets) => self.fill(&target, offsets).await,
             Job::Replace(broker, ranges) => self.take_preferred(&target, broker, ranges).await,
             Job::GiveUp => self.give_up_for_operator(&target).await,
-            Job::Heal | Job::Digest(..) | Job::Describe => self.repair_own(&target).await,
+            Job::Repair | Job::Digest(..) | Job::Describe => self.repair_own(&target).await,
         };
         self.revive(&target).await;
         repairs
@@ -213,7 +213,7 @@ impl Scrubber {
     }
 
     /// Repairs what the replica knows against its own log.
-    async fn repair_own(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, Failure> {
+    async fn repair_own(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
         let (mut repairs, mut lane) = (Vec::new(), None);
         if !self.host().integrity.get(target.place).suspects.is_empty() {
             let _lane = self.lane(target, false).await;
@@ -247,13 +247,13 @@ impl Scrubber {
     }
 
     /// Reads the suspected segments. One that has all its batches needs no source: it is written again, with new indexes.
-    async fn examine_suspects(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, Failure> {
+    async fn examine_suspects(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
         let (Target { place, reader, partition: Some(partition), .. }, mut repairs) = (target, Vec::new()) else {
             return Ok(Vec::new());
         };
         for suspect in self.host().integrity.get(*place).suspects {
             let segment = reader.segment_around(suspect);
-            let found = self.check_segments(reader, suspect, suspect).await.map_err(Failure::cheap)?;
+            let found = self.check_segments(reader, suspect, suspect).await.map_err(RepairError::cheap)?;
             self.on_scrub(partition, &segment, &found);
             let reason = self.host().integrity.of(*place, |it| it.corrupt.get(&segment.start).cloned());
             if let Some(reason) = reason {
@@ -287,7 +287,7 @@ impl Scrubber {
         self: &Arc<Self>,
         target: &Target,
         decide: impl Fn(Situation<'_>) -> Result<T, milena_integrity::Obstacle>,
-    ) -> Result<(Facts, T), Failure> {
+    ) -> Result<(Facts, T), RepairError> {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
             let registration = self.registration(target.place)?;
@@ -305,13 +305,13 @@ impl Scrubber {
             let facts = Facts { registration, integrity, peers, is_compacted, vanished, offline_end };
             let is_replaced = self.node.image().features.records_integrity() && Instant::now() < deadline;
             match decide(facts.situation(self.node.id)) {
-                Err(milena_integrity::Obstacle::StillLeads) if is_replaced => sleep(LOOK_AGAIN).await,
-                decided => return decided.map(|decided| (facts, decided)).map_err(Failure::cheap),
+                Err(milena_integrity::Obstacle::StillLeads) if is_replaced => sleep(POLL_INTERVAL).await,
+                decided => return decided.map(|decided| (facts, decided)).map_err(RepairError::cheap),
             }
         }
     }
 
-    async fn end_of_refused(&self, target: &Target) -> Result<Offset, Failure> {
+    async fn end_of_refused(&self, target: &Target) -> Result<Offset, RepairError> {
         let reader = Arc::clone(&target.reader);
         let sound_end = self.step(move |pace| reader.sound_end(pace)).await?;
         Ok(sound_end.max(self.node.replicas.directories().recovery_point(target.log_dir, &target.name)))
@@ -334,35 +334,40 @@ impl Scrubber {
         }
     }
 
-    fn registration(&self, (topic_id, index): Place) -> Result<Arc<PartitionRegistration>, Failure> {
+    fn registration(&self, (topic_id, index): Place) -> Result<Arc<PartitionRegistration>, RepairError> {
         let image = self.host().newest_image();
         let registration =
             image.topics.partition_by_id(topic_id, index).filter(|it| it.replicas.contains(&self.node.id));
-        registration.cloned().ok_or_else(|| Failure::cheap("the replica is no longer assigned to this broker"))
+        registration.cloned().ok_or_else(|| RepairError::cheap("the replica is no longer assigned to this broker"))
     }
 
-    fn check_running(&self) -> Result<(), Failure> {
-        if *self.stopping.borrow() { Err(Failure::cheap("the broker is shutting down")) } else { Ok(()) }
+    fn check_running(&self) -> Result<(), RepairError> {
+        if *self.stopping.borrow() { Err(RepairError::cheap("the broker is shutting down")) } else { Ok(()) }
     }
 
-    async fn take_turn<'a>(&self, turns: &'a Rewriting, place: Place, wait_max: Duration) -> Result<Turn<'a>, Failure> {
+    async fn take_turn<'a>(
+        &self,
+        turns: &'a Rewriting,
+        place: Place,
+        wait_max: Duration,
+    ) -> Result<RewriteGuard<'a>, RepairError> {
         let began = Instant::now();
         loop {
             match turns.take(place) {
                 Some(turn) => return Ok(turn),
                 None if began.elapsed() > wait_max => {
-                    return Err(Failure::cheap("the log cleaner is compacting the partition's log"));
+                    return Err(RepairError::cheap("the log cleaner is compacting the partition's log"));
                 }
                 None => self.check_running()?,
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Fails unless the disk has space for so many more bytes.
-    async fn check_space(&self, target: &Target, bytes: u64) -> Result<(), Failure> {
+    async fn check_space(&self, target: &Target, bytes: u64) -> Result<(), RepairError> {
         let space = self.node.replicas.directories().space(target.log_dir).await;
-        space.map_or(Ok(()), |it| check_space(bytes, it.total_bytes, it.usable_bytes)).map_err(Failure::cheap)
+        space.map_or(Ok(()), |it| check_space(bytes, it.total_bytes, it.usable_bytes)).map_err(RepairError::cheap)
     }
 
     /// The size of a piece. Under a low rate, it takes a second.
@@ -371,7 +376,7 @@ impl Scrubber {
     }
 
     /// Waits as `log.repair.max.bytes.per.second` asks after these bytes, unless producers wait for the partition.
-    async fn throttle(&self, place: Place, mut bytes: usize) -> Result<(), Failure> {
+    async fn throttle(&self, place: Place, mut bytes: usize) -> Result<(), RepairError> {
         // In short steps, so that a higher rate or a reassignment ends the wait.
         while bytes > 0 && !self.node.replicas.is_below_min_in_sync(place) {
             let (now, rate) = (self.host().monotonic(), self.node.settings().log_repair_max_bytes_per_second);
@@ -388,10 +393,10 @@ impl Scrubber {
     async fn step<T: Send + 'static>(
         &self,
         step: impl FnOnce(&mut Pace<'_>) -> Result<T, ScrubError> + Send + 'static,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RepairError> {
         let stopping = self.stopping.subscribe();
         let outcome = self.reading.run(Urgency::Now, move |pace| step(&mut |bytes| pace(bytes) && !*stopping.borrow()));
-        outcome.await.map_err(Failure::costly)
+        outcome.await.map_err(RepairError::costly)
     }
 
     /// Logs and counts a repair. `blames_disk` is false if the disk has returned what it was given.
@@ -399,12 +404,12 @@ impl Scrubber {
         &self,
         target: &Target,
         offsets: Range<Offset>,
-        sentence: &str,
+        message: &str,
         reason: &str,
         blames_disk: bool,
     ) -> String {
-        let sentence = format!("{sentence} Reason for the repair: {reason}");
-        tracing::warn!(target: TARGET, "{sentence}");
+        let message = format!("{message} Reason for the repair: {reason}");
+        tracing::warn!(target: TARGET, "{message}");
         let directory = self.node.replicas.directories().get(target.log_dir);
         directory.note_aside();
         self.host().integrity.note_repair(milena_metrics::verification::Repair {
@@ -415,6 +420,6 @@ impl Scrubber {
             log_dir: blames_disk.then(|| directory.path.display().to_string()),
             reason: reason.to_owned(),
         });
-        sentence
+        message
     }
 }

@@ -19,9 +19,9 @@ use crate::replica::partition::Partition;
 use crate::replica::repair::integrity::stored::SCRUB_NOTE;
 use crate::store_access::Place;
 
-/// The bounds of the interval at which a broker checks the schedule. It saves its progress every `LOOK_MAX`.
-const LOOK_MIN: Duration = Duration::from_millis(100);
-const LOOK_MAX: Duration = Duration::from_mins(1);
+/// The bounds of the interval at which a broker checks the schedule. It saves its progress every `CHECK_INTERVAL_MAX`.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(1);
 /// What was not seen is tried this often in an interval.
 const RETRIES: i64 = 24;
 
@@ -72,9 +72,10 @@ impl Scrubber {
         let (started, mut changes) = (self.node.now(), self.node.live.changes());
         let interval = || Some(self.node.settings().log_scrub_interval_ms).filter(|ms| *ms > 0 && self.is_enabled());
         loop {
-            let look =
-                interval().map_or(LOOK_MAX, |ms| Duration::from_millis(ms as u64 / 10).clamp(LOOK_MIN, LOOK_MAX));
-            _ = timeout(look, changes.changed()).await;
+            let check_interval = interval().map_or(CHECK_INTERVAL_MAX, |ms| {
+                Duration::from_millis(ms as u64 / 10).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
+            });
+            _ = timeout(check_interval, changes.changed()).await;
             for partition in interval().map(|interval_ms| self.due(interval_ms, started)).unwrap_or_default() {
                 if partition.leader_epoch().is_none() {
                     continue;
@@ -131,7 +132,7 @@ impl Scrubber {
     /// Runs for ever.
     pub(super) async fn keep_note(&self) {
         loop {
-            sleep(LOOK_MAX).await;
+            sleep(CHECK_INTERVAL_MAX).await;
             self.write_note().await;
         }
     }

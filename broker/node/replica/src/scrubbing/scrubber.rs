@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::api::{self, Ask, Record, Reply, Request};
+use super::api::{self, Operation, Record, Reply, Request};
 use super::jobs::Jobs;
 use super::reading::Reading;
 use super::repair::Repairs;
@@ -107,16 +107,16 @@ impl Scrubber {
     }
 
     /// Asks another broker. It ends when this one stops. Cancel-safe.
-    pub(super) async fn ask_other(&self, broker: i32, (topic_id, partition): Place, ask: Ask) -> Reply {
-        let body = serde_json::to_vec(&Request { topic: topic_id.as_u64_pair(), partition, ask });
+    pub(super) async fn call_remote(&self, broker: i32, (topic_id, partition): Place, operation: Operation) -> Reply {
+        let body = serde_json::to_vec(&Request { topic: topic_id.as_u64_pair(), partition, operation });
         let (body, mut stopping) = (body.map_err(|error| error.to_string())?, self.stopping.subscribe());
         tokio::select! {
             biased;
             _ = stopping.wait_for(|is_stopping| *is_stopping) => {
                 Err(format!("broker {} is shutting down", self.node.id))
             }
-            answer = Box::pin(self.brokers.call(broker, REPLICA_CHECK, 0, &body)) => {
-                api::decode(answer.map_err(|_| "it is not responding")?)
+            response = Box::pin(self.brokers.call(broker, REPLICA_CHECK, 0, &body)) => {
+                api::decode(response.map_err(|_| "it is not responding")?)
             }
         }
     }
@@ -139,7 +139,7 @@ impl Scrubber {
             Some(ScrubbedPartition { topic, partition, verified_ms, verdict, finding })
         };
         let partitions = self.records.lock().iter().filter_map(scrubbed).collect();
-        let damaged = self.host().integrity.all().into_iter().filter_map(|(place, findings)| {
+        let corrupt = self.host().integrity.all().into_iter().filter_map(|(place, findings)| {
             image.topics.partition_by_id(place.0, place.1).filter(|it| it.replicas.contains(&self.node.id))?;
             let ((topic, partition), reason) = (named(place)?, findings.integrity.reason()?);
             let obstacle =
@@ -148,7 +148,7 @@ impl Scrubber {
         });
         Scrubbing {
             partitions,
-            corrupt: damaged.collect(),
+            corrupt: corrupt.collect(),
             kept: self.node.replicas.directories().iter().flat_map(crate::replica::log_dirs::Directory::kept).collect(),
             unverified: self.unverified.lock().values().cloned().collect(),
             repairs: self.host().integrity.repairs.lock().iter().cloned().collect(),

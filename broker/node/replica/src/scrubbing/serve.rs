@@ -12,7 +12,7 @@ use milena_storage::scrub::{Corruption, Piece, Question, Wanted};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use super::api::{self, Answer, Ask, Job, Reply, Request, Status, Urgency};
+use super::api::{self, CheckResponse, Job, Operation, Reply, Request, Status, Urgency};
 use super::condition::last_epochs;
 use super::scrubber::{Scrubber, TARGET};
 use crate::events::{self, Event};
@@ -23,7 +23,7 @@ use crate::store_access::Place;
 pub(super) const PIECE_BYTES: usize = 4 << 20;
 /// How long a hold waits for the cleaner to leave the log, and how often it looks.
 const CLEANER_TIMEOUT: Duration = Duration::from_secs(10);
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A replica that can be read, whether its log is open or not.
 struct Readable {
@@ -38,63 +38,63 @@ impl Scrubber {
     /// # Errors
     /// The body is not that of such a request.
     pub async fn serve(self: &Arc<Self>, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
-        let Request { topic, partition, ask } =
+        let Request { topic, partition, operation } =
             serde_json::from_slice(body).map_err(|_| ResponseError::InvalidRequest)?;
-        let reply = self.answer((Uuid::from_u64_pair(topic.0, topic.1), partition), ask).await;
+        let reply = self.handle((Uuid::from_u64_pair(topic.0, topic.1), partition), operation).await;
         api::encode(&reply).map_err(|_| ResponseError::UnknownServerError)
     }
 
     /// Asks this broker or another one. A refusal names the broker. Cancel-safe.
-    pub(super) async fn call(self: &Arc<Self>, broker: i32, place: Place, ask: Ask) -> Reply {
+    pub(super) async fn call(self: &Arc<Self>, broker: i32, place: Place, operation: Operation) -> Reply {
         let reply = if broker == self.node.id {
-            self.answer(place, ask).await
+            self.handle(place, operation).await
         } else {
-            self.ask_other(broker, place, ask).await
+            self.call_remote(broker, place, operation).await
         };
         reply.map_err(|reason| format!("a request to broker {broker} failed: {reason}"))
     }
 
     /// Has a broker do a job, however long that takes. Cancel-safe: a digest stops, and a repair goes on.
     pub(super) async fn run_job(self: &Arc<Self>, broker: i32, place: Place, job: Job) -> Reply {
-        let ask = Ask::Job(rand::random(), job);
+        let operation = Operation::Job(rand::random(), job);
         loop {
-            match self.call(broker, place, ask.clone()).await? {
-                Answer::Running => {}
-                answer => return Ok(answer),
+            match self.call(broker, place, operation.clone()).await? {
+                CheckResponse::Running => {}
+                response => return Ok(response),
             }
         }
     }
 
-    async fn answer(self: &Arc<Self>, place: Place, ask: Ask) -> Reply {
-        let (holds, done) = (&self.host().holds, || Answer::Done(Vec::new()));
-        if matches!(ask, Ask::Piece(_) | Ask::Note(_) | Ask::Job(..)) {
+    async fn handle(self: &Arc<Self>, place: Place, operation: Operation) -> Reply {
+        let (holds, done) = (&self.host().holds, || CheckResponse::Done(Vec::new()));
+        if matches!(operation, Operation::Piece(_) | Operation::Note(_) | Operation::Job(..)) {
             self.require_enabled()?;
         }
-        match ask {
-            Ask::Status => self.status(place).await.map(Answer::Status),
-            Ask::Piece(wanted) => self.piece(place, wanted).await.map(Answer::Piece),
-            Ask::Note(record) => {
+        match operation {
+            Operation::Status => self.status(place).await.map(CheckResponse::Status),
+            Operation::Piece(wanted) => self.piece(place, wanted).await.map(CheckResponse::Piece),
+            Operation::Note(record) => {
                 self.hosted(place)?;
                 self.records.lock().insert(place, record);
                 Ok(done())
             }
-            Ask::Differs(differs) => {
+            Operation::Differs(differs) => {
                 self.hosted(place)?;
                 self.host().change_findings(place, |it| it.integrity.on_comparison(differs));
                 self.store_integrity().await;
                 Ok(done())
             }
-            Ask::Hold(id) => self.hold(place, id).await.map(|()| done()),
-            Ask::Renew(id) => self.held(place, id).map(|_| done()),
-            Ask::Release(id) => {
+            Operation::Hold(id) => self.hold(place, id).await.map(|()| done()),
+            Operation::Renew(id) => self.held(place, id).map(|_| done()),
+            Operation::Release(id) => {
                 holds.end((place, id));
                 Ok(done())
             }
-            Ask::Start(id) => self.start_of_copy(place, id).await,
-            Ask::Copy(id, offsets, bytes) => self.copy(place, id, offsets, bytes).await.map(Answer::Piece),
-            Ask::Job(id, job) => {
+            Operation::Start(id) => self.start_of_copy(place, id).await,
+            Operation::Copy(id, offsets, bytes) => self.copy(place, id, offsets, bytes).await.map(CheckResponse::Piece),
+            Operation::Job(id, job) => {
                 let outcome = self.jobs.wait(id, Box::pin(Arc::clone(self).work(place, job))).await;
-                outcome.map_err(|busy| busy.to_string())?.unwrap_or(Ok(Answer::Running))
+                outcome.map_err(|busy| busy.to_string())?.unwrap_or(Ok(CheckResponse::Running))
             }
         }
     }
@@ -102,8 +102,10 @@ impl Scrubber {
     async fn work(self: Arc<Self>, place: Place, job: Job) -> Reply {
         match job {
             Job::Digest(question, urgency) => self.digest(place, question, urgency).await,
-            Job::Describe => Ok(Answer::Condition(self.condition(place).await)),
-            repair => self.repair_apart(place, repair).await.map(Answer::Done).map_err(|obstacle| obstacle.reason),
+            Job::Describe => Ok(CheckResponse::Condition(self.condition(place).await)),
+            repair => {
+                self.spawn_repair(place, repair).await.map(CheckResponse::Done).map_err(|obstacle| obstacle.reason)
+            }
         }
     }
 
@@ -150,7 +152,7 @@ impl Scrubber {
             last_stable_offset: reader.last_stable_offset(high_watermark),
             first_dirty_offset: reader.first_dirty_offset(),
             is_compacted: reader.is_compacted(),
-            is_healing: self.repairs.copying.is_taken(place),
+            is_copying: self.repairs.copying.is_taken(place),
             is_source: is_settled && integrity.may_give_range(),
             may_give_log: is_settled && integrity.may_give_log(),
             leads_in,
@@ -163,7 +165,7 @@ impl Scrubber {
         host.holds.begin((place, id), &self.hosted(place)?.shared_reader(), host.monotonic());
         let is_free = async {
             while host.rewriting.is_taken(place) {
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         timeout(CLEANER_TIMEOUT, is_free).await.map_err(|_| {
@@ -184,7 +186,7 @@ impl Scrubber {
         let reader = self.held(place, id)?;
         let start = self.reading.run(Urgency::Now, move |_| {
             let start = reader.first_base_offset();
-            Ok(Answer::Start(start, reader.producers_at(start)?))
+            Ok(CheckResponse::Start(start, reader.producers_at(start)?))
         });
         start.await.map_err(|error| error.to_string())
     }
@@ -238,7 +240,7 @@ impl Scrubber {
         self.hosted(place)?;
 
         self.on_scrub(&partition, &offsets, &digest.corruptions);
-        Ok(Answer::Digest(digest))
+        Ok(CheckResponse::Digest(digest))
     }
 
     /// The segments that begin in `offsets` were read from the device, and these are corrupt.

@@ -12,7 +12,7 @@ use milena_metrics::verification::{Request, Verdict, Verification};
 use milena_protocol::Offset;
 use uuid::Uuid;
 
-use super::api::{Answer, Ask, Job, Record, Status, Urgency};
+use super::api::{CheckResponse, Job, Operation, Record, Status, Urgency};
 use super::compare::{Comparison, Difference, Outcome, Party, describe};
 use super::objects;
 use super::scrubber::{Scrubber, TARGET};
@@ -25,7 +25,7 @@ const WINDOW_SECONDS: u64 = 600;
 /// The bytes that are compared at once without a limit of the rate. A difference is searched in them again.
 const WINDOW_BYTES: u64 = 8 << 30;
 /// How often replicas may heal before the same window counts as damaged. Healing one kind of damage may show the next.
-const HEALINGS_MAX: usize = 4;
+const REPAIR_ROUNDS_MAX: usize = 4;
 const FINDINGS_MAX: usize = 20;
 /// How far a follower's clock may be ahead without an alarm.
 const CLOCK_SLACK_MS: i64 = 3_600_000;
@@ -44,7 +44,7 @@ struct Pass<'a> {
     /// The corruption that the last comparison found on each broker, until that broker reports a repair.
     corrupt: BTreeMap<i32, String>,
     /// Why the preferred replica has given nothing up. It matters only if the replicas do not end equal.
-    refusal: Option<String>,
+    give_up_error: Option<String>,
     verification: Verification,
 }
 
@@ -85,7 +85,7 @@ impl Scrubber {
 
     /// The operator prefers this replica of a partition without a leader, so it gives up the records that it lacks.
     async fn give_up_without_leader(self: Arc<Self>, place: Place) -> Verification {
-        let (repairs, finding) = match self.repair_apart(place, Job::GiveUp).await {
+        let (repairs, finding) = match self.spawn_repair(place, Job::GiveUp).await {
             Ok(repairs) => (repairs, "The partition has no leader".to_owned()),
             Err(failure) => (
                 Vec::new(),
@@ -114,14 +114,14 @@ impl Scrubber {
         if let Some(broker) = prefer {
             pass.prefer(broker).await;
         }
-        pass.heal_heads().await;
+        pass.repair_lost_heads().await;
         if let Err(reason) = pass.compare_logs().await {
-            pass.find(Verdict::NotSeen, format!("The comparison of the replicas did not finish: {reason}"));
+            pass.add_finding(Verdict::NotSeen, format!("The comparison of the replicas did not finish: {reason}"));
         }
         pass.check_starts().await;
         pass.check_tier().await;
-        if let Some(refusal) = pass.refusal.take().filter(|_| pass.verification.verdict != Verdict::Equal) {
-            pass.find(Verdict::NotSeen, refusal);
+        if let Some(give_up_error) = pass.give_up_error.take().filter(|_| pass.verification.verdict != Verdict::Equal) {
+            pass.add_finding(Verdict::NotSeen, give_up_error);
         }
 
         if partition.leader_epoch() != leader_epoch && pass.verification.verdict != Verdict::Equal {
@@ -198,7 +198,8 @@ impl Scrubber {
             record.clone()
         };
         let others = brokers.iter().filter(|broker| **broker != self.node.id);
-        join_all(others.map(|broker| self.ask_other(*broker, partition.place(), Ask::Note(record.clone())))).await;
+        join_all(others.map(|broker| self.call_remote(*broker, partition.place(), Operation::Note(record.clone()))))
+            .await;
     }
 }
 
@@ -217,15 +218,15 @@ impl<'a> Pass<'a> {
             is_first_preferred: first.is_some(),
             differing: BTreeSet::new(),
             corrupt: BTreeMap::new(),
-            refusal: None,
+            give_up_error: None,
             verification,
         };
 
         for broker in replicas.iter().filter(|broker| !pass.brokers.contains(broker)).collect::<Vec<_>>() {
-            pass.find(Verdict::NotSeen, format!("The replica on broker {broker} is not in sync"));
+            pass.add_finding(Verdict::NotSeen, format!("The replica on broker {broker} is not in sync"));
         }
         if let Some(broker) = prefer.filter(|_| first.is_none()) {
-            pass.find(
+            pass.add_finding(
                 Verdict::NotSeen,
                 format!(
                     "Broker {broker} has no in-sync replica of this partition, so it cannot be preferred with --prefer"
@@ -235,7 +236,7 @@ impl<'a> Pass<'a> {
         pass
     }
 
-    fn find(&mut self, verdict: Verdict, finding: String) {
+    fn add_finding(&mut self, verdict: Verdict, finding: String) {
         let Verification { verdict: worst, findings, .. } = &mut self.verification;
         if verdict > *worst || findings.len() < FINDINGS_MAX {
             findings.push(finding);
@@ -270,16 +271,16 @@ impl<'a> Pass<'a> {
         let (place, is_compacted) = (self.partition.place(), self.partition.config().cleanup_policy.compact);
         let comparison =
             Comparison { place, parties: &parties, offsets: window.clone(), is_compacted, urgency: self.urgency };
-        for healings in 0.. {
+        for repair_rounds in 0.. {
             let mut differing = Vec::new();
             let outcome = self.scrubber.compare(&comparison).await?;
             self.note_corruption(&outcome);
             let (verdict, mut findings, jobs) = match outcome {
                 Outcome::Equal => break,
                 Outcome::Corrupt(_) => {
-                    let damaged = self.corrupt.iter();
+                    let corrupt = self.corrupt.iter();
                     let (findings, jobs) =
-                        damaged.map(|(id, reason)| (format!("Broker {id}: {reason}"), (*id, Job::Heal))).unzip();
+                        corrupt.map(|(id, reason)| (format!("Broker {id}: {reason}"), (*id, Job::Repair))).unzip();
                     (Verdict::Corrupt, findings, jobs)
                 }
                 Outcome::Different(difference) => {
@@ -288,13 +289,13 @@ impl<'a> Pass<'a> {
                         // A leader among them gives way before its records change.
                         self.mark(&differing, true).await;
                     }
-                    (Verdict::Different, self.describe(&difference), self.cures(difference))
+                    (Verdict::Different, self.describe(&difference), self.repair_jobs(difference))
                 }
             };
-            if healings == HEALINGS_MAX || !self.heal(jobs, &mut findings).await {
+            if repair_rounds == REPAIR_ROUNDS_MAX || !self.run_repairs(jobs, &mut findings).await {
                 self.differing.extend(differing);
                 for finding in findings {
-                    self.find(verdict, finding);
+                    self.add_finding(verdict, finding);
                 }
                 break;
             }
@@ -305,8 +306,8 @@ impl<'a> Pass<'a> {
 
     /// A replica may repair itself before this pass asks it to. The pass reports that corruption, too.
     fn note_corruption(&mut self, outcome: &Outcome) {
-        let damage = if let Outcome::Corrupt(damage) = outcome { &damage[..] } else { &[] };
-        let found = self.brokers.iter().zip(damage).filter_map(|(id, it)| Some((*id, it.first()?.reason.clone())));
+        let corruptions = if let Outcome::Corrupt(corruptions) = outcome { &corruptions[..] } else { &[] };
+        let found = self.brokers.iter().zip(corruptions).filter_map(|(id, it)| Some((*id, it.first()?.reason.clone())));
         let before = std::mem::replace(&mut self.corrupt, found.collect());
         for (id, reason) in before.into_iter().filter(|(id, _)| !self.corrupt.contains_key(id)) {
             let repair = format!("The replica on broker {id} is intact again. The corruption was: {reason}");
@@ -325,10 +326,10 @@ impl<'a> Pass<'a> {
     /// Lets the replicas remember whether they differ. A leader that differs itself is no measure for the others.
     async fn mark_replicas(&self) {
         let Verification { verdict, .. } = self.verification;
-        let is_measure = self.scrubber.host().integrity.of(self.partition.place(), |it| it.difference.is_none());
+        let is_reference = self.scrubber.host().integrity.of(self.partition.place(), |it| it.difference.is_none());
         if verdict == Verdict::Equal {
             join_all(self.brokers.chunks(1).map(|broker| self.mark(broker, false))).await;
-        } else if is_measure && !self.is_first_preferred {
+        } else if is_reference && !self.is_first_preferred {
             // The leader is the last, so that it does not give way to one of the others.
             let differing = self.brokers.iter().rev().copied().filter(|broker| self.differing.contains(broker));
             self.mark(&differing.collect::<Vec<_>>(), true).await;
@@ -337,7 +338,7 @@ impl<'a> Pass<'a> {
 
     async fn mark(&self, brokers: &[i32], differs: bool) {
         for broker in brokers {
-            _ = self.scrubber.call(*broker, self.partition.place(), Ask::Differs(differs)).await;
+            _ = self.scrubber.call(*broker, self.partition.place(), Operation::Differs(differs)).await;
         }
     }
 
@@ -347,8 +348,8 @@ impl<'a> Pass<'a> {
             self.mark(&[broker], false).await;
         }
         match self.scrubber.run_job(broker, self.partition.place(), Job::GiveUp).await {
-            Ok(Answer::Done(repairs)) => self.verification.repairs.extend(repairs),
-            Err(reason) => self.refusal = Some(format!("No records were declared lost on {reason}")),
+            Ok(CheckResponse::Done(repairs)) => self.verification.repairs.extend(repairs),
+            Err(reason) => self.give_up_error = Some(format!("No records were declared lost on {reason}")),
             Ok(_) => {}
         }
     }
@@ -366,7 +367,7 @@ impl<'a> Pass<'a> {
     }
 
     /// A gap is a replica's own evidence. Any other difference needs the operator's choice.
-    fn cures(&self, Difference { ranges, gaps, .. }: Difference) -> Vec<(i32, Job)> {
+    fn repair_jobs(&self, Difference { ranges, gaps, .. }: Difference) -> Vec<(i32, Job)> {
         let brokers = self.brokers.iter().copied();
         if !self.is_first_preferred {
             return brokers
@@ -380,13 +381,13 @@ impl<'a> Pass<'a> {
     }
 
     /// Runs the jobs one after the other. Returns whether a replica may have changed, so that another look is worth it.
-    async fn heal(&mut self, jobs: Vec<(i32, Job)>, findings: &mut Vec<String>) -> bool {
+    async fn run_repairs(&mut self, jobs: Vec<(i32, Job)>, findings: &mut Vec<String>) -> bool {
         let mut has_changed = false;
         for (broker, job) in jobs {
             // The replica itself, or another comparison, may have made this repair already.
-            let needs_no_repair = matches!(job, Job::Heal | Job::Fill(_));
+            let needs_no_repair = matches!(job, Job::Repair | Job::Fill(_));
             match self.scrubber.run_job(broker, self.partition.place(), job).await {
-                Ok(Answer::Done(repairs)) => {
+                Ok(CheckResponse::Done(repairs)) => {
                     has_changed |= needs_no_repair || !repairs.is_empty();
                     if !repairs.is_empty() {
                         self.corrupt.remove(&broker);
@@ -409,13 +410,13 @@ impl<'a> Pass<'a> {
     }
 
     /// The comparison begins at the highest log start, so it would miss the loss of the oldest segments.
-    async fn heal_heads(&mut self) {
+    async fn repair_lost_heads(&mut self) {
         for (broker, status) in self.statuses().await {
             if status.lost_from.is_some() {
                 let mut findings = Vec::new();
-                self.heal(vec![(broker, Job::Heal)], &mut findings).await;
+                self.run_repairs(vec![(broker, Job::Repair)], &mut findings).await;
                 for finding in findings {
-                    self.find(
+                    self.add_finding(
                         Verdict::Corrupt,
                         format!("Broker {broker} has lost its oldest segments of this partition. {finding}"),
                     );
@@ -445,12 +446,13 @@ impl<'a> Pass<'a> {
             if status.lost_from.is_none() && start > reader.log_start_offset() && kept().is_some() {
                 let lost = describe(std::slice::from_ref(&(reader.log_start_offset()..start)));
                 // DeleteRecords under an earlier leader may have reached only this follower.
-                let cure = "Unless these records were deleted on purpose, stop that broker before it becomes the \
+                let advice = "Unless these records were deleted on purpose, stop that broker before it becomes the \
                     leader, move the partition's directory out of the log dir, and start the broker again";
-                let finding = format!("Broker {broker} is missing the offsets {lost}, which have not expired. {cure}");
+                let finding =
+                    format!("Broker {broker} is missing the offsets {lost}, which have not expired. {advice}");
                 let name = &self.partition.topic_partition;
                 tracing::warn!(target: TARGET, "A replica of {name} may have lost records. {finding}");
-                self.find(Verdict::NotSeen, finding);
+                self.add_finding(Verdict::NotSeen, finding);
             }
         }
     }
@@ -466,16 +468,18 @@ impl<'a> Pass<'a> {
             Err(PartitionError::Tier(error)) if error.is_lost() && self.partition.tier() == tier => {
                 vec![format!("The manifest (list of segments) in remote storage is missing or corrupt: {error}")]
             }
-            Err(error) => return self.find(Verdict::NotSeen, format!("Remote storage was not checked: {error}")),
+            Err(error) => {
+                return self.add_finding(Verdict::NotSeen, format!("Remote storage was not checked: {error}"));
+            }
         };
 
         // Another broker may lead by now, and have removed these objects. The caller notices a new leader.
         if !losses.is_empty() && !node.confirms_metadata().await {
             let reason = "this broker's metadata may be outdated";
-            return self.find(Verdict::NotSeen, format!("Remote storage was not checked: {reason}"));
+            return self.add_finding(Verdict::NotSeen, format!("Remote storage was not checked: {reason}"));
         }
         for loss in losses {
-            self.find(Verdict::Corrupt, loss);
+            self.add_finding(Verdict::Corrupt, loss);
         }
     }
 }

@@ -44,7 +44,7 @@ pub struct CachedChunk {
     /// Whether it was downloaded before anybody asked for it.
     pub(super) is_ahead: bool,
     pub(super) is_read: AtomicBool,
-    is_damaged: AtomicBool,
+    is_corrupt: AtomicBool,
 }
 
 impl ChunkFiles {
@@ -69,7 +69,7 @@ impl ChunkFiles {
             is_on_disk,
             is_ahead,
             is_read: false.into(),
-            is_damaged: false.into(),
+            is_corrupt: false.into(),
         }
     }
 
@@ -102,8 +102,8 @@ impl CachedChunk {
     }
 
     /// Whether its file has failed a check. The next reader downloads it again.
-    pub(super) fn is_damaged(&self) -> bool {
-        self.is_damaged.load(Ordering::Relaxed)
+    pub(super) fn is_corrupt(&self) -> bool {
+        self.is_corrupt.load(Ordering::Relaxed)
     }
 
     /// The name of its object, for messages.
@@ -157,7 +157,7 @@ impl CachedChunk {
         {
             return Ok(bytes);
         }
-        self.is_damaged.store(true, Ordering::Relaxed);
+        self.is_corrupt.store(true, Ordering::Relaxed);
         Err(TierError::local(format_args!("the cached copy of {} is corrupt", self.object)))
     }
 }
@@ -195,6 +195,6 @@ mod tests {
 
         let changed = CachedChunk { source: Arc::new(InMemory(vec![0; bytes.len()].into())), ..keep() };
         let (range, _) = changed.plan(0, 1, true).unwrap().unwrap();
-        assert!(changed.check(&range).is_err() && changed.is_damaged());
+        assert!(changed.check(&range).is_err() && changed.is_corrupt());
     }
 }

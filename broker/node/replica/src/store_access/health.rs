@@ -6,7 +6,7 @@ use milena_protocol::Timestamp;
 
 /// A refused write, a refused removal and a loss count for this long, whatever other requests show. By default, they are
 /// repeated more often.
-const REFUSAL_MS: Timestamp = 60_000;
+const FAILURE_HOLD_MS: Timestamp = 60_000;
 
 /// The kinds of request to the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Health {
     /// A store that answers counts as failed while a loss stops a leader.
     pub(super) fn report(&self, now: Timestamp) -> Self {
         match &self.loss {
-            Some((error, time)) if self.state == StoreState::Ok && (*time..time + REFUSAL_MS).contains(&now) => {
+            Some((error, time)) if self.state == StoreState::Ok && (*time..time + FAILURE_HOLD_MS).contains(&now) => {
                 Self { state: StoreState::Failed, error: error.clone(), since: *time, ..self.clone() }
             }
             _ => self.clone(),
@@ -65,7 +65,7 @@ impl Health {
             Request::Delete => self.refused_at[1] = refused_at,
             Request::Read | Request::List | Request::Probe => {}
         }
-        let counts = |time: &Timestamp| (*time..time + REFUSAL_MS).contains(&now);
+        let counts = |time: &Timestamp| (*time..time + FAILURE_HOLD_MS).contains(&now);
         if state == StoreState::Ok && self.refused_at.iter().flatten().any(counts) {
             return;
         }
@@ -92,7 +92,7 @@ mod tests {
             (None, Request::Read, 4, StoreState::Denied),
             (None, Request::Write, 5, StoreState::Ok),
             (Some(Failure::Other), Request::Write, 6, StoreState::Failed),
-            (None, Request::Read, 6 + REFUSAL_MS, StoreState::Ok),
+            (None, Request::Read, 6 + FAILURE_HOLD_MS, StoreState::Ok),
             (Some(Failure::Denied), Request::Delete, 100_000, StoreState::Denied),
             (None, Request::Write, 100_001, StoreState::Denied),
             (None, Request::Delete, 100_002, StoreState::Ok),
@@ -107,6 +107,6 @@ mod tests {
         let mut health = Health::new(0);
         health.note_loss("lost".to_owned(), 1);
         health.note(None, Request::Write, 2);
-        assert_eq!([3, 1 + REFUSAL_MS].map(|now| health.report(now).state), [StoreState::Failed, StoreState::Ok]);
+        assert_eq!([3, 1 + FAILURE_HOLD_MS].map(|now| health.report(now).state), [StoreState::Failed, StoreState::Ok]);
     }
 }

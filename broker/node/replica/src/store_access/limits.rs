@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 /// How often a wait for the byte rate looks at the limit again.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Limits how many tasks do something at once. They enter in the order of their arrival.
 #[derive(Debug, Default)]
@@ -19,21 +19,21 @@ pub(crate) struct Gate {
 
 /// A place inside a [`Gate`].
 #[derive(Debug)]
-pub(crate) struct Inside<'a>(&'a Gate);
+pub(crate) struct GatePermit<'a>(&'a Gate);
 
 impl Gate {
     /// Cancel-safe.
-    pub(crate) async fn enter(&self, limit: impl Fn() -> i32) -> Inside<'_> {
+    pub(crate) async fn enter(&self, limit: impl Fn() -> i32) -> GatePermit<'_> {
         let _first = self.queue.lock().await;
         while *self.inside.lock() >= limit() {
             self.has_left.notified().await;
         }
         *self.inside.lock() += 1;
-        Inside(self)
+        GatePermit(self)
     }
 }
 
-impl Drop for Inside<'_> {
+impl Drop for GatePermit<'_> {
     fn drop(&mut self) {
         *self.0.inside.lock() -= 1;
         self.0.has_left.notify_one();
@@ -42,12 +42,12 @@ impl Drop for Inside<'_> {
 
 /// Limits bytes per second. A transfer begins when those before it are paid for.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct RateLimiter {
     /// The bytes of the last transfer, and when it began.
     last: tokio::sync::Mutex<Option<(usize, Instant)>>,
 }
 
-impl Pace {
+impl RateLimiter {
     /// Cancel-safe.
     pub(super) async fn admit(&self, bytes: usize, rate: impl Fn() -> i64) {
         let mut last = self.last.lock().await;
@@ -55,7 +55,7 @@ impl Pace {
             let cost = Duration::from_micros(bytes as u64 * 1_000_000 / rate().max(1) as u64);
             match cost.saturating_sub(began.elapsed()) {
                 Duration::ZERO => break,
-                rest => sleep(rest.min(LOOK_AGAIN)).await,
+                rest => sleep(rest.min(POLL_INTERVAL)).await,
             }
         }
         *last = Some((bytes, Instant::now()));
@@ -79,7 +79,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn transfers_keep_to_the_rate() {
-        let (pace, began) = (Pace::default(), Instant::now());
+        let (pace, began) = (RateLimiter::default(), Instant::now());
         for _ in 0..4 {
             pace.admit(2_000, || 1_000).await;
         }

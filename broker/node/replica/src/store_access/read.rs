@@ -63,7 +63,7 @@ impl Remote {
         let cached = self.cached_index(place, tier, offset).and_then(|(catalog, segment, index)| {
             let number = index.chunk_of(offset);
             let chunk = self.chunks.peek((place, segment.id.object(Kind::Chunk(number))))?;
-            if chunk.is_damaged() { Err(TierError::NotYet) } else { Ok((catalog, index, number, chunk)) }
+            if chunk.is_corrupt() { Err(TierError::NotYet) } else { Ok((catalog, index, number, chunk)) }
         });
         if matches!(cached, Err(TierError::NotYet)) {
             self.download(place, *tier, Download::Records(offset), Some(wake()));
@@ -264,13 +264,13 @@ impl Remote {
                 .ok_or(object.corrupt("the segment's index does not list this object"))?;
             let _reader = self.readers.enter(|| self.live.settings().remote_log_reader_threads).await;
             let (bytes, files) = (self.get(place, object, entry.bytes.into()).await?, Arc::clone(&self.files));
-            self.fetch_pace
+            self.fetch_limiter
                 .admit(bytes.len(), || self.live.settings().remote_log_manager_fetch_max_bytes_per_second)
                 .await;
             let keep = move || entry.check(object, &bytes).map(|()| files.keep(object, bytes, is_ahead));
             Ok(crate::env::spawn_blocking(keep).await.map_err(TierError::local)??)
         };
-        self.chunks.forget_if(CachedChunk::is_damaged);
+        self.chunks.forget_if(CachedChunk::is_corrupt);
         self.chunks.get((place, object), load).await
     }
 
@@ -280,11 +280,11 @@ impl Remote {
         let pending = self.pending.lock().len();
         let capacity = self.chunks.count_max.min((self.chunks.weight_max / CHUNK_BYTES as u64) as usize);
         let threads = self.live.settings().remote_log_reader_threads as usize;
-        let room = (capacity / 2).saturating_sub(unread).min(threads).saturating_sub(pending);
+        let downloads_max = (capacity / 2).saturating_sub(unread).min(threads).saturating_sub(pending);
         let is_cached = |(segment, number): &(&Segment, u32)| {
             self.chunks.contains((place, segment.id.object(Kind::Chunk(*number))))
         };
-        for (segment, number) in chunks.filter(|chunk| !is_cached(chunk)).take(room) {
+        for (segment, number) in chunks.filter(|chunk| !is_cached(chunk)).take(downloads_max) {
             self.download(place, *tier, Download::Ahead(segment.extent.end - 1, number), None);
         }
     }

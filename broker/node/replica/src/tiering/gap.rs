@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_partition_core::FollowerLog;
 use milena_protocol::Offset;
 
-use super::led::{Led, milliseconds};
+use super::led::{LedPartition, milliseconds};
 
 /// With this key, the operator prefers going on to waiting for a replica.
 const CONSENT: &str = "unclean.leader.election.enable";
@@ -25,11 +25,11 @@ pub(super) enum Verdict {
 }
 
 /// Decides, and tells the operator. The leadership has lasted for `age`.
-pub(super) fn judge(led: &Led, gap: &Range<Offset>, age: Duration) -> Verdict {
-    let (name, image, remote) = (&led.partition.topic_partition, led.duties.image(), &led.duties.remote);
+pub(super) fn judge(led: &LedPartition, gap: &Range<Offset>, age: Duration) -> Verdict {
+    let (name, image, remote) = (&led.partition.topic_partition, led.context.image(), &led.context.remote);
     let consent = image.configs.topic(&name.topic).get(CONSENT);
     // The key may be an old one, and the replica only a little late.
-    let has_waited = age >= milliseconds(led.duties.node.settings().replica_lag_time_max_ms);
+    let has_waited = age >= milliseconds(led.context.node.settings().replica_lag_time_max_ms);
     let may_lose_records = has_waited && consent.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let verdict = decide(gap, &led.partition.follower_logs(), may_lose_records);
 

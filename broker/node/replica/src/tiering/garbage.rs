@@ -11,7 +11,7 @@ use milena_storage::Reason;
 use milena_tier::Object;
 use tokio::time::Instant;
 
-use super::led::{Led, milliseconds};
+use super::led::{LedPartition, milliseconds};
 use crate::store_access::TierError;
 
 /// A request that timed out may write an object at any later time.
@@ -20,7 +20,7 @@ const LISTING_INTERVAL: Duration = Duration::from_hours(24);
 const ORPHANS_MAX: usize = 50_000;
 
 pub(super) struct Garbage<'a> {
-    led: &'a Led,
+    led: &'a LedPartition,
     /// Each object, and when its readers have had time to finish.
     waiting: BTreeMap<Object, Instant>,
     list_at: Instant,
@@ -33,7 +33,7 @@ pub(super) struct Garbage<'a> {
 }
 
 impl<'a> Garbage<'a> {
-    pub(super) fn new(led: &'a Led) -> Self {
+    pub(super) fn new(led: &'a LedPartition) -> Self {
         Self {
             led,
             waiting: BTreeMap::new(),
@@ -76,22 +76,22 @@ impl<'a> Garbage<'a> {
 
     /// Removes what is due. A failure is only logged, so that it does not hold up uploads.
     pub(super) async fn collect(&mut self) {
-        let (duties, now) = (&self.led.duties, Instant::now());
-        if duties.image().is_removal_paused() {
+        let (context, now) = (&self.led.context, Instant::now());
+        if context.image().is_removal_paused() {
             // A listing finds them again.
             self.waiting.clear();
             self.list_at = now;
         } else if now >= self.retry_at
             && let Err(error) = self.list_and_remove(now).await
         {
-            self.retry_at = Instant::now() + duties.interval();
+            self.retry_at = Instant::now() + context.interval();
             if error.is_lost() {
-                duties.remote.note_loss(format!(
+                context.remote.note_loss(format!(
                     "the manifest (list of segments) of {} is missing or corrupt: {error}",
                     self.led.partition.topic_partition
                 ));
             }
-            duties
+            context
                 .remote
                 .warn(format_args!("cannot remove old objects of {}: {error}", self.led.partition.topic_partition));
         }
@@ -102,20 +102,20 @@ impl<'a> Garbage<'a> {
     }
 
     async fn list_and_remove(&mut self, now: Instant) -> Result<(), TierError> {
-        let (duties, place, version) = (&self.led.duties, self.led.partition.place(), self.led.tier().version);
+        let (context, place, version) = (&self.led.context, self.led.partition.place(), self.led.tier().version);
         let is_listing_due = now >= self.list_at || self.leftover_version.is_some_and(|leftover| leftover <= version);
         if !is_listing_due && self.waiting.values().all(|due| *due > now) {
             return Ok(());
         }
-        let _remover = duties.enter_as_remover().await;
+        let _remover = context.enter_as_remover().await;
         // What has expired goes also while the listing fails.
         let listed = if is_listing_due { self.list().await } else { Ok(()) };
 
-        let (remote, now) = (&duties.remote, Instant::now());
+        let (remote, now) = (&context.remote, Instant::now());
         let due = self.waiting.iter().filter(|(_, due)| **due <= now).take(ORPHANS_MAX);
         let (objects, names): (Vec<Object>, Vec<String>) =
             due.map(|(object, _)| (*object, remote.name(place, *object))).unzip();
-        if !duties.image().is_removal_paused() {
+        if !context.image().is_removal_paused() {
             let forget = |removed: Range<usize>| objects[removed].iter().for_each(|it| _ = self.waiting.remove(it));
             remote.delete(&names, Reason::Decided, forget).await?;
         }
@@ -124,21 +124,21 @@ impl<'a> Garbage<'a> {
 
     /// Without a readable manifest nothing counts as an orphan. Names that no broker writes are left alone.
     async fn list(&mut self) -> Result<(), TierError> {
-        let (duties, tier) = (&self.led.duties, self.led.tier());
+        let (context, tier) = (&self.led.context, self.led.tier());
         let catalog = self.led.catalog(&tier).await?;
         let is_unreached = move |name: &str, _| {
             Object::parse(name).is_some_and(|it| it.id.version <= tier.version + 1 && !catalog.reaches(&it))
         };
-        let names = duties
+        let names = context
             .remote
-            .list(duties.remote.prefix(self.led.partition.place()), Box::new(is_unreached), ORPHANS_MAX)
+            .list(context.remote.prefix(self.led.partition.place()), Box::new(is_unreached), ORPHANS_MAX)
             .await?;
 
         let objects = names.iter().filter_map(|name| Object::parse(name));
         let (orphans, leftovers): (Vec<_>, Vec<_>) = objects.partition(|object| object.id.version <= tier.version);
         self.leftover_version = leftovers.first().map(|object| object.id.version);
         self.add(orphans);
-        let pause = if names.len() < ORPHANS_MAX { LISTING_INTERVAL } else { self.delay() + duties.interval() };
+        let pause = if names.len() < ORPHANS_MAX { LISTING_INTERVAL } else { self.delay() + context.interval() };
         self.list_at = Instant::now() + pause;
         Ok(())
     }

@@ -16,7 +16,7 @@ use super::buffers::Buffers;
 use crate::node::ReplicaNode;
 use crate::replica::partition::{AccessError, Partition, PartitionError};
 use crate::scrubbing::Scrubber;
-use crate::store_access::{Gate, Inside, Remote, TierError};
+use crate::store_access::{Gate, GatePermit, Remote, TierError};
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMIT_PAUSE: Duration = Duration::from_millis(200);
@@ -24,7 +24,7 @@ const COMMIT_PAUSE: Duration = Duration::from_millis(200);
 const DELAY_MAX: Duration = Duration::from_hours(24 * 365 * 10);
 
 /// What the tasks of all partitions share.
-pub(super) struct Duties {
+pub(super) struct TieringContext {
     pub(super) node: Arc<ReplicaNode>,
     pub(super) remote: Arc<Remote>,
     pub(super) scrubber: Arc<Scrubber>,
@@ -33,7 +33,7 @@ pub(super) struct Duties {
     pub(super) buffers: Buffers,
 }
 
-impl Duties {
+impl TieringContext {
     pub(super) fn new(scrubber: Arc<Scrubber>, remote: Arc<Remote>) -> Self {
         Self {
             node: Arc::clone(&scrubber.node),
@@ -56,7 +56,7 @@ impl Duties {
     }
 
     /// Waits for a turn to list or remove objects. Cancel-safe.
-    pub(super) async fn enter_as_remover(&self) -> Inside<'_> {
+    pub(super) async fn enter_as_remover(&self) -> GatePermit<'_> {
         self.removers.enter(|| self.node.settings().remote_log_manager_expiration_thread_pool_size).await
     }
 
@@ -71,14 +71,14 @@ pub(super) fn milliseconds(count: i64) -> Duration {
 }
 
 /// The pauses between the steps of a task.
-pub(super) struct Pauses<'a> {
-    duties: &'a Duties,
+pub(super) struct Backoff<'a> {
+    context: &'a TieringContext,
     failures: u32,
 }
 
-impl<'a> Pauses<'a> {
-    pub(super) fn new(duties: &'a Duties) -> Self {
-        Self { duties, failures: 0 }
+impl<'a> Backoff<'a> {
+    pub(super) fn new(context: &'a TieringContext) -> Self {
+        Self { context, failures: 0 }
     }
 
     pub(super) fn on_success(&mut self) {
@@ -88,14 +88,14 @@ impl<'a> Pauses<'a> {
     /// A refusal is no fault: the leadership or the log start has changed during the step.
     pub(super) async fn after_failure(&mut self, partition: &Partition, step: &str, error: &PartitionError) {
         if !matches!(error, PartitionError::Refused(_)) {
-            self.duties
+            self.context
                 .remote
                 .warn(format_args!("{} cannot {step} and will retry: {error}", partition.topic_partition));
         }
         if matches!(error, PartitionError::Tier(error) if error.is_lost()) {
-            self.duties.remote.note_loss(format!("{} cannot {step}: {error}", partition.topic_partition));
+            self.context.remote.note_loss(format!("{} cannot {step}: {error}", partition.topic_partition));
         }
-        let settings = Arc::clone(&self.duties.node.settings());
+        let settings = Arc::clone(&self.context.node.settings());
         let pause = milliseconds(settings.remote_log_manager_task_retry_backoff_ms)
             .saturating_mul(2_u32.saturating_pow(self.failures));
         self.failures = self.failures.saturating_add(1);
@@ -157,16 +157,16 @@ pub(crate) async fn commit_start(
 }
 
 /// A partition that this broker leads.
-pub(super) struct Led {
-    pub(super) duties: Arc<Duties>,
+pub(super) struct LedPartition {
+    pub(super) context: Arc<TieringContext>,
     pub(super) partition: Arc<Partition>,
     pub(super) leader_epoch: LeaderEpoch,
 }
 
-impl Led {
+impl LedPartition {
     /// Its tier, also one that is off.
     pub(super) fn tier(&self) -> Tier {
-        self.partition.tier_in(&self.duties.image())
+        self.partition.tier_in(&self.context.image())
     }
 
     /// Reads from the log on a thread that may wait for the disk.
@@ -180,7 +180,7 @@ impl Led {
     /// The committed catalog. A lost one counts as empty once all its records are deleted, so that uploads can go on.
     pub(super) async fn catalog(&self, tier: &Tier) -> Result<Arc<Catalog>, TierError> {
         let Some(id) = ObjectId::of_manifest(tier) else { return Ok(Arc::default()) };
-        match self.duties.remote.catalog(self.partition.place(), id).await {
+        match self.context.remote.catalog(self.partition.place(), id).await {
             Err(error) if error.is_lost() && tier.end() == tier.start => Ok(Arc::default()),
             outcome => outcome,
         }
@@ -189,8 +189,8 @@ impl Led {
     /// Notices a store that has gone back to an older state, while the disks may still have its records.
     pub(super) async fn verify_manifest(&self, tier: &Tier) -> Result<(), TierError> {
         let Some(id) = ObjectId::of_manifest(tier).filter(|_| tier.start < tier.end()) else { return Ok(()) };
-        self.duties.check_store().await?;
-        self.duties.remote.verify_manifest(self.partition.place(), id).await
+        self.context.check_store().await?;
+        self.context.remote.verify_manifest(self.partition.place(), id).await
     }
 
     pub(super) async fn raise_start(
@@ -199,19 +199,19 @@ impl Led {
         start_epoch: LeaderEpoch,
         reason: Reason,
     ) -> Result<(), PartitionError> {
-        raise_start(&self.duties.node, &self.partition, self.leader_epoch, (start, start_epoch), reason).await
+        raise_start(&self.context.node, &self.partition, self.leader_epoch, (start, start_epoch), reason).await
     }
 
     /// Applies `retention.*` to the whole log, for ever.
     pub(super) async fn keep_retention(&self) {
-        let mut pauses = Pauses::new(&self.duties);
+        let mut backoff = Backoff::new(&self.context);
         loop {
             match self.retain().await {
                 Ok(()) => {
-                    pauses.on_success();
-                    sleep(self.duties.interval()).await;
+                    backoff.on_success();
+                    sleep(self.context.interval()).await;
                 }
-                Err(error) => pauses.after_failure(&self.partition, "apply retention", &error).await,
+                Err(error) => backoff.after_failure(&self.partition, "apply retention", &error).await,
             }
         }
     }
@@ -220,7 +220,7 @@ impl Led {
         let (partition, local_start) = (&self.partition, self.partition.reader().log_start_offset());
         // If the log starts after the tier, the store may have segments that the metadata lacks.
         let Some(tier) = partition.tier().filter(|tier| local_start <= tier.end()) else { return Ok(()) };
-        let (config, high_watermark, now) = (partition.config(), partition.high_watermark(), self.duties.node.now());
+        let (config, high_watermark, now) = (partition.config(), partition.high_watermark(), self.context.node.now());
         let local = self.read(move |reader| reader.segments_from(tier.end())).await?;
 
         // The summary shows without the store whether anything has expired.

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::gap::{self, Verdict};
 use super::garbage::Garbage;
-use super::led::{Led, Pauses, request, submit};
+use super::led::{Backoff, LedPartition, request, submit};
 use super::upload::{upload, upload_gap};
 use crate::replica::partition::{AccessError, PartitionError};
 use crate::store_access::TierError;
@@ -22,7 +22,7 @@ use crate::store_access::TierError;
 /// Maximum manifests of one listing.
 const MANIFESTS_MAX: usize = 100_000;
 /// The shortest pause between two looks at a gap.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A rebuild reads every index, so one that has failed is not repeated sooner.
 const REBUILD_INTERVAL: Duration = Duration::from_mins(10);
 /// How often a manifest is read again before it is rebuilt. Damage on the way does not repeat itself.
@@ -31,9 +31,9 @@ const READS_OF_A_LOST_MANIFEST: usize = 5;
 const STEPS_BETWEEN_CHECKS: u32 = 10;
 
 struct Manifests<'a> {
-    led: &'a Led,
+    led: &'a LedPartition,
     /// The `first_version` of the tier for which the store was found not to be ahead of the metadata.
-    surveyed: Option<i64>,
+    searched_version: Option<i64>,
     garbage: Garbage<'a>,
     began: Instant,
     idle_steps: u32,
@@ -44,43 +44,43 @@ struct Manifests<'a> {
 pub(super) struct Rebuilds(Option<(Tier, Instant)>);
 
 /// Runs for ever.
-pub(super) async fn keep(led: &Led) {
-    let (mut manifests, mut pauses, mut rebuilds) =
-        (Manifests::new(led), Pauses::new(&led.duties), Rebuilds::default());
+pub(super) async fn keep(led: &LedPartition) {
+    let (mut manifests, mut backoff, mut rebuilds) =
+        (Manifests::new(led), Backoff::new(&led.context), Rebuilds::default());
     loop {
         match Box::pin(manifests.step(&mut rebuilds)).await {
             Ok(has_committed) => {
-                pauses.on_success();
+                backoff.on_success();
                 if !has_committed {
                     sleep(manifests.pause()).await;
                 }
             }
             Err(error) => {
-                manifests.surveyed = None;
-                pauses.after_failure(&led.partition, "copy segments to remote storage", &error).await;
+                manifests.searched_version = None;
+                backoff.after_failure(&led.partition, "copy segments to remote storage", &error).await;
             }
         }
     }
 }
 
 /// For an elected broker that awaits the tier: commits the newest manifest, if the metadata's is older or lost.
-pub(super) async fn find_newest(led: &Led, rebuilds: &mut Rebuilds) -> Result<(), PartitionError> {
+pub(super) async fn find_newest(led: &LedPartition, rebuilds: &mut Rebuilds) -> Result<(), PartitionError> {
     let (tier, mut manifests) = (led.tier(), Manifests::new(led));
-    if needs_restart(&tier, tier.end()) && !manifests.survey(&tier, false).await? {
+    if needs_restart(&tier, tier.end()) && !manifests.recover_newer_manifest(&tier, false).await? {
         manifests.rebuild_if_lost(&tier, rebuilds).await?;
     }
     Ok(())
 }
 
 impl<'a> Manifests<'a> {
-    fn new(led: &'a Led) -> Self {
-        Self { led, surveyed: None, garbage: Garbage::new(led), began: Instant::now(), idle_steps: 0 }
+    fn new(led: &'a LedPartition) -> Self {
+        Self { led, searched_version: None, garbage: Garbage::new(led), began: Instant::now(), idle_steps: 0 }
     }
 
     /// A new leader with a gap waits for the first fetches of its followers.
     fn pause(&self) -> Duration {
-        let interval = self.led.duties.interval();
-        if self.surveyed.is_none() { interval.min(self.began.elapsed().max(LOOK_AGAIN)) } else { interval }
+        let interval = self.led.context.interval();
+        if self.searched_version.is_none() { interval.min(self.began.elapsed().max(POLL_INTERVAL)) } else { interval }
     }
 
     /// Returns whether it has committed something.
@@ -88,22 +88,26 @@ impl<'a> Manifests<'a> {
         let (led, partition) = (self.led, &self.led.partition);
         // In this order, a local start past the tier's end cannot come from a race with retention.
         let (local_start, tier) = (partition.reader().log_start_offset(), led.tier());
-        let is_tiered = led.duties.image().is_tiered(&partition.topic_partition.topic);
+        let is_tiered = led.context.image().is_tiered(&partition.topic_partition.topic);
         let has_gap = is_tiered && local_start > tier.end();
 
-        if self.surveyed != Some(tier.first_version) || has_gap || led.duties.remote.has_lost(partition.place(), &tier)
+        if self.searched_version != Some(tier.first_version)
+            || has_gap
+            || led.context.remote.has_lost(partition.place(), &tier)
         {
-            if tier.is_on() && (self.survey(&tier, has_gap).await? || self.rebuild_if_lost(&tier, rebuilds).await?) {
+            if tier.is_on()
+                && (self.recover_newer_manifest(&tier, has_gap).await? || self.rebuild_if_lost(&tier, rebuilds).await?)
+            {
                 return Ok(true);
             }
-            if led.duties.remote.has_lost(partition.place(), &tier) {
+            if led.context.remote.has_lost(partition.place(), &tier) {
                 let name = &partition.topic_partition;
-                led.duties.remote.note_loss(format!(
+                led.context.remote.note_loss(format!(
                     "the manifest (list of segments) of {name} is lost and cannot be rebuilt from the remote segments"
                 ));
             }
             self.garbage.on_tier(tier.first_version);
-            self.surveyed = Some(tier.first_version).filter(|_| !has_gap);
+            self.searched_version = Some(tier.first_version).filter(|_| !has_gap);
         }
         if has_gap {
             return self.close_gap(&tier, local_start).await;
@@ -135,7 +139,7 @@ impl<'a> Manifests<'a> {
             }
             Verdict::Skip => {
                 let (catalog, id, mut written) = (led.catalog(tier).await?, self.id(tier.version + 1), Vec::new());
-                led.duties.check_store().await?;
+                led.context.check_store().await?;
                 let added = upload_gap(led, id, (tier, local_start), &mut written).await;
                 let added = added.inspect_err(|error| self.on_failed_upload(written, error))?;
                 self.commit(TierChange::Manifest, tier, id, catalog.next(id, tier.start, Some(added))).await?;
@@ -156,7 +160,7 @@ impl<'a> Manifests<'a> {
         let (cuts, stable) = (partition.reader().cuts(), partition.last_stable_offset());
         let may_copy = !partition.config().remote_log_copy_disable && partition.reader().closed_from(base).0 > 0;
         let closed = if may_copy { led.read(move |reader| reader.closed_segment(base, stable)).await? } else { None };
-        let now = led.duties.node.now();
+        let now = led.context.node.now();
         let closed = closed.filter(|it| is_upload_due(&partition.config(), it.timestamp, it.newer_bytes, now));
         let has_expired = tier.manifest.is_some_and(|it| it.segments > 0 && it.oldest.end <= tier.start);
         if closed.is_none() && !has_expired && !self.garbage.awaits_version(tier.version + 1) {
@@ -168,13 +172,13 @@ impl<'a> Manifests<'a> {
         }
 
         let _copier =
-            led.duties.copiers.enter(|| led.duties.node.settings().remote_log_manager_copier_thread_pool_size).await;
+            led.context.copiers.enter(|| led.context.node.settings().remote_log_manager_copier_thread_pool_size).await;
         if closed.is_some() {
             led.verify_manifest(tier).await?;
         }
         let (catalog, id) = (led.catalog(tier).await?, self.id(tier.version + 1));
         self.garbage.add(catalog.objects_below(tier.start).collect());
-        led.duties.check_store().await?;
+        led.context.check_store().await?;
 
         let mut written = Vec::new();
         let added = match closed {
@@ -200,22 +204,22 @@ impl<'a> Manifests<'a> {
 
     /// Replaces a lost manifest or page by what the segments' own objects say. Returns whether it did.
     async fn rebuild_if_lost(&mut self, tier: &Tier, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
-        let (duties, place) = (&self.led.duties, self.led.partition.place());
+        let (context, place) = (&self.led.context, self.led.partition.place());
         let has_failed = rebuilds.0.is_some_and(|(failed, time)| failed == *tier && time.elapsed() < REBUILD_INTERVAL);
-        let is_due = duties.remote.has_lost(place, tier) && !has_failed;
+        let is_due = context.remote.has_lost(place, tier) && !has_failed;
         let Some(lost) = ObjectId::of_manifest(tier).filter(|_| is_due) else { return Ok(false) };
-        duties.check_store().await?;
+        context.check_store().await?;
         for _ in 0..READS_OF_A_LOST_MANIFEST {
-            match duties.remote.load_catalog(place, lost).await {
+            match context.remote.load_catalog(place, lost).await {
                 Err(error) if error.is_lost() => {}
                 catalog => {
-                    duties.remote.keep_catalog(place, lost, catalog?);
+                    context.remote.keep_catalog(place, lost, catalog?);
                     return Ok(false);
                 }
             }
         }
 
-        let Some(catalog) = duties.remote.rebuild_catalog(place, tier).await? else {
+        let Some(catalog) = context.remote.rebuild_catalog(place, tier).await? else {
             rebuilds.0 = Some((*tier, Instant::now()));
             return Ok(false);
         };
@@ -234,11 +238,11 @@ impl<'a> Manifests<'a> {
     /// Looks for manifests that the metadata has lost in a restore, and continues the newest. Returns whether it did.
     ///
     /// A failed attempt leaves a manifest of the next version, too. That one counts only if the metadata's tier is incomplete.
-    async fn survey(&mut self, tier: &Tier, has_gap: bool) -> Result<bool, PartitionError> {
-        let (duties, place, version) = (&self.led.duties, self.led.partition.place(), tier.version);
-        let (remote, partition) = (&duties.remote, &self.led.partition);
+    async fn recover_newer_manifest(&mut self, tier: &Tier, has_gap: bool) -> Result<bool, PartitionError> {
+        let (context, place, version) = (&self.led.context, self.led.partition.place(), tier.version);
+        let (remote, partition) = (&context.remote, &self.led.partition);
         // After a failover, the listings of all new leaders must not crowd out the readers.
-        let _lister = duties.enter_as_remover().await;
+        let _lister = context.enter_as_remover().await;
         let parse = move |name: &str| {
             let object = Object::parse(&format!("{MANIFESTS}{name}"))?;
             (object.kind == Kind::Manifest && object.id.version > version).then_some(object.id)
@@ -322,16 +326,16 @@ impl<'a> Manifests<'a> {
         id: ObjectId,
         next: Successor,
     ) -> Result<(), PartitionError> {
-        let (duties, place) = (&self.led.duties, self.led.partition.place());
+        let (context, place) = (&self.led.context, self.led.partition.place());
         let wanted = TierRecord { topic_id: place.0, partition_id: place.1, tier: wanted(tier, id, &next) };
         let commit = async {
             for (object, bytes) in next.writes {
-                duties.remote.put(place, object, bytes).await.map_err(TierError::from)?;
+                context.remote.put(place, object, bytes).await.map_err(TierError::from)?;
             }
             // The store may have been exchanged during the writes.
-            let store_id = Some(duties.check_store().await?);
-            let request = request(&duties.node, change, self.led.leader_epoch, wanted);
-            submit(&duties.node, ChangeTier { based_on: tier.version, store_id, ..request }).await;
+            let store_id = Some(context.check_store().await?);
+            let request = request(&context.node, change, self.led.leader_epoch, wanted);
+            submit(&context.node, ChangeTier { based_on: tier.version, store_id, ..request }).await;
             if ObjectId::of_manifest(&self.led.tier()) == Some(id) {
                 Ok(())
             } else {
@@ -340,7 +344,7 @@ impl<'a> Manifests<'a> {
         };
         commit.await.inspect_err(|_: &PartitionError| self.garbage.look_for_orphans())?;
 
-        duties.remote.keep_catalog(place, id, next.catalog);
+        context.remote.keep_catalog(place, id, next.catalog);
         self.garbage.add(next.dropped);
         Ok(())
     }

@@ -10,14 +10,14 @@ use milena_storage::{ClosedSegment, Cuts};
 use milena_tier::{CHUNK_BYTES, Kind, Object, ObjectId, Segment, SegmentWriter};
 use tokio::task::{JoinError, JoinSet};
 
-use super::led::Led;
+use super::led::LedPartition;
 use crate::replica::partition::{AccessError, PartitionError};
 use crate::store_access::TierError;
 
 /// Writes the chunks and the index of a segment that begins at `base`. Every batch is verified on its way, and so is a gap.
 /// `written` gets each object before its request.
 pub(super) async fn upload(
-    led: &Led,
+    led: &LedPartition,
     id: ObjectId,
     base: Offset,
     (closed, cuts): (ClosedSegment, Cuts),
@@ -38,7 +38,7 @@ pub(super) async fn upload(
     let (writer, closed) = outcome?;
     // The other replicas remove their copies once the tier has these offsets.
     if closed.has_gap() {
-        Box::pin(led.duties.scrubber.fill_gaps(&led.partition, base..end)).await.map_err(TierError::Local)?;
+        Box::pin(led.context.scrubber.fill_gaps(&led.partition, base..end)).await.map_err(TierError::Local)?;
         if led.read(move |reader| reader.closed_segment(base, end)).await?.is_none_or(|now| !now.is_same_as(&closed)) {
             return Err(TierError::Local(
                 "the upload is outdated, because the segment was repaired with records from another replica during \
@@ -53,7 +53,7 @@ pub(super) async fn upload(
 
 /// Writes a segment with one empty batch in the place of lost offsets, from the end of `tier` to `local_start` at most.
 pub(super) async fn upload_gap(
-    led: &Led,
+    led: &LedPartition,
     id: ObjectId,
     (tier, local_start): (&Tier, Offset),
     written: &mut Vec<Object>,
@@ -65,32 +65,32 @@ pub(super) async fn upload_gap(
     let mut writer = SegmentWriter::new(id, base, 0);
     let chunk = writer.add(&batch);
     written.push(chunk);
-    led.duties.remote.put(led.partition.place(), chunk, batch).await.map_err(TierError::from)?;
+    led.context.remote.put(led.partition.place(), chunk, batch).await.map_err(TierError::from)?;
     finish(led, id, writer.finish(Vec::new(), producers.into()), written).await
 }
 
 async fn finish<T>(
-    led: &Led,
+    led: &LedPartition,
     id: ObjectId,
     (index, added): (Bytes, T),
     written: &mut Vec<Object>,
 ) -> Result<T, PartitionError> {
     written.push(id.object(Kind::Index));
-    led.duties.remote.put(led.partition.place(), id.object(Kind::Index), index).await.map_err(TierError::from)?;
+    led.context.remote.put(led.partition.place(), id.object(Kind::Index), index).await.map_err(TierError::from)?;
     Ok(added)
 }
 
 /// Starts a request for each chunk. It ends at the first one that has failed.
 async fn put_chunks(
-    led: &Led,
+    led: &LedPartition,
     mut writer: SegmentWriter,
     (mut closed, cuts): (ClosedSegment, Cuts),
     puts: &mut JoinSet<Result<(), TierError>>,
     written: &mut Vec<Object>,
 ) -> Result<(SegmentWriter, ClosedSegment), PartitionError> {
-    let (duties, place) = (&led.duties, led.partition.place());
+    let (context, place) = (&led.context, led.partition.place());
     while !closed.is_read() {
-        let (permit, buffer) = duties.buffers.take().await;
+        let (permit, buffer) = context.buffers.take().await;
         while let Some(put) = puts.try_join_next() {
             succeeded(put)?;
         }
@@ -102,12 +102,12 @@ async fn put_chunks(
         (closed, writer, chunk) = read.await.ok_or(AccessError::Offline)?;
         let (object, bytes) = chunk.map_err(|error| led.partition.on_read_error(error, cuts))?;
 
-        duties.remote.pace_upload(bytes.len()).await;
+        context.remote.pace_upload(bytes.len()).await;
         written.push(object);
-        let duties = Arc::clone(duties);
+        let context = Arc::clone(context);
         puts.spawn(async move {
-            let outcome = duties.remote.put(place, object, bytes.clone()).await;
-            duties.buffers.give_back(permit, bytes);
+            let outcome = context.remote.put(place, object, bytes.clone()).await;
+            context.buffers.give_back(permit, bytes);
             outcome.map_err(TierError::from)
         });
     }

@@ -156,7 +156,7 @@ pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
     let failed = |what: &str| {
         StartError::Registration(node.controller.failure().map_or_else(|| what.to_owned(), |it| it.to_string()))
     };
-    if !reports::told_at_start(node).await {
+    if !reports::report_at_startup(node).await {
         return Err(failed("the controller did not accept this broker's report about the state of its partition logs"));
     }
 
@@ -178,7 +178,7 @@ pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
             }
             Ok(_) => {
                 // Before the first client comes. If it fails, it is tried again later.
-                reports::told_of_new_leaders(node, &Scope::ALL).await;
+                reports::report_new_leaders(node, &Scope::ALL).await;
                 return Ok(());
             }
             // Another controller may lead by now.

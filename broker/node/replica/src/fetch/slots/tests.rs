@@ -8,7 +8,7 @@ fn topic() -> TopicKey {
     TopicKey::Name("t".into())
 }
 
-fn asked(index: i32, fetch_offset: Offset) -> FetchPartition {
+fn requested(index: i32, fetch_offset: Offset) -> FetchPartition {
     FetchPartition {
         index,
         current_leader_epoch: -1,
@@ -24,7 +24,7 @@ fn asked(index: i32, fetch_offset: Offset) -> FetchPartition {
 }
 
 pub(in crate::fetch) fn name(slots: &mut Slots, partitions: impl IntoIterator<Item = i32>) {
-    slots.name(&topic(), &partitions.into_iter().map(|index| asked(index, 0)).collect::<Vec<_>>());
+    slots.name(&topic(), &partitions.into_iter().map(|index| requested(index, 0)).collect::<Vec<_>>());
 }
 
 /// Plans the due slots with this result, and returns their partitions.
@@ -54,7 +54,7 @@ fn report_change(slots: &Slots, index: usize) {
     partition.wake_all();
 }
 
-fn answered(slots: &Slots) -> Vec<(i32, Offset)> {
+fn responded(slots: &Slots) -> Vec<(i32, Offset)> {
     slots.of_full_fetch().flatten().map(|(wanted, _)| (wanted.partition, wanted.position.fetch_offset)).collect()
 }
 
@@ -63,7 +63,7 @@ fn a_session_plans_only_what_moved_or_changed() {
     let mut slots = quiet(0..1000);
     slots.begin_incremental();
     assert_eq!(settle(&mut slots), [0; 0]);
-    slots.name(&topic(), &[asked(7, 1), asked(8, 0)]);
+    slots.name(&topic(), &[requested(7, 1), requested(8, 0)]);
     report_change(&slots, 3);
     assert_eq!(settle(&mut slots), [3, 7]);
     assert_eq!(settle(&mut slots), [0; 0]);
@@ -73,9 +73,9 @@ fn a_session_plans_only_what_moved_or_changed() {
 fn a_full_fetch_in_another_order_plans_only_what_moved() {
     let mut slots = quiet(0..4);
     slots.begin_full();
-    slots.name(&topic(), &[asked(2, 0), asked(3, 5), asked(0, 0), asked(1, 0)]);
+    slots.name(&topic(), &[requested(2, 0), requested(3, 5), requested(0, 0), requested(1, 0)]);
     assert_eq!(settle(&mut slots), [3]);
-    assert_eq!(answered(&slots), [(2, 0), (3, 5), (0, 0), (1, 0)]);
+    assert_eq!(responded(&slots), [(2, 0), (3, 5), (0, 0), (1, 0)]);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_change_of_a_partition_that_is_left_out_waits_for_its_return() {
     slots.begin_full();
     name(&mut slots, [0]);
     report_change(&slots, 1);
-    assert_eq!((settle(&mut slots), answered(&slots)), (vec![], vec![(0, 0)]));
+    assert_eq!((settle(&mut slots), responded(&slots)), (vec![], vec![(0, 0)]));
     slots.begin_full();
     name(&mut slots, [0, 1]);
     assert_eq!(settle(&mut slots), [1]);
@@ -156,9 +156,9 @@ fn partitions_with_records_move_to_the_tail() {
 fn a_partition_that_is_named_twice_counts_once_with_its_last_offset() {
     let mut slots = Slots::default();
     name(&mut slots, [1, 0]);
-    slots.name(&TopicKey::Name("u".into()), &[asked(0, 3)]);
-    slots.name(&topic(), &[asked(0, 9)]);
-    assert_eq!(answered(&slots), [(1, 0), (0, 9), (0, 3)]);
+    slots.name(&TopicKey::Name("u".into()), &[requested(0, 3)]);
+    slots.name(&topic(), &[requested(0, 9)]);
+    assert_eq!(responded(&slots), [(1, 0), (0, 9), (0, 3)]);
 }
 
 #[test]
@@ -187,6 +187,6 @@ fn slots_that_nobody_reads_are_freed() {
 #[test]
 fn a_long_name_weighs_as_much_as_its_memory() {
     let mut slots = Slots::default();
-    slots.name(&TopicKey::Name("x".repeat(100 * SLOT_BYTES).into()), &[asked(0, 0)]);
+    slots.name(&TopicKey::Name("x".repeat(100 * SLOT_BYTES).into()), &[requested(0, 0)]);
     assert_eq!(slots.weight(), 101);
 }

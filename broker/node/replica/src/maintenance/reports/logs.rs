@@ -33,13 +33,13 @@ pub(super) struct LogReporter {
 }
 
 impl LogReporter {
-    /// Whether [`LogReporter::told`] must be called again, for all topics, even if nothing changes.
+    /// Whether [`LogReporter::report`] must be called again, for all topics, even if nothing changes.
     pub(super) fn has_reports(&self) -> bool {
         self.repeat_at.is_some()
     }
 
     /// Sends the reports that are new or due again. Returns whether the controller has received all.
-    pub(super) async fn told(&mut self, node: &ReplicaNode, scope: &Scope) -> bool {
+    pub(super) async fn report(&mut self, node: &ReplicaNode, scope: &Scope) -> bool {
         // Kafka's controller reads no reports.
         if node.image().is_joined() {
             return true;
@@ -56,8 +56,8 @@ impl LogReporter {
             self.repeat_at = Some(now + REPEAT_EVERY * reports.len().div_ceil(PARTITIONS_MAX) as u32);
         }
         let misses_log_dir = reports.iter().any(|report| report.loss == Some(Loss::LogDir));
-        let patience = if misses_log_dir { WARN_OF_LOG_DIR_AFTER } else { node.quorum.session_timeout * 2 };
-        if *self.warn_at.get_or_insert(now + patience) <= now {
+        let delay = if misses_log_dir { WARN_OF_LOG_DIR_AFTER } else { node.quorum.session_timeout * 2 };
+        if *self.warn_at.get_or_insert(now + delay) <= now {
             self.warn_at = Some(now + WARN_EVERY);
             warn_of_missing_log_dir(node);
             warn_of_waiting(node, &reports);

@@ -89,7 +89,7 @@ impl Replicas {
                     self.waiting_for_room.lock().insert((topic.id, index), lies_in);
                 } else if let (StorageError::Corrupt(damage), Opening::Existing) = (&error, opening) {
                     self.waiting_for_room.lock().remove(&(topic.id, index));
-                    self.host.on_refusal((topic.id, index), log_dir, damage);
+                    self.host.on_corrupt_open((topic.id, index), log_dir, damage);
                 }
                 None
             }

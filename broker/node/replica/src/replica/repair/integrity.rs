@@ -140,7 +140,7 @@ impl Host {
     }
 
     /// A log in this log dir is too corrupt to be opened.
-    pub(in crate::replica) fn on_refusal(&self, place: Place, log_dir: usize, corrupt: &CorruptFile) {
+    pub(in crate::replica) fn on_corrupt_open(&self, place: Place, log_dir: usize, corrupt: &CorruptFile) {
         self.change_findings(place, |findings| {
             let base_offset = segment_of(&corrupt.path).unwrap_or(0);
             findings.add_corrupt(base_offset, corrupt.to_string());

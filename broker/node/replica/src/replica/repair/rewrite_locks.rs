@@ -19,13 +19,13 @@ pub(crate) struct Rewriting(Mutex<BTreeSet<Place>>);
 
 /// A log is taken until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Turn<'a>(&'a Rewriting, Place);
+pub(crate) struct RewriteGuard<'a>(&'a Rewriting, Place);
 
 impl Rewriting {
     /// `None` if the log is taken.
-    pub(crate) fn take(&self, place: Place) -> Option<Turn<'_>> {
+    pub(crate) fn take(&self, place: Place) -> Option<RewriteGuard<'_>> {
         let is_free = self.0.lock().insert(place);
-        is_free.then(|| Turn(self, place))
+        is_free.then(|| RewriteGuard(self, place))
     }
 
     pub(crate) fn is_taken(&self, place: Place) -> bool {
@@ -33,7 +33,7 @@ impl Rewriting {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for RewriteGuard<'_> {
     fn drop(&mut self) {
         self.0.0.lock().remove(&self.1);
     }

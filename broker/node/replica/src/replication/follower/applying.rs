@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_partition_core::{FetchOutcome, FetchPosition};
 use milena_storage::Cuts;
 
-use super::messages::{Answer, Row};
+use super::messages::{PartitionResponse, PartitionResult};
 use crate::node::ReplicaNode;
 use crate::replica::followed::Key;
 use crate::replica::log_dirs::hang_detection::RowKind;
@@ -15,10 +15,10 @@ use crate::replica::partition::{
 };
 
 /// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
-const USELESS_ANSWERS_MAX: u32 = 6;
+const FAILURES_BEFORE_WARNING: u32 = 6;
 
 /// A row that is about to be applied.
-pub(super) struct Applying {
+pub(super) struct ResponseToApply {
     pub(super) key: Key,
     pub(super) partition: Arc<Partition>,
     /// The size of its records.
@@ -26,14 +26,14 @@ pub(super) struct Applying {
     node: Arc<ReplicaNode>,
     leader: i32,
     read_for: FetchPosition,
-    row: Row,
+    response: PartitionResponse,
     /// The number of the partition's failed fetches in a row.
     failures: u32,
     truncation: Option<ExpectedTruncation>,
 }
 
 /// What became of a row.
-pub(super) struct Applied {
+pub(super) struct AppliedResponse {
     pub(super) key: Key,
     pub(super) partition: Arc<Partition>,
     pub(super) bytes: usize,
@@ -43,23 +43,23 @@ pub(super) struct Applied {
     pub(super) cuts_before: Option<Cuts>,
 }
 
-impl Applying {
+impl ResponseToApply {
     pub(super) fn new(
         (node, leader): (&Arc<ReplicaNode>, i32),
         partition: Arc<Partition>,
         read_for: FetchPosition,
-        row: Row,
+        response: PartitionResponse,
         failures: u32,
     ) -> Self {
-        let (key, bytes, node) = (row.key, row.record_bytes(), Arc::clone(node));
-        Self { key, partition, bytes, node, leader, read_for, row, failures, truncation: None }
+        let (key, bytes, node) = (response.key, response.record_bytes(), Arc::clone(node));
+        Self { key, partition, bytes, node, leader, read_for, response, failures, truncation: None }
     }
 
     /// Returns `None` unless the row would wait for the append lock, or do more on the disk than append.
     pub(super) fn kind_of_wait(&self) -> Option<RowKind> {
-        let Answer::Records { records, log_start_offset, .. } = &self.row.answer else {
+        let PartitionResult::Records { records, log_start_offset, .. } = &self.response.result else {
             // A truncation follows the other answers, unless they are errors.
-            return matches!(self.row.answer, Answer::Other(_)).then_some(RowKind::Sync);
+            return matches!(self.response.result, PartitionResult::Other(_)).then_some(RowKind::Sync);
         };
         // A new log start rewrites the leader epochs, and may quarantine records.
         if *log_start_offset > self.partition.reader().log_start_offset() {
@@ -73,34 +73,34 @@ impl Applying {
     }
 
     pub(super) fn prepare_to_wait(&mut self) {
-        match &mut self.row.answer {
+        match &mut self.response.result {
             // A slice would keep the whole response in memory.
-            Answer::Records { records, .. } => *records = Bytes::copy_from_slice(records),
-            Answer::Other(FetchOutcome::Diverging(end)) => {
+            PartitionResult::Records { records, .. } => *records = Bytes::copy_from_slice(records),
+            PartitionResult::Other(FetchOutcome::Diverging(end)) => {
                 self.truncation = Some(self.partition.expect_truncation(*end));
             }
             _ => {}
         }
     }
 
-    pub(super) async fn apply(self) -> Applied {
-        let cuts_before = self.row.read_for.is_none().then(|| self.partition.reader().cuts());
+    pub(super) async fn apply(self) -> AppliedResponse {
+        let cuts_before = self.response.read_for.is_none().then(|| self.partition.reader().cuts());
         let is_served = self.pass_to_partition().await;
         let Self { key, partition, bytes, .. } = self;
-        Applied { key, partition, bytes, is_served, cuts_before }
+        AppliedResponse { key, partition, bytes, is_served, cuts_before }
     }
 
     /// Returns false if the next fetch must wait.
     async fn pass_to_partition(&self) -> bool {
         let Self { node, partition, leader, read_for, failures, .. } = self;
         let name = &partition.topic_partition;
-        let answer = match self.row.answer {
-            Answer::Records { ref records, high_watermark, log_start_offset, gap_end, cleaned_everywhere } => {
+        let leader_response = match self.response.result {
+            PartitionResult::Records { ref records, high_watermark, log_start_offset, gap_end, cleaned_everywhere } => {
                 LeaderResponse::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
             }
-            Answer::Other(answer) => LeaderResponse::Other(answer),
-            Answer::OutOfRange => return false,
-            Answer::Refused(error) => {
+            PartitionResult::Other(leader_response) => LeaderResponse::Other(leader_response),
+            PartitionResult::OutOfRange => return false,
+            PartitionResult::Refused(error) => {
                 tracing::debug!(
                     target: "kafka.server.ReplicaFetcherThread",
                     "broker {leader} does not serve {name}: {error}"
@@ -110,9 +110,9 @@ impl Applying {
         };
 
         let write_checkpoints = || node.replicas.lower_bounds(partition);
-        match partition.on_fetch_response(*read_for, answer, node.now(), write_checkpoints).await {
+        match partition.on_fetch_response(*read_for, leader_response, node.now(), write_checkpoints).await {
             Ok(is_useful) => {
-                if !is_useful && *failures == USELESS_ANSWERS_MAX {
+                if !is_useful && *failures == FAILURES_BEFORE_WARNING {
                     tracing::warn!(
                         target: "kafka.server.ReplicaFetcherThread",
                         "Replication of {name} is not making progress: the records from the leader, broker {leader}, \

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::applying::{Applied, Applying};
+use super::applying::{AppliedResponse, ResponseToApply};
 use crate::replica::followed::Key;
 use crate::replica::log_dirs::hang_detection::RowKind;
 
@@ -22,11 +22,11 @@ const SLOW_FOR: Duration = Duration::from_secs(10);
 
 /// The slow rows of one connection. Dropping this cancels those that still wait.
 #[derive(Default)]
-pub(super) struct SlowRows {
+pub(super) struct BackgroundAppends {
     /// Not started yet, so that the truncations of one response can share a checkpoint.
-    queued: Vec<(Applying, RowKind)>,
+    queued: Vec<(ResponseToApply, RowKind)>,
     /// Each also returns whether it was a slow append.
-    tasks: JoinSet<(Applied, bool)>,
+    tasks: JoinSet<(AppliedResponse, bool)>,
     partitions: BTreeSet<Key>,
     /// Those of them whose row looks quick, with their log dirs.
     quick: BTreeMap<Key, usize>,
@@ -36,7 +36,7 @@ pub(super) struct SlowRows {
     has_several_log_dirs: bool,
 }
 
-impl SlowRows {
+impl BackgroundAppends {
     pub(super) fn new(log_dirs: usize) -> Self {
         Self { has_several_log_dirs: log_dirs > 1, ..Self::default() }
     }
@@ -51,44 +51,44 @@ impl SlowRows {
         self.bytes
     }
 
-    /// Applies a row now, or queues it for [`SlowRows::start`] and returns `None`.
-    pub(super) async fn apply_or_queue(&mut self, mut row: Applying) -> Option<Applied> {
-        let (log_dir, now) = (row.partition.log_dir(), Instant::now());
-        let is_disk_slow = row.bytes > 0 && self.slow_until.get(&log_dir).is_some_and(|until| now < *until);
-        let wait = row.kind_of_wait();
+    /// Applies a row now, or queues it for [`BackgroundAppends::start`] and returns `None`.
+    pub(super) async fn apply_or_queue(&mut self, mut response: ResponseToApply) -> Option<AppliedResponse> {
+        let (log_dir, now) = (response.partition.log_dir(), Instant::now());
+        let is_disk_slow = response.bytes > 0 && self.slow_until.get(&log_dir).is_some_and(|until| now < *until);
+        let wait = response.kind_of_wait();
         if is_disk_slow || wait.is_some() {
-            row.prepare_to_wait();
-        } else if self.has_several_log_dirs && row.bytes > 0 {
-            self.quick.insert(row.key, log_dir);
+            response.prepare_to_wait();
+        } else if self.has_several_log_dirs && response.bytes > 0 {
+            self.quick.insert(response.key, log_dir);
         } else {
-            let applied = row.apply().await;
+            let applied = response.apply().await;
             if now.elapsed() > SLOW {
                 self.note_slow(log_dir);
             }
             return Some(applied);
         }
 
-        self.partitions.insert(row.key);
-        self.bytes += row.bytes;
-        self.queued.push((row, wait.unwrap_or(RowKind::Append)));
+        self.partitions.insert(response.key);
+        self.bytes += response.bytes;
+        self.queued.push((response, wait.unwrap_or(RowKind::Append)));
         None
     }
 
     /// Starts a task for each queued row.
     pub(super) fn start(&mut self) {
-        for (row, kind) in self.queued.drain(..) {
+        for (response, kind) in self.queued.drain(..) {
             self.tasks.spawn(async move {
-                let partition = Arc::clone(&row.partition);
+                let partition = Arc::clone(&response.partition);
                 let _turn = partition.progress().turn_of(kind).await;
                 let started = Instant::now();
-                let applied = row.apply().await;
+                let applied = response.apply().await;
                 (applied, kind == RowKind::Append && started.elapsed() > SLOW)
             });
         }
     }
 
     /// Waits until a task has applied its row. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Applied {
+    pub(super) async fn next(&mut self) -> AppliedResponse {
         let Some(joined) = self.tasks.join_next().await else { return std::future::pending().await };
         let (applied, was_slow) = match joined {
             Ok(result) => result,
@@ -106,8 +106,8 @@ impl SlowRows {
         applied
     }
 
-    /// As [`SlowRows::next`], while a row that looks quick is left. Returns `None` once they are all applied, or turn out to be slow.
-    pub(super) async fn next_if_quick(&mut self) -> Option<Applied> {
+    /// As [`BackgroundAppends::next`], while a row that looks quick is left. Returns `None` once they are all applied, or turn out to be slow.
+    pub(super) async fn next_if_quick(&mut self) -> Option<AppliedResponse> {
         if self.quick.is_empty() {
             return None;
         }

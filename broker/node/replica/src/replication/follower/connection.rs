@@ -1,6 +1,6 @@
 //! A fetcher's connection to the leader, with its fetch session and its unanswered fetches.
 //!
-//! The leader is a Milena, or in a joined cluster perhaps a Kafka. `questions` and `window` have the rules for each.
+//! The leader is a Milena, or in a joined cluster perhaps a Kafka. `in_flight` and `window` have the rules for each.
 
 use std::io;
 use std::time::Duration;
@@ -11,15 +11,15 @@ use milena_protocol::fetch_request::{Lane, Replica};
 use milena_protocol::{LeaderEpoch, TopicPartition};
 use tokio::time::{Instant, timeout};
 
-use super::in_flight::Questions;
-use super::messages::{self, Answer, Asked, Limits, Row, Session};
+use super::in_flight::InFlightFetches;
+use super::messages::{self, Limits, PartitionRequest, PartitionResponse, PartitionResult, Session};
 use super::window::Window;
 use crate::brokers::{Brokers, Peer, log_bounds};
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use crate::node::ReplicaNode;
 
 /// A leader without any news answers so many times within `replica.socket.timeout.ms`, to show that it lives.
-const IDLE_ANSWERS: i32 = 6;
+const IDLE_RESPONSES: i32 = 6;
 /// Maximum partitions in each of several requests in flight. They then fit into the socket buffers, so both brokers cannot block
 /// on a write.
 const PARTITIONS_MAX: usize = 1_000;
@@ -31,7 +31,7 @@ pub(super) struct Connection {
     pub(super) stream: PeerStream,
     pub(super) window: Window,
     /// Partitions that the leader has not answered yet.
-    pub(super) asked: Questions,
+    pub(super) in_flight: InFlightFetches,
     pub(super) is_kafka: bool,
     session: Session,
     limits: Limits,
@@ -40,7 +40,7 @@ pub(super) struct Connection {
     /// When a partition last left a Kafka's session.
     forgot_at: Option<Instant>,
     /// How long the leader may be silent while a request is in flight.
-    answer_timeout: Duration,
+    response_timeout: Duration,
 }
 
 impl Connection {
@@ -62,23 +62,23 @@ impl Connection {
         // With a limit of 0 bytes, a leader of an earlier release would send no batch at all.
         let response_bytes = settings.replica_fetch_response_max_bytes.max(1);
         let partition_bytes = settings.replica_fetch_max_bytes;
-        let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_ANSWERS;
-        let (window, asked) = if program.is_kafka() {
-            (Window::single(response_bytes as usize), Questions::to_kafka())
+        let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_RESPONSES;
+        let (window, in_flight) = if program.is_kafka() {
+            (Window::single(response_bytes as usize), InFlightFetches::to_kafka())
         } else {
-            (Window::new(response_bytes as usize, partition_bytes.max(0) as usize), Questions::default())
+            (Window::new(response_bytes as usize, partition_bytes.max(0) as usize), InFlightFetches::default())
         };
 
         let mut connection = Self {
             stream,
             window,
-            asked,
+            in_flight,
             is_kafka: program.is_kafka(),
             session: Session::new(replica, &program)?,
             limits: Limits { wait_ms, idle_wait_ms, response_bytes, partition_bytes },
             is_idle: false,
             forgot_at: None,
-            answer_timeout: Duration::from_millis(wait_ms as u64 + settings.replica_socket_timeout_ms.max(1) as u64),
+            response_timeout: Duration::from_millis(wait_ms as u64 + settings.replica_socket_timeout_ms.max(1) as u64),
         };
         if !connection.is_kafka {
             connection.open_session().await?;
@@ -106,19 +106,19 @@ impl Connection {
 
     pub(super) fn next_limits(&self) -> Limits {
         let idle_wait_ms = if self.is_idle { self.limits.idle_wait_ms } else { 0 };
-        Limits { idle_wait_ms, response_bytes: self.window.answer_bytes() as i32, ..self.limits }
+        Limits { idle_wait_ms, response_bytes: self.window.next_response_bytes() as i32, ..self.limits }
     }
 
     /// Sends empty requests, until enough of them wait for the unanswered partitions.
-    pub(super) async fn keep_waiting(&mut self) -> io::Result<()> {
-        while !self.asked.is_empty() && (self.window.under_way() == 0 || self.window.lacks_request()) {
+    pub(super) async fn send_empty_requests(&mut self) -> io::Result<()> {
+        while !self.in_flight.is_empty() && (self.window.in_flight() == 0 || self.window.needs_empty_request()) {
             self.send(&[], self.next_limits()).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn send(&mut self, asked: &[Asked], mut limits: Limits) -> io::Result<()> {
-        let (forgotten, now) = (self.asked.take_forgotten(), Instant::now());
+    pub(super) async fn send(&mut self, partitions: &[PartitionRequest], mut limits: Limits) -> io::Result<()> {
+        let (forgotten, now) = (self.in_flight.take_forgotten(), Instant::now());
         if !forgotten.is_empty() {
             self.forgot_at = Some(now);
         }
@@ -128,46 +128,46 @@ impl Connection {
             limits.wait_ms = limits.wait_ms.min(held_ms.max(1));
         }
 
-        let request = messages::request(&self.session, limits, asked, &forgotten);
+        let request = messages::encode_request(&self.session, limits, partitions, &forgotten);
         self.session.epoch = next_epoch(self.session.epoch);
         self.window.on_request(now);
-        timeout(self.answer_timeout, self.stream.send(&request)).await.map_err(|_| io::ErrorKind::TimedOut)?
+        timeout(self.response_timeout, self.stream.send(&request)).await.map_err(|_| io::ErrorKind::TimedOut)?
     }
 
     /// The next answer's rows. Cancel-safe.
-    pub(super) async fn answer(&mut self) -> io::Result<Vec<Row>> {
-        let rows = self.receive().await?;
-        self.is_idle = rows.is_empty();
-        Ok(rows)
+    pub(super) async fn next_response(&mut self) -> io::Result<Vec<PartitionResponse>> {
+        let responses = self.receive().await?;
+        self.is_idle = responses.is_empty();
+        Ok(responses)
     }
 
-    async fn receive(&mut self) -> io::Result<Vec<Row>> {
-        let received = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, self.answer_timeout).await;
-        let (session_id, rows) = messages::answer(&received?.ok_or(io::ErrorKind::UnexpectedEof)?)?;
+    async fn receive(&mut self) -> io::Result<Vec<PartitionResponse>> {
+        let received = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, self.response_timeout).await;
+        let (session_id, responses) = messages::decode_response(&received?.ok_or(io::ErrorKind::UnexpectedEof)?)?;
         if self.is_kafka || !self.has_session() {
             self.session.id = session_id;
         }
         if !self.has_session() {
             self.session.epoch = INITIAL_EPOCH;
         }
-        Ok(rows)
+        Ok(responses)
     }
 
     /// Completes a Kafka's OFFSET_OUT_OF_RANGE with the bounds of its log.
-    pub(super) async fn ask_for_bounds(
+    pub(super) async fn query_log_bounds(
         &mut self,
         follower: i32,
         name: &TopicPartition,
         leader_epoch: LeaderEpoch,
-    ) -> io::Result<Answer> {
+    ) -> io::Result<PartitionResult> {
         if !self.is_kafka {
-            return Ok(Answer::OutOfRange);
+            return Ok(PartitionResult::OutOfRange);
         }
         Ok(match log_bounds(&mut self.stream, follower, name, leader_epoch).await? {
             Ok([log_start_offset, log_end_offset]) => {
-                Answer::Other(FetchOutcome::OutOfRange { log_start_offset, log_end_offset })
+                PartitionResult::Other(FetchOutcome::OutOfRange { log_start_offset, log_end_offset })
             }
-            Err(error) => Answer::Refused(error),
+            Err(error) => PartitionResult::Refused(error),
         })
     }
 }

@@ -14,10 +14,10 @@ use std::time::Duration;
 use milena_protocol::fetch_request::{Lane, Stream};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::applying::{Applied, Applying};
-use super::background_appends::{SLOW, SlowRows};
+use super::applying::{AppliedResponse, ResponseToApply};
+use super::background_appends::{BackgroundAppends, SLOW};
 use super::connection::Connection;
-use super::messages::{Answer, Asked, Limits, Row};
+use super::messages::{Limits, PartitionRequest, PartitionResponse, PartitionResult};
 use super::throttled::Throttled;
 use crate::brokers::Brokers;
 use crate::node::ReplicaNode;
@@ -25,7 +25,7 @@ use crate::replica::followed::{Followed, Key, key_of};
 use crate::replica::partition::Partition;
 
 /// The first pause after a refusal. It is short, because usually one of the brokers is about to get newer metadata.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
 /// Follows one leader.
 pub(in crate::replication) struct Fetcher {
@@ -38,27 +38,27 @@ pub(in crate::replication) struct Fetcher {
 
 /// The partitions of one connection that are between two fetches.
 #[derive(Default)]
-struct Fetches {
+struct PartitionStates {
     /// Those whose last row is applied.
     again: Vec<Key>,
-    slow: SlowRows,
-    refused: Refused,
+    background: BackgroundAppends,
+    backoffs: Backoffs,
     /// A log has been truncated, and a leader of an earlier release may still send rows for its old end.
     must_reconnect: bool,
 }
 
 /// Partitions whose last fetch failed, and when to fetch them again.
 #[derive(Default)]
-struct Refused {
+struct Backoffs {
     until: BTreeSet<(Instant, Key)>,
     /// Failures of each partition since its last success.
     counts: BTreeMap<Key, u32>,
 }
 
-impl Refused {
+impl Backoffs {
     fn add(&mut self, key: Key, pause_max: Duration, now: Instant) {
         let count = self.counts.entry(key).or_default();
-        let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(*count)).min(pause_max.max(PAUSE_MIN));
+        let pause = BACKOFF_MIN.saturating_mul(2_u32.saturating_pow(*count)).min(pause_max.max(BACKOFF_MIN));
         *count = count.saturating_add(1);
         self.until.insert((now + pause, key));
     }
@@ -67,12 +67,12 @@ impl Refused {
         self.counts.get(key).copied().unwrap_or(0)
     }
 
-    fn served(&mut self, key: &Key) {
+    fn reset(&mut self, key: &Key) {
         self.counts.remove(key);
     }
 
     /// Waits until the first pause ends. Cancel-safe.
-    async fn over(&self) {
+    async fn expired(&self) {
         match self.until.first() {
             Some((until, _)) => sleep_until(*until).await,
             None => std::future::pending().await,
@@ -80,31 +80,31 @@ impl Refused {
     }
 
     fn take(&mut self, now: Instant) -> Vec<Key> {
-        let over = self.until.iter().take_while(|(until, _)| *until <= now).count();
-        (0..over).filter_map(|_| self.until.pop_first()).map(|(_, key)| key).collect()
+        let expired_count = self.until.iter().take_while(|(until, _)| *until <= now).count();
+        (0..expired_count).filter_map(|_| self.until.pop_first()).map(|(_, key)| key).collect()
     }
 }
 
 impl Fetcher {
     /// Fetches and reconnects for ever. Without partitions it waits, because the leader may get some again.
     pub(in crate::replication) async fn run(self) -> Infallible {
-        let mut pause = PAUSE_MIN;
+        let mut pause = BACKOFF_MIN;
         loop {
             // Without a connection there is no state to remove for these partitions.
             self.followed.take_forgotten();
             while self.followed.is_empty() {
                 self.brokers.unreachable_leaders.lock().remove(&self.leader);
                 self.followed.due().await;
-                pause = PAUSE_MIN;
+                pause = BACKOFF_MIN;
             }
 
             let error = match Connection::open(&self.node, &self.brokers, self.leader, self.lane).await {
                 Ok(connection) => {
-                    pause = PAUSE_MIN;
+                    pause = BACKOFF_MIN;
                     self.node.departed.remove(self.leader);
                     self.brokers.unreachable_leaders.lock().remove(&self.leader);
                     let Err(error) = self.follow(connection).await else {
-                        sleep(PAUSE_MIN).await;
+                        sleep(BACKOFF_MIN).await;
                         continue;
                     };
                     if !self.followed.is_empty() {
@@ -113,7 +113,7 @@ impl Fetcher {
                     error.to_string()
                 }
                 Err(error) => {
-                    let error = format!("{error} ({})", self.brokers.place_of(self.leader));
+                    let error = format!("{error} ({})", self.brokers.describe_address(self.leader));
                     self.brokers.unreachable_leaders.lock().insert(self.leader, error.clone());
                     error
                 }
@@ -138,147 +138,162 @@ impl Fetcher {
     /// in flight could be taken for answers to later fetches.
     async fn follow(&self, mut connection: Connection) -> io::Result<()> {
         self.followed.mark_all_due();
-        let mut fetches = Fetches { slow: SlowRows::new(self.node.replicas.directories().len()), ..Fetches::default() };
+        let mut states = PartitionStates {
+            background: BackgroundAppends::new(self.node.replicas.directories().len()),
+            ..PartitionStates::default()
+        };
         let mut throttled = Throttled::default();
         let quota = &self.node.replication_quotas.follower;
         let mut limits = quota.changes();
 
         loop {
-            if fetches.must_reconnect {
-                fetches.slow.finish().await;
+            if states.must_reconnect {
+                states.background.finish().await;
                 return Ok(());
             }
             if connection.stream.is_expiring() {
                 return Ok(());
             }
 
-            if connection.window.has_room() {
+            if connection.window.has_capacity() {
                 for key in self.followed.take_forgotten() {
-                    connection.asked.remove(&key);
-                    fetches.refused.served(&key);
+                    connection.in_flight.remove(&key);
+                    states.backoffs.reset(&key);
                     throttled.remove(&key);
                     // The partition may have returned to this leader, and its new fetch was removed just now.
                     self.followed.mark_due([key]);
                 }
-                if !self.ask_for_due(&mut connection, &mut throttled, &mut fetches).await? {
+                if !self.request_due(&mut connection, &mut throttled, &mut states).await? {
                     return Ok(());
                 }
             }
 
-            let may_ask = connection.window.has_room();
+            let may_send = connection.window.has_capacity();
             tokio::select! {
                 biased;
-                applied = fetches.slow.next() => self.on_applied(applied, &mut connection, &mut fetches),
-                rows = connection.answer(), if connection.window.under_way() > 0 => {
-                    self.take_rows(rows?, &mut connection, &mut fetches).await?;
+                applied = states.background.next() => self.on_applied(applied, &mut connection, &mut states),
+                responses = connection.next_response(), if connection.window.in_flight() > 0 => {
+                    self.process_response(responses?, &mut connection, &mut states).await?;
                     if !connection.has_session() {
-                        self.followed.mark_due(connection.asked.end_session());
+                        self.followed.mark_due(connection.in_flight.end_session());
                     }
                     throttled.on_response();
                 }
-                () = self.followed.due(), if may_ask => {}
+                () = self.followed.due(), if may_send => {}
                 () = limits.next() => self.followed.mark_due(throttled.take_all()),
-                () = quota.relief(&*self.node.clock), if (may_ask || connection.is_kafka) && throttled.is_ready() => {
+                () = quota.relief(&*self.node.clock), if (may_send || connection.is_kafka) && throttled.is_ready() => {
                     let Limits { response_bytes, partition_bytes, .. } = connection.next_limits();
                     // Unless `num.replica.fetchers` is set, all fetchers together ask for as many throttled partitions as one would.
                     let sharing = if self.node.settings().num_replica_fetchers.is_none() { self.lane.count } else { 1 };
                     let count = (response_bytes / partition_bytes.max(1) / i32::from(sharing)).max(1) as usize;
                     self.followed.mark_due(throttled.next_turn(count.min(connection.partitions_max())));
-                    if !may_ask {
+                    if !may_send {
                         // A Kafka always has a request. This turn is named after its answer, and no other may begin before.
-                        throttled.on_request(connection.window.under_way());
+                        throttled.on_request(connection.window.in_flight());
                     }
                 }
-                () = fetches.refused.over() => self.followed.mark_due(fetches.refused.take(Instant::now())),
+                () = states.backoffs.expired() => self.followed.mark_due(states.backoffs.take(Instant::now())),
             }
         }
     }
 
     /// Passes the rows of an answer to their partitions.
-    async fn take_rows(&self, rows: Vec<Row>, connection: &mut Connection, fetches: &mut Fetches) -> io::Result<()> {
+    async fn process_response(
+        &self,
+        responses: Vec<PartitionResponse>,
+        connection: &mut Connection,
+        states: &mut PartitionStates,
+    ) -> io::Result<()> {
         let (received, mut bytes, mut continues_stream) = (Instant::now(), 0, false);
-        for mut row in rows {
-            let key = row.key;
+        for mut response in responses {
+            let key = response.key;
             // Only a stream sends a row before the last one is applied. It continues if that one ends soon.
-            while fetches.slow.has(&key) && connection.asked.has_stream(&key) {
-                match timeout_at(received + SLOW, fetches.slow.next()).await {
-                    Ok(applied) => self.on_applied(applied, connection, fetches),
-                    Err(_) => connection.asked.remove(&key),
+            while states.background.has(&key) && connection.in_flight.has_stream(&key) {
+                match timeout_at(received + SLOW, states.background.next()).await {
+                    Ok(applied) => self.on_applied(applied, connection, states),
+                    Err(_) => connection.in_flight.remove(&key),
                 }
             }
 
-            let Some((partition, read_for)) = connection.asked.answered(&row) else { continue };
+            let Some((partition, read_for)) = connection.in_flight.match_response(&response) else { continue };
             let Some(partition) = partition.upgrade() else { continue };
             let name = &partition.topic_partition;
-            if row.answer == Answer::OutOfRange {
-                row.answer = Box::pin(connection.ask_for_bounds(self.node.id, name, read_for.leader_epoch)).await?;
+            if response.result == PartitionResult::OutOfRange {
+                response.result =
+                    Box::pin(connection.query_log_bounds(self.node.id, name, read_for.leader_epoch)).await?;
             }
-            if let Answer::Records { records, .. } = &row.answer {
+            if let PartitionResult::Records { records, .. } = &response.result {
                 self.node.replication_quotas.follower.record(name, records.len(), self.node.clock.monotonic());
             }
 
-            let (row_bytes, has_next) = (row.record_bytes(), row.next.is_some());
-            let row = Applying::new((&self.node, self.leader), partition, read_for, row, fetches.refused.count(&key));
-            let applied = fetches.slow.apply_or_queue(row).await;
+            let (record_bytes, has_next) = (response.record_bytes(), response.next.is_some());
+            let response = ResponseToApply::new(
+                (&self.node, self.leader),
+                partition,
+                read_for,
+                response,
+                states.backoffs.count(&key),
+            );
+            let applied = states.background.apply_or_queue(response).await;
             if applied.as_ref().is_none_or(|applied| applied.is_served) {
-                bytes += row_bytes;
+                bytes += record_bytes;
                 continues_stream |= has_next;
             }
             match applied {
-                Some(applied) => self.on_applied(applied, connection, fetches),
+                Some(applied) => self.on_applied(applied, connection, states),
                 None if has_next => {}
-                None => connection.asked.remove(&key),
+                None => connection.in_flight.remove(&key),
             }
         }
         connection.window.on_response(bytes, continues_stream, received);
 
         // One request then reports all quick rows.
-        fetches.slow.start();
-        while let Some(applied) = fetches.slow.next_if_quick().await {
-            self.on_applied(applied, connection, fetches);
+        states.background.start();
+        while let Some(applied) = states.background.next_if_quick().await {
+            self.on_applied(applied, connection, states);
         }
-        while fetches.slow.bytes() > connection.window.bytes_max() {
-            let applied = fetches.slow.next().await;
-            self.on_applied(applied, connection, fetches);
+        while states.background.bytes() > connection.window.bytes_max() {
+            let applied = states.background.next().await;
+            self.on_applied(applied, connection, states);
         }
         Ok(())
     }
 
     /// Decides when the partition of an applied row is fetched again.
-    fn on_applied(&self, applied: Applied, connection: &mut Connection, fetches: &mut Fetches) {
-        let Applied { key, partition, is_served, cuts_before, .. } = applied;
+    fn on_applied(&self, applied: AppliedResponse, connection: &mut Connection, states: &mut PartitionStates) {
+        let AppliedResponse { key, partition, is_served, cuts_before, .. } = applied;
         if let Some(cuts) = cuts_before
             && !connection.is_kafka
             && partition.reader().was_cut_since(cuts)
         {
-            connection.asked.remove(&key);
-            fetches.must_reconnect = true;
+            connection.in_flight.remove(&key);
+            states.must_reconnect = true;
         }
 
         if is_served {
-            fetches.refused.served(&key);
-            fetches.again.push(key);
+            states.backoffs.reset(&key);
+            states.again.push(key);
         } else {
-            if connection.asked.has_stream(&key) {
-                connection.asked.remove(&key);
+            if connection.in_flight.has_stream(&key) {
+                connection.in_flight.remove(&key);
             }
-            fetches.refused.add(key, self.backoff(), Instant::now());
+            states.backoffs.add(key, self.backoff(), Instant::now());
         }
     }
 
     /// Sends a request for the partitions of `again` and those that are due, except those that the throttle holds back.
     /// Returns false if the connection must end: a stream has come under the throttle, and the leader would go on with it.
-    async fn ask_for_due(
+    async fn request_due(
         &self,
         connection: &mut Connection,
         throttled: &mut Throttled,
-        Fetches { again, slow, refused, .. }: &mut Fetches,
+        PartitionStates { again, background, backoffs, .. }: &mut PartitionStates,
     ) -> io::Result<bool> {
         let reports_compaction = self.node.image().features.replicas_report_compaction();
-        let (mut questions, mut has_throttled) = (Vec::new(), false);
+        let (mut requests, mut has_throttled) = (Vec::new(), false);
         for partition in self.followed.take_due(std::mem::take(again), connection.partitions_max()) {
             // It returns to `again` when its row is applied.
-            if slow.has(&key_of(&partition)) {
+            if background.has(&key_of(&partition)) {
                 continue;
             }
             let Some((leader, mut fetch)) = partition.next_fetch() else { continue };
@@ -286,34 +301,35 @@ impl Fetcher {
                 fetch.cleaned = 0;
             }
             let (high_watermark, has_readers) = (partition.high_watermark(), partition.has_readers());
-            let question = Asked { key: key_of(&partition), fetch, high_watermark, has_readers, stream: Stream::None };
-            if leader != self.leader || connection.asked.has(&question) {
+            let request =
+                PartitionRequest { key: key_of(&partition), fetch, high_watermark, has_readers, stream: Stream::None };
+            if leader != self.leader || connection.in_flight.has(&request) {
                 continue;
             }
 
             let is_limited = self.is_limited(&partition);
-            if is_limited && connection.asked.has_stream(&question.key) {
+            if is_limited && connection.in_flight.has_stream(&request.key) {
                 return Ok(false);
             }
             if !is_limited || !partition.lags() {
-                throttled.remove(&question.key);
-            } else if throttled.admits(question.key) {
+                throttled.remove(&request.key);
+            } else if throttled.admits(request.key) {
                 has_throttled = true;
             } else {
                 continue;
             }
-            let may_open = !is_limited && connection.window.wants_streams() && refused.count(&question.key) == 0;
-            questions.push(connection.asked.add(question, partition.weak(), may_open));
+            let may_open = !is_limited && connection.window.wants_streams() && backoffs.count(&request.key) == 0;
+            requests.push(connection.in_flight.add(request, partition.weak(), may_open));
         }
 
         if has_throttled {
             // The next throttled partitions wait for this answer, so the leader must send it at once.
-            connection.send(&questions, Limits { wait_ms: 0, idle_wait_ms: 0, ..connection.next_limits() }).await?;
-            throttled.on_request(connection.window.under_way());
-        } else if !questions.is_empty() {
-            connection.send(&questions, connection.next_limits()).await?;
+            connection.send(&requests, Limits { wait_ms: 0, idle_wait_ms: 0, ..connection.next_limits() }).await?;
+            throttled.on_request(connection.window.in_flight());
+        } else if !requests.is_empty() {
+            connection.send(&requests, connection.next_limits()).await?;
         }
-        connection.keep_waiting().await.map(|()| true)
+        connection.send_empty_requests().await.map(|()| true)
     }
 
     /// Whether the follower throttle applies while the replica lags. One that is in sync is exempt: producers may wait for it.

@@ -16,28 +16,28 @@ use milena_partition_core::FetchPosition;
 use milena_protocol::fetch_request::Stream;
 use milena_protocol::fetch_response::Continuation;
 
-use super::messages::{Asked, Row};
+use super::messages::{PartitionRequest, PartitionResponse};
 use crate::replica::followed::Key;
 use crate::replica::partition::Partition;
 
 /// The newest unanswered fetch of each partition.
 #[derive(Default)]
-pub(super) struct Questions {
-    open: BTreeMap<Key, Open>,
+pub(super) struct InFlightFetches {
+    open: BTreeMap<Key, InFlightFetch>,
     last_stream: i32,
     /// The partitions that have no open fetch, and are still in a Kafka's session. `None` if the leader is a Milena.
     closed: Option<BTreeSet<Key>>,
 }
 
-struct Open {
-    asked: Asked,
+struct InFlightFetch {
+    sent: PartitionRequest,
     /// It is weak, because it may be deleted before the answer arrives.
     partition: Weak<Partition>,
     /// The position of the row that the leader sends ahead.
     ahead: Option<FetchPosition>,
 }
 
-impl Questions {
+impl InFlightFetches {
     /// For a connection to a Kafka.
     pub(super) fn to_kafka() -> Self {
         Self { closed: Some(BTreeSet::new()), ..Self::default() }
@@ -60,19 +60,24 @@ impl Questions {
     }
 
     /// Whether the same fetch is already in flight.
-    pub(super) fn has(&self, question: &Asked) -> bool {
-        self.open.get(&question.key).is_some_and(|Open { asked, ahead, .. }| {
-            let is_awaited = ahead.is_none_or(|ahead| ahead == question.fetch.position());
-            asked.fetch == question.fetch && asked.has_readers >= question.has_readers && is_awaited
+    pub(super) fn has(&self, request: &PartitionRequest) -> bool {
+        self.open.get(&request.key).is_some_and(|InFlightFetch { sent, ahead, .. }| {
+            let is_awaited = ahead.is_none_or(|ahead| ahead == request.fetch.position());
+            sent.fetch == request.fetch && sent.has_readers >= request.has_readers && is_awaited
         })
     }
 
     /// Notes a fetch, and returns it as it is sent. It reports on the stream that continues the log. Without one it may open one.
-    pub(super) fn add(&mut self, question: Asked, partition: Weak<Partition>, may_open: bool) -> Asked {
-        let position = question.fetch.position();
-        let open = self.open.get(&question.key).filter(|open| open.ahead == Some(position));
-        let running = open.filter(|open| open.asked.has_readers >= question.has_readers);
-        let stream = match running.and_then(|open| open.asked.stream.id()) {
+    pub(super) fn add(
+        &mut self,
+        request: PartitionRequest,
+        partition: Weak<Partition>,
+        may_open: bool,
+    ) -> PartitionRequest {
+        let position = request.fetch.position();
+        let open = self.open.get(&request.key).filter(|open| open.ahead == Some(position));
+        let running = open.filter(|open| open.sent.has_readers >= request.has_readers);
+        let stream = match running.and_then(|open| open.sent.stream.id()) {
             Some(id) => Stream::Reports(id),
             None if may_open => {
                 self.last_stream = self.last_stream.wrapping_add(1);
@@ -80,9 +85,10 @@ impl Questions {
             }
             None => Stream::None,
         };
-        let (asked, ahead) = (Asked { stream, ..question }, matches!(stream, Stream::Reports(_)).then_some(position));
-        self.open.insert(question.key, Open { asked, partition, ahead });
-        asked
+        let (sent, ahead) =
+            (PartitionRequest { stream, ..request }, matches!(stream, Stream::Reports(_)).then_some(position));
+        self.open.insert(request.key, InFlightFetch { sent, partition, ahead });
+        sent
     }
 
     pub(super) fn remove(&mut self, key: &Key) {
@@ -101,24 +107,24 @@ impl Questions {
     ///
     /// A leader of an earlier release names only the leader epoch, so its row counts for the newest fetch. That is safe while the
     /// log only grows: an earlier row then overlaps the log, or continues it. After a cut, the fetcher must leave the connection.
-    pub(super) fn answered(&mut self, row: &Row) -> Option<(Weak<Partition>, FetchPosition)> {
-        let Entry::Occupied(mut entry) = self.open.entry(row.key) else { return None };
+    pub(super) fn match_response(&mut self, response: &PartitionResponse) -> Option<(Weak<Partition>, FetchPosition)> {
+        let Entry::Occupied(mut entry) = self.open.entry(response.key) else { return None };
         let open = entry.get_mut();
-        let awaited = open.ahead.unwrap_or(open.asked.fetch.position());
+        let awaited = open.ahead.unwrap_or(open.sent.fetch.position());
         if let Some(closed) = &mut self.closed {
-            closed.insert(row.key);
+            closed.insert(response.key);
             return Some((entry.remove().partition, awaited));
         }
 
-        let read_for = row.read_for.unwrap_or(FetchPosition { leader_epoch: row.leader_epoch, ..awaited });
+        let read_for = response.read_for.unwrap_or(FetchPosition { leader_epoch: response.leader_epoch, ..awaited });
         // The leader has replaced an earlier stream, so the row that this one names may never come.
-        if read_for != awaited || row.next.is_some_and(|next| Some(next.stream) != open.asked.stream.id()) {
+        if read_for != awaited || response.next.is_some_and(|next| Some(next.stream) != open.sent.stream.id()) {
             return None;
         }
-        if let Some(Continuation { last_fetched_epoch, fetch_offset, .. }) = row.next {
+        if let Some(Continuation { last_fetched_epoch, fetch_offset, .. }) = response.next {
             open.ahead = Some(FetchPosition { fetch_offset, last_fetched_epoch, ..awaited });
         }
-        let stays = row.keeps_waiting || row.next.is_some();
+        let stays = response.keeps_waiting || response.next.is_some();
         Some((if stays { Weak::clone(&open.partition) } else { entry.remove().partition }, read_for))
     }
 }
@@ -128,13 +134,13 @@ mod tests {
     use kafka_protocol::ResponseError;
     use milena_partition_core::FollowerFetch;
 
-    use super::super::messages::Answer;
+    use super::super::messages::PartitionResult;
     use super::*;
 
     const KEY: Key = (7, 3);
     const NEWEST: FetchPosition = FetchPosition { leader_epoch: 2, fetch_offset: 30, last_fetched_epoch: 1 };
 
-    fn at(fetch_offset: i64) -> Asked {
+    fn at(fetch_offset: i64) -> PartitionRequest {
         let fetch = FollowerFetch {
             replica_id: 1,
             broker_epoch: 1,
@@ -144,115 +150,126 @@ mod tests {
             log_start_offset: 0,
             cleaned: 0,
         };
-        Asked { key: KEY, fetch, high_watermark: 0, has_readers: false, stream: Stream::None }
+        PartitionRequest { key: KEY, fetch, high_watermark: 0, has_readers: false, stream: Stream::None }
     }
 
-    fn asked() -> Questions {
-        let mut questions = Questions::default();
-        questions.add(at(30), Weak::new(), false);
-        questions
+    fn with_one_fetch() -> InFlightFetches {
+        let mut in_flight = InFlightFetches::default();
+        in_flight.add(at(30), Weak::new(), false);
+        in_flight
     }
 
-    fn row(read_for: FetchPosition) -> Row {
-        let answer = Answer::Refused(ResponseError::NotLeaderOrFollower);
-        Row {
+    fn response(read_for: FetchPosition) -> PartitionResponse {
+        let result = PartitionResult::Refused(ResponseError::NotLeaderOrFollower);
+        PartitionResponse {
             key: KEY,
             leader_epoch: read_for.leader_epoch,
             read_for: Some(read_for),
             keeps_waiting: false,
             next: None,
-            answer,
+            result,
         }
     }
 
-    fn answered(questions: &mut Questions, row: &Row) -> Option<FetchPosition> {
-        questions.answered(row).map(|(_, read_for)| read_for)
+    fn match_response(in_flight: &mut InFlightFetches, response: &PartitionResponse) -> Option<FetchPosition> {
+        in_flight.match_response(response).map(|(_, read_for)| read_for)
     }
 
     /// A row for a high offset counted as the answer for offset 0, and a new replica joined without the beginning of its log.
     #[test]
     fn a_row_for_another_position_leaves_the_newest_fetch_open() {
-        let mut questions = asked();
+        let mut in_flight = with_one_fetch();
         for earlier in [
             FetchPosition { fetch_offset: 500, ..NEWEST },
             FetchPosition { last_fetched_epoch: 0, ..NEWEST },
             FetchPosition { leader_epoch: 1, ..NEWEST },
         ] {
-            assert_eq!(answered(&mut questions, &row(earlier)), None);
+            assert_eq!(match_response(&mut in_flight, &response(earlier)), None);
         }
-        assert_eq!(answered(&mut questions, &Row { keeps_waiting: true, ..row(NEWEST) }), Some(NEWEST));
-        assert_eq!(answered(&mut questions, &row(NEWEST)), Some(NEWEST));
-        assert_eq!(answered(&mut questions, &row(NEWEST)), None);
+        assert_eq!(
+            match_response(&mut in_flight, &PartitionResponse { keeps_waiting: true, ..response(NEWEST) }),
+            Some(NEWEST)
+        );
+        assert_eq!(match_response(&mut in_flight, &response(NEWEST)), Some(NEWEST));
+        assert_eq!(match_response(&mut in_flight, &response(NEWEST)), None);
     }
 
     /// Whether the row of this stream from one offset to the next is taken.
-    fn takes(questions: &mut Questions, stream: i32, from: i64, fetch_offset: i64) -> bool {
+    fn takes(in_flight: &mut InFlightFetches, stream: i32, from: i64, fetch_offset: i64) -> bool {
         let next = Some(Continuation { stream, last_fetched_epoch: 1, fetch_offset });
-        answered(questions, &Row { next, ..row(at(from).fetch.position()) }).is_some()
+        match_response(in_flight, &PartitionResponse { next, ..response(at(from).fetch.position()) }).is_some()
     }
 
-    fn ask(questions: &mut Questions, question: Asked, may_open: bool) -> Stream {
-        questions.add(question, Weak::new(), may_open).stream
+    fn send(in_flight: &mut InFlightFetches, request: PartitionRequest, may_open: bool) -> Stream {
+        in_flight.add(request, Weak::new(), may_open).stream
     }
 
     #[test]
     fn a_stream_goes_on_from_row_to_row_until_one_names_no_next() {
-        let questions = &mut Questions::default();
-        assert_eq!(ask(questions, at(30), false), Stream::None);
-        assert_eq!(ask(questions, at(30), true), Stream::Opens(1));
-        assert!(takes(questions, 1, 30, 40) && !takes(questions, 1, 30, 40) && takes(questions, 1, 40, 50));
-        assert_eq!(ask(questions, at(50), false), Stream::Reports(1));
-        assert!(questions.has(&at(50)));
-        assert!(answered(questions, &row(at(50).fetch.position())).is_some() && questions.is_empty());
+        let in_flight = &mut InFlightFetches::default();
+        assert_eq!(send(in_flight, at(30), false), Stream::None);
+        assert_eq!(send(in_flight, at(30), true), Stream::Opens(1));
+        assert!(takes(in_flight, 1, 30, 40) && !takes(in_flight, 1, 30, 40) && takes(in_flight, 1, 40, 50));
+        assert_eq!(send(in_flight, at(50), false), Stream::Reports(1));
+        assert!(in_flight.has(&at(50)));
+        assert!(match_response(in_flight, &response(at(50).fetch.position())).is_some() && in_flight.is_empty());
     }
 
     #[test]
     fn a_log_that_does_not_end_where_the_stream_goes_on_is_asked_for_again() {
-        let questions = &mut Questions::default();
-        ask(questions, at(30), true);
-        assert!(takes(questions, 1, 30, 40) && !questions.has(&at(30)));
-        assert_eq!(ask(questions, at(30), true), Stream::Opens(2));
-        assert!(!takes(questions, 1, 40, 50) && takes(questions, 2, 30, 45));
+        let in_flight = &mut InFlightFetches::default();
+        send(in_flight, at(30), true);
+        assert!(takes(in_flight, 1, 30, 40) && !in_flight.has(&at(30)));
+        assert_eq!(send(in_flight, at(30), true), Stream::Opens(2));
+        assert!(!takes(in_flight, 1, 40, 50) && takes(in_flight, 2, 30, 45));
     }
 
     /// The leader has dropped the first stream, so the follower would wait for its next row for ever.
     #[test]
     fn a_row_of_a_replaced_stream_is_dropped_although_its_position_fits() {
-        let with_readers = Asked { has_readers: true, ..at(40) };
-        for (question, may_open, expected) in
+        let with_readers = PartitionRequest { has_readers: true, ..at(40) };
+        for (request, may_open, expected) in
             [(with_readers, true, Stream::Opens(2)), (with_readers, false, Stream::None)]
         {
-            let questions = &mut Questions::default();
-            ask(questions, at(30), true);
-            assert!(takes(questions, 1, 30, 40));
-            assert_eq!(ask(questions, question, may_open), expected);
-            assert!(!takes(questions, 1, 40, 50));
+            let in_flight = &mut InFlightFetches::default();
+            send(in_flight, at(30), true);
+            assert!(takes(in_flight, 1, 30, 40));
+            assert_eq!(send(in_flight, request, may_open), expected);
+            assert!(!takes(in_flight, 1, 40, 50));
         }
     }
 
     /// Kafka would otherwise send the same records with every response.
     #[test]
     fn after_a_row_of_kafka_the_partition_is_named_again_or_forgotten() {
-        let (questions, of_kafka) =
-            (&mut Questions::to_kafka(), Row { read_for: None, leader_epoch: -1, ..row(NEWEST) });
-        ask(questions, at(30), false);
-        assert_eq!(answered(questions, &of_kafka), Some(NEWEST));
-        ask(questions, at(40), false);
-        assert_eq!(questions.take_forgotten(), []);
+        let (in_flight, of_kafka) = (
+            &mut InFlightFetches::to_kafka(),
+            PartitionResponse { read_for: None, leader_epoch: -1, ..response(NEWEST) },
+        );
+        send(in_flight, at(30), false);
+        assert_eq!(match_response(in_flight, &of_kafka), Some(NEWEST));
+        send(in_flight, at(40), false);
+        assert_eq!(in_flight.take_forgotten(), []);
 
-        assert_eq!(answered(questions, &of_kafka), Some(at(40).fetch.position()));
-        assert_eq!((questions.take_forgotten(), questions.take_forgotten()), (vec![KEY], vec![]));
-        assert_eq!(answered(questions, &of_kafka), None);
+        assert_eq!(match_response(in_flight, &of_kafka), Some(at(40).fetch.position()));
+        assert_eq!((in_flight.take_forgotten(), in_flight.take_forgotten()), (vec![KEY], vec![]));
+        assert_eq!(match_response(in_flight, &of_kafka), None);
 
-        ask(questions, at(50), false);
-        questions.remove(&KEY);
-        assert_eq!(questions.take_forgotten(), [KEY]);
+        send(in_flight, at(50), false);
+        in_flight.remove(&KEY);
+        assert_eq!(in_flight.take_forgotten(), [KEY]);
     }
 
     #[test]
     fn a_row_of_an_earlier_release_counts_for_the_newest_fetch_of_its_epoch() {
-        let mut questions = asked();
-        assert_eq!(answered(&mut questions, &Row { read_for: None, leader_epoch: 1, ..row(NEWEST) }), None);
-        assert_eq!(answered(&mut questions, &Row { read_for: None, ..row(NEWEST) }), Some(NEWEST));
+        let mut in_flight = with_one_fetch();
+        assert_eq!(
+            match_response(&mut in_flight, &PartitionResponse { read_for: None, leader_epoch: 1, ..response(NEWEST) }),
+            None
+        );
+        assert_eq!(
+            match_response(&mut in_flight, &PartitionResponse { read_for: None, ..response(NEWEST) }),
+            Some(NEWEST)
+        );
     }
 }

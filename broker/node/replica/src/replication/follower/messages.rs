@@ -65,7 +65,7 @@ impl Session {
 
 /// What a follower says of one partition.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Asked {
+pub(super) struct PartitionRequest {
     pub(super) key: Key,
     pub(super) fetch: FollowerFetch,
     /// As the follower knows it.
@@ -76,20 +76,26 @@ pub(super) struct Asked {
 }
 
 /// The frame of a fetch. It is shortest if the partitions of a topic stand side by side.
-pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked], forgotten: &[Key]) -> Vec<u8> {
-    let partition = |&Asked { key, fetch, high_watermark, has_readers, stream }: &Asked| FetchPartition {
-        index: key.1,
-        current_leader_epoch: fetch.leader_epoch,
-        fetch_offset: fetch.fetch_offset,
-        last_fetched_epoch: fetch.last_fetched_epoch,
-        log_start_offset: fetch.log_start_offset,
-        max_bytes: limits.partition_bytes,
-        high_watermark,
-        cleaned: fetch.cleaned,
-        has_readers,
-        stream,
-    };
-    let topic = |of_topic: &[Asked]| FetchTopic {
+pub(super) fn encode_request(
+    session: &Session,
+    limits: Limits,
+    requests: &[PartitionRequest],
+    forgotten: &[Key],
+) -> Vec<u8> {
+    let partition =
+        |&PartitionRequest { key, fetch, high_watermark, has_readers, stream }: &PartitionRequest| FetchPartition {
+            index: key.1,
+            current_leader_epoch: fetch.leader_epoch,
+            fetch_offset: fetch.fetch_offset,
+            last_fetched_epoch: fetch.last_fetched_epoch,
+            log_start_offset: fetch.log_start_offset,
+            max_bytes: limits.partition_bytes,
+            high_watermark,
+            cleaned: fetch.cleaned,
+            has_readers,
+            stream,
+        };
+    let topic = |of_topic: &[PartitionRequest]| FetchTopic {
         name: Arc::default(),
         id: Uuid::from_u128(of_topic[0].key.0),
         partitions: of_topic.iter().map(partition).collect(),
@@ -107,12 +113,12 @@ pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked], forgot
         isolation_level: 0,
         session_id: session.id,
         session_epoch: session.epoch,
-        topics: asked.chunk_by(|one, next| one.key.0 == next.key.0).map(topic).collect(),
+        topics: requests.chunk_by(|one, next| one.key.0 == next.key.0).map(topic).collect(),
         forgotten: forgotten.chunk_by(|one, next| one.0 == next.0).map(forget).collect(),
         rack_id: Arc::default(),
     };
 
-    let mut frame = Vec::with_capacity(REQUEST_BYTES + asked.len() * PARTITION_BYTES);
+    let mut frame = Vec::with_capacity(REQUEST_BYTES + requests.len() * PARTITION_BYTES);
     frame.extend_from_slice(&session.header);
     request.encode(&mut frame, session.version);
     frame
@@ -120,7 +126,7 @@ pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked], forgot
 
 /// What a leader says of one partition.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Row {
+pub(super) struct PartitionResponse {
     pub(super) key: Key,
     /// The leader epoch in which it was asked for.
     pub(super) leader_epoch: LeaderEpoch,
@@ -130,17 +136,17 @@ pub(super) struct Row {
     pub(super) keeps_waiting: bool,
     /// The row that the leader sends next without being asked.
     pub(super) next: Option<Continuation>,
-    pub(super) answer: Answer,
+    pub(super) result: PartitionResult,
 }
 
-impl Row {
+impl PartitionResponse {
     pub(super) fn record_bytes(&self) -> usize {
-        if let Answer::Records { records, .. } = &self.answer { records.len() } else { 0 }
+        if let PartitionResult::Records { records, .. } = &self.result { records.len() } else { 0 }
     }
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Answer {
+pub(super) enum PartitionResult {
     Records {
         records: Bytes,
         high_watermark: Offset,
@@ -158,15 +164,15 @@ pub(super) enum Answer {
 ///
 /// # Errors
 /// The frame is no answer, or the leader has forgotten the session.
-pub(super) fn answer(frame: &Bytes) -> io::Result<(i32, Vec<Row>)> {
-    let mut rows = Vec::new();
+pub(super) fn decode_response(frame: &Bytes) -> io::Result<(i32, Vec<PartitionResponse>)> {
+    let mut partitions = Vec::new();
     let mut read = || {
         let body = &mut Reader::new(frame, Encoding::Flexible);
         let (_correlation_id, (), _throttle_time_ms) = (body.int32()?, body.skip_tagged_fields()?, body.int32()?);
         let (error_code, session_id) = (body.int16()?, body.int32()?);
         body.array(1, |body| {
             let topic = body.uuid()?.as_u128();
-            body.array(1, |body| row(frame, body, topic).map(|row| rows.push(row)))?;
+            body.array(1, |body| decode_partition(frame, body, topic).map(|partition| partitions.push(partition)))?;
             body.skip_tagged_fields()
         })?;
         Ok::<_, WireError>((error_code, session_id))
@@ -174,12 +180,12 @@ pub(super) fn answer(frame: &Bytes) -> io::Result<(i32, Vec<Row>)> {
     let (error_code, session_id) = read().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     match ResponseError::try_from_code(error_code) {
         Some(error) => Err(io::Error::other(error.to_string())),
-        None => Ok((session_id, rows)),
+        None => Ok((session_id, partitions)),
     }
 }
 
 /// Reads one partition of `frame`. Its records are not copied.
-fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireError> {
+fn decode_partition(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<PartitionResponse, WireError> {
     let (index, error_code, high_watermark) = (body.int32()?, body.int16()?, body.int64()?);
     let (_last_stable_offset, log_start_offset) = (body.int64()?, body.int64()?);
     let _aborted = body.nullable_array(1, |body| body.take(16).and_then(|_| body.skip_tagged_fields()))?;
@@ -212,44 +218,48 @@ fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireErr
     });
     // Kafka and earlier releases do not name their gaps either.
     let gap_end = if read_for.is_some() { gap_end } else { Offset::MAX };
-    let answer = match (ResponseError::try_from_code(error_code), diverging.filter(|end| end.end_offset >= 0)) {
-        (Some(ResponseError::OffsetOutOfRange), _) if log_start_offset.min(high_watermark) < 0 => Answer::OutOfRange,
-        (Some(ResponseError::OffsetOutOfRange), _) => {
-            Answer::Other(FetchOutcome::OutOfRange { log_start_offset, log_end_offset: high_watermark })
+    let result = match (ResponseError::try_from_code(error_code), diverging.filter(|end| end.end_offset >= 0)) {
+        (Some(ResponseError::OffsetOutOfRange), _) if log_start_offset.min(high_watermark) < 0 => {
+            PartitionResult::OutOfRange
         }
-        (Some(error), _) => Answer::Refused(error),
-        (None, Some(end)) => Answer::Other(FetchOutcome::Diverging(end)),
-        (None, None) => Answer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere },
+        (Some(ResponseError::OffsetOutOfRange), _) => {
+            PartitionResult::Other(FetchOutcome::OutOfRange { log_start_offset, log_end_offset: high_watermark })
+        }
+        (Some(error), _) => PartitionResult::Refused(error),
+        (None, Some(end)) => PartitionResult::Other(FetchOutcome::Diverging(end)),
+        (None, None) => {
+            PartitionResult::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
+        }
     };
-    Ok(Row { key: (topic, index), leader_epoch, read_for, keeps_waiting, next, answer })
+    Ok(PartitionResponse { key: (topic, index), leader_epoch, read_for, keeps_waiting, next, result })
 }
 
 #[cfg(test)]
 mod tests {
     use milena_protocol::Chunk;
     use milena_protocol::fetch_response::{
-        EpochEndOffset as Diverging, FetchResponse, LeaderIdAndEpoch, PartitionResponse, TopicResponse,
+        EpochEndOffset as Diverging, FetchResponse, LeaderIdAndEpoch, PartitionResponse as SentPartition, TopicResponse,
     };
 
     use super::*;
 
-    /// What a follower receives of an answer with this row.
-    fn frame(row: PartitionResponse) -> Bytes {
-        let topic = TopicResponse { topic: Arc::default(), topic_id: Uuid::from_u128(7), partitions: vec![row] };
+    /// The frame of a response with this partition.
+    fn frame(sent: SentPartition) -> Bytes {
+        let topic = TopicResponse { topic: Arc::default(), topic_id: Uuid::from_u128(7), partitions: vec![sent] };
         let response = FetchResponse { session_id: 5, responses: vec![topic], ..FetchResponse::default() };
         let chunks = response.encode_frame(FetchRequest::FOLLOWERS_VERSION, 0).into_iter();
         chunks.flat_map(|chunk| if let Chunk::Bytes(bytes) = chunk { bytes } else { unreachable!() }).skip(4).collect()
     }
 
-    fn row(error_code: i16) -> PartitionResponse {
-        PartitionResponse { high_watermark: 9, log_start_offset: 4, ..PartitionResponse::new(3, error_code) }
+    fn partition(error_code: i16) -> SentPartition {
+        SentPartition { high_watermark: 9, log_start_offset: 4, ..SentPartition::new(3, error_code) }
     }
 
     #[test]
     fn an_answer_is_read_whole_or_not_at_all() {
         let records = Bytes::from_static(b"batches");
         let next = Some(Continuation { stream: 3, last_fetched_epoch: 2, fetch_offset: 12 });
-        let frame = frame(PartitionResponse {
+        let frame = frame(SentPartition {
             current_leader: Some(LeaderIdAndEpoch { leader_id: -1, leader_epoch: 2 }),
             cleaned_everywhere: 6,
             keeps_waiting: true,
@@ -257,20 +267,26 @@ mod tests {
             gap_end: 8,
             continuation: next,
             records: vec![Chunk::Bytes(records.clone())],
-            ..row(0)
+            ..partition(0)
         });
-        let expected =
-            Answer::Records { records, high_watermark: 9, log_start_offset: 4, gap_end: 8, cleaned_everywhere: 6 };
+        let expected = PartitionResult::Records {
+            records,
+            high_watermark: 9,
+            log_start_offset: 4,
+            gap_end: 8,
+            cleaned_everywhere: 6,
+        };
         let read_for = Some(FetchPosition { leader_epoch: 2, fetch_offset: 5, last_fetched_epoch: 1 });
-        let expected = Row { key: (7, 3), leader_epoch: 2, read_for, keeps_waiting: true, next, answer: expected };
-        assert_eq!(answer(&frame).unwrap(), (5, vec![expected]));
-        assert!((0..frame.len() - 1).all(|end| answer(&frame.slice(..end)).is_err()));
+        let expected =
+            PartitionResponse { key: (7, 3), leader_epoch: 2, read_for, keeps_waiting: true, next, result: expected };
+        assert_eq!(decode_response(&frame).unwrap(), (5, vec![expected]));
+        assert!((0..frame.len() - 1).all(|end| decode_response(&frame.slice(..end)).is_err()));
     }
 
     #[test]
     fn a_row_is_told_by_its_error_and_its_diverging_epoch() {
-        let answer_of = |row| answer(&frame(row)).unwrap().1.remove(0).answer;
-        let records = |gap_end| Answer::Records {
+        let result_of = |sent| decode_response(&frame(sent)).unwrap().1.remove(0).result;
+        let records = |gap_end| PartitionResult::Records {
             records: Bytes::new(),
             high_watermark: 9,
             log_start_offset: 4,
@@ -278,16 +294,16 @@ mod tests {
             cleaned_everywhere: 0,
         };
         let read_for = Some(Diverging { epoch: 1, end_offset: 5 });
-        assert_eq!(answer_of(PartitionResponse { read_for, ..row(0) }), records(0));
-        assert_eq!(answer_of(row(0)), records(Offset::MAX), "an earlier release may have any gap");
-        let diverging = PartitionResponse { diverging_epoch: Some(Diverging { epoch: 2, end_offset: 6 }), ..row(0) };
+        assert_eq!(result_of(SentPartition { read_for, ..partition(0) }), records(0));
+        assert_eq!(result_of(partition(0)), records(Offset::MAX), "an earlier release may have any gap");
+        let diverging = SentPartition { diverging_epoch: Some(Diverging { epoch: 2, end_offset: 6 }), ..partition(0) };
         let end = EpochEndOffset { leader_epoch: 2, end_offset: 6 };
-        assert_eq!(answer_of(diverging), Answer::Other(FetchOutcome::Diverging(end)));
+        assert_eq!(result_of(diverging), PartitionResult::Other(FetchOutcome::Diverging(end)));
         let bounds = FetchOutcome::OutOfRange { log_start_offset: 4, log_end_offset: 9 };
-        assert_eq!(answer_of(row(ResponseError::OffsetOutOfRange.code())), Answer::Other(bounds));
-        let of_kafka = PartitionResponse::new(3, ResponseError::OffsetOutOfRange.code());
-        assert_eq!(answer_of(of_kafka), Answer::OutOfRange, "its bounds of -1 must never truncate a log");
+        assert_eq!(result_of(partition(ResponseError::OffsetOutOfRange.code())), PartitionResult::Other(bounds));
+        let of_kafka = SentPartition::new(3, ResponseError::OffsetOutOfRange.code());
+        assert_eq!(result_of(of_kafka), PartitionResult::OutOfRange, "its bounds of -1 must never truncate a log");
         let fenced = ResponseError::FencedLeaderEpoch;
-        assert_eq!(answer_of(row(fenced.code())), Answer::Refused(fenced));
+        assert_eq!(result_of(partition(fenced.code())), PartitionResult::Refused(fenced));
     }
 }

@@ -16,7 +16,7 @@ pub(super) struct Throttled {
     /// Their turn has come.
     admitted: BTreeSet<Key>,
     /// Answers that must arrive before the next turn.
-    answers_left: usize,
+    responses_left: usize,
 }
 
 impl Throttled {
@@ -37,7 +37,7 @@ impl Throttled {
 
     /// Whether the next turn waits only for the rate.
     pub(super) fn is_ready(&self) -> bool {
-        !self.waiting.is_empty() && self.answers_left == 0
+        !self.waiting.is_empty() && self.responses_left == 0
     }
 
     /// Admits up to `count` partitions, and returns them.
@@ -58,12 +58,12 @@ impl Throttled {
     }
 
     /// Admitted partitions were named in the last of so many requests that are under way.
-    pub(super) fn on_request(&mut self, under_way: usize) {
-        self.answers_left = under_way;
+    pub(super) fn on_request(&mut self, in_flight: usize) {
+        self.responses_left = in_flight;
     }
 
     pub(super) fn on_response(&mut self) {
-        self.answers_left = self.answers_left.saturating_sub(1);
+        self.responses_left = self.responses_left.saturating_sub(1);
     }
 }
 

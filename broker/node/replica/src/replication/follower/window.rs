@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The requests in flight without streams.
-const USUAL: usize = 2;
+const SIZE_DEFAULT: usize = 2;
 /// The leader reads no further request while 64 wait for their answers.
 const REQUESTS_MAX: usize = 32;
 /// An answer is quick within so many round trips.
@@ -34,7 +34,7 @@ pub(super) struct Window {
     /// Maximum requests in flight. The last one is kept for a report.
     size: usize,
     /// Whether the last answer was large and quick.
-    is_short: bool,
+    is_latency_bound: bool,
     /// Whether the leader gets one request at a time.
     is_single: bool,
 }
@@ -42,7 +42,15 @@ pub(super) struct Window {
 impl Window {
     pub(super) fn new(response_bytes: usize, partition_bytes: usize) -> Self {
         let (sent, round_trip) = (VecDeque::new(), Duration::MAX);
-        Self { response_bytes, partition_bytes, sent, round_trip, size: USUAL, is_short: false, is_single: false }
+        Self {
+            response_bytes,
+            partition_bytes,
+            sent,
+            round_trip,
+            size: SIZE_DEFAULT,
+            is_latency_bound: false,
+            is_single: false,
+        }
     }
 
     /// A window for one request at a time.
@@ -51,46 +59,46 @@ impl Window {
     }
 
     /// The requests without an answer.
-    pub(super) fn under_way(&self) -> usize {
+    pub(super) fn in_flight(&self) -> usize {
         self.sent.len()
     }
 
     /// What the next request gets of a limit that holds for each of two requests.
     pub(super) fn share(&self, limit: usize) -> usize {
-        (limit * USUAL / self.size).max(1)
+        (limit * SIZE_DEFAULT / self.size).max(1)
     }
 
     /// The limit of the next answer.
-    pub(super) fn answer_bytes(&self) -> usize {
+    pub(super) fn next_response_bytes(&self) -> usize {
         self.share(self.response_bytes)
     }
 
     /// The limit of all answers in flight together.
     pub(super) fn bytes_max(&self) -> usize {
-        USUAL * self.response_bytes
+        SIZE_DEFAULT * self.response_bytes
     }
 
     /// Whether another request may be sent.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         if self.is_single {
             return self.sent.is_empty();
         }
-        let bytes = || self.sent.iter().map(|(_, bytes)| bytes).sum::<usize>() + self.answer_bytes();
-        self.sent.len() < USUAL || (self.sent.len() < self.size && bytes() <= self.bytes_max())
+        let bytes = || self.sent.iter().map(|(_, bytes)| bytes).sum::<usize>() + self.next_response_bytes();
+        self.sent.len() < SIZE_DEFAULT || (self.sent.len() < self.size && bytes() <= self.bytes_max())
     }
 
     /// Whether a request should be sent even without a partition, so that the leader can send ahead.
-    pub(super) fn lacks_request(&self) -> bool {
-        self.is_short && self.sent.len() + 1 < self.size && self.has_room()
+    pub(super) fn needs_empty_request(&self) -> bool {
+        self.is_latency_bound && self.sent.len() + 1 < self.size && self.has_capacity()
     }
 
     /// Whether the round trip limits the rate.
     pub(super) fn wants_streams(&self) -> bool {
-        self.is_short || self.size > USUAL
+        self.is_latency_bound || self.size > SIZE_DEFAULT
     }
 
     pub(super) fn on_request(&mut self, now: Instant) {
-        self.sent.push_back((now, self.answer_bytes()));
+        self.sent.push_back((now, self.next_response_bytes()));
     }
 
     /// The oldest request has got so many bytes of records.
@@ -99,12 +107,13 @@ impl Window {
         let took = now.saturating_duration_since(sent);
         self.round_trip = self.round_trip.min(took);
         let is_large = bytes > limit.min(self.partition_bytes) / 2;
-        self.is_short = is_large && !self.is_single && took < self.round_trip * QUICK_ROUND_TRIPS;
+        self.is_latency_bound = is_large && !self.is_single && took < self.round_trip * QUICK_ROUND_TRIPS;
 
         // Each answer has room for a whole row.
-        let size_max = (USUAL * self.response_bytes / self.partition_bytes.max(1)).clamp(USUAL, REQUESTS_MAX);
-        self.size =
-            if self.is_short && continues_stream { self.size + 1 } else { self.size - 1 }.clamp(USUAL, size_max);
+        let size_max =
+            (SIZE_DEFAULT * self.response_bytes / self.partition_bytes.max(1)).clamp(SIZE_DEFAULT, REQUESTS_MAX);
+        self.size = if self.is_latency_bound && continues_stream { self.size + 1 } else { self.size - 1 }
+            .clamp(SIZE_DEFAULT, size_max);
     }
 }
 
@@ -112,54 +121,58 @@ impl Window {
 mod tests {
     use super::*;
 
-    const ROW: usize = 1 << 20;
+    const RESPONSE_BYTES: usize = 1 << 20;
 
     /// Copies 1,000 rows over a link. Returns the rows a second, the most requests in flight, and the longest time of an answer.
-    fn copy(round_trip_ms: f64, row_ms: f64, has_streams: bool) -> (f64, usize, Duration) {
-        let [round_trip, row] = [round_trip_ms, row_ms].map(|ms| Duration::from_secs_f64(ms / 1e3));
-        let (mut window, start) = (Window::new(10 * ROW, ROW), Instant::now());
+    fn copy(round_trip_ms: f64, response_ms: f64, has_streams: bool) -> (f64, usize, Duration) {
+        let [round_trip, transfer] = [round_trip_ms, response_ms].map(|ms| Duration::from_secs_f64(ms / 1e3));
+        let (mut window, start) = (Window::new(10 * RESPONSE_BYTES, RESPONSE_BYTES), Instant::now());
         window.on_request(start - round_trip);
         window.on_response(0, false, start);
 
         let (mut now, mut most, mut longest) = (start, 0, Duration::ZERO);
         for _ in 0..1_000 {
             let is_stream = has_streams && window.wants_streams();
-            if window.has_room() {
+            if window.has_capacity() {
                 window.on_request(now);
             }
-            while window.lacks_request() {
+            while window.needs_empty_request() {
                 window.on_request(now);
             }
-            assert!(window.sent.iter().map(|(_, bytes)| bytes).sum::<usize>() <= 20 * ROW);
-            most = most.max(window.under_way());
+            assert!(window.sent.iter().map(|(_, bytes)| bytes).sum::<usize>() <= 20 * RESPONSE_BYTES);
+            most = most.max(window.in_flight());
 
             let sent = window.sent[0].0;
-            now = now.max(sent + round_trip) + row;
+            now = now.max(sent + round_trip) + transfer;
             longest = longest.max(now - sent);
-            window.on_response(ROW, is_stream, now);
+            window.on_response(RESPONSE_BYTES, is_stream, now);
         }
         (1_000.0 / (now - start).as_secs_f64(), most, longest)
     }
 
     #[test]
     fn a_long_link_is_kept_full() {
-        let (rows_a_second, ..) = copy(50.0, 5.0, true);
-        assert!(rows_a_second > 180.0, "{rows_a_second} of 200");
+        let (responses_a_second, ..) = copy(50.0, 5.0, true);
+        assert!(responses_a_second > 180.0, "{responses_a_second} of 200");
     }
 
     #[test]
     fn a_short_link_a_narrow_one_and_an_earlier_release_get_one_request_at_a_time() {
-        for (round_trip_ms, row_ms, has_streams) in [(0.2, 1.0, true), (50.0, 1_000.0, true), (50.0, 5.0, false)] {
-            assert_eq!(copy(round_trip_ms, row_ms, has_streams).1, 1, "{round_trip_ms} ms, {row_ms} ms for a row");
+        for (round_trip_ms, response_ms, has_streams) in [(0.2, 1.0, true), (50.0, 1_000.0, true), (50.0, 5.0, false)] {
+            assert_eq!(
+                copy(round_trip_ms, response_ms, has_streams).1,
+                1,
+                "{round_trip_ms} ms, {response_ms} ms for a row"
+            );
         }
     }
 
     #[test]
     fn a_full_link_delays_other_partitions_by_few_round_trips() {
-        let (rows_a_second, _, longest) = copy(50.0, 20.0, true);
+        let (responses_a_second, _, longest) = copy(50.0, 20.0, true);
         assert!(
-            rows_a_second > 3.0 * copy(50.0, 20.0, false).0 && longest < Duration::from_millis(300),
-            "{rows_a_second} of 50, {longest:?}"
+            responses_a_second > 3.0 * copy(50.0, 20.0, false).0 && longest < Duration::from_millis(300),
+            "{responses_a_second} of 50, {longest:?}"
         );
     }
 }

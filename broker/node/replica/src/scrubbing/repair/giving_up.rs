@@ -9,7 +9,7 @@ use milena_protocol::Offset;
 use milena_storage::{Log, Rebuild};
 
 use super::rebuild::unfit;
-use super::{Failure, Target};
+use super::{RepairError, Target};
 use crate::scrubbing::compare::describe;
 use crate::scrubbing::scrubber::{Scrubber, TARGET};
 
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Scrubber {
     /// The operator has preferred this replica, although it is incomplete. Returns a sentence for each loss.
-    pub(super) async fn give_up_for_operator(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, Failure> {
+    pub(super) async fn give_up_for_operator(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
         let is_salvaged = |it: &milena_integrity::Integrity| target.reader.is_compacted() && !it.corrupt.is_empty();
         let mut repairs = match self.examine_suspects(target).await {
             // Corruption in one segment may keep the indexes of another from being written.
@@ -28,11 +28,11 @@ impl Scrubber {
             return Ok(repairs);
         }
 
-        let state = self.partition_state(target.place).await.map_err(Failure::cheap)?;
+        let state = self.partition_state(target.place).await.map_err(RepairError::cheap)?;
         let better = state.better_than_giving_up(self.node.id);
         let (facts, ()) = self.decide(target, |situation| situation.may_give_up(better)).await?;
         if !self.node.image().features.records_integrity() {
-            return Err(Failure::cheap(
+            return Err(RepairError::cheap(
                 "records cannot be declared lost at this milena.version, because other replicas that still have these \
                  records would delete them: raise milena.version to 7 first",
             ));
@@ -58,7 +58,12 @@ impl Scrubber {
     }
 
     /// The leader goes on without its lost oldest records.
-    pub(super) async fn give_up_head(&self, target: &Target, lost: Range<Offset>, reason: &str) -> Result<(), Failure> {
+    pub(super) async fn give_up_head(
+        &self,
+        target: &Target,
+        lost: Range<Offset>,
+        reason: &str,
+    ) -> Result<(), RepairError> {
         self.record_loss(target, &lost).await?;
         Self::forget_below(target, lost.end).await?;
         Self::log_loss(target, &[lost], reason);
@@ -70,10 +75,10 @@ impl Scrubber {
         self: &Arc<Self>,
         target: &Target,
         lost: &[Range<Offset>],
-    ) -> Result<Vec<String>, Failure> {
-        let partition = target.partition.as_ref().ok_or_else(|| Failure::cheap("its log is not open"))?;
+    ) -> Result<Vec<String>, RepairError> {
+        let partition = target.partition.as_ref().ok_or_else(|| RepairError::cheap("its log is not open"))?;
         self.record_loss(target, &lost.iter().fold(0..0, |all, offsets| cover(&all, offsets))).await?;
-        partition.with_log(Log::give_up_vanished).await.map_err(Failure::costly)?;
+        partition.with_log(Log::give_up_vanished).await.map_err(RepairError::costly)?;
         Self::log_loss(target, lost, "no assigned replica has them");
 
         // The log may be corrupt elsewhere, too.
@@ -82,16 +87,16 @@ impl Scrubber {
     }
 
     /// The records below `end` count as deleted from now on.
-    pub(super) async fn forget_below(target: &Target, end: Offset) -> Result<(), Failure> {
-        let partition = target.partition.as_ref().ok_or_else(|| Failure::cheap("its log is not open"))?;
-        partition.with_log(|log| log.give_up_below(end)).await.map_err(Failure::costly)?;
+    pub(super) async fn forget_below(target: &Target, end: Offset) -> Result<(), RepairError> {
+        let partition = target.partition.as_ref().ok_or_else(|| RepairError::cheap("its log is not open"))?;
+        partition.with_log(|log| log.give_up_below(end)).await.map_err(RepairError::costly)?;
         partition.tell_of_log_start();
         partition.fetch_waiters.wake_all();
         Ok(())
     }
 
     /// Replaces a corrupt compacted log by a copy of its own sound batches.
-    async fn salvage(&self, target: &Target, integrity: &milena_integrity::Integrity) -> Result<String, Failure> {
+    async fn salvage(&self, target: &Target, integrity: &milena_integrity::Integrity) -> Result<String, RepairError> {
         self.check_directory(target).await?;
         self.check_space(target, target.reader.size_in_bytes()).await?;
         let reason = integrity.reason().unwrap_or_default();
@@ -121,20 +126,20 @@ impl Scrubber {
         let all = lost.iter().fold(0..0, |all, offsets| cover(&all, offsets));
         self.record_loss(target, &all).await?;
         let note = format!("the operator declared its offsets {} lost, because {reason}", describe(&lost));
-        let old = self.exchange(target, copy, (None, Offset::MAX), &note).await?;
-        self.after_exchange(target, true).await;
+        let old = self.swap_log(target, copy, (None, Offset::MAX), &note).await?;
+        self.after_log_swap(target, true).await;
 
         Self::log_loss(target, &lost, "the operator declared them lost");
         let (id, name, old) = (self.node.id, &target.name, old.display());
-        let sentence = format!(
+        let message = format!(
             "Broker {id} declared the offsets {} of {name} lost. Its old log is quarantined as {old}.",
             describe(&lost)
         );
-        Ok(self.report(target, all, &sentence, reason, true))
+        Ok(self.report(target, all, &message, reason, true))
     }
 
     /// Returns when every replica that follows this broker knows the loss. Below `milena.version` 7 only this broker does.
-    async fn record_loss(&self, target: &Target, lost: &Range<Offset>) -> Result<(), Failure> {
+    async fn record_loss(&self, target: &Target, lost: &Range<Offset>) -> Result<(), RepairError> {
         let is_recorded = if self.node.image().features.records_integrity() {
             let (topic_id, partition_id) = target.place;
             let report = IntegrityReport { topic_id, partition_id, is_complete: false, lost: lost.clone() };
@@ -151,7 +156,7 @@ impl Scrubber {
             self.host().change_findings(target.place, |it| it.integrity.given_up = cover(&it.integrity.given_up, lost));
             self.store_integrity().await
         };
-        if is_recorded { Ok(()) } else { Err(Failure::cheap("the lost offsets cannot be recorded")) }
+        if is_recorded { Ok(()) } else { Err(RepairError::cheap("the lost offsets cannot be recorded")) }
     }
 
     fn log_loss(target: &Target, lost: &[Range<Offset>], reason: &str) {

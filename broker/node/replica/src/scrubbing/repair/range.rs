@@ -12,11 +12,11 @@ use milena_storage::scrub::{Aim, Corruption, Piece, RepairSummary, SegmentRepair
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::{Failure, PAUSE, Target, WAIT_MAX};
+use super::{PAUSE, RepairError, Target, WAIT_MAX};
 use crate::events::{self, Event};
 use crate::replica::log_dirs::committer::Need;
-use crate::replica::repair::rewrite_locks::Turn;
-use crate::scrubbing::api::{Answer, Ask};
+use crate::replica::repair::rewrite_locks::RewriteGuard;
+use crate::scrubbing::api::{CheckResponse, Operation};
 use crate::scrubbing::compare::Party;
 use crate::scrubbing::scrubber::Scrubber;
 
@@ -31,10 +31,10 @@ impl Scrubber {
         integrity: &Integrity,
         head_from: Option<Offset>,
         sources: &[i32],
-    ) -> Result<Vec<String>, Failure> {
-        let _copying = self.announce(target, sources).await?;
+    ) -> Result<Vec<String>, RepairError> {
+        let _copying = self.lock_for_copy(target, sources).await?;
         if target.partition.is_none() {
-            return self.mend_refused(target, sources).await;
+            return self.repair_refused(target, sources).await;
         }
 
         let corrupt =
@@ -51,10 +51,14 @@ impl Scrubber {
     }
 
     /// Fills the gaps in the segments that hold these offsets.
-    pub(super) async fn fill(self: &Arc<Self>, target: &Target, offsets: Vec<Offset>) -> Result<Vec<String>, Failure> {
+    pub(super) async fn fill(
+        self: &Arc<Self>,
+        target: &Target,
+        offsets: Vec<Offset>,
+    ) -> Result<Vec<String>, RepairError> {
         let sources = |it: milena_integrity::Situation<'_>| Some(it.sources_of_range()).filter(|it| !it.is_empty());
         let (_, sources) = self.decide(target, |it| sources(it).ok_or(Obstacle::NoSource)).await?;
-        self.mend_each(target, offsets.into_iter().map(Aim::Gaps), "the log had a gap", &sources).await
+        self.repair_segments(target, offsets.into_iter().map(Aim::Gaps), "the log had a gap", &sources).await
     }
 
     /// Takes the records of the broker that the operator has preferred.
@@ -63,11 +67,11 @@ impl Scrubber {
         target: &Target,
         broker: i32,
         ranges: Vec<Range<Offset>>,
-    ) -> Result<Vec<String>, Failure> {
+    ) -> Result<Vec<String>, RepairError> {
         let reason = format!("the operator chose broker {broker} with --prefer as the correct replica");
-        let preferred = self.status_of(&Party::Replica(broker), target.place).await.map_err(Failure::cheap)?;
+        let preferred = self.status_of(&Party::Replica(broker), target.place).await.map_err(RepairError::cheap)?;
         if !target.reader.is_compacted() && !preferred.is_compacted {
-            return self.mend_each(target, ranges.into_iter().rev().map(Aim::Replace), &reason, &[broker]).await;
+            return self.repair_segments(target, ranges.into_iter().rev().map(Aim::Replace), &reason, &[broker]).await;
         }
 
         // Each replica that differs from the preferred one is incomplete by now. So a complete leader has the preferred records.
@@ -81,14 +85,14 @@ impl Scrubber {
         Ok(vec![self.rebuild(target, source, &reason).await?])
     }
 
-    async fn mend_each(
+    async fn repair_segments(
         self: &Arc<Self>,
         target: &Target,
         aims: impl Iterator<Item = Aim>,
         reason: &str,
         sources: &[i32],
-    ) -> Result<Vec<String>, Failure> {
-        let (_copying, mut repairs) = (self.announce(target, sources).await?, Vec::new());
+    ) -> Result<Vec<String>, RepairError> {
+        let (_copying, mut repairs) = (self.lock_for_copy(target, sources).await?, Vec::new());
         for aim in aims {
             repairs.extend(self.repair_segment(target, aim, reason.to_owned(), sources).await?);
         }
@@ -104,15 +108,15 @@ impl Scrubber {
     }
 
     /// Mends one segment of a log that could not be opened. If that was not the only one, the next opening says so.
-    async fn mend_refused(self: &Arc<Self>, target: &Target, sources: &[i32]) -> Result<Vec<String>, Failure> {
+    async fn repair_refused(self: &Arc<Self>, target: &Target, sources: &[i32]) -> Result<Vec<String>, RepairError> {
         let recovery_point = self.node.replicas.directories().recovery_point(target.log_dir, &target.name);
         let suspect = self.host().integrity.get(target.place).suspects.first().copied().unwrap_or(0);
 
         // Recovery blames a hole on the segment after it.
-        let found = self.check_segments(&target.reader, suspect - 1, suspect).await.map_err(Failure::costly)?;
+        let found = self.check_segments(&target.reader, suspect - 1, suspect).await.map_err(RepairError::costly)?;
         let Some(Corruption { base_offset, reason }) = found.into_iter().find(|it| it.base_offset < recovery_point)
         else {
-            return Err(Failure::costly(
+            return Err(RepairError::costly(
                 "a check of its segments found no corruption that another replica could repair",
             ));
         };
@@ -131,13 +135,17 @@ impl Scrubber {
     }
 
     /// Says that this replica copies, and then waits until none of its sources does. So two never change their logs at once.
-    async fn announce(self: &Arc<Self>, target: &Target, sources: &[i32]) -> Result<Turn<'_>, Failure> {
+    async fn lock_for_copy(
+        self: &Arc<Self>,
+        target: &Target,
+        sources: &[i32],
+    ) -> Result<RewriteGuard<'_>, RepairError> {
         let deadline = Instant::now() + WAIT_MAX;
         while Instant::now() < deadline {
             let turn = self.take_turn(&self.repairs.copying, target.place, WAIT_MAX).await?;
             let mut is_alone = true;
             for broker in sources {
-                is_alone &= !self.status_of(&Party::Replica(*broker), target.place).await.is_ok_and(|it| it.is_healing);
+                is_alone &= !self.status_of(&Party::Replica(*broker), target.place).await.is_ok_and(|it| it.is_copying);
             }
             if is_alone {
                 return Ok(turn);
@@ -146,7 +154,7 @@ impl Scrubber {
             self.check_running()?;
             sleep(PAUSE.mul_f64(rand::random())).await;
         }
-        Err(Failure::cheap("another replica is being repaired"))
+        Err(RepairError::cheap("another replica is being repaired"))
     }
 
     /// Returns a sentence about the repair. `None` if no source has anything for a gap, or if there is no source and one is needed.
@@ -156,12 +164,12 @@ impl Scrubber {
         aim: Aim,
         reason: String,
         sources: &[i32],
-    ) -> Result<Option<String>, Failure> {
+    ) -> Result<Option<String>, RepairError> {
         let _turn = self.take_turn(&self.host().rewriting, target.place, WAIT_MAX).await?;
         let now = self.node.now();
         if let Some(partition) = &target.partition {
             self.check_directory(target).await?;
-            partition.with_log(|log| log.close_for_repair(&aim.offsets(), now)).await.map_err(Failure::costly)?;
+            partition.with_log(|log| log.close_for_repair(&aim.offsets(), now)).await.map_err(RepairError::costly)?;
             partition.request_commit(Need::Sync);
         }
         if !sources.is_empty() {
@@ -195,7 +203,7 @@ impl Scrubber {
                 )
             }
         };
-        let sentence = format!(
+        let message = format!(
             "Broker {} repaired the offsets {} to {} of {} with {copied_bytes} bytes from other replicas.{replaced}",
             self.node.id,
             offsets.start,
@@ -204,15 +212,15 @@ impl Scrubber {
         );
         let blames_disk = matches!(aim, Aim::Corruption(_) | Aim::Refused(..) | Aim::Head(_));
         events::emit(Event::RangeRepaired(target.name.clone()));
-        Ok(Some(self.report(target, offsets, &sentence, &reason, blames_disk)))
+        Ok(Some(self.report(target, offsets, &message, &reason, blames_disk)))
     }
 
     /// A write to a missing directory would count as a failure of the whole disk.
-    pub(super) async fn check_directory(&self, target: &Target) -> Result<(), Failure> {
+    pub(super) async fn check_directory(&self, target: &Target) -> Result<(), RepairError> {
         let Some(partition) = &target.partition else { return Ok(()) };
         let (dir, directories) = (partition.with_log(|log| log.dir()).await, self.node.replicas.directories());
         if crate::env::blocking(|| directories.names_in(partition.log_dir(), &dir)).is_empty() {
-            return Err(Failure::cheap(
+            return Err(RepairError::cheap(
                 "the partition's directory is missing; restart the broker to replicate the partition again",
             ));
         }
@@ -233,7 +241,7 @@ impl Scrubber {
     }
 
     /// Builds the new segments, and swaps them in. Returns false if no source has anything for a gap.
-    async fn build(&self, target: &Target, repair: &Shared, aim: &Aim, sources: &[i32]) -> Result<bool, Failure> {
+    async fn build(&self, target: &Target, repair: &Shared, aim: &Aim, sources: &[i32]) -> Result<bool, RepairError> {
         self.check_space(target, target.reader.bytes_of_segments(&aim.offsets())).await?;
         let mut piece: Option<Piece> = None;
         loop {
@@ -246,7 +254,7 @@ impl Scrubber {
             let Some(wanted) = self.step(advance).await? else { break };
             piece = self.fetch(target, &wanted, sources).await?;
             if piece.is_none() && !repair.lock().pass_over() {
-                return Err(Failure::costly(format!(
+                return Err(RepairError::costly(format!(
                     "no other replica has a valid copy of offset {}",
                     wanted.offsets.start
                 )));
@@ -262,33 +270,33 @@ impl Scrubber {
     }
 
     /// Returns the first piece with some of the wanted offsets. `None` means that every source has answered, and none has any.
-    async fn fetch(&self, target: &Target, wanted: &Wanted, sources: &[i32]) -> Result<Option<Piece>, Failure> {
+    async fn fetch(&self, target: &Target, wanted: &Wanted, sources: &[i32]) -> Result<Option<Piece>, RepairError> {
         let mut failure = None;
         for broker in sources {
-            match self.ask_other(*broker, target.place, Ask::Piece(wanted.clone())).await {
-                Ok(Answer::Piece(piece)) if piece.end_offset > wanted.offsets.start => {
+            match self.call_remote(*broker, target.place, Operation::Piece(wanted.clone())).await {
+                Ok(CheckResponse::Piece(piece)) if piece.end_offset > wanted.offsets.start => {
                     self.throttle(target.place, piece.batches.len()).await?;
                     self.check_space(target, piece.batches.len() as u64).await?;
                     return Ok(Some(piece));
                 }
                 Ok(_) => {}
                 Err(reason) => {
-                    failure = Some(Failure::costly(format!("broker {broker} returned no batches: {reason}")));
+                    failure = Some(RepairError::costly(format!("broker {broker} returned no batches: {reason}")));
                 }
             }
         }
         failure.map_or(Ok(None), Err)
     }
 
-    async fn swap_in(&self, target: &Target, repair: &Shared) -> Result<(), Failure> {
+    async fn swap_in(&self, target: &Target, repair: &Shared) -> Result<(), RepairError> {
         let Some(partition) = &target.partition else {
-            return crate::env::blocking(|| repair.lock().leave_for_start()).map_err(Failure::costly);
+            return crate::env::blocking(|| repair.lock().leave_for_start()).map_err(RepairError::costly);
         };
         let replacement = partition.with_log(|log| log.repair(&mut repair.lock())).await;
         partition.request_commit(Need::Sync);
-        match replacement.map_err(Failure::costly)? {
+        match replacement.map_err(RepairError::costly)? {
             Replacement::Done(deletion) => self.node.replicas.schedule_deletion(partition.log_dir(), deletion),
-            Replacement::Outdated => return Err(Failure::costly("the log changed during the repair")),
+            Replacement::Outdated => return Err(RepairError::costly("the log changed during the repair")),
         }
         Ok(())
     }

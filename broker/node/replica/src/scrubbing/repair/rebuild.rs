@@ -10,9 +10,9 @@ use milena_storage::scrub::ScrubError;
 use milena_storage::{OpenLog, Rebuild};
 use uuid::Uuid;
 
-use super::{Failure, Target};
+use super::{RepairError, Target};
 use crate::events::{self, Divergence, Event};
-use crate::scrubbing::api::{Answer, Ask, Status};
+use crate::scrubbing::api::{CheckResponse, Operation, Status};
 use crate::scrubbing::compare::Party;
 use crate::scrubbing::scrubber::{Scrubber, TARGET};
 use crate::scrubbing::serve::PIECE_BYTES;
@@ -45,7 +45,7 @@ impl Scrubber {
         target: &Target,
         source: i32,
         reason: &str,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, RepairError> {
         let divergence = self.divergence(target);
         self.check_directory(target).await?;
         let hold = rand::random();
@@ -59,13 +59,13 @@ impl Scrubber {
         let note = format!("this log was replaced by a copy of the log of broker {source}, because {reason}");
         let (old, status) = self.holding(target.place, &[source], hold, Box::pin(copying.run(&note))).await?;
         events::emit(Event::Rebuilt(target.name.clone(), divergence));
-        let sentence = format!(
+        let message = format!(
             "Broker {} has rebuilt {} from the log of broker {source}. Its old log is quarantined as {}.",
             self.node.id,
             target.name,
             old.display()
         );
-        Ok(self.report(target, status.log_start_offset..status.log_end_offset, &sentence, reason, blames_disk))
+        Ok(self.report(target, status.log_start_offset..status.log_end_offset, &message, reason, blames_disk))
     }
 
     /// Returns `None` unless a divergence from the leader is the log's only defect.
@@ -83,33 +83,33 @@ impl Scrubber {
         })
     }
 
-    pub(super) fn to_rebuild(&self, target: &Target) -> Result<(OpenLog, Uuid), Failure> {
+    pub(super) fn to_rebuild(&self, target: &Target) -> Result<(OpenLog, Uuid), RepairError> {
         let open = self.node.replicas.to_rebuild(target.place, target.log_dir);
-        Ok((open.ok_or_else(|| Failure::cheap("its log dir is offline"))?, Uuid::from_u128(rand::random())))
+        Ok((open.ok_or_else(|| RepairError::cheap("its log dir is offline"))?, Uuid::from_u128(rand::random())))
     }
 
     /// Lets a synced copy take the place of the log: see [`Partition::replace_log`](crate::replica::partition::Partition::replace_log).
     /// Returns the path of the old log.
-    pub(super) async fn exchange(
+    pub(super) async fn swap_log(
         &self,
         target: &Target,
         copy: Rebuild,
         (leader_epoch, high_watermark): (Option<LeaderEpoch>, Offset),
         note: &str,
-    ) -> Result<PathBuf, Failure> {
+    ) -> Result<PathBuf, RepairError> {
         let (replicas, registration) = (&self.node.replicas, self.registration(target.place)?);
         let Some(partition) = &target.partition else {
             if leader_epoch.is_some_and(|epoch| epoch != registration.leader_epoch) {
-                return Err(Failure::costly("the leader changed during the repair"));
+                return Err(RepairError::costly("the leader changed during the repair"));
             }
             let replace = || replicas.replace_refused((&target.name, target.log_dir), copy, high_watermark, note);
-            return crate::env::blocking(replace).map_err(Failure::costly);
+            return crate::env::blocking(replace).map_err(RepairError::costly);
         };
 
         let replaced =
             partition.replace_log(copy, (leader_epoch, high_watermark), note, || replicas.write_bounds(partition));
         let old = replaced.await.map_err(|error| {
-            Failure::costly(format!("the log copied from the other broker cannot replace the local log: {error}"))
+            RepairError::costly(format!("the log copied from the other broker cannot replace the local log: {error}"))
         })?;
         // After a crash, the old high watermark could cover records that are not committed.
         crate::env::blocking(|| replicas.directories().write_checkpoints(partition.log_dir(), &replicas.all()));
@@ -117,7 +117,7 @@ impl Scrubber {
     }
 
     /// The findings were those of the old log.
-    pub(super) async fn after_exchange(&self, target: &Target, keeps_divergence: bool) {
+    pub(super) async fn after_log_swap(&self, target: &Target, keeps_divergence: bool) {
         self.host().change_findings(target.place, |findings| {
             let integrity = &mut findings.integrity;
             integrity.difference = integrity.difference.filter(|_| keeps_divergence && !integrity.may_replicate());
@@ -133,10 +133,10 @@ impl Scrubber {
 
 impl Copying<'_> {
     /// Returns the path of the old log, and how the source stood in the end.
-    async fn run(&mut self, note: &str) -> Result<(PathBuf, Status), Failure> {
+    async fn run(&mut self, note: &str) -> Result<(PathBuf, Status), RepairError> {
         let (scrubber, target, first) = (self.scrubber, self.target, self.status().await?);
-        let Answer::Start(start, producers) = self.call(Ask::Start(self.hold)).await? else {
-            return Err(Failure::cheap(format!("broker {} did not return its log start offset", self.source)));
+        let CheckResponse::Start(start, producers) = self.call(Operation::Start(self.hold)).await? else {
+            return Err(RepairError::cheap(format!("broker {} did not return its log start offset", self.source)));
         };
         let (open, unique) = scrubber.to_rebuild(target)?;
         self.copy = Some(scrubber.step(move |_| Rebuild::begin(open, unique, start, &producers).map_err(unfit)).await?);
@@ -161,35 +161,38 @@ impl Copying<'_> {
         };
         let copy = self.copy.take().filter(|_| has_all);
         let copy = copy.ok_or_else(|| {
-            Failure::costly(format!("broker {} may be missing records that this replica has", self.source))
+            RepairError::costly(format!("broker {} may be missing records that this replica has", self.source))
         })?;
 
-        let old = scrubber.exchange(target, copy, (Some(registration.leader_epoch), last.high_watermark), note).await?;
-        scrubber.after_exchange(target, false).await;
+        let old = scrubber.swap_log(target, copy, (Some(registration.leader_epoch), last.high_watermark), note).await?;
+        scrubber.after_log_swap(target, false).await;
         Ok((old, last))
     }
 
     /// Copies up to the present end of the source, and syncs. Also returns the bytes.
-    async fn catch_up(&mut self) -> Result<(Status, usize), Failure> {
+    async fn catch_up(&mut self) -> Result<(Status, usize), RepairError> {
         let status = self.status().await?;
         let bytes = self.copy_up_to(status.log_end_offset, false).await?;
         // Without a piece, nothing has shown yet that the status is that of the same log.
-        self.call(Ask::Renew(self.hold)).await?;
+        self.call(Operation::Renew(self.hold)).await?;
         let (keys_end, now) = (self.keys_end, self.scrubber.node.now());
         self.change(move |copy| copy.sync(status.log_start_offset, keys_end, now).map_err(unfit)).await?;
         Ok((status, bytes))
     }
 
-    async fn copy_up_to(&mut self, end: Offset, is_throttled: bool) -> Result<usize, Failure> {
+    async fn copy_up_to(&mut self, end: Offset, is_throttled: bool) -> Result<usize, RepairError> {
         let (scrubber, mut copied) = (self.scrubber, 0);
         while self.next_offset < end {
             let wanted = if is_throttled { scrubber.piece_bytes() } else { PIECE_BYTES };
-            let piece = match self.call(Ask::Copy(self.hold, self.next_offset..end, wanted)).await? {
-                Answer::Piece(piece) if piece.end_offset > self.next_offset => piece,
-                _ => return Err(Failure::costly(format!("broker {} returned no batches", self.source))),
+            let piece = match self.call(Operation::Copy(self.hold, self.next_offset..end, wanted)).await? {
+                CheckResponse::Piece(piece) if piece.end_offset > self.next_offset => piece,
+                _ => return Err(RepairError::costly(format!("broker {} returned no batches", self.source))),
             };
             let (bytes, now) = (piece.batches.len(), scrubber.node.now());
-            scrubber.check_space(self.target, bytes as u64).await.map_err(|failure| Failure::costly(failure.reason))?;
+            scrubber
+                .check_space(self.target, bytes as u64)
+                .await
+                .map_err(|failure| RepairError::costly(failure.reason))?;
             (self.next_offset, self.keys_end) = (piece.end_offset, piece.keys_end);
             self.change(move |copy| copy.append(&piece.batches, now).map_err(unfit)).await?;
 
@@ -202,7 +205,7 @@ impl Copying<'_> {
     }
 
     /// Without a leader, the copy must have the last record of a log that does not change any more.
-    async fn contains_offline_log(&self) -> Result<bool, Failure> {
+    async fn contains_offline_log(&self) -> Result<bool, RepairError> {
         let (old, Some(copy)) = (&self.target.reader, self.copy.as_ref().map(Rebuild::reader)) else {
             return Ok(false);
         };
@@ -218,24 +221,24 @@ impl Copying<'_> {
     async fn change(
         &mut self,
         change: impl FnOnce(&mut Rebuild) -> Result<(), ScrubError> + Send + 'static,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RepairError> {
         let mut copy = self.copy.take();
         self.copy = self.scrubber.step(move |_| copy.as_mut().map_or(Ok(()), change).map(|()| copy)).await?;
         Ok(())
     }
 
-    async fn status(&self) -> Result<Status, Failure> {
+    async fn status(&self) -> Result<Status, RepairError> {
         let status = self.scrubber.status_of(&Party::Replica(self.source), self.target.place).await;
-        let status = status.map_err(Failure::cheap)?;
+        let status = status.map_err(RepairError::cheap)?;
         if status.may_give_log {
             Ok(status)
         } else {
-            Err(Failure::cheap(format!("the replica on broker {} may be corrupt or missing records", self.source)))
+            Err(RepairError::cheap(format!("the replica on broker {} may be corrupt or missing records", self.source)))
         }
     }
 
-    async fn call(&self, ask: Ask) -> Result<Answer, Failure> {
-        self.scrubber.call(self.source, self.target.place, ask).await.map_err(Failure::costly)
+    async fn call(&self, operation: Operation) -> Result<CheckResponse, RepairError> {
+        self.scrubber.call(self.source, self.target.place, operation).await.map_err(RepairError::costly)
     }
 }
 

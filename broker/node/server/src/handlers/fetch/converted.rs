@@ -46,7 +46,8 @@ pub(super) async fn read<'a>(
         let mut partitions = read.planned(slots).await;
         let found_bytes = partitions.iter().any(|entry| entry.planned_bytes() > 0);
         let account = context.connection.account.as_deref();
-        let permit = if found_bytes { context.node.fetch_conversions.answer(account).await.ok() } else { None };
+        let permit =
+            if found_bytes { context.node.fetch_conversions.response_permit(account).await.ok() } else { None };
         convert(context, read, max_bytes, magic, &mut partitions).await;
 
         let has_timed_out = read.wait.deadline.is_none_or(|deadline| Instant::now() >= deadline);
