@@ -176,7 +176,8 @@ impl Read<'_> {
     pub async fn records(&self, slots: &mut Slots, cold: warm::ColdReads) -> Vec<PartitionRead> {
         let mut reads = self.planned(slots).await;
         for read in &mut reads {
-            let (Ok(fetched), Some(partition)) = (&mut read.outcome, &read.partition) else { continue };
+            let Ok(fetched) = &mut read.outcome else { continue };
+            let Some(partition) = &read.partition else { continue };
             let Some(local) = fetched.found.take_local() else { continue };
             match ready(partition, local, cold).await {
                 Ok(chunk) => read.records = Some(chunk),
@@ -189,6 +190,7 @@ impl Read<'_> {
     /// The same with plans instead of records, for a caller that may shorten them.
     pub async fn planned(&self, slots: &mut Slots) -> Vec<PartitionRead> {
         let mut reads = self.plan_due(slots, Pass::First).await;
+
         // As in Kafka, a read of the tier has a wait of its own, whatever the reader has asked for.
         let mut deadline = self.download_wait(&reads).map(|wait| Instant::now() + wait).or(self.wait.deadline);
         while let Some(until) = deadline
@@ -202,6 +204,7 @@ impl Read<'_> {
             }
             reads = self.plan_due(slots, Pass::AfterWait).await;
         }
+
         if cfg!(debug_assertions) {
             Box::pin(self.check_quiet(slots)).await;
         }
@@ -210,7 +213,8 @@ impl Read<'_> {
 
     /// How many more bytes a read of `wanted` would wait for; 0 if it would return at once.
     pub async fn missing_bytes(&self, wanted: &[&Wanted]) -> i64 {
-        let (mut budget, mut reads) = (self.full_budget(), Vec::with_capacity(wanted.len()));
+        let mut budget = self.full_budget();
+        let mut reads = Vec::with_capacity(wanted.len());
         for (wanted, found) in wanted.iter().zip((self.find)(wanted)) {
             reads.push(self.plan_slot(0, wanted, found, &mut budget).await);
         }
@@ -240,17 +244,19 @@ impl Read<'_> {
 
     /// Plans the due slots, and returns the rows of those that stay due. Whatever happens from here on reaches the waiter.
     async fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<PartitionRead> {
-        let (mut budget, mut reads) = (self.full_budget(), Vec::new());
+        let mut budget = self.full_budget();
         slots.waiter.set_count(self.enough_bytes());
+
         // As in Kafka, a negative limit fails only the first partition, even if that one is quiet.
         if self.max_bytes < 0 {
             slots.plan_all_again();
         }
         let due = slots.take_due(self.host.metadata_offset(), budget.now);
         if due.is_empty() {
-            return reads;
+            return Vec::new();
         }
 
+        let mut reads = Vec::new();
         let found = (self.find)(&due.iter().map(|slot| slots.wanted(*slot)).collect::<Vec<_>>());
         for (slot, mut found) in due.into_iter().zip(found) {
             match &found {
@@ -270,8 +276,11 @@ impl Read<'_> {
             if let (Some(partition), Ok(Fetched { is_followed: true, .. })) = (&read.partition, &read.outcome) {
                 partition.on_reader_waits(self.wait.max_ms);
             }
-            let at_end = read.offsets().filter(|_| self.each_bytes_max.is_none() && read.is_at_end(self.isolation));
-            if slots.planned(slot, read.is_known(), at_end) {
+
+            let may_become_quiet = self.each_bytes_max.is_none() && read.is_at_end(self.isolation);
+            let at_end = if may_become_quiet { read.offsets() } else { None };
+            let stays_due = slots.planned(slot, read.is_known(), at_end);
+            if stays_due {
                 reads.push(read);
             }
         }
@@ -333,12 +342,17 @@ impl Read<'_> {
         let mut spec = self.spec(position, budget.now);
         spec.max_bytes = spec.max_bytes.min(budget.bytes);
         spec.min_one_batch |= budget.is_empty;
+
         let fetched = match &self.source {
             Source::Leader => partition.fetch(spec).await,
             Source::AnyReplica(client) => partition.fetch_from_replica(spec, client.as_ref()).await,
         };
         let fetched = fetched.map_err(Failure::Partition)?;
-        if spec.max_bytes < 0 && fetched.found.bytes() > 0 { Err(Failure::NegativeLimit) } else { Ok(fetched) }
+
+        if spec.max_bytes < 0 && fetched.found.bytes() > 0 {
+            return Err(Failure::NegativeLimit);
+        }
+        Ok(fetched)
     }
 
     /// `remote.fetch.max.wait.ms`, if a partition waits for the tier.
@@ -352,12 +366,15 @@ impl Read<'_> {
         // No record of another partition waits for a download.
         let awaits_download = self.download_wait(reads).is_some();
         let min_bytes = if awaits_download { 1 } else { self.enough_bytes() };
+
         let bytes: usize = reads.iter().map(PartitionRead::planned_bytes).sum();
         let is_any_known = partitions > reads.len() || reads.iter().any(PartitionRead::is_known);
         if bytes as i64 >= min_bytes || !is_any_known || reads.iter().any(PartitionRead::has_news) {
             return None;
         }
-        Some(min_bytes - self.available_bytes(reads).await).filter(|missing| *missing > 0)
+
+        let missing = min_bytes - self.available_bytes(reads).await;
+        (missing > 0).then_some(missing)
     }
 
     /// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
@@ -376,6 +393,7 @@ impl Read<'_> {
         if fetch_offset >= bound || read.is_downloading() {
             return None;
         }
+
         let partition = read.partition.as_ref()?;
         let reader = partition.reader();
         if fetch_offset < reader.log_start_offset() || reader.is_in_older_segment(fetch_offset, bound) {
@@ -407,8 +425,12 @@ pub async fn checked_whole(
             None => (Chunk::File(range), None),
         },
         Chunk::Bytes(bytes) => {
-            let (last, len) =
-                batch_headers(&bytes).fold((None, 0), |(_, len), it| (Some(it), len + it.size_in_bytes()));
+            let mut last = None;
+            let mut len = 0;
+            for header in batch_headers(&bytes) {
+                len += header.size_in_bytes();
+                last = Some(header);
+            }
             (Chunk::Bytes(bytes.slice(..len)), last)
         }
     })

@@ -99,6 +99,7 @@ impl FetchSessions {
             let kind = if session_epoch == FINAL_EPOCH { Kind::Sessionless } else { Kind::New { by_id, privileged } };
             return Ok((kind, None));
         }
+
         let session = self.sessions.get_mut(&session_id).ok_or(ResponseError::FetchSessionIdNotFound)?;
         if session.epoch != session_epoch {
             return Err(ResponseError::InvalidFetchSessionEpoch);
@@ -106,12 +107,14 @@ impl FetchSessions {
         if session.by_id != by_id {
             return Err(ResponseError::FetchSessionTopicIdError);
         }
+
         let Some(slots) = session.slots.take() else {
             // The client has given up the fetch before this one. It begins anew, as after an eviction.
             self.end(session_id);
             return Err(ResponseError::FetchSessionIdNotFound);
         };
-        (session.epoch, session.last_used_ms) = (next_epoch(session.epoch), now);
+        session.epoch = next_epoch(session.epoch);
+        session.last_used_ms = now;
         Ok((Kind::Incremental { session_id }, Some(slots)))
     }
 
@@ -121,22 +124,30 @@ impl FetchSessions {
     }
 
     /// Keeps the slots of an answered fetch, and returns the session id for the answer.
-    pub fn finish(&mut self, kind: Kind, mut slots: Box<Slots>, now: Timestamp) -> i32 {
+    pub fn finish(&mut self, kind: Kind, slots: Box<Slots>, now: Timestamp) -> i32 {
         match kind {
             Kind::Sessionless => NO_SESSION,
             Kind::New { by_id, privileged } => self.create(by_id, privileged, slots, now),
             Kind::Incremental { session_id } => {
-                slots.shrink(PARTITIONS_MAX);
                 // If the session has ended or ends now, the answer is still true. Only the next one needs a new session.
-                if let Some(session) = self.sessions.get_mut(&session_id) {
-                    let (weight, has_grown) = (slots.weight(), slots.weight() > session.weight);
-                    (session.weight, session.slots) = (weight, Some(slots));
-                    if has_grown && (weight > PARTITIONS_MAX || self.weight() > PARTITIONS_OF_ALL_MAX) {
-                        self.end(session_id);
-                    }
-                }
+                self.return_slots(session_id, slots);
                 session_id
             }
+        }
+    }
+
+    /// Gives a session its slots back. Ends the session if it has grown beyond a limit.
+    fn return_slots(&mut self, session_id: i32, mut slots: Box<Slots>) {
+        slots.shrink(PARTITIONS_MAX);
+        let Some(session) = self.sessions.get_mut(&session_id) else { return };
+
+        let weight = slots.weight();
+        let has_grown = weight > session.weight;
+        session.weight = weight;
+        session.slots = Some(slots);
+
+        if has_grown && (weight > PARTITIONS_MAX || self.weight() > PARTITIONS_OF_ALL_MAX) {
+            self.end(session_id);
         }
     }
 
@@ -145,15 +156,23 @@ impl FetchSessions {
         if weight > PARTITIONS_MAX || !self.evict_until_fits(privileged, weight, now) {
             return NO_SESSION;
         }
+
         let id = loop {
             let id = self.random.random_range(1..=i32::MAX);
             if !self.sessions.contains_key(&id) {
                 break id;
             }
         };
-        let (epoch, slots) = (next_epoch(INITIAL_EPOCH), Some(slots));
-        self.sessions
-            .insert(id, Session { epoch, by_id, privileged, created_ms: now, last_used_ms: now, weight, slots });
+        let session = Session {
+            epoch: next_epoch(INITIAL_EPOCH),
+            by_id,
+            privileged,
+            created_ms: now,
+            last_used_ms: now,
+            weight,
+            slots: Some(slots),
+        };
+        self.sessions.insert(id, session);
         id
     }
 
@@ -161,9 +180,9 @@ impl FetchSessions {
     /// time; followers are never displaced by consumers.
     fn evict_until_fits(&mut self, privileged: bool, weight: usize, now: Timestamp) -> bool {
         while self.sessions.len() >= self.sessions_max || self.weight() + weight > PARTITIONS_OF_ALL_MAX {
-            if !self.evict(privileged, weight, now) {
-                return false;
-            }
+            let victim = self.longest_idle(now).or_else(|| self.lower_ranked(privileged, weight, now));
+            let Some(id) = victim else { return false };
+            self.sessions.remove(&id);
         }
         true
     }
@@ -173,23 +192,21 @@ impl FetchSessions {
         self.sessions.values().map(|session| session.weight).sum()
     }
 
-    fn evict(&mut self, privileged: bool, weight: usize, now: Timestamp) -> bool {
-        let idle = self
+    /// The least recently used session, if it has been idle for longer than [`EVICTION_MS`].
+    fn longest_idle(&self, now: Timestamp) -> Option<i32> {
+        let idle = self.sessions.iter().filter(|(_, session)| now - session.last_used_ms > EVICTION_MS);
+        idle.min_by_key(|(_, session)| session.last_used_ms).map(|(id, _)| *id)
+    }
+
+    /// The evictable session with the lowest rank, if it ranks below a new session. Followers rank above consumers, and then larger
+    /// sessions above smaller ones.
+    fn lower_ranked(&self, privileged: bool, weight: usize, now: Timestamp) -> Option<i32> {
+        let evictable = self
             .sessions
             .iter()
-            .filter(|(_, session)| now - session.last_used_ms > EVICTION_MS)
-            .min_by_key(|(_, session)| session.last_used_ms)
-            .map(|(id, _)| *id);
-        let victim = idle.or_else(|| {
-            self.sessions
-                .iter()
-                .filter(|(_, session)| now - session.created_ms > EVICTION_MS || (privileged && !session.privileged))
-                .map(|(id, session)| ((session.privileged, session.weight), *id))
-                .min()
-                .filter(|(rank, _)| *rank < (privileged, weight))
-                .map(|(_, id)| id)
-        });
-        victim.is_some_and(|id| self.sessions.remove(&id).is_some())
+            .filter(|(_, session)| now - session.created_ms > EVICTION_MS || (privileged && !session.privileged));
+        let (rank, id) = evictable.map(|(id, session)| ((session.privileged, session.weight), *id)).min()?;
+        (rank < (privileged, weight)).then_some(id)
     }
 }
 

@@ -6,5 +6,5 @@ pub(crate) mod election_guard;
 pub(crate) mod integrity;
 pub(super) mod log_reports;
 pub(crate) mod reassigned_logs;
-pub(super) mod reopening;
+pub(crate) mod reopening;
 pub(crate) mod rewrite_locks;

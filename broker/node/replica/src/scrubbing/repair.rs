@@ -34,6 +34,7 @@ use super::reading::Rate;
 use super::scrubber::{Scrubber, TARGET};
 use super::serve::PIECE_BYTES;
 use crate::replica::partition::Partition;
+use crate::replica::repair::reopening::Reserved;
 use crate::replica::repair::rewrite_locks::{RewriteGuard, Rewriting};
 use crate::store_access::Place;
 
@@ -111,11 +112,13 @@ impl Scrubber {
         // The last pause of each replica, and its end; `None` during an attempt. Corruption that comes back at once must not keep a
         // partition flapping.
         let mut pauses: BTreeMap<Place, (Duration, Option<Instant>)> = BTreeMap::new();
-        let (table, mut attempts) = (&self.host().integrity, JoinSet::new());
+        let table = &self.host().integrity;
+        let mut attempts = JoinSet::new();
         loop {
             while let Some(Ok((place, is_costly))) = attempts.try_join_next() {
                 let (pause, end) = pauses.entry(place).or_default();
-                *pause = (*pause * 2).clamp(PAUSE, if is_costly { PAUSE_MAX } else { CHEAP_PAUSE_MAX });
+                let pause_max = if is_costly { PAUSE_MAX } else { CHEAP_PAUSE_MAX };
+                *pause = (*pause * 2).clamp(PAUSE, pause_max);
                 *end = Some(Instant::now() + pause.mul_f64(1.0 - rand::random::<f64>() / 2.0));
             }
             pauses.retain(|_, (pause, end)| end.is_none_or(|end| end.elapsed() < *pause * 4));
@@ -127,11 +130,15 @@ impl Scrubber {
                 if end.take_if(|end| *end <= Instant::now()).is_some() {
                     let this = Arc::clone(self);
                     attempts.spawn(async move {
-                        let outcome = this.spawn_repair(place, Job::Repair).await;
-                        (place, outcome.map_or_else(|failure| failure.is_costly, |repairs| !repairs.is_empty()))
+                        let is_costly = match this.spawn_repair(place, Job::Repair).await {
+                            Ok(repairs) => !repairs.is_empty(),
+                            Err(failure) => failure.is_costly,
+                        };
+                        (place, is_costly)
                     });
                 }
             }
+
             if work.is_empty() && attempts.is_empty() {
                 // The feature level may rise meanwhile.
                 _ = timeout(Duration::from_mins(1), table.has_work.notified()).await;
@@ -166,32 +173,32 @@ impl Scrubber {
         let is_new = self.host().change_findings(place, |it| {
             it.obstacle.replace(reason.clone()).as_ref() != Some(reason) && it.integrity.needs_repair()
         });
-        if let Some(topic) = self.node.image().topics.by_id(place.0).filter(|_| is_new && !*self.stopping.borrow()) {
+        if !is_new || *self.stopping.borrow() {
+            return;
+        }
+
+        if let Some(topic) = self.node.image().topics.by_id(place.0) {
             tracing::warn!(target: TARGET, "{}-{} cannot be repaired yet, because {reason}", topic.name, place.1);
         }
     }
 
     async fn repair(self: &Arc<Self>, place: Place, job: Job) -> Result<Vec<String>, RepairError> {
-        let (replicas, findings) = (&self.node.replicas, self.host().integrity.get(place));
+        let findings = self.host().integrity.get(place);
         self.registration(place).inspect_err(|_| self.host().forget_findings(place))?;
-        let (target, _reserved) = if let Some(log_dir) = findings.refused_in {
-            let reserved = replicas.reserve(place).filter(|_| replicas.hosted(place).is_none());
-            let (reserved, config) = reserved.ok_or_else(|| RepairError::cheap("its directory is in use"))?;
-            let (reader, _) =
-                crate::env::blocking(|| replicas.read_refused(place, log_dir)).map_err(RepairError::costly)?;
-            let (name, reader) = (reserved.1.clone(), Arc::new(reader));
-            (Target { place, name, log_dir, reader, config, partition: None }, Some(reserved))
-        } else {
-            let partition = replicas.hosted(place).ok_or_else(|| RepairError::cheap("its replica is offline"))?;
-            let (name, log_dir, reader) =
-                (partition.topic_partition.clone(), partition.log_dir(), partition.shared_reader());
-            (Target { place, name, log_dir, reader, config: partition.config(), partition: Some(partition) }, None)
+
+        let (target, _reserved) = match findings.refused_in {
+            Some(log_dir) => {
+                let (target, reserved) = self.refused_target(place, log_dir)?;
+                (target, Some(reserved))
+            }
+            None => (self.hosted_target(place)?, None),
         };
 
         // `Job::GiveUp` does not wait for the repairs of other partitions.
         let _lane =
             if matches!(job, Job::Fill(_) | Job::Replace(..)) { Some(self.lane(&target, false).await) } else { None };
         self.check_running()?;
+
         let repairs = match job {
             Job::Fill(offsets) => self.fill(&target, offsets).await,
             Job::Replace(broker, ranges) => self.take_preferred(&target, broker, ranges).await,
@@ -200,6 +207,32 @@ impl Scrubber {
         };
         self.revive(&target).await;
         repairs
+    }
+
+    /// Opens a refused log for its repair, and reserves its directory.
+    fn refused_target(&self, place: Place, log_dir: usize) -> Result<(Target, Reserved<'_>), RepairError> {
+        let replicas = &self.node.replicas;
+        let (reserved, config) = match replicas.reserve(place) {
+            Some(reservation) if replicas.hosted(place).is_none() => reservation,
+            _ => return Err(RepairError::cheap("its directory is in use")),
+        };
+
+        let (reader, _) =
+            crate::env::blocking(|| replicas.read_refused(place, log_dir)).map_err(RepairError::costly)?;
+        let name = reserved.1.clone();
+        Ok((Target { place, name, log_dir, reader: Arc::new(reader), config, partition: None }, reserved))
+    }
+
+    fn hosted_target(&self, place: Place) -> Result<Target, RepairError> {
+        let partition = self.node.replicas.hosted(place).ok_or_else(|| RepairError::cheap("its replica is offline"))?;
+        Ok(Target {
+            place,
+            name: partition.topic_partition.clone(),
+            log_dir: partition.log_dir(),
+            reader: partition.shared_reader(),
+            config: partition.config(),
+            partition: Some(partition),
+        })
     }
 
     /// Waits for the other copies of this size. Nothing tells how large lost oldest segments are.
@@ -214,11 +247,13 @@ impl Scrubber {
 
     /// Repairs what the replica knows against its own log.
     async fn repair_own(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
-        let (mut repairs, mut lane) = (Vec::new(), None);
+        let mut repairs = Vec::new();
         if !self.host().integrity.get(target.place).suspects.is_empty() {
             let _lane = self.lane(target, false).await;
             repairs = self.examine_suspects(target).await?;
         }
+
+        let mut lane = None;
         while self.host().integrity.of(target.place, Integrity::needs_repair) {
             let (facts, repair) = self.decide(target, |situation| situation.next_repair()).await?;
             match repair {
@@ -238,6 +273,7 @@ impl Scrubber {
                     repairs.push(self.rebuild(target, source, facts.integrity.reason().unwrap_or_default()).await?);
                 }
             }
+
             // The next opening of a refused log tells what is left. Otherwise each step must make progress.
             if target.partition.is_none() || self.host().integrity.of(target.place, |it| *it == facts.integrity) {
                 break;
@@ -248,19 +284,21 @@ impl Scrubber {
 
     /// Reads the suspected segments. One that has all its batches needs no source: it is written again, with new indexes.
     async fn examine_suspects(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
-        let (Target { place, reader, partition: Some(partition), .. }, mut repairs) = (target, Vec::new()) else {
-            return Ok(Vec::new());
-        };
+        let Target { place, reader, partition: Some(partition), .. } = target else { return Ok(Vec::new()) };
+
+        let mut repairs = Vec::new();
         for suspect in self.host().integrity.get(*place).suspects {
             let segment = reader.segment_around(suspect);
             let found = self.check_segments(reader, suspect, suspect).await.map_err(RepairError::cheap)?;
             self.on_scrub(partition, &segment, &found);
+
             let reason = self.host().integrity.of(*place, |it| it.corrupt.get(&segment.start).cloned());
             if let Some(reason) = reason {
                 repairs.extend(self.repair_segment(target, Aim::Corruption(segment.start), reason, &[]).await?);
             }
             self.host().change_findings(*place, |it| it.suspects.retain(|it| ![suspect, segment.start].contains(it)));
         }
+
         // Retention or a truncation may have removed segments.
         self.host().change_findings(*place, |it| {
             it.integrity
@@ -290,25 +328,32 @@ impl Scrubber {
     ) -> Result<(Facts, T), RepairError> {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
-            let registration = self.registration(target.place)?;
-            let others: Vec<i32> = registration.replicas.iter().copied().filter(|id| *id != self.node.id).collect();
-            let peers = self.peers(target.place, &registration, &others).await;
-            let (findings, is_compacted) = (self.host().integrity.get(target.place), target.reader.is_compacted());
-            let offline_end = match &target.partition {
-                Some(_) => findings.is_offline.then(|| target.reader.log_end_offset()),
-                None if registration.has_leader() => None,
-                None => Some(self.end_of_refused(target).await?),
-            };
-            let offline_end = offline_end.map(|end| (end, target.reader.epoch_for_offset(end - 1)));
-
-            let (integrity, vanished) = (findings.integrity, target.reader.vanished());
-            let facts = Facts { registration, integrity, peers, is_compacted, vanished, offline_end };
-            let is_replaced = self.node.image().features.records_integrity() && Instant::now() < deadline;
+            let facts = self.gather_facts(target).await?;
+            let awaits_election = self.node.image().features.records_integrity() && Instant::now() < deadline;
             match decide(facts.situation(self.node.id)) {
-                Err(milena_integrity::Obstacle::StillLeads) if is_replaced => sleep(POLL_INTERVAL).await,
-                decided => return decided.map(|decided| (facts, decided)).map_err(RepairError::cheap),
+                Ok(decided) => return Ok((facts, decided)),
+                Err(milena_integrity::Obstacle::StillLeads) if awaits_election => sleep(POLL_INTERVAL).await,
+                Err(obstacle) => return Err(RepairError::cheap(obstacle)),
             }
         }
+    }
+
+    async fn gather_facts(self: &Arc<Self>, target: &Target) -> Result<Facts, RepairError> {
+        let registration = self.registration(target.place)?;
+        let others: Vec<i32> = registration.replicas.iter().copied().filter(|id| *id != self.node.id).collect();
+        let peers = self.peers(target.place, &registration, &others).await;
+
+        let findings = self.host().integrity.get(target.place);
+        let is_compacted = target.reader.is_compacted();
+        let offline_end = match &target.partition {
+            Some(_) => findings.is_offline.then(|| target.reader.log_end_offset()),
+            None if registration.has_leader() => None,
+            None => Some(self.end_of_refused(target).await?),
+        };
+        let offline_end = offline_end.map(|end| (end, target.reader.epoch_for_offset(end - 1)));
+
+        let vanished = target.reader.vanished();
+        Ok(Facts { registration, integrity: findings.integrity, peers, is_compacted, vanished, offline_end })
     }
 
     async fn end_of_refused(&self, target: &Target) -> Result<Offset, RepairError> {
@@ -327,6 +372,7 @@ impl Scrubber {
         if !is_repaired {
             return;
         }
+
         if self.node.replicas.revive(partition).await {
             tracing::info!(target: TARGET, "{} is repaired and online again", partition.topic_partition);
         } else {
@@ -366,8 +412,8 @@ impl Scrubber {
 
     /// Fails unless the disk has space for so many more bytes.
     async fn check_space(&self, target: &Target, bytes: u64) -> Result<(), RepairError> {
-        let space = self.node.replicas.directories().space(target.log_dir).await;
-        space.map_or(Ok(()), |it| check_space(bytes, it.total_bytes, it.usable_bytes)).map_err(RepairError::cheap)
+        let Some(space) = self.node.replicas.directories().space(target.log_dir).await else { return Ok(()) };
+        check_space(bytes, space.total_bytes, space.usable_bytes).map_err(RepairError::cheap)
     }
 
     /// The size of a piece. Under a low rate, it takes a second.
@@ -379,12 +425,16 @@ impl Scrubber {
     async fn throttle(&self, place: Place, mut bytes: usize) -> Result<(), RepairError> {
         // In short steps, so that a higher rate or a reassignment ends the wait.
         while bytes > 0 && !self.node.replicas.is_below_min_in_sync(place) {
-            let (now, rate) = (self.host().monotonic(), self.node.settings().log_repair_max_bytes_per_second);
-            let (paid, mut stopping) = (bytes.min(self.piece_bytes()), self.stopping.subscribe());
-            let wait = self.repairs.rate.pay(paid, rate, now).saturating_sub(now);
+            let now = self.host().monotonic();
+            let rate = self.node.settings().log_repair_max_bytes_per_second;
+            let step_bytes = bytes.min(self.piece_bytes());
+            let mut stopping = self.stopping.subscribe();
+            let wait = self.repairs.rate.pay(step_bytes, rate, now).saturating_sub(now);
             _ = timeout(wait, stopping.wait_for(|is_stopping| *is_stopping)).await;
-            self.check_running().and(self.registration(place))?;
-            bytes -= paid;
+
+            self.check_running()?;
+            self.registration(place)?;
+            bytes -= step_bytes;
         }
         self.check_running()
     }
@@ -410,6 +460,7 @@ impl Scrubber {
     ) -> String {
         let message = format!("{message} Reason for the repair: {reason}");
         tracing::warn!(target: TARGET, "{message}");
+
         let directory = self.node.replicas.directories().get(target.log_dir);
         directory.note_aside();
         self.host().integrity.note_repair(milena_metrics::verification::Repair {

@@ -60,13 +60,17 @@ impl Scrubber {
         self.require_enabled().map_err(|message| (ResponseError::UnsupportedVersion, message))?;
         let topic_id = self.node.image().topics.by_name(&request.topic).map(|topic| topic.id);
         let partition = topic_id.and_then(|topic_id| self.node.replicas.get(topic_id, request.partition).ok());
-        let (this, prefer) = (Arc::clone(self), request.prefer);
+        let this = Arc::clone(self);
+        let prefer = request.prefer;
         let is_leaderless = |topic_id: &Uuid| {
             self.node.image().topics.partition_by_id(*topic_id, request.partition).is_some_and(|it| !it.has_leader())
         };
+
         let work = if let Some(partition) = partition.filter(|partition| partition.leader_epoch().is_some()) {
             async move { this.verify(&partition, Urgency::Now, prefer).await }.boxed()
-        } else if let Some(topic_id) = topic_id.filter(is_leaderless).filter(|_| prefer == Some(self.node.id)) {
+        } else if prefer == Some(self.node.id)
+            && let Some(topic_id) = topic_id.filter(is_leaderless)
+        {
             this.give_up_without_leader((topic_id, request.partition)).boxed()
         } else {
             let ended = self.verifications.wait_if_begun(request.id).await;
@@ -110,17 +114,21 @@ impl Scrubber {
         urgency: Urgency,
         prefer: Option<i32>,
     ) -> Verification {
-        let (leader_epoch, mut pass) = (partition.leader_epoch(), Pass::new(self, partition, urgency, prefer));
+        let leader_epoch = partition.leader_epoch();
+        let mut pass = Pass::new(self, partition, urgency, prefer);
         if let Some(broker) = prefer {
             pass.prefer(broker).await;
         }
+
         pass.repair_lost_heads().await;
         if let Err(reason) = pass.compare_logs().await {
             pass.add_finding(Verdict::NotSeen, format!("The comparison of the replicas did not finish: {reason}"));
         }
         pass.check_starts().await;
         pass.check_tier().await;
-        if let Some(give_up_error) = pass.give_up_error.take().filter(|_| pass.verification.verdict != Verdict::Equal) {
+        if pass.verification.verdict != Verdict::Equal
+            && let Some(give_up_error) = pass.give_up_error.take()
+        {
             pass.add_finding(Verdict::NotSeen, give_up_error);
         }
 
@@ -225,7 +233,9 @@ impl<'a> Pass<'a> {
         for broker in replicas.iter().filter(|broker| !pass.brokers.contains(broker)).collect::<Vec<_>>() {
             pass.add_finding(Verdict::NotSeen, format!("The replica on broker {broker} is not in sync"));
         }
-        if let Some(broker) = prefer.filter(|_| first.is_none()) {
+        if let Some(broker) = prefer
+            && first.is_none()
+        {
             pass.add_finding(
                 Verdict::NotSeen,
                 format!(
@@ -245,11 +255,13 @@ impl<'a> Pass<'a> {
     }
 
     async fn compare_logs(&mut self) -> Result<(), String> {
-        let (scrubber, reader, is_scheduled) =
-            (self.scrubber, self.partition.reader(), self.urgency == Urgency::Scheduled);
-        let resume_at =
-            scrubber.records.lock().get(&self.partition.place()).filter(|_| is_scheduled).map(|it| it.resume_at);
-        let (mut start, end) = (reader.log_start_offset().max(resume_at.unwrap_or(0)), self.partition.high_watermark());
+        let scrubber = self.scrubber;
+        let reader = self.partition.reader();
+        let is_scheduled = self.urgency == Urgency::Scheduled;
+        let resume_at = scrubber.records.lock().get(&self.partition.place()).map_or(0, |record| record.resume_at);
+        let mut start = reader.log_start_offset().max(if is_scheduled { resume_at } else { 0 });
+        let end = self.partition.high_watermark();
+
         while start < end {
             let rate = scrubber.node.settings().log_scrub_max_bytes_per_second.unsigned_abs();
             let bytes = if is_scheduled { rate.saturating_mul(WINDOW_SECONDS).min(WINDOW_BYTES) } else { WINDOW_BYTES };
@@ -268,13 +280,16 @@ impl<'a> Pass<'a> {
 
     async fn compare_window(&mut self, window: &Range<Offset>) -> Result<(), String> {
         let parties: Vec<Party> = self.brokers.iter().copied().map(Party::Replica).collect();
-        let (place, is_compacted) = (self.partition.place(), self.partition.config().cleanup_policy.compact);
+        let place = self.partition.place();
+        let is_compacted = self.partition.config().cleanup_policy.compact;
         let comparison =
             Comparison { place, parties: &parties, offsets: window.clone(), is_compacted, urgency: self.urgency };
+
         for repair_rounds in 0.. {
             let mut differing = Vec::new();
             let outcome = self.scrubber.compare(&comparison).await?;
             self.note_corruption(&outcome);
+
             let (verdict, mut findings, jobs) = match outcome {
                 Outcome::Equal => break,
                 Outcome::Corrupt(_) => {
@@ -292,6 +307,7 @@ impl<'a> Pass<'a> {
                     (Verdict::Different, self.describe(&difference), self.repair_jobs(difference))
                 }
             };
+
             if repair_rounds == REPAIR_ROUNDS_MAX || !self.run_repairs(jobs, &mut findings).await {
                 self.differing.extend(differing);
                 for finding in findings {

@@ -48,7 +48,7 @@ pub(super) async fn remove(context: &TieringContext) {
                 Ok(Some(false)) => listing.1 = false,
                 Ok(None) => {}
                 Err(error) => {
-                    context.remote.warn(format_args!("cannot remove the objects of a deleted topic: {error}"))
+                    context.remote.warn(format_args!("cannot remove the objects of a deleted topic: {error}"));
                 }
             }
         }

@@ -144,7 +144,8 @@ impl Host {
         self.change_findings(place, |findings| {
             let base_offset = segment_of(&corrupt.path).unwrap_or(0);
             findings.add_corrupt(base_offset, corrupt.to_string());
-            (findings.suspects, findings.refused_in) = ([base_offset].into(), Some(log_dir));
+            findings.suspects = [base_offset].into();
+            findings.refused_in = Some(log_dir);
         });
     }
 }

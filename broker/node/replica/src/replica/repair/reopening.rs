@@ -52,9 +52,15 @@ impl Replicas {
         let name = Arc::clone(&self.image().topics.by_id(topic_id)?.name);
         let name = TopicPartition { topic: name, partition: index };
         let is_free = self.leaving.lock().insert(name.clone());
-        let (reserved, image) = (is_free.then(|| Reserved(self, name))?, self.host.newest_image());
+        if !is_free {
+            return None;
+        }
+        let reserved = Reserved(self, name);
+
+        let image = self.host.newest_image();
         let config = self.settings.log_config(&image, &reserved.1.topic);
-        image.topics.partition_by_id(topic_id, index)?.replicas.contains(&self.host.id).then_some((reserved, config))
+        let is_assigned = image.topics.partition_by_id(topic_id, index)?.replicas.contains(&self.host.id);
+        is_assigned.then_some((reserved, config))
     }
 
     /// How to open a copy of a replica's log in this log dir.

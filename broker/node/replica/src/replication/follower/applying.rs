@@ -37,22 +37,39 @@ pub(super) struct AppliedResponse {
     pub(super) key: Key,
     pub(super) partition: Arc<Partition>,
     pub(super) bytes: usize,
-    /// Whether the partition may be fetched again without a pause.
-    pub(super) is_served: bool,
+    pub(super) next_fetch: NextFetch,
     /// The log's truncations before the row, if the row does not name the position that it was read for.
     pub(super) cuts_before: Option<Cuts>,
 }
 
+/// When a partition may be fetched again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum NextFetch {
+    AtOnce,
+    /// The response had an error, or brought no progress.
+    AfterBackoff,
+}
+
 impl ResponseToApply {
     pub(super) fn new(
-        (node, leader): (&Arc<ReplicaNode>, i32),
+        node: &Arc<ReplicaNode>,
+        leader: i32,
         partition: Arc<Partition>,
         read_for: FetchPosition,
         response: PartitionResponse,
         failures: u32,
     ) -> Self {
-        let (key, bytes, node) = (response.key, response.record_bytes(), Arc::clone(node));
-        Self { key, partition, bytes, node, leader, read_for, response, failures, truncation: None }
+        Self {
+            key: response.key,
+            partition,
+            bytes: response.record_bytes(),
+            node: Arc::clone(node),
+            leader,
+            read_for,
+            response,
+            failures,
+            truncation: None,
+        }
     }
 
     /// Returns `None` unless the row would wait for the append lock, or do more on the disk than append.
@@ -85,34 +102,34 @@ impl ResponseToApply {
 
     pub(super) async fn apply(self) -> AppliedResponse {
         let cuts_before = self.response.read_for.is_none().then(|| self.partition.reader().cuts());
-        let is_served = self.pass_to_partition().await;
+        let next_fetch = self.pass_to_partition().await;
         let Self { key, partition, bytes, .. } = self;
-        AppliedResponse { key, partition, bytes, is_served, cuts_before }
+        AppliedResponse { key, partition, bytes, next_fetch, cuts_before }
     }
 
-    /// Returns false if the next fetch must wait.
-    async fn pass_to_partition(&self) -> bool {
+    async fn pass_to_partition(&self) -> NextFetch {
         let Self { node, partition, leader, read_for, failures, .. } = self;
         let name = &partition.topic_partition;
-        let leader_response = match self.response.result {
+        let response = match self.response.result {
             PartitionResult::Records { ref records, high_watermark, log_start_offset, gap_end, cleaned_everywhere } => {
                 LeaderResponse::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
             }
-            PartitionResult::Other(leader_response) => LeaderResponse::Other(leader_response),
-            PartitionResult::OutOfRange => return false,
+            PartitionResult::Other(outcome) => LeaderResponse::Other(outcome),
+            PartitionResult::OutOfRange => return NextFetch::AfterBackoff,
             PartitionResult::Refused(error) => {
                 tracing::debug!(
                     target: "kafka.server.ReplicaFetcherThread",
                     "broker {leader} does not serve {name}: {error}"
                 );
-                return false;
+                return NextFetch::AfterBackoff;
             }
         };
 
         let write_checkpoints = || node.replicas.lower_bounds(partition);
-        match partition.on_fetch_response(*read_for, leader_response, node.now(), write_checkpoints).await {
-            Ok(is_useful) => {
-                if !is_useful && *failures == FAILURES_BEFORE_WARNING {
+        match partition.on_fetch_response(*read_for, response, node.now(), write_checkpoints).await {
+            Ok(true) => NextFetch::AtOnce,
+            Ok(false) => {
+                if *failures == FAILURES_BEFORE_WARNING {
                     tracing::warn!(
                         target: "kafka.server.ReplicaFetcherThread",
                         "Replication of {name} is not making progress: the records from the leader, broker {leader}, \
@@ -121,10 +138,12 @@ impl ResponseToApply {
                         read_for.fetch_offset, read_for.last_fetched_epoch
                     );
                 }
-                is_useful
+                NextFetch::AfterBackoff
             }
             // The partition waits for what it needs of the tier.
-            Err(AppendFailure::Partition(PartitionError::Refused(AccessError::OffsetNotAvailable))) => false,
+            Err(AppendFailure::Partition(PartitionError::Refused(AccessError::OffsetNotAvailable))) => {
+                NextFetch::AfterBackoff
+            }
             Err(error) => {
                 if *failures == 0 {
                     tracing::warn!(
@@ -133,7 +152,7 @@ impl ResponseToApply {
                          {error}"
                     );
                 }
-                false
+                NextFetch::AfterBackoff
             }
         }
     }

@@ -53,9 +53,11 @@ impl BackgroundAppends {
 
     /// Applies a row now, or queues it for [`BackgroundAppends::start`] and returns `None`.
     pub(super) async fn apply_or_queue(&mut self, mut response: ResponseToApply) -> Option<AppliedResponse> {
-        let (log_dir, now) = (response.partition.log_dir(), Instant::now());
+        let log_dir = response.partition.log_dir();
+        let now = Instant::now();
         let is_disk_slow = response.bytes > 0 && self.slow_until.get(&log_dir).is_some_and(|until| now < *until);
         let wait = response.kind_of_wait();
+
         if is_disk_slow || wait.is_some() {
             response.prepare_to_wait();
         } else if self.has_several_log_dirs && response.bytes > 0 {

@@ -63,24 +63,25 @@ impl Connection {
         let response_bytes = settings.replica_fetch_response_max_bytes.max(1);
         let partition_bytes = settings.replica_fetch_max_bytes;
         let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_RESPONSES;
-        let (window, in_flight) = if program.is_kafka() {
-            (Window::single(response_bytes as usize), InFlightFetches::to_kafka())
+        let is_kafka = program.is_kafka();
+        let window = if is_kafka {
+            Window::single(response_bytes as usize)
         } else {
-            (Window::new(response_bytes as usize, partition_bytes.max(0) as usize), InFlightFetches::default())
+            Window::new(response_bytes as usize, partition_bytes.max(0) as usize)
         };
 
         let mut connection = Self {
             stream,
             window,
-            in_flight,
-            is_kafka: program.is_kafka(),
+            in_flight: if is_kafka { InFlightFetches::to_kafka() } else { InFlightFetches::default() },
+            is_kafka,
             session: Session::new(replica, &program)?,
             limits: Limits { wait_ms, idle_wait_ms, response_bytes, partition_bytes },
             is_idle: false,
             forgot_at: None,
             response_timeout: Duration::from_millis(wait_ms as u64 + settings.replica_socket_timeout_ms.max(1) as u64),
         };
-        if !connection.is_kafka {
+        if !is_kafka {
             connection.open_session().await?;
         }
         Ok(connection)
@@ -118,7 +119,8 @@ impl Connection {
     }
 
     pub(super) async fn send(&mut self, partitions: &[PartitionRequest], mut limits: Limits) -> io::Result<()> {
-        let (forgotten, now) = (self.in_flight.take_forgotten(), Instant::now());
+        let forgotten = self.in_flight.take_forgotten();
+        let now = Instant::now();
         if !forgotten.is_empty() {
             self.forgot_at = Some(now);
         }
@@ -142,8 +144,10 @@ impl Connection {
     }
 
     async fn receive(&mut self) -> io::Result<Vec<PartitionResponse>> {
-        let received = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, self.response_timeout).await;
-        let (session_id, responses) = messages::decode_response(&received?.ok_or(io::ErrorKind::UnexpectedEof)?)?;
+        let frame = self.stream.receive_unless_silent(RESPONSE_BYTES_MAX, self.response_timeout).await?;
+        let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let (session_id, responses) = messages::decode_response(&frame)?;
+
         if self.is_kafka || !self.has_session() {
             self.session.id = session_id;
         }
@@ -163,11 +167,12 @@ impl Connection {
         if !self.is_kafka {
             return Ok(PartitionResult::OutOfRange);
         }
-        Ok(match log_bounds(&mut self.stream, follower, name, leader_epoch).await? {
+
+        match log_bounds(&mut self.stream, follower, name, leader_epoch).await? {
             Ok([log_start_offset, log_end_offset]) => {
-                PartitionResult::Other(FetchOutcome::OutOfRange { log_start_offset, log_end_offset })
+                Ok(PartitionResult::Other(FetchOutcome::OutOfRange { log_start_offset, log_end_offset }))
             }
-            Err(error) => PartitionResult::Refused(error),
-        })
+            Err(error) => Ok(PartitionResult::Refused(error)),
+        }
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use milena_protocol::fetch_request::{Lane, Stream};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::applying::{AppliedResponse, ResponseToApply};
+use super::applying::{AppliedResponse, NextFetch, ResponseToApply};
 use super::background_appends::{BackgroundAppends, SLOW};
 use super::connection::Connection;
 use super::messages::{Limits, PartitionRequest, PartitionResponse, PartitionResult};
@@ -53,6 +53,21 @@ struct Backoffs {
     until: BTreeSet<(Instant, Key)>,
     /// Failures of each partition since its last success.
     counts: BTreeMap<Key, u32>,
+}
+
+/// Whether the fetcher can keep its connection after it has looked at the due partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum AfterRequest {
+    Continue,
+    /// A partition with a stream has become throttled, and the leader would continue that stream.
+    Reconnect,
+}
+
+/// The records of a response that count for the size of the window.
+#[derive(Debug, Default)]
+struct Progress {
+    bytes: usize,
+    continues_stream: bool,
 }
 
 impl Backoffs {
@@ -119,7 +134,8 @@ impl Fetcher {
                 }
             };
 
-            let (id, leader) = (self.node.id, self.leader);
+            let id = self.node.id;
+            let leader = self.leader;
             tracing::info!(
                 target: "kafka.server.ReplicaFetcherThread",
                 "[ReplicaFetcher replicaId={id}, leaderId={leader}] no connection to the leader: {error}"
@@ -163,8 +179,9 @@ impl Fetcher {
                     // The partition may have returned to this leader, and its new fetch was removed just now.
                     self.followed.mark_due([key]);
                 }
-                if !self.request_due(&mut connection, &mut throttled, &mut states).await? {
-                    return Ok(());
+                match self.request_due(&mut connection, &mut throttled, &mut states).await? {
+                    AfterRequest::Continue => {}
+                    AfterRequest::Reconnect => return Ok(()),
                 }
             }
 
@@ -182,11 +199,7 @@ impl Fetcher {
                 () = self.followed.due(), if may_send => {}
                 () = limits.next() => self.followed.mark_due(throttled.take_all()),
                 () = quota.relief(&*self.node.clock), if (may_send || connection.is_kafka) && throttled.is_ready() => {
-                    let Limits { response_bytes, partition_bytes, .. } = connection.next_limits();
-                    // Unless `num.replica.fetchers` is set, all fetchers together ask for as many throttled partitions as one would.
-                    let sharing = if self.node.settings().num_replica_fetchers.is_none() { self.lane.count } else { 1 };
-                    let count = (response_bytes / partition_bytes.max(1) / i32::from(sharing)).max(1) as usize;
-                    self.followed.mark_due(throttled.next_turn(count.min(connection.partitions_max())));
+                    self.followed.mark_due(throttled.next_turn(self.throttled_per_turn(&connection)));
                     if !may_send {
                         // A Kafka always has a request. This turn is named after its answer, and no other may begin before.
                         throttled.on_request(connection.window.in_flight());
@@ -197,6 +210,15 @@ impl Fetcher {
         }
     }
 
+    /// How many throttled partitions the next request may have.
+    fn throttled_per_turn(&self, connection: &Connection) -> usize {
+        let Limits { response_bytes, partition_bytes, .. } = connection.next_limits();
+        // Unless `num.replica.fetchers` is set, all fetchers together ask for as many throttled partitions as one would.
+        let fetchers = if self.node.settings().num_replica_fetchers.is_none() { self.lane.count } else { 1 };
+        let count = (response_bytes / partition_bytes.max(1) / i32::from(fetchers)).max(1) as usize;
+        count.min(connection.partitions_max())
+    }
+
     /// Passes the rows of an answer to their partitions.
     async fn process_response(
         &self,
@@ -204,54 +226,21 @@ impl Fetcher {
         connection: &mut Connection,
         states: &mut PartitionStates,
     ) -> io::Result<()> {
-        let (received, mut bytes, mut continues_stream) = (Instant::now(), 0, false);
-        for mut response in responses {
-            let key = response.key;
-            // Only a stream sends a row before the last one is applied. It continues if that one ends soon.
-            while states.background.has(&key) && connection.in_flight.has_stream(&key) {
-                match timeout_at(received + SLOW, states.background.next()).await {
-                    Ok(applied) => self.on_applied(applied, connection, states),
-                    Err(_) => connection.in_flight.remove(&key),
-                }
-            }
-
-            let Some((partition, read_for)) = connection.in_flight.match_response(&response) else { continue };
-            let Some(partition) = partition.upgrade() else { continue };
-            let name = &partition.topic_partition;
-            if response.result == PartitionResult::OutOfRange {
-                response.result =
-                    Box::pin(connection.query_log_bounds(self.node.id, name, read_for.leader_epoch)).await?;
-            }
-            if let PartitionResult::Records { records, .. } = &response.result {
-                self.node.replication_quotas.follower.record(name, records.len(), self.node.clock.monotonic());
-            }
-
-            let (record_bytes, has_next) = (response.record_bytes(), response.next.is_some());
-            let response = ResponseToApply::new(
-                (&self.node, self.leader),
-                partition,
-                read_for,
-                response,
-                states.backoffs.count(&key),
-            );
-            let applied = states.background.apply_or_queue(response).await;
-            if applied.as_ref().is_none_or(|applied| applied.is_served) {
-                bytes += record_bytes;
-                continues_stream |= has_next;
-            }
-            match applied {
-                Some(applied) => self.on_applied(applied, connection, states),
-                None if has_next => {}
-                None => connection.in_flight.remove(&key),
-            }
+        let received = Instant::now();
+        let mut progress = Progress::default();
+        for response in responses {
+            self.wait_for_previous_response(&response.key, received + SLOW, connection, states).await;
+            self.process_partition_response(response, &mut progress, connection, states).await?;
         }
-        connection.window.on_response(bytes, continues_stream, received);
+        connection.window.on_response(progress.bytes, progress.continues_stream, received);
 
         // One request then reports all quick rows.
         states.background.start();
         while let Some(applied) = states.background.next_if_quick().await {
             self.on_applied(applied, connection, states);
         }
+
+        // Limit the memory for records that wait for the disk.
         while states.background.bytes() > connection.window.bytes_max() {
             let applied = states.background.next().await;
             self.on_applied(applied, connection, states);
@@ -259,9 +248,67 @@ impl Fetcher {
         Ok(())
     }
 
+    /// Only a stream sends a partition response before the previous one is applied. The stream is dropped unless the previous one
+    /// is applied by `deadline`.
+    async fn wait_for_previous_response(
+        &self,
+        key: &Key,
+        deadline: Instant,
+        connection: &mut Connection,
+        states: &mut PartitionStates,
+    ) {
+        while states.background.has(key) && connection.in_flight.has_stream(key) {
+            match timeout_at(deadline, states.background.next()).await {
+                Ok(applied) => self.on_applied(applied, connection, states),
+                Err(_) => connection.in_flight.remove(key),
+            }
+        }
+    }
+
+    /// Applies one partition response, or queues it for a task. It is ignored if it belongs to an earlier fetch.
+    async fn process_partition_response(
+        &self,
+        mut response: PartitionResponse,
+        progress: &mut Progress,
+        connection: &mut Connection,
+        states: &mut PartitionStates,
+    ) -> io::Result<()> {
+        let Some((partition, read_for)) = connection.in_flight.match_response(&response) else { return Ok(()) };
+        let Some(partition) = partition.upgrade() else { return Ok(()) };
+
+        let name = &partition.topic_partition;
+        if response.result == PartitionResult::OutOfRange {
+            response.result = Box::pin(connection.query_log_bounds(self.node.id, name, read_for.leader_epoch)).await?;
+        }
+        if let PartitionResult::Records { records, .. } = &response.result {
+            self.node.replication_quotas.follower.record(name, records.len(), self.node.clock.monotonic());
+        }
+
+        let key = response.key;
+        let record_bytes = response.record_bytes();
+        let has_next = response.next.is_some();
+        let failures = states.backoffs.count(&key);
+        let response = ResponseToApply::new(&self.node, self.leader, partition, read_for, response, failures);
+        let applied = states.background.apply_or_queue(response).await;
+
+        let has_failed = applied.as_ref().is_some_and(|applied| applied.next_fetch == NextFetch::AfterBackoff);
+        if !has_failed {
+            progress.bytes += record_bytes;
+            progress.continues_stream |= has_next;
+        }
+
+        match applied {
+            Some(applied) => self.on_applied(applied, connection, states),
+            // The response is queued. Only a stream stays in flight meanwhile.
+            None if has_next => {}
+            None => connection.in_flight.remove(&key),
+        }
+        Ok(())
+    }
+
     /// Decides when the partition of an applied row is fetched again.
     fn on_applied(&self, applied: AppliedResponse, connection: &mut Connection, states: &mut PartitionStates) {
-        let AppliedResponse { key, partition, is_served, cuts_before, .. } = applied;
+        let AppliedResponse { key, partition, next_fetch, cuts_before, .. } = applied;
         if let Some(cuts) = cuts_before
             && !connection.is_kafka
             && partition.reader().was_cut_since(cuts)
@@ -270,55 +317,65 @@ impl Fetcher {
             states.must_reconnect = true;
         }
 
-        if is_served {
-            states.backoffs.reset(&key);
-            states.again.push(key);
-        } else {
-            if connection.in_flight.has_stream(&key) {
-                connection.in_flight.remove(&key);
+        match next_fetch {
+            NextFetch::AtOnce => {
+                states.backoffs.reset(&key);
+                states.again.push(key);
             }
-            states.backoffs.add(key, self.backoff(), Instant::now());
+            NextFetch::AfterBackoff => {
+                if connection.in_flight.has_stream(&key) {
+                    connection.in_flight.remove(&key);
+                }
+                states.backoffs.add(key, self.backoff(), Instant::now());
+            }
         }
     }
 
     /// Sends a request for the partitions of `again` and those that are due, except those that the throttle holds back.
-    /// Returns false if the connection must end: a stream has come under the throttle, and the leader would go on with it.
     async fn request_due(
         &self,
         connection: &mut Connection,
         throttled: &mut Throttled,
         PartitionStates { again, background, backoffs, .. }: &mut PartitionStates,
-    ) -> io::Result<bool> {
+    ) -> io::Result<AfterRequest> {
         let reports_compaction = self.node.image().features.replicas_report_compaction();
-        let (mut requests, mut has_throttled) = (Vec::new(), false);
+        let mut requests = Vec::new();
+        let mut has_throttled = false;
         for partition in self.followed.take_due(std::mem::take(again), connection.partitions_max()) {
+            let key = key_of(&partition);
             // It returns to `again` when its row is applied.
-            if background.has(&key_of(&partition)) {
+            if background.has(&key) {
                 continue;
             }
+
             let Some((leader, mut fetch)) = partition.next_fetch() else { continue };
             if !reports_compaction {
                 fetch.cleaned = 0;
             }
-            let (high_watermark, has_readers) = (partition.high_watermark(), partition.has_readers());
-            let request =
-                PartitionRequest { key: key_of(&partition), fetch, high_watermark, has_readers, stream: Stream::None };
+            let request = PartitionRequest {
+                key,
+                fetch,
+                high_watermark: partition.high_watermark(),
+                has_readers: partition.has_readers(),
+                stream: Stream::None,
+            };
             if leader != self.leader || connection.in_flight.has(&request) {
                 continue;
             }
 
             let is_limited = self.is_limited(&partition);
-            if is_limited && connection.in_flight.has_stream(&request.key) {
-                return Ok(false);
+            if is_limited && connection.in_flight.has_stream(&key) {
+                return Ok(AfterRequest::Reconnect);
             }
             if !is_limited || !partition.lags() {
-                throttled.remove(&request.key);
-            } else if throttled.admits(request.key) {
+                throttled.remove(&key);
+            } else if throttled.admits(key) {
                 has_throttled = true;
             } else {
                 continue;
             }
-            let may_open = !is_limited && connection.window.wants_streams() && backoffs.count(&request.key) == 0;
+
+            let may_open = !is_limited && connection.window.wants_streams() && backoffs.count(&key) == 0;
             requests.push(connection.in_flight.add(request, partition.weak(), may_open));
         }
 
@@ -329,7 +386,8 @@ impl Fetcher {
         } else if !requests.is_empty() {
             connection.send(&requests, connection.next_limits()).await?;
         }
-        connection.send_empty_requests().await.map(|()| true)
+        connection.send_empty_requests().await?;
+        Ok(AfterRequest::Continue)
     }
 
     /// Whether the follower throttle applies while the replica lags. One that is in sync is exempt: producers may wait for it.

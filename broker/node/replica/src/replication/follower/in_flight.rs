@@ -85,8 +85,9 @@ impl InFlightFetches {
             }
             None => Stream::None,
         };
-        let (sent, ahead) =
-            (PartitionRequest { stream, ..request }, matches!(stream, Stream::Reports(_)).then_some(position));
+
+        let sent = PartitionRequest { stream, ..request };
+        let ahead = matches!(stream, Stream::Reports(_)).then_some(position);
         self.open.insert(request.key, InFlightFetch { sent, partition, ahead });
         sent
     }
@@ -121,11 +122,13 @@ impl InFlightFetches {
         if read_for != awaited || response.next.is_some_and(|next| Some(next.stream) != open.sent.stream.id()) {
             return None;
         }
+
         if let Some(Continuation { last_fetched_epoch, fetch_offset, .. }) = response.next {
             open.ahead = Some(FetchPosition { fetch_offset, last_fetched_epoch, ..awaited });
         }
-        let stays = response.keeps_waiting || response.next.is_some();
-        Some((if stays { Weak::clone(&open.partition) } else { entry.remove().partition }, read_for))
+        let stays_in_flight = response.keeps_waiting || response.next.is_some();
+        let partition = if stays_in_flight { Weak::clone(&open.partition) } else { entry.remove().partition };
+        Some((partition, read_for))
     }
 }
 

@@ -166,34 +166,50 @@ pub(super) enum PartitionResult {
 /// The frame is no answer, or the leader has forgotten the session.
 pub(super) fn decode_response(frame: &Bytes) -> io::Result<(i32, Vec<PartitionResponse>)> {
     let mut partitions = Vec::new();
-    let mut read = || {
-        let body = &mut Reader::new(frame, Encoding::Flexible);
-        let (_correlation_id, (), _throttle_time_ms) = (body.int32()?, body.skip_tagged_fields()?, body.int32()?);
-        let (error_code, session_id) = (body.int16()?, body.int32()?);
-        body.array(1, |body| {
-            let topic = body.uuid()?.as_u128();
-            body.array(1, |body| decode_partition(frame, body, topic).map(|partition| partitions.push(partition)))?;
-            body.skip_tagged_fields()
-        })?;
-        Ok::<_, WireError>((error_code, session_id))
-    };
-    let (error_code, session_id) = read().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    let (error_code, session_id) =
+        decode_frame(frame, &mut partitions).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     match ResponseError::try_from_code(error_code) {
         Some(error) => Err(io::Error::other(error.to_string())),
         None => Ok((session_id, partitions)),
     }
 }
 
+/// Adds the partitions of `frame` to `partitions`. Returns the error code and the session id.
+fn decode_frame(frame: &Bytes, partitions: &mut Vec<PartitionResponse>) -> Result<(i16, i32), WireError> {
+    let body = &mut Reader::new(frame, Encoding::Flexible);
+    let _correlation_id = body.int32()?;
+    body.skip_tagged_fields()?;
+
+    let _throttle_time_ms = body.int32()?;
+    let error_code = body.int16()?;
+    let session_id = body.int32()?;
+    body.array(1, |body| {
+        let topic = body.uuid()?.as_u128();
+        body.array(1, |body| decode_partition(frame, body, topic).map(|partition| partitions.push(partition)))?;
+        body.skip_tagged_fields()
+    })?;
+    Ok((error_code, session_id))
+}
+
 /// Reads one partition of `frame`. Its records are not copied.
 fn decode_partition(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<PartitionResponse, WireError> {
-    let (index, error_code, high_watermark) = (body.int32()?, body.int16()?, body.int64()?);
-    let (_last_stable_offset, log_start_offset) = (body.int64()?, body.int64()?);
+    let index = body.int32()?;
+    let error_code = body.int16()?;
+    let high_watermark = body.int64()?;
+    let _last_stable_offset = body.int64()?;
+    let log_start_offset = body.int64()?;
     let _aborted = body.nullable_array(1, |body| body.take(16).and_then(|_| body.skip_tagged_fields()))?;
-    let (_preferred_replica, record_bytes) = (body.int32()?, body.unsigned_varint()?.saturating_sub(1));
+    let _preferred_replica = body.int32()?;
+    let record_bytes = body.unsigned_varint()?.saturating_sub(1);
     let records = frame.slice_ref(body.take(record_bytes as usize)?);
 
-    let (mut diverging, mut leader_epoch, mut cleaned_everywhere, mut keeps_waiting) = (None, -1, 0, false);
-    let (mut position, mut gap_end, mut next) = (None, 0, None);
+    let mut diverging = None;
+    let mut leader_epoch = -1;
+    let mut cleaned_everywhere = 0;
+    let mut keeps_waiting = false;
+    let mut position = None;
+    let mut gap_end = 0;
+    let mut next = None;
     body.tagged_fields(|tag, field| {
         match tag {
             0 => diverging = Some(EpochEndOffset { leader_epoch: field.int32()?, end_offset: field.int64()? }),
@@ -203,8 +219,11 @@ fn decode_partition(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result
             READ_FOR => position = Some((field.int32()?, field.int64()?)),
             GAP_END => gap_end = field.int64()?,
             CONTINUATION => {
-                let (stream, last_fetched_epoch, fetch_offset) = (field.int32()?, field.int32()?, field.int64()?);
-                next = Some(Continuation { stream, last_fetched_epoch, fetch_offset });
+                next = Some(Continuation {
+                    stream: field.int32()?,
+                    last_fetched_epoch: field.int32()?,
+                    fetch_offset: field.int64()?,
+                });
             }
             _ => {}
         }

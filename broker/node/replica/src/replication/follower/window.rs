@@ -41,12 +41,11 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn new(response_bytes: usize, partition_bytes: usize) -> Self {
-        let (sent, round_trip) = (VecDeque::new(), Duration::MAX);
         Self {
             response_bytes,
             partition_bytes,
-            sent,
-            round_trip,
+            sent: VecDeque::new(),
+            round_trip: Duration::MAX,
             size: SIZE_DEFAULT,
             is_latency_bound: false,
             is_single: false,
@@ -112,8 +111,8 @@ impl Window {
         // Each answer has room for a whole row.
         let size_max =
             (SIZE_DEFAULT * self.response_bytes / self.partition_bytes.max(1)).clamp(SIZE_DEFAULT, REQUESTS_MAX);
-        self.size = if self.is_latency_bound && continues_stream { self.size + 1 } else { self.size - 1 }
-            .clamp(SIZE_DEFAULT, size_max);
+        let size = if self.is_latency_bound && continues_stream { self.size + 1 } else { self.size - 1 };
+        self.size = size.clamp(SIZE_DEFAULT, size_max);
     }
 }
 

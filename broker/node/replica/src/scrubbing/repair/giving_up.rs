@@ -47,7 +47,9 @@ impl Scrubber {
             let serving = target.partition.as_ref().filter(|partition| !partition.is_offline());
             let salvaged = self.salvage(target, &facts.integrity).await;
             // A failed attempt must not leave a replica offline that has served.
-            if let Some(partition) = serving.filter(|it| salvaged.is_err() && it.is_offline())
+            if salvaged.is_err()
+                && let Some(partition) = serving
+                && partition.is_offline()
                 && self.node.replicas.revive(partition).await
             {
                 self.host().change_findings(target.place, |it| it.is_offline = false);
@@ -99,6 +101,7 @@ impl Scrubber {
     async fn salvage(&self, target: &Target, integrity: &milena_integrity::Integrity) -> Result<String, RepairError> {
         self.check_directory(target).await?;
         self.check_space(target, target.reader.size_in_bytes()).await?;
+
         let reason = integrity.reason().unwrap_or_default();
         let end = match &target.partition {
             Some(partition) => {
@@ -110,7 +113,9 @@ impl Scrubber {
             None => self.end_of_refused(target).await?,
         };
 
-        let (reader, (open, unique), now) = (Arc::clone(&target.reader), self.to_rebuild(target)?, self.node.now());
+        let reader = Arc::clone(&target.reader);
+        let (open, unique) = self.to_rebuild(target)?;
+        let now = self.node.now();
         let salvage = self.step(move |pace| {
             let (mut copy, lost) = Rebuild::salvage(open, unique, &reader, end, pace)?;
             copy.sync(0, reader.keys_end(), now).map_err(unfit)?;
@@ -126,11 +131,13 @@ impl Scrubber {
         let all = lost.iter().fold(0..0, |all, offsets| cover(&all, offsets));
         self.record_loss(target, &all).await?;
         let note = format!("the operator declared its offsets {} lost, because {reason}", describe(&lost));
-        let old = self.swap_log(target, copy, (None, Offset::MAX), &note).await?;
+        let old = self.swap_log(target, copy, None, Offset::MAX, &note).await?;
         self.after_log_swap(target, true).await;
 
         Self::log_loss(target, &lost, "the operator declared them lost");
-        let (id, name, old) = (self.node.id, &target.name, old.display());
+        let id = self.node.id;
+        let name = &target.name;
+        let old = old.display();
         let message = format!(
             "Broker {id} declared the offsets {} of {name} lost. Its old log is quarantined as {old}.",
             describe(&lost)
@@ -143,15 +150,12 @@ impl Scrubber {
         let is_recorded = if self.node.image().features.records_integrity() {
             let (topic_id, partition_id) = target.place;
             let report = IntegrityReport { topic_id, partition_id, is_complete: false, lost: lost.clone() };
-            _ = self
-                .node
-                .submit((0, IntegrityReport::request(self.node.id, self.node.broker_epoch, &[report])), TIMEOUT)
-                .await;
-            self.node
-                .image()
-                .topics
-                .partition_by_id(topic_id, partition_id)
-                .is_some_and(|it| it.integrity.has_recorded(lost))
+            let request = IntegrityReport::request(self.node.id, self.node.broker_epoch, &[report]);
+            // The metadata shows whether the request has succeeded.
+            _ = self.node.submit((0, request), TIMEOUT).await;
+
+            let image = self.node.image();
+            image.topics.partition_by_id(topic_id, partition_id).is_some_and(|it| it.integrity.has_recorded(lost))
         } else {
             self.host().change_findings(target.place, |it| it.integrity.given_up = cover(&it.integrity.given_up, lost));
             self.store_integrity().await

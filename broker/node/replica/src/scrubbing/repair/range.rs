@@ -23,6 +23,13 @@ use crate::scrubbing::scrubber::Scrubber;
 /// The threads of the steps take it in turns.
 type Shared = Arc<Mutex<SegmentRepair>>;
 
+/// How the building of new segments has ended.
+enum BuildOutcome {
+    SwappedIn,
+    /// No source has records for a gap, so the log is unchanged.
+    NothingToCopy,
+}
+
 impl Scrubber {
     /// Mends the corrupt segments, and copies the lost oldest ones from `head_from` on. If one cannot be mended, the others still are.
     pub(super) async fn copy_ranges(
@@ -40,7 +47,9 @@ impl Scrubber {
         let corrupt =
             integrity.corrupt.iter().map(|(base_offset, reason)| (Aim::Corruption(*base_offset), reason.clone()));
         let head = head_from.map(|from| (Aim::Head(from), "its oldest segments were missing".to_owned()));
-        let (mut repairs, mut failure) = (Vec::new(), None);
+
+        let mut repairs = Vec::new();
+        let mut failure = None;
         for (aim, reason) in corrupt.chain(head) {
             match self.repair_segment(target, aim, reason, sources).await {
                 Ok(repair) => repairs.extend(repair),
@@ -56,8 +65,12 @@ impl Scrubber {
         target: &Target,
         offsets: Vec<Offset>,
     ) -> Result<Vec<String>, RepairError> {
-        let sources = |it: milena_integrity::Situation<'_>| Some(it.sources_of_range()).filter(|it| !it.is_empty());
-        let (_, sources) = self.decide(target, |it| sources(it).ok_or(Obstacle::NoSource)).await?;
+        let (_, sources) = self
+            .decide(target, |situation| {
+                let sources = situation.sources_of_range();
+                if sources.is_empty() { Err(Obstacle::NoSource) } else { Ok(sources) }
+            })
+            .await?;
         self.repair_segments(target, offsets.into_iter().map(Aim::Gaps), "the log had a gap", &sources).await
     }
 
@@ -92,14 +105,16 @@ impl Scrubber {
         reason: &str,
         sources: &[i32],
     ) -> Result<Vec<String>, RepairError> {
-        let (_copying, mut repairs) = (self.lock_for_copy(target, sources).await?, Vec::new());
+        let _copying = self.lock_for_copy(target, sources).await?;
+        let mut repairs = Vec::new();
         for aim in aims {
             repairs.extend(self.repair_segment(target, aim, reason.to_owned(), sources).await?);
         }
 
         // A coordinator has loaded the log without these records. The next leader loads it again.
-        if let Some(partition) =
-            target.partition.as_ref().filter(|_| !repairs.is_empty() && is_internal(&target.name.topic))
+        if !repairs.is_empty()
+            && is_internal(&target.name.topic)
+            && let Some(partition) = &target.partition
             && let Some(leader_epoch) = partition.leader_epoch()
         {
             partition.give_way(leader_epoch);
@@ -128,7 +143,8 @@ impl Scrubber {
     /// Has a repaired log opened again. It is checked then, and other corruption shows again.
     pub(super) fn reopen(&self, target: &Target) {
         self.host().change_findings(target.place, |findings| {
-            (findings.refused_in, findings.suspects) = Default::default();
+            findings.refused_in = None;
+            findings.suspects.clear();
             findings.integrity.corrupt.clear();
         });
         self.node.replicas.reopen(target.place, target.log_dir);
@@ -150,6 +166,7 @@ impl Scrubber {
             if is_alone {
                 return Ok(turn);
             }
+
             drop(turn);
             self.check_running()?;
             sleep(PAUSE.mul_f64(rand::random())).await;
@@ -176,25 +193,30 @@ impl Scrubber {
             self.check_space(target, self.bytes_of(target, &aim, sources).await).await?;
         }
 
-        let (planned, reader, config) = (aim.clone(), Arc::clone(&target.reader), Arc::clone(&target.config));
-        let repair = self.step(move |pace| SegmentRepair::plan(&reader, planned, config, now, pace)).await;
-        let repair = match repair {
-            Ok(repair) if sources.is_empty() && repair.needs_source() => return Ok(None),
-            repair => Arc::new(Mutex::new(repair?)),
-        };
-        let finished = self.build(target, &repair, &aim, sources).await;
-        if !matches!(finished, Ok(true)) {
+        let planned = aim.clone();
+        let reader = Arc::clone(&target.reader);
+        let config = Arc::clone(&target.config);
+        let repair = self.step(move |pace| SegmentRepair::plan(&reader, planned, config, now, pace)).await?;
+        if sources.is_empty() && repair.needs_source() {
+            return Ok(None);
+        }
+
+        let repair = Arc::new(Mutex::new(repair));
+        let outcome = self.build(target, &repair, &aim, sources).await;
+        if !matches!(outcome, Ok(BuildOutcome::SwappedIn)) {
             crate::env::blocking(|| repair.lock().abandon());
         }
-        match finished {
-            Ok(true) => {}
+        match outcome {
+            Ok(BuildOutcome::SwappedIn) => {}
+            Ok(BuildOutcome::NothingToCopy) => return Ok(None),
             // A source may still repair what cannot be written again here.
             Err(_) if sources.is_empty() && self.registration(target.place)?.replicas.len() > 1 => return Ok(None),
-            finished => return finished.map(|_| None),
+            Err(error) => return Err(error),
         }
 
         let RepairSummary { offsets, copied_bytes, quarantined_bytes } = repair.lock().summary().clone();
         self.host().change_findings(target.place, |it| it.integrity.corrupt.retain(|base, _| !offsets.contains(base)));
+
         let replaced = match quarantined_bytes {
             0 => String::new(),
             _ => {
@@ -218,7 +240,8 @@ impl Scrubber {
     /// A write to a missing directory would count as a failure of the whole disk.
     pub(super) async fn check_directory(&self, target: &Target) -> Result<(), RepairError> {
         let Some(partition) = &target.partition else { return Ok(()) };
-        let (dir, directories) = (partition.with_log(|log| log.dir()).await, self.node.replicas.directories());
+        let dir = partition.with_log(|log| log.dir()).await;
+        let directories = self.node.replicas.directories();
         if crate::env::blocking(|| directories.names_in(partition.log_dir(), &dir)).is_empty() {
             return Err(RepairError::cheap(
                 "the partition's directory is missing; restart the broker to replicate the partition again",
@@ -240,18 +263,29 @@ impl Scrubber {
         largest.saturating_sub(target.reader.size_in_bytes())
     }
 
-    /// Builds the new segments, and swaps them in. Returns false if no source has anything for a gap.
-    async fn build(&self, target: &Target, repair: &Shared, aim: &Aim, sources: &[i32]) -> Result<bool, RepairError> {
+    /// Builds the new segments, and swaps them in.
+    async fn build(
+        &self,
+        target: &Target,
+        repair: &Shared,
+        aim: &Aim,
+        sources: &[i32],
+    ) -> Result<BuildOutcome, RepairError> {
         self.check_space(target, target.reader.bytes_of_segments(&aim.offsets())).await?;
+
         let mut piece: Option<Piece> = None;
         loop {
-            let (shared, last) = (Arc::clone(repair), piece.take());
+            let shared = Arc::clone(repair);
+            let fetched = piece.take();
             let advance = move |pace: &mut Pace<'_>| {
                 let mut repair = shared.lock();
-                last.map_or(Ok(()), |piece| repair.fill(&piece))?;
+                if let Some(piece) = fetched {
+                    repair.fill(&piece)?;
+                }
                 repair.advance(pace)
             };
             let Some(wanted) = self.step(advance).await? else { break };
+
             piece = self.fetch(target, &wanted, sources).await?;
             if piece.is_none() && !repair.lock().pass_over() {
                 return Err(RepairError::costly(format!(
@@ -261,12 +295,15 @@ impl Scrubber {
             }
         }
         if matches!(aim, Aim::Gaps(_)) && repair.lock().summary().copied_bytes == 0 {
-            return Ok(false);
+            return Ok(BuildOutcome::NothingToCopy);
         }
 
-        let (shared, reader, name) = (Arc::clone(repair), Arc::clone(&target.reader), target.name.clone());
+        let shared = Arc::clone(repair);
+        let reader = Arc::clone(&target.reader);
+        let name = target.name.clone();
         self.step(move |_| shared.lock().finish(&reader, &name)).await?;
-        self.swap_in(target, repair).await.map(|()| true)
+        self.swap_in(target, repair).await?;
+        Ok(BuildOutcome::SwappedIn)
     }
 
     /// Returns the first piece with some of the wanted offsets. `None` means that every source has answered, and none has any.

@@ -59,6 +59,7 @@ impl Scrubber {
         let note = format!("this log was replaced by a copy of the log of broker {source}, because {reason}");
         let (old, status) = self.holding(target.place, &[source], hold, Box::pin(copying.run(&note))).await?;
         events::emit(Event::Rebuilt(target.name.clone(), divergence));
+
         let message = format!(
             "Broker {} has rebuilt {} from the log of broker {source}. Its old log is quarantined as {}.",
             self.node.id,
@@ -94,10 +95,12 @@ impl Scrubber {
         &self,
         target: &Target,
         copy: Rebuild,
-        (leader_epoch, high_watermark): (Option<LeaderEpoch>, Offset),
+        leader_epoch: Option<LeaderEpoch>,
+        high_watermark: Offset,
         note: &str,
     ) -> Result<PathBuf, RepairError> {
-        let (replicas, registration) = (&self.node.replicas, self.registration(target.place)?);
+        let replicas = &self.node.replicas;
+        let registration = self.registration(target.place)?;
         let Some(partition) = &target.partition else {
             if leader_epoch.is_some_and(|epoch| epoch != registration.leader_epoch) {
                 return Err(RepairError::costly("the leader changed during the repair"));
@@ -120,7 +123,9 @@ impl Scrubber {
     pub(super) async fn after_log_swap(&self, target: &Target, keeps_divergence: bool) {
         self.host().change_findings(target.place, |findings| {
             let integrity = &mut findings.integrity;
-            integrity.difference = integrity.difference.filter(|_| keeps_divergence && !integrity.may_replicate());
+            if !keeps_divergence || integrity.may_replicate() {
+                integrity.difference = None;
+            }
             integrity.corrupt.clear();
             findings.suspects.clear();
         });
@@ -134,7 +139,10 @@ impl Scrubber {
 impl Copying<'_> {
     /// Returns the path of the old log, and how the source stood in the end.
     async fn run(&mut self, note: &str) -> Result<(PathBuf, Status), RepairError> {
-        let (scrubber, target, first) = (self.scrubber, self.target, self.status().await?);
+        let scrubber = self.scrubber;
+        let target = self.target;
+
+        let first = self.status().await?;
         let CheckResponse::Start(start, producers) = self.call(Operation::Start(self.hold)).await? else {
             return Err(RepairError::cheap(format!("broker {} did not return its log start offset", self.source)));
         };
@@ -145,7 +153,8 @@ impl Copying<'_> {
         // Only the records that were there are throttled, so the copy catches up with any producer that replication keeps up with.
         self.copy_up_to(first.log_end_offset, true).await?;
         for _ in 0..ROUNDS_MAX {
-            if self.catch_up().await?.1 <= PIECE_BYTES {
+            let (_, copied_bytes) = self.catch_up().await?;
+            if copied_bytes <= PIECE_BYTES {
                 break;
             }
         }
@@ -159,12 +168,15 @@ impl Copying<'_> {
         } else {
             self.contains_offline_log().await?
         };
-        let copy = self.copy.take().filter(|_| has_all);
-        let copy = copy.ok_or_else(|| {
-            RepairError::costly(format!("broker {} may be missing records that this replica has", self.source))
-        })?;
+        let copy = match self.copy.take() {
+            Some(copy) if has_all => copy,
+            _ => {
+                let reason = format!("broker {} may be missing records that this replica has", self.source);
+                return Err(RepairError::costly(reason));
+            }
+        };
 
-        let old = scrubber.swap_log(target, copy, (Some(registration.leader_epoch), last.high_watermark), note).await?;
+        let old = scrubber.swap_log(target, copy, Some(registration.leader_epoch), last.high_watermark, note).await?;
         scrubber.after_log_swap(target, false).await;
         Ok((old, last))
     }
@@ -175,25 +187,31 @@ impl Copying<'_> {
         let bytes = self.copy_up_to(status.log_end_offset, false).await?;
         // Without a piece, nothing has shown yet that the status is that of the same log.
         self.call(Operation::Renew(self.hold)).await?;
-        let (keys_end, now) = (self.keys_end, self.scrubber.node.now());
+
+        let keys_end = self.keys_end;
+        let now = self.scrubber.node.now();
         self.change(move |copy| copy.sync(status.log_start_offset, keys_end, now).map_err(unfit)).await?;
         Ok((status, bytes))
     }
 
     async fn copy_up_to(&mut self, end: Offset, is_throttled: bool) -> Result<usize, RepairError> {
-        let (scrubber, mut copied) = (self.scrubber, 0);
+        let scrubber = self.scrubber;
+        let mut copied = 0;
         while self.next_offset < end {
             let wanted = if is_throttled { scrubber.piece_bytes() } else { PIECE_BYTES };
             let piece = match self.call(Operation::Copy(self.hold, self.next_offset..end, wanted)).await? {
                 CheckResponse::Piece(piece) if piece.end_offset > self.next_offset => piece,
                 _ => return Err(RepairError::costly(format!("broker {} returned no batches", self.source))),
             };
-            let (bytes, now) = (piece.batches.len(), scrubber.node.now());
+
+            let bytes = piece.batches.len();
+            let now = scrubber.node.now();
             scrubber
                 .check_space(self.target, bytes as u64)
                 .await
                 .map_err(|failure| RepairError::costly(failure.reason))?;
-            (self.next_offset, self.keys_end) = (piece.end_offset, piece.keys_end);
+            self.next_offset = piece.end_offset;
+            self.keys_end = piece.keys_end;
             self.change(move |copy| copy.append(&piece.batches, now).map_err(unfit)).await?;
 
             copied += bytes;
@@ -206,9 +224,8 @@ impl Copying<'_> {
 
     /// Without a leader, the copy must have the last record of a log that does not change any more.
     async fn contains_offline_log(&self) -> Result<bool, RepairError> {
-        let (old, Some(copy)) = (&self.target.reader, self.copy.as_ref().map(Rebuild::reader)) else {
-            return Ok(false);
-        };
+        let Some(copy) = self.copy.as_ref().map(Rebuild::reader) else { return Ok(false) };
+        let old = &self.target.reader;
         let end = match &self.target.partition {
             Some(partition) if partition.is_offline() => old.log_end_offset(),
             Some(_) => return Ok(false),
