@@ -1,15 +1,15 @@
 //! Which versions of which APIs Apache Kafka 4.4.0 serves on a broker's listener, and the headers they need.
 //!
-//! This is Kafka's table, not ours: what this broker serves is decided by its own handlers and bounded by this.
-//! Source: `common/message/*Request.json` of kafka-clients 4.4.0 and `org.apache.kafka.common.protocol.ApiKeys`.
-//! InitProducerId stops at 5: its version 6 is marked unstable and not advertised.
+//! This is Kafka's table. The handlers of this broker decide which versions it serves, within these limits. Source:
+//! `common/message/*Request.json` of kafka-clients 4.4.0 and `org.apache.kafka.common.protocol.ApiKeys`. InitProducerId
+//! stops at 5: its version 6 is marked unstable and not advertised.
 
 use std::ops::RangeInclusive;
 
 /// A version no API reaches.
 const NEVER: i16 = i16::MAX;
 
-/// ApiVersions, whose answer is readable whatever its version.
+/// ApiVersions, whose response is readable whatever its version.
 pub const API_VERSIONS: i16 = 18;
 
 /// One API of Kafka.
@@ -114,7 +114,7 @@ pub const APIS: [Api; 79] = [
     api(94, "UnregisterController", 0, 0, 0),
 ];
 
-/// What a controllers' listener has beside these, as far as this release serves it.
+/// The additional APIs that this release serves on a controller's listener.
 const ON_CONTROLLERS: [Api; 1] = [api(82, "UpdateRaftVoter", 0, 0, 0)];
 
 /// The API with this key, if a listener for clients has one.
@@ -159,8 +159,8 @@ pub fn request_header_version(key: i16, version: i16) -> i16 {
     if is_flexible(key, version) { 2 } else { 1 }
 }
 
-/// The version of the header before a response: 1 with tagged fields, else 0. ApiVersions always answers with 0, so
-/// that a client which asks for a version too new can read the answer (KIP-511).
+/// The version of the header before a response: 1 with tagged fields, else 0. ApiVersions always uses 0, so that a
+/// client that requests too new a version can read the response (KIP-511).
 pub fn response_header_version(key: i16, version: i16) -> i16 {
     i16::from(key != API_VERSIONS && is_flexible(key, version))
 }

@@ -1,4 +1,4 @@
-//! Big-endian integers at a fixed place of a byte slice; `None` where the slice is too short.
+//! Reads big-endian integers at a fixed position of a byte slice; `None` if the slice is too short.
 
 pub(crate) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..)?.first_chunk::<N>().copied()

@@ -1,9 +1,9 @@
 //! The codecs of record batches: gzip, snappy, lz4 and zstd, with bounded output.
 //!
-//! Decompression never trusts a declared size: memory grows with what is really produced and stops at the caller's
-//! bound. Compression writes what Kafka writes: snappy in xerial's framing with blocks of 32 KiB, lz4 as a frame of
-//! independent 64 KiB blocks without checksums (Java refuses dependent ones, so they are refused here, too).
-//! Source: `org.apache.kafka.common.compress.*`, `org.xerial.snappy.Snappy{Input,Output}Stream`.
+//! Decompression never trusts a declared size: the buffer grows with the real output, up to the caller's limit.
+//! Compression writes the same framing as Kafka: snappy in xerial's framing with blocks of 32 KiB, lz4 as a frame of
+//! independent 64 KiB blocks without checksums. Java rejects dependent blocks, so they are rejected here too. Source:
+//! `org.apache.kafka.common.compress.*`, `org.xerial.snappy.Snappy{Input,Output}Stream`.
 
 mod lz4_header;
 
@@ -15,7 +15,7 @@ const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 /// Magic, version and lowest compatible version.
 const XERIAL_HEADER_BYTES: usize = 16;
 const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
-/// The densest snappy element makes 64 bytes out of 3; no honest block declares more.
+/// The densest snappy element expands 3 bytes to 64, so no valid block declares a higher ratio.
 const SNAPPY_RATIO_MAX: usize = 22;
 const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 const LZ4_BLOCKS_ARE_INDEPENDENT: u8 = 1 << 5;
@@ -23,13 +23,12 @@ const LZ4_FAST: u32 = 0;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// zstd's own default limit, which Java's decoder has too: a window of 128 MiB.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
-/// How much output room is made at least before the next read.
+/// Minimum growth of the output buffer before a read.
 const OUTPUT_STEP_BYTES: usize = 16 * 1024;
 
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Codec {
-    /// Not at all.
     #[default]
     None,
     Gzip,
@@ -50,7 +49,7 @@ impl Codec {
         Codec::ALL.get(usize::from(id)).copied()
     }
 
-    /// The codec that `compression.type` names so; `None` for unknown names and for `producer` and `uncompressed`,
+    /// The codec with this name in `compression.type`. `None` for unknown names, and for `producer` and `uncompressed`,
     /// which name a policy.
     pub fn from_name(name: &str) -> Option<Codec> {
         Codec::ALL.into_iter().find(|codec| codec.name() == name)
@@ -109,35 +108,24 @@ pub enum CompressionError {
     /// The stream is broken, truncated or not of this codec.
     #[error("undecodable {} data: {reason}", codec.name())]
     Corrupt {
-        /// The codec that was asked.
         codec: Codec,
-        /// What it said.
+        /// The codec's error message.
         reason: String,
     },
     /// An lz4 frame is readable, but its content has another checksum or size than the frame declares.
     #[error("the content of the lz4 frame does not have the declared checksum or size")]
     WrongContent,
-    /// The stream holds more than the caller wants.
+    /// The output exceeds the caller's limit.
     #[error("{} data decompresses to more than {max_output} bytes", codec.name())]
-    TooLarge {
-        /// The codec that was asked.
-        codec: Codec,
-        /// The caller's bound.
-        max_output: usize,
-    },
+    TooLarge { codec: Codec, max_output: usize },
     /// The codec has no such level.
     #[error("{} has no compression level {level}", codec.name())]
-    Level {
-        /// The codec that was asked.
-        codec: Codec,
-        level: i32,
-    },
-    /// The encoder failed; with memory as its output only for lack of memory.
+    Level { codec: Codec, level: i32 },
+    /// The encoder failed. It writes to memory, so only a lack of memory causes this.
     #[error("cannot compress with {}: {reason}", codec.name())]
     Encoder {
-        /// The codec that was asked.
         codec: Codec,
-        /// What it said.
+        /// The codec's error message.
         reason: String,
     },
 }
@@ -152,8 +140,8 @@ pub fn decompress(codec: Codec, input: &[u8], max_output: usize) -> Result<Vec<u
     Ok(output)
 }
 
-/// Decompress `input` into `output`, whose old content is dropped and whose room is used again. After an error
-/// `output` holds what came before it.
+/// Decompresses `input` into `output`, which is cleared first and keeps its capacity. After an error, `output` has the
+/// bytes that were decompressed before it.
 ///
 /// # Errors
 /// [`CompressionError`]: `TooLarge` beyond `max_output` bytes, else the stream is broken.
@@ -274,7 +262,8 @@ pub fn compress(codec: Codec, level: Level, input: &[u8]) -> Result<Vec<u8>, Com
     }
 }
 
-/// Read `source` to its end; the room grows with what comes, never with what is promised, and doubles at most.
+/// Reads `source` to its end. The buffer grows with the real output, never with a declared size, and at most doubles in
+/// a step.
 fn read_bounded(
     codec: Codec,
     mut source: impl Read,
@@ -307,7 +296,7 @@ fn corrupt(codec: Codec, error: &io::Error) -> CompressionError {
     CompressionError::Corrupt { codec, reason: error.to_string() }
 }
 
-/// Members one after the other are one stream, and what follows the last is ignored, as `GZIPInputStream` does.
+/// Concatenated gzip members are one stream, and bytes after the last one are ignored, as in `GZIPInputStream`.
 fn gunzip(mut input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
     loop {
         let mut member = flate2::bufread::GzDecoder::new(input);

@@ -1,4 +1,4 @@
-//! Control records: what brokers write between the records of clients, in batches of their own.
+//! Control records, which brokers write in separate batches between the records of clients.
 //!
 //! Key: `version i16 = 0, type i16`. Value of an end transaction marker: `version i16 = 0, coordinator_epoch i32`.
 //! Source: `org.apache.kafka.common.record.internal.{ControlRecordType,EndTransactionMarker}`.
@@ -9,7 +9,7 @@ use crate::bytes_at::{i16_at, i32_at};
 use crate::records::BatchBuilder;
 use crate::types::{NO_SEQUENCE, ProducerEpoch, ProducerId, Timestamp};
 
-/// What a control record says.
+/// The type of a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ControlRecordType {
     /// The transaction was aborted.
@@ -75,9 +75,9 @@ impl ControlRecordType {
 /// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionResult {
-    /// Its records never happened.
+    /// Consumers of committed records skip its records.
     Abort,
-    /// Its records count.
+    /// Its records are committed.
     Commit,
 }
 

@@ -1,8 +1,8 @@
 //! Which partition of an internal topic keeps a group or a transactional id.
 //!
-//! Java's `String.hashCode` over UTF-16 units, its absolute value (that of `Integer.MIN_VALUE` is 0), modulo the number
-//! of partitions. Clients never compute this, but every broker of a cluster must come to the same answer, and a data
-//! directory of Kafka holds its groups where this says. Source: `Utils.abs`, `GroupCoordinatorService.partitionFor`.
+//! The partition is the absolute value of Java's `String.hashCode` over UTF-16 units (0 for `Integer.MIN_VALUE`),
+//! modulo the number of partitions. Clients never compute this, but every broker of a cluster must get the same result,
+//! and Kafka's data directories store groups by this rule. Source: `Utils.abs`, `GroupCoordinatorService.partitionFor`.
 
 /// The partition for a key; `partitions` must be positive.
 pub fn partition_for(key: &str, partitions: i32) -> i32 {

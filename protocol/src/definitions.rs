@@ -1,8 +1,9 @@
-//! What Kafka's messages look like, version by version: the table that `cargo xtask definitions` makes from Kafka's jars.
+//! The schemas of Kafka's messages in each version: the table that `cargo xtask definitions` generates from Kafka's
+//! jars.
 //!
 //! The table (`definitions/table.txt`) holds every request, response, header, metadata record and coordinator record of
-//! Apache Kafka 4.4.0, and of the clients' messages also the versions that 4.0 removed (from 3.9.1). It is text, read
-//! lazily: the heads of all messages at the first question, a message's fields when that message is first used.
+//! Apache Kafka 4.4.0. For clients' messages it also has the versions that 4.0 removed (from 3.9.1). It is text, and is
+//! parsed lazily: the first lines of all messages at the first lookup, and a message's fields when it is first used.
 //!
 //! ```text
 //! ProduceRequest request key=0 versions=0-13 current=3-13 flexible=9+    name, kind, then attributes
@@ -27,9 +28,7 @@ const TABLE: &str = include_str!("definitions/table.txt");
 /// First and last version, both included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// The first version.
     pub first: i16,
-    /// The last version.
     pub last: i16,
 }
 
@@ -57,7 +56,7 @@ impl Versions {
     }
 }
 
-/// What a message is for.
+/// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A request's body.
@@ -81,19 +80,18 @@ pub enum Kind {
 pub struct Message {
     /// Kafka's name: `ProduceRequest`, `PartitionRecord`, `OffsetCommitValue`.
     pub name: &'static str,
-    /// What it is for.
     pub kind: Kind,
     /// The API key, or a record's type; `None` for headers and data.
     pub key: Option<i16>,
     /// All versions in the table.
     pub versions: Versions,
-    /// Those that Kafka 4.4.0 serves.
+    /// The versions that Kafka 4.4.0 serves.
     pub current_versions: Versions,
-    /// Those with compact lengths and tagged fields.
+    /// The versions with compact lengths and tagged fields.
     pub flexible: Option<Versions>,
     /// Whether the newest version is not yet final.
     pub latest_unstable: bool,
-    /// Place in [`messages`].
+    /// Index in [`messages`].
     pub(crate) index: usize,
     text: &'static str,
     fields: OnceLock<Box<[Field]>>,
@@ -177,7 +175,7 @@ pub struct Field {
     pub default: Option<&'static str>,
     /// What the value means: `topicName`, `brokerId`.
     pub entity: Option<&'static str>,
-    /// Whether a set value may be dropped when a version has no place for it.
+    /// Whether a non-default value may be dropped in a version that lacks the field.
     pub ignorable: bool,
     /// Whether flexible versions keep the old encoding.
     pub inflexible: bool,
@@ -214,7 +212,7 @@ pub fn response(api_key: i16) -> Option<&'static Message> {
     by_key(index, &index.responses, api_key)
 }
 
-/// A message by name; a search through the heads of all.
+/// Finds a message by name, with a linear search.
 pub fn named(name: &str) -> Option<&'static Message> {
     messages().iter().find(|message| message.name == name)
 }
@@ -224,8 +222,8 @@ pub fn request_header_version(api_key: i16, version: i16) -> Option<i16> {
     Some(if request(api_key)?.is_flexible(version) { 2 } else { 1 })
 }
 
-/// The version of the header before a response: 1 with tagged fields, 0 without. ApiVersions is always 0, because its
-/// reader does not know yet what the other side speaks.
+/// The version of the header before a response: 1 with tagged fields, 0 without. ApiVersions always uses 0, because the
+/// client does not yet know which versions the broker supports.
 pub fn response_header_version(api_key: i16, version: i16) -> Option<i16> {
     const API_VERSIONS: i16 = 18;
     Some(i16::from(api_key != API_VERSIONS && response(api_key)?.is_flexible(version)))
@@ -233,7 +231,7 @@ pub fn response_header_version(api_key: i16, version: i16) -> Option<i16> {
 
 struct Index {
     messages: Box<[Message]>,
-    /// By API key, the place in `messages`.
+    /// The index in `messages` for each API key.
     requests: Box<[Option<usize>]>,
     responses: Box<[Option<usize>]>,
 }
@@ -294,7 +292,7 @@ fn parse_message(text: &'static str, index: usize) -> Message {
     }
 }
 
-/// The words after a head's or a field's fixed ones.
+/// The optional attributes on the line of a message or a field.
 #[derive(Default)]
 struct Attributes {
     key: Option<&'static str>,

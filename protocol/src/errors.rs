@@ -16,7 +16,7 @@ pub struct KnownError {
     pub is_retriable: bool,
     /// The exception of Java's clients. It has its package only if that is not `org.apache.kafka.common.errors`.
     pub class: &'static str,
-    /// The message of an answer that has none of its own.
+    /// The default message, for a response without its own.
     pub message: &'static str,
 }
 

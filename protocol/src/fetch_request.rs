@@ -1,6 +1,6 @@
 //! FetchRequest v0-18, read and written by hand: a consumer without a session names all its partitions in every request.
 //!
-//! v3 limit of the answer, v4 isolation level, v5 log start offset, v7 sessions, v9 leader epoch, v11 rack, v12 flexible and last
+//! v3 limit of the response, v4 isolation level, v5 log start offset, v7 sessions, v9 leader epoch, v11 rack, v12 flexible and last
 //! fetched epoch, v13 topic ids, v15 replica state, v17 directory id, v18 high watermark. Milena's followers add tagged fields that
 //! Kafka does not have. Source: `FetchRequest.json`. The tests compare with the `kafka-protocol` crate.
 
@@ -38,13 +38,12 @@ const PARTITION_BYTES: usize = 16;
 /// A request for records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchRequest {
-    /// Who asks.
     pub replica: Replica,
-    /// How long the answer may wait for `min_bytes`.
+    /// How long the response may wait for `min_bytes`.
     pub max_wait_ms: i32,
-    /// The bytes that the answer waits for.
+    /// The bytes that the response waits for.
     pub min_bytes: i32,
-    /// The limit of the whole answer.
+    /// The limit of the whole response.
     pub max_bytes: i32,
     /// 0 for all records, 1 for committed ones.
     pub isolation_level: i8,
@@ -52,7 +51,7 @@ pub struct FetchRequest {
     pub session_id: i32,
     /// The number of this request in its session; -1 for none.
     pub session_epoch: i32,
-    /// What to read, in the order of the request.
+    /// The topics to fetch, in the order of the request.
     pub topics: Vec<FetchTopic<FetchPartition>>,
     /// The partitions that leave the session.
     pub forgotten: Vec<FetchTopic<i32>>,
@@ -60,22 +59,22 @@ pub struct FetchRequest {
     pub rack_id: Arc<str>,
 }
 
-/// What a follower says of itself.
+/// The identity and the capabilities of the client or follower that fetches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replica {
     /// Its `node.id`; negative for a consumer.
     pub id: i32,
     /// Its broker epoch.
     pub epoch: i64,
-    /// Proves who it is, because only nodes know it.
+    /// Proves the follower's identity, because only nodes know this id.
     pub incarnation_id: Option<Uuid>,
     /// Whether consumers may read from it. Release 0.1.0 does not serve them.
     pub serves_consumers: bool,
-    /// Whether it understands rows that do not end its wait for a partition.
+    /// Whether it understands partition responses that do not end its wait for the partition.
     pub keeps_waiting: bool,
-    /// Which of its fetchers asks.
+    /// The fetcher that sends this request.
     pub lane: Lane,
-    /// How long the answer may wait while the leader has nothing at all to tell. With 0, `max_wait_ms` applies.
+    /// How long the response may wait while the leader has no news at all. With 0, `max_wait_ms` applies.
     pub idle_wait_ms: i32,
     /// Whether this consumer is a mirror. Only a mirror is told which offsets are lost.
     pub is_mirror: bool,
@@ -84,9 +83,9 @@ pub struct Replica {
 /// One of the fetchers that a follower has for a leader (`num.replica.fetchers`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lane {
-    /// Its number, from 0 on.
+    /// The fetcher's number, from 0.
     pub index: u8,
-    /// How many there are.
+    /// The number of fetchers.
     pub count: u8,
 }
 
@@ -101,7 +100,7 @@ pub struct FetchTopic<P> {
     pub partitions: Vec<P>,
 }
 
-/// What to read of one partition.
+/// The fetch parameters of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchPartition {
     /// The partition's index.
@@ -126,15 +125,15 @@ pub struct FetchPartition {
     pub stream: Stream,
 }
 
-/// A stream is a series of rows for one partition that a leader sends without waiting for the follower's next fetch.
-/// The follower numbers its streams.
+/// A stream is a series of responses for one partition that a leader sends without waiting for the follower's next
+/// fetch. The follower numbers its streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stream {
-    /// The fetch asks for one row.
+    /// The fetch requests one partition response.
     None,
-    /// The fetch asks for this stream, from the fetch offset on.
+    /// The fetch opens this stream, from the fetch offset on.
     Opens(i32),
-    /// The fetch asks for nothing. It only reports how far the follower has written this stream.
+    /// The fetch requests no records. It only reports how far the follower has written this stream.
     Reports(i32),
 }
 
@@ -162,7 +161,7 @@ impl Lane {
 }
 
 impl Replica {
-    /// What stands in a consumer's request.
+    /// The value in a consumer's request.
     pub const NONE: Self = Self {
         id: -1,
         epoch: -1,
@@ -323,7 +322,7 @@ fn put_topics<P>(body: &mut Vec<u8>, topics: &[FetchTopic<P>], put_partition: im
     }
 }
 
-/// Writes the tagged fields that are set. None has 128 bytes.
+/// Writes the tagged fields that are set. Each must be shorter than 128 bytes.
 #[inline]
 fn put_tags<const N: usize>(body: &mut Vec<u8>, fields: [(bool, u32, &[u8]); N]) {
     body.put_u8(fields.iter().filter(|(is_set, ..)| *is_set).count() as u8);

@@ -1,7 +1,7 @@
-//! The answer to Fetch (key 1), versions 0 to 18, written so that large records are never copied.
+//! The response to Fetch (key 1), versions 0 to 18, written so that large records are never copied.
 //!
 //! The result is a list of [`Chunk`]s: runs of header bytes, and between them each partition's records as the reader
-//! of the log gave them, mostly ranges of files that the kernel sends by itself. A small answer in memory is one chunk.
+//! of the log gave them, mostly ranges of files that the kernel sends by itself. A small response in memory is one chunk.
 //!
 //! v1 throttle time; v4 last stable offset and aborted transactions; v5 log start offset; v7 sessions (KIP-227);
 //! v11 preferred read replica (KIP-392); v12 flexible, diverging epoch, current leader, snapshot id as tagged fields;
@@ -21,15 +21,15 @@ use crate::frame;
 use crate::types::{LeaderEpoch, Offset, ProducerId};
 use crate::wire::{put_compact_string, put_uvarint, uvarint_bytes};
 
-/// Fetch's number.
+/// The API key of Fetch.
 const FETCH: i16 = 1;
 const FIRST_FLEXIBLE: i16 = 12;
 const FIRST_WITH_TOPIC_IDS: i16 = 13;
-/// Room that a topic needs beside its name, and a partition beside its aborted transactions.
+/// Bytes to reserve for a topic besides its name, and for a partition besides its aborted transactions.
 const TOPIC_BYTES: usize = 24;
 const PARTITION_BYTES: usize = 88;
 const ABORTED_TRANSACTION_BYTES: usize = 17;
-/// An answer with at most so many bytes of records in memory copies them.
+/// Records in memory are copied into the response if they total at most this many bytes.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
 
 /// The tag of [`PartitionResponse::cleaned_everywhere`]; Kafka has no such field.
@@ -45,10 +45,10 @@ pub const CONTINUATION: u32 = 0x4D54;
 /// The tag of [`PartitionResponse::lost`]; Kafka has no such field.
 pub const LOST: u32 = 0x4D56;
 
-/// An answer to Fetch. Fields that a version does not have are left out silently.
+/// A response to Fetch. Fields that a version does not have are left out silently.
 #[derive(Clone, Debug, Default)]
 pub struct FetchResponse {
-    /// How long the client should hold still.
+    /// How long the client is throttled.
     pub throttle_time_ms: i32,
     /// Error of the whole request (v7+).
     pub error_code: i16,
@@ -71,7 +71,7 @@ pub struct TopicResponse {
     pub partitions: Vec<PartitionResponse>,
 }
 
-/// What one partition answers.
+/// The response for one partition.
 #[derive(Clone, Debug)]
 pub struct PartitionResponse {
     pub partition_index: i32,
@@ -85,19 +85,20 @@ pub struct PartitionResponse {
     pub log_start_offset: Offset,
     /// Where the fetcher's log diverges from this one (v12+).
     pub diverging_epoch: Option<EpochEndOffset>,
-    /// Who leads now (v12+).
+    /// The current leader (v12+).
     pub current_leader: Option<LeaderIdAndEpoch>,
     /// The snapshot to fetch instead (v12+).
     pub snapshot_id: Option<SnapshotId>,
     /// For Milena's followers (v12+): every replica has compacted everything below. 0 is left out.
     pub cleaned_everywhere: Offset,
-    /// For Milena's followers (v12+): the row has only offsets, and the follower still waits for records of the partition.
+    /// For Milena's followers (v12+): this response has only offsets, and the follower still waits for records of the
+    /// partition.
     pub keeps_waiting: bool,
-    /// For Milena's followers (v12+): the last fetched epoch and the fetch offset that this row answers.
+    /// For Milena's followers (v12+): the last fetched epoch and the fetch offset that this response is for.
     pub read_for: Option<EpochEndOffset>,
     /// For Milena's followers (v12+): the log has no batch from the fetch offset up to this one. 0 is left out.
     pub gap_end: Offset,
-    /// For Milena's followers (v12+): another row follows without a further fetch.
+    /// For Milena's followers (v12+): another response for the partition follows without a further fetch.
     pub continuation: Option<Continuation>,
     /// For Milena's mirrors (v12+): covers the offsets that were lost, and not deleted. An empty range is left out.
     pub lost: Range<Offset>,
@@ -109,7 +110,7 @@ pub struct PartitionResponse {
     pub records: Vec<Chunk>,
 }
 
-/// The row that continues a [stream](crate::fetch_request::Stream).
+/// Identifies the next partition response of a [stream](crate::fetch_request::Stream).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Continuation {
     /// The number of the stream.
@@ -121,7 +122,7 @@ pub struct Continuation {
 }
 
 impl PartitionResponse {
-    /// A row without records and offsets.
+    /// A partition response without records and offsets.
     pub fn new(partition_index: i32, error_code: i16) -> PartitionResponse {
         PartitionResponse {
             partition_index,
@@ -144,7 +145,7 @@ impl PartitionResponse {
         }
     }
 
-    /// Bytes of records in this row.
+    /// Bytes of records in this response.
     pub fn record_bytes(&self) -> usize {
         self.records.iter().map(Chunk::len).sum()
     }
@@ -178,7 +179,6 @@ pub struct SnapshotId {
 /// A transaction whose records a consumer must skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Who wrote it.
     pub producer_id: ProducerId,
     /// Its first offset in this partition.
     pub first_offset: Offset,
@@ -195,16 +195,16 @@ pub struct NodeEndpoint {
 }
 
 impl FetchResponse {
-    /// The body of this answer in `version`.
+    /// The body of this response in `version`.
     pub fn encode(self, version: i16) -> Vec<Chunk> {
         let mut encoder = Encoder::new(version, &self);
         encoder.body(self);
         encoder.finish()
     }
 
-    /// The whole frame of this answer: length, header, body.
+    /// The whole frame of this response: length, header, body.
     ///
-    /// A frame's length is an `i32`; `fetch.max.bytes` keeps answers far below that.
+    /// A frame's length is an `i32`; `fetch.max.bytes` keeps responses far below that.
     pub fn encode_frame(self, version: i16, correlation_id: i32) -> Vec<Chunk> {
         let mut encoder = Encoder::new(version, &self);
         encoder.head.put_i32(0);
@@ -224,7 +224,7 @@ impl FetchResponse {
         chunks.filter(|chunk| matches!(chunk, Chunk::Bytes(_))).map(Chunk::len).sum()
     }
 
-    /// Room for the frame without the records, rather too much than too little.
+    /// An upper estimate of the frame's size without the records.
     fn capacity_without_records(&self) -> usize {
         let topics: usize = self
             .responses
@@ -246,13 +246,13 @@ impl FetchResponse {
     }
 }
 
-/// Everything but large records is written into one buffer; where those belong is remembered and cut later.
+/// Writes everything but large records into one buffer, and notes their positions. `finish` splits the buffer there.
 struct Encoder {
     version: i16,
     head: Vec<u8>,
     copies_records: bool,
     records: Vec<(usize, Chunk)>,
-    /// Those of `records`.
+    /// The total size of `records`.
     record_bytes: usize,
 }
 
@@ -404,7 +404,7 @@ impl Encoder {
     }
 }
 
-/// The tagged fields of a row; one that only repeats the default is left out, as Kafka does.
+/// The tagged fields of a partition response. A field that has its default is left out, as in Kafka.
 struct PartitionTags {
     diverging_epoch: Option<EpochEndOffset>,
     current_leader: Option<LeaderIdAndEpoch>,

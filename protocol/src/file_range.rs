@@ -1,4 +1,4 @@
-//! What an answer is made of: bytes in memory and ranges of files that the kernel can send by itself.
+//! The parts of a response: bytes in memory, and ranges of files that the kernel can send by itself.
 //!
 //! No IO happens here. `milena-storage` implements [`FileSource`], `milena-net` sends.
 
@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// Where the bytes of a [`FileRange`] come from. Kept open while an answer that names it is being sent.
+/// Where the bytes of a [`FileRange`] come from. Kept open while a response that names it is being sent.
 pub trait FileSource: Send + Sync + Debug {
     /// The descriptor to `sendfile` from, or `None` if the bytes can only be read by [`FileSource::read_exact_at`].
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
     /// Fill `buffer` from `position` on.
     ///
     /// # Errors
-    /// Those of the disk; `UnexpectedEof` if the file ends before the buffer is full.
+    /// A disk operation fails; `UnexpectedEof` if the file ends before the buffer is full.
     fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()>;
 }
 
@@ -31,7 +31,7 @@ pub struct FileRange {
     pub len: usize,
 }
 
-/// A piece of an answer.
+/// A piece of a response.
 #[derive(Clone, Debug)]
 pub enum Chunk {
     /// Bytes in memory.
@@ -41,7 +41,7 @@ pub enum Chunk {
 }
 
 impl Chunk {
-    /// Number of bytes this piece adds to the answer.
+    /// Number of bytes this piece adds to the response.
     pub fn len(&self) -> usize {
         match self {
             Chunk::Bytes(bytes) => bytes.len(),

@@ -1,4 +1,4 @@
-//! Requests' and responses' outer form: the length before a frame and the header before a body.
+//! The framing of requests and responses: the length before a frame and the header before a body.
 //!
 //! ```text
 //! request:  length i32 · api_key i16 · api_version i16 · correlation_id i32 · client_id nullable string
@@ -19,7 +19,7 @@ use crate::wire::{self, WireError};
 /// Bytes of the length before a frame.
 pub const LENGTH_BYTES: usize = 4;
 
-/// A frame that is not a request. Kafka closes the connection without an answer.
+/// A frame that is not a request. Kafka closes the connection without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// A length of zero or less.
@@ -54,14 +54,14 @@ pub fn frame_length(prefix: [u8; LENGTH_BYTES], max: usize) -> Result<usize, Fra
     }
 }
 
-/// What a request says before its body.
+/// The header of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHead {
     /// Which API; see [`api::find`].
     pub api_key: i16,
     /// Which version of it, not checked here.
     pub api_version: i16,
-    /// What the answer must carry.
+    /// The id that the response must repeat.
     pub correlation_id: i32,
     /// The client's name for itself; "" if it gave none. Borrows the frame: copy it to keep it.
     pub client_id: StrBytes,
@@ -70,8 +70,9 @@ pub struct RequestHead {
 impl RequestHead {
     /// Read the header of `frame`, which then begins with the body.
     ///
-    /// An API that no broker's listener has is not read beyond the correlation id (its header's form is unknown), and
-    /// a version of ApiVersions that nobody defined needs nothing beyond it, since its answer depends on no more.
+    /// For an unknown API, parsing stops after the correlation id, because the header's format is unknown. For an
+    /// undefined version of ApiVersions, the rest of the header may be malformed, because the response does not depend
+    /// on it.
     ///
     /// # Errors
     /// [`FrameError::Header`] if the header is cut off or malformed.
@@ -104,7 +105,8 @@ fn rest_of_header(frame: &mut Bytes, header_version: i16) -> Result<StrBytes, Wi
     Ok(StrBytes::from_utf8(client_id.clone()).unwrap_or_else(|_| StrBytes::from_string(repaired(&client_id))))
 }
 
-/// Replaces what is not UTF-8, as Java does. The text gets into records, and Kafka reads no string above 32,767 bytes.
+/// Replaces invalid UTF-8, as Java does. The result is limited to 32,767 bytes, because it is stored in records, and
+/// Kafka reads no longer string.
 fn repaired(bytes: &[u8]) -> String {
     let mut text = crate::utf8::decode_as_java(bytes);
     text.truncate(text.floor_char_boundary(i16::MAX as usize));
@@ -124,7 +126,7 @@ pub fn put_response_header(buffer: &mut impl BufMut, header_version: i16, correl
     }
 }
 
-/// Read a response's header of the given version and return its correlation id; for a node that asks another.
+/// Reads a response's header of the given version, and returns its correlation id.
 ///
 /// # Errors
 /// [`FrameError::Header`] if it is cut off.

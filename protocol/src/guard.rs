@@ -1,25 +1,25 @@
-//! The guard before the decoder: no frame, whatever it declares, makes us allocate much more than it weighs.
+//! Checks frames before they are decoded, so that no frame makes the decoder allocate much more than the frame's size.
 //!
 //! kafka-protocol's decoder checks a count only against the bytes that follow, and then allocates a struct of about 100 bytes
-//! for each. A frame of 100 MB could ask for 10 GB. So the schema's table is walked over every body first, without
+//! for each. A frame of 100 MB could allocate 10 GB. So the schema's table is walked over every body first, without
 //! allocating: each length and count must fit into the bytes that follow, and the memory that the crate's structs will
 //! take is added up and bounded by [`decoded_limit`]: at most 32 MiB.
 //!
-//! The crate's structs are fat: a topic in a Metadata request takes 72 bytes, and may have two on the wire. The limit lets the
-//! smallest row of every message pass. Most frames stay below [`usual_decoded_bytes`]; the broker serves the others within a
-//! budget. Strings, bytes and records count nothing, because the decoder slices them out of the frame, provided that it reads
-//! from [`bytes::Bytes`] or `BytesMut`: never hand it a `&[u8]`.
+//! The crate's structs are large: a topic in a Metadata request takes 72 bytes, and may have two on the wire. The limit
+//! admits the smallest array element of every message. Most frames stay below [`usual_decoded_bytes`]; the broker
+//! serves the others within a budget. Strings, bytes and records are not counted, because the decoder slices them out
+//! of the frame, provided that it reads from [`bytes::Bytes`] or `BytesMut`: never hand it a `&[u8]`.
 //!
-//! What is refused is what Kafka's own generated readers refuse (`MessageDataGenerator`): missing bytes, null where it
-//! is not allowed, varints of more than five bytes, strings above 32767 bytes, arrays above a million elements, more than
-//! 10,000 tagged fields in a struct, a known tag in a version that does not have it.
-//! Lengths below -1 and odd presence bytes are refused too, because the crate refuses them where Kafka reads null.
-//! [`admit`] replaces invalid UTF-8 as Kafka does, and all other checks refuse it. Like Kafka we accept duplicate and unordered tags, any unknown
-//! tag, sizes of known tags that are wrong, and bytes after a complete body.
+//! The guard rejects the same input as Kafka's generated readers (`MessageDataGenerator`): missing bytes, null where it
+//! is not allowed, varints of more than five bytes, strings above 32767 bytes, arrays above a million elements, more
+//! than 10,000 tagged fields in a struct, and a known tag in a version that does not have it. It also rejects lengths
+//! below -1 and invalid presence bytes, because the crate rejects them where Kafka reads null. [`admit`] replaces
+//! invalid UTF-8 as Kafka does, and all other checks reject it. Like Kafka, the guard accepts duplicate and unordered
+//! tags, any unknown tag, wrong sizes of known tags, and bytes after a complete body.
 //!
 //! Each version of each message is compiled to a short flat program when first seen (`program`).
 //!
-//! Absent on purpose: decoding, and any judgement about values. Records are checked by whoever reads them.
+//! Absent on purpose: decoding, and checks of values. The code that reads records checks them.
 
 mod program;
 mod walk;
@@ -33,7 +33,7 @@ use program::Program;
 
 /// A frame may decode to this many times its size.
 const DECODED_PER_BYTE: usize = 128;
-/// Only a frame of very short rows decodes to more than this many times its size.
+/// Only a frame of very short array elements decodes to more than this many times its size.
 const USUAL_PER_BYTE: usize = 8;
 /// A small frame may decode to this many bytes, however small it is.
 const DECODED_AT_LEAST: usize = 256 * 1024;
@@ -48,7 +48,6 @@ pub enum GuardError {
     UnknownVersion {
         /// The API key, or -1 for messages without one.
         key: i16,
-        /// The version asked for.
         version: i16,
     },
     /// A value or a declared length reaches beyond the end.
@@ -137,14 +136,14 @@ pub enum GuardError {
     /// Decoding would take too much memory.
     #[error("the message needs too much memory: decoding would take {decoded} bytes, {limit} allowed")]
     DecodedTooLarge {
-        /// What had been added up when the limit was passed.
+        /// The sum at the moment when it exceeded the limit.
         decoded: usize,
         /// See [`decoded_limit`].
         limit: usize,
     },
 }
 
-/// What a body was found to be.
+/// The sizes of a valid body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Measured {
     /// Bytes that belong to the message; what follows is ignored, as in Kafka.
@@ -158,7 +157,7 @@ pub const fn decoded_limit(body_bytes: usize) -> usize {
     within_bounds(body_bytes.saturating_mul(DECODED_PER_BYTE))
 }
 
-/// The part of [`decoded_limit`] that the memory for the frame itself vouches for.
+/// The part of [`decoded_limit`] that the memory reserved for the frame already covers.
 pub const fn usual_decoded_bytes(body_bytes: usize) -> usize {
     within_bounds(body_bytes.saturating_mul(USUAL_PER_BYTE))
 }
@@ -173,12 +172,12 @@ const fn within_bounds(scaled: usize) -> usize {
     }
 }
 
-/// Checks a request's body, what follows its header, before it is decoded.
+/// Checks a request's body before it is decoded.
 pub fn check(api_key: i16, api_version: i16, body: &[u8]) -> Result<(), GuardError> {
     measure(api_key, api_version, body).map(|_| ())
 }
 
-/// Like [`check`], and says what was found.
+/// Like [`check`], and returns the body's sizes.
 pub fn measure(api_key: i16, api_version: i16, body: &[u8]) -> Result<Measured, GuardError> {
     measure_message(definitions::request(api_key), api_key, api_version, body)
 }
@@ -200,7 +199,7 @@ fn replace_invalid_utf8(key: i16, version: i16, body: &mut BytesMut) -> Result<M
     Ok(Measured { body_bytes: body.len(), decoded_bytes })
 }
 
-/// Checks a response's body, what follows its header: the answers of other brokers.
+/// Checks the body of a response from another broker.
 pub fn check_response(api_key: i16, api_version: i16, body: &[u8]) -> Result<(), GuardError> {
     measure_message(definitions::response(api_key), api_key, api_version, body).map(|_| ())
 }

@@ -1,4 +1,4 @@
-//! What must always hold for a partition or for the voters, checked in every build.
+//! Invariants of a partition or of the voters, checked in every build.
 //!
 //! A test build panics where an invariant breaks. A user's build returns a [`BrokenInvariant`]: the broker then takes that
 //! partition offline and writes nothing more to it, and its other partitions go on. The controller leaves out that one change.

@@ -41,7 +41,7 @@ pub fn is_usable(id: Uuid) -> bool {
     id.as_u128() >= 100 && !encode(id).starts_with('-')
 }
 
-/// A usable version 4 id from random bytes, or `None` if Kafka would draw again.
+/// A version 4 id from random bytes. `None` if it is not [usable](is_usable), and the caller must try other bytes.
 pub fn from_random_bytes(bytes: [u8; 16]) -> Option<Uuid> {
     let mut bytes = bytes;
     bytes[6] = (bytes[6] & 0x0f) | 0x40;

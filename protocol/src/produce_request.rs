@@ -1,10 +1,9 @@
-//! ProduceRequest v0-13, cut by hand: the records of every partition are a mutable piece of the received frame.
+//! ProduceRequest v0-13, decoded by hand: the records of each partition are a mutable slice of the received frame.
 //!
-//! kafka-protocol's decoder shares one frozen buffer among all fields, so that base offset and leader epoch could not
-//! be patched in place and each batch would have to be copied once more. Everything else about the message is simple:
-//! v3 transactional id, v9 flexible, v13 topic ids instead of names (KIP-516). What the records are, batches or in
-//! v0-2 message sets, is not looked at.
-//! Source: `ProduceRequest.json`.
+//! kafka-protocol's decoder shares one frozen buffer among all fields, so base offset and leader epoch could not be
+//! patched in place, and each batch would have to be copied once more. The rest of the message is simple: v3
+//! transactional id, v9 flexible, v13 topic ids instead of names (KIP-516). The records (batches, or message sets in
+//! v0-2) are not inspected. Source: `ProduceRequest.json`.
 
 use bytes::{Buf, BytesMut};
 use uuid::Uuid;
@@ -23,7 +22,7 @@ const TOPIC_IDS: i16 = 13;
 pub struct ProduceRequest {
     /// The producer's transactional id, `None` outside of transactions.
     pub transactional_id: Option<String>,
-    /// Who must have the records before the answer: 0 nobody, 1 the leader, -1 all in-sync replicas.
+    /// The replicas that must have the records before the response: 0 none, 1 the leader, -1 all in-sync replicas.
     pub acks: i16,
     /// How long to wait for them.
     pub timeout_ms: i32,
@@ -59,7 +58,7 @@ pub struct MalformedProduceRequest;
 type Result<T> = std::result::Result<T, MalformedProduceRequest>;
 
 impl ProduceRequest {
-    /// Cuts a request body of version 0 to 13. Bytes after the body are ignored.
+    /// Decodes a request body of version 0 to 13. Bytes after the body are ignored.
     pub fn decode(body: BytesMut, version: i16) -> Result<Self> {
         let mut input = Input { rest: body, flexible: version >= FLEXIBLE };
         let transactional_id = if version >= TRANSACTIONAL_ID { input.nullable_string()? } else { None };
@@ -122,7 +121,7 @@ impl Input {
 
     fn array<T>(&mut self, mut item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let count = self.length(|input| input.fixed(Buf::get_i32, 4))?.ok_or(MalformedProduceRequest)?;
-        // A count is only a claim: room for a handful is taken at once, the rest as items really arrive.
+        // The count is not trusted: reserve capacity for a few items, and grow as items are really read.
         let mut items = Vec::with_capacity(count.min(16));
         for _ in 0..count {
             items.push(item(self)?);

@@ -20,11 +20,11 @@ use crate::types::{LeaderEpoch, NO_PRODUCER_ID, Offset, ProducerEpoch, ProducerI
 pub const LOG_OVERHEAD: usize = 12;
 /// Bytes of a batch before its records.
 pub const BATCH_HEADER_BYTES: usize = 61;
-/// Bytes one must have to know a batch's size and format: up to and including `magic`.
+/// Bytes needed to read a batch's size and format: up to and including `magic`.
 pub const HEADER_BYTES_UP_TO_MAGIC: usize = 17;
 /// Bytes at the start of a batch that its checksum does not cover.
 pub const BYTES_BEFORE_CHECKSUMMED: usize = 21;
-/// The message format of today.
+/// The current message format.
 pub const MAGIC_V2: i8 = 2;
 
 /// A message set of magic 0 needs at least this `batch_length`.
@@ -41,7 +41,7 @@ const PRODUCER_EPOCH_AT: usize = 51;
 const BASE_SEQUENCE_AT: usize = 53;
 const RECORDS_COUNT_AT: usize = 57;
 
-/// Bytes that are no batch of today's format.
+/// Why bytes are not a batch of format 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// Fewer bytes than the part that was to be read.
@@ -52,19 +52,19 @@ pub enum BatchError {
         /// Bytes that are there.
         available: usize,
     },
-    /// A size no message of any format can have. Kafka answers 2, CORRUPT_MESSAGE.
+    /// A size no message of any format can have. Kafka responds with 2, CORRUPT_MESSAGE.
     #[error("Record size {size} is less than the minimum record overhead (14)")]
     SizeTooSmall {
         /// The declared `batch_length`.
         size: i32,
     },
-    /// A size that a batch of format 2 cannot have. Kafka answers 2, CORRUPT_MESSAGE.
+    /// A size that a batch of format 2 cannot have. Kafka responds with 2, CORRUPT_MESSAGE.
     #[error("Record batch is corrupt (the size {size_in_bytes} is smaller than the minimum allowed overhead 61)")]
     HeaderCutShort {
         /// The declared size of the whole batch.
         size_in_bytes: usize,
     },
-    /// A format nobody has defined. Kafka answers 2, CORRUPT_MESSAGE.
+    /// An undefined format. Kafka responds with 2, CORRUPT_MESSAGE.
     #[error("Invalid magic found in record: {magic}")]
     UnknownMagic {
         /// The format byte.
@@ -80,7 +80,7 @@ pub enum BatchError {
     },
 }
 
-/// Who decided a batch's timestamps (attribute bit 3).
+/// The source of a batch's timestamps (attribute bit 3).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum TimestampType {
     /// The producer, record by record.
@@ -101,7 +101,7 @@ impl Attributes {
     const CONTROL: i16 = 1 << 5;
     const DELETE_HORIZON: i16 = 1 << 6;
 
-    /// The codec, or its id (5 to 7) if nobody has defined one.
+    /// The codec, or its id (5 to 7) if that is undefined.
     ///
     /// # Errors
     /// The undefined id.
@@ -110,7 +110,6 @@ impl Attributes {
         Codec::from_id(id).ok_or(id)
     }
 
-    /// Who decided the timestamps.
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::TIMESTAMP_TYPE == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
     }
@@ -180,7 +179,8 @@ pub struct BatchHeader {
     pub attributes: Attributes,
     /// Offset of the last record minus `base_offset`; compaction preserves it.
     pub last_offset_delta: i32,
-    /// What the records' timestamp deltas count from; the delete horizon if the attributes say so; -1 if empty.
+    /// The base of the records' timestamp deltas. It is the delete horizon if the attributes say so, and -1 in an empty
+    /// batch.
     pub base_timestamp: Timestamp,
     /// Largest timestamp of the records, or the append time for `LogAppendTime`.
     pub max_timestamp: Timestamp,
@@ -370,7 +370,7 @@ impl<'a> BatchView<'a> {
 }
 
 /// The batches of `bytes`, one after the other. A trailing batch that is cut off ends the walk silently, as the end
-/// of a fetch answer does; [`Batches::is_truncated`] then tells. An error ends it too, except
+/// of a fetch response does; [`Batches::is_truncated`] then tells. An error ends it too, except
 /// [`BatchError::OldMagic`], after which the walk goes on after that message.
 pub fn batches(bytes: &[u8]) -> Batches<'_> {
     Batches { bytes, position: 0, failed: false }
@@ -390,7 +390,7 @@ impl<'a> Batches<'a> {
         self.position
     }
 
-    /// What has not been walked over.
+    /// The bytes that have not been read yet.
     pub fn rest(&self) -> &'a [u8] {
         self.bytes.get(self.position..).unwrap_or_default()
     }

@@ -6,9 +6,9 @@
 //! · value_length varint (negative: null) · value
 //! ```
 //!
-//! Varints are zig-zag coded. Keys and header keys are bytes, not text; headers keep their order and duplicates.
-//! A record is checked as `DefaultRecord.readFrom` does: every length inside the record, nothing left over.
-//! Absent: compression of what is walked over; see [`crate::compression`].
+//! Varints are zig-zag coded. Keys and header keys are bytes, not text; headers keep their order and duplicates. A
+//! record is checked as in `DefaultRecord.readFrom`: every length lies inside the record, and no bytes are left over.
+//! Absent: decompression; see [`crate::compression`].
 
 #![expect(clippy::inline_always, reason = "a call for each field of a record doubles the cost of a survey")]
 
@@ -27,7 +27,7 @@ use crate::types::{
 /// Bytes of the longest varint of 32 bits.
 const VARINT_BYTES_MAX: usize = 5;
 
-/// Bytes that are not the records a batch declares. Kafka answers 87, INVALID_RECORD, to each of these.
+/// Bytes that are not the records a batch declares. Kafka responds with 87, INVALID_RECORD, to each of these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The bytes end before the declared number of records.
@@ -35,10 +35,7 @@ pub enum RecordError {
     PrematureEnd,
     /// Bytes are left after the declared number of records.
     #[error("Incorrect declared batch size, records still remaining in file")]
-    BytesRemaining {
-        /// Their number.
-        bytes: usize,
-    },
+    BytesRemaining { bytes: usize },
     /// The varint of a record's length never ends. Kafka's decoder does not expect this and fails as a whole.
     #[error("Varint is too long, the most significant bit in the 5th byte is set")]
     LengthTooLong,
@@ -122,8 +119,8 @@ impl<'a> Iterator for Headers<'a> {
 
 impl ExactSizeIterator for Headers<'_> {}
 
-/// The `count` records of a batch's uncompressed `bytes`. The first error ends the walk; bytes after the last record
-/// are one too.
+/// Iterates over the `count` records of a batch's uncompressed `bytes`. The first error ends the iteration. Bytes after
+/// the last record are an error too.
 pub fn records(bytes: &[u8], count: i32) -> Records<'_> {
     Records { bytes, left: count.max(0) as u32, ended: false }
 }
@@ -307,7 +304,8 @@ fn varlong_bytes(value: i64) -> usize {
 
 /// Builds one batch of format 2, record by record.
 ///
-/// Made for what a broker writes itself: recompressed batches, coordinators' records, markers; and for tests.
+/// It serves tests, and the batches that a broker writes itself: recompressed batches, coordinators' records and
+/// markers.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     header: BatchHeader,
@@ -348,13 +346,13 @@ impl BatchBuilder {
         }
     }
 
-    /// As [`BatchBuilder::new`], with room for so many bytes of uncompressed records.
+    /// As [`BatchBuilder::new`], with capacity for `bytes` of uncompressed records.
     pub fn with_capacity(bytes: usize) -> BatchBuilder {
         BatchBuilder { records: Vec::with_capacity(bytes), ..BatchBuilder::new() }
     }
 
-    /// A batch in the place of one that loses records: its offsets, producer, sequences, leader epoch, kind and timestamp type stay. With a delete horizon
-    /// timestamps count from there.
+    /// A builder for the compacted version of `original`. It keeps the offsets, producer, sequences, leader epoch, kind
+    /// and timestamp type. A delete horizon becomes the base timestamp.
     pub fn replacing(original: &BatchHeader, codec: Codec, delete_horizon_ms: Option<Timestamp>) -> BatchBuilder {
         let attributes = Attributes::default()
             .with_transactional(original.attributes.is_transactional())
@@ -403,14 +401,14 @@ impl BatchBuilder {
         self
     }
 
-    /// Belong to a transaction.
+    /// Sets whether the batch is transactional.
     #[must_use]
     pub fn transactional(mut self, transactional: bool) -> BatchBuilder {
         self.header.attributes = self.header.attributes.with_transactional(transactional);
         self
     }
 
-    /// Hold control records.
+    /// Sets whether the batch is a control batch.
     #[must_use]
     pub fn control(mut self, control: bool) -> BatchBuilder {
         self.header.attributes = self.header.attributes.with_control(control);
@@ -473,7 +471,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Add a copy of `record` where it stood in the batch that is replaced.
+    /// Adds a copy of `record` with its original offset delta.
     pub fn keep(&mut self, timestamp: Timestamp, record: &RecordView<'_>) -> &mut BatchBuilder {
         let headers = &record.headers;
         let (count, headers) = (headers.count as i32, headers.bytes);

@@ -1,4 +1,4 @@
-//! What several tests need: Kafka's own batches and random ones.
+//! Shared test helpers: batches written by Kafka, and random batches.
 
 use std::fmt::Debug;
 

@@ -1,7 +1,7 @@
-//! The primitive types of Kafka's protocol, for what is written by hand: a few messages, and the records of metadata and
-//! coordinators ([`Reader`], [`Writer`]).
+//! The primitive types of Kafka's protocol, for the hand-written codecs: a few messages, and the records of metadata
+//! and coordinators ([`Reader`], [`Writer`]).
 //!
-//! Reading is bounded: a count is refused if the rest of the bytes cannot hold so many elements.
+//! Reading is bounded: a count is rejected if the remaining bytes cannot hold that many elements.
 
 mod reader;
 mod writer;
@@ -11,7 +11,7 @@ use bytes::{Buf, BufMut, Bytes};
 pub use reader::Reader;
 pub use writer::{STRING_BYTES_MAX, StringTooLong, TaggedFields, Writer};
 
-/// How strings, arrays and tagged fields stand in a version of a message.
+/// How a version of a message encodes strings, arrays and tagged fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
     /// Lengths of two bytes (strings) or four (arrays, bytes), -1 for null; no tagged fields.
@@ -20,7 +20,7 @@ pub enum Encoding {
     Flexible,
 }
 
-/// Bytes that are not the message they claim to be.
+/// Why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// A field reaches over the end of the frame.
@@ -45,10 +45,7 @@ pub enum WireError {
     NotUtf8,
     /// A tagged field that only later versions have.
     #[error("tag {tag} is not valid for this version of the message")]
-    TagTooEarly {
-        /// Its number.
-        tag: u32,
-    },
+    TagTooEarly { tag: u32 },
 }
 
 pub(crate) fn get_u8(bytes: &mut impl Buf) -> Result<u8, WireError> {
@@ -86,7 +83,7 @@ pub(crate) fn get_slice(bytes: &mut Bytes, length: usize) -> Result<Bytes, WireE
     Ok(bytes.split_to(length))
 }
 
-/// Step over tagged fields whose tags nobody knows.
+/// Skips all tagged fields.
 pub(crate) fn skip_tagged_fields(bytes: &mut Bytes) -> Result<(), WireError> {
     let count = get_uvarint(bytes)?;
     for _ in 0..count {

@@ -1,7 +1,7 @@
 //! How fast a log is cleaned: `cargo run --release -p milena-storage --example clean -- DIRECTORY [keys] [value bytes] [overwrites] [records a batch] [codec]`.
 //!
-//! Writes every key so many times, in an order that is not theirs, and cleans the log once. What counts is the processor time of the one thread that cleans, beside the
-//! bytes of the segments that were cleaned: megabytes a second and core.
+//! Writes every key `overwrites` times in a scattered order, and cleans the log once. It reports the megabytes of
+//! cleaned segments per second of the cleaning thread's CPU time.
 
 #![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a tool for those who measure")]
 
@@ -16,7 +16,7 @@ use milena_storage::{AppendOrigin, CleanupPolicy, Descriptors, Log, LogConfig, O
 
 const NOW: i64 = 1_700_000_000_000;
 
-/// What this thread has used of a processor.
+/// The CPU time of this thread.
 fn cpu_seconds() -> f64 {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
     text.split(' ').next().unwrap().parse::<f64>().unwrap() / 1e9
@@ -52,7 +52,7 @@ fn main() {
         let mut builder =
             BatchBuilder::with_capacity(batch_records * (value_bytes + 30)).compression(codec, Level::DEFAULT);
         for index in next..(next + batch_records).min(records) {
-            // A prime that divides no such number walks over all keys before the first one comes again.
+            // If the prime does not divide `keys`, every key appears once before any key repeats.
             let key = format!("key-{:012}", index.wrapping_mul(982_451_653) % keys);
             builder.append(NOW, Some(key.as_bytes()), Some(&value), []);
         }

@@ -1,8 +1,8 @@
-//! Who appends to a log. Source: `AppendOrigin`.
+//! The origin of an append. Source: `AppendOrigin`.
 
 use crate::verification::VerificationGuard;
 
-/// Who appends. Validation and the producer state have other rules for each origin.
+/// The origin of a batch. Validation and the producer state apply different rules to each origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A client's Produce: exactly one batch, which passes every check and is no control batch.
@@ -10,8 +10,9 @@ pub enum AppendOrigin {
     /// A client's Produce of v0-2. As `Client`, but message sets of magic 0 and 1 are converted to one batch, and records without a whole message are no error:
     /// nothing is appended then.
     OldClient,
-    /// As `Client`, for a transactional batch that the transaction coordinator must verify ([`crate::Log::begin_verification`]). The guard is there if the coordinator
-    /// was asked; without one the transaction must be open in the log.
+    /// As `Client`, for a transactional batch that the transaction coordinator must verify
+    /// ([`crate::Log::begin_verification`]). It has a guard if the coordinator was queried. Without a guard, the
+    /// transaction must be open in the log.
     Verified(Option<VerificationGuard>),
     /// A coordinator of this broker: sequences are not checked.
     Coordinator,

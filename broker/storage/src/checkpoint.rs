@@ -1,8 +1,9 @@
 //! The small text files: the four offset checkpoints of a log dir, `leader-epoch-checkpoint` and `partition.metadata` of a partition.
 //!
-//! A checkpoint is UTF-8 with `\n`: line 1 the version `0`, line 2 the number of entries, then one entry a line. A missing or empty file has no entries.
-//! Anything else is corrupt, and the caller decides what that means: an offset checkpoint that is corrupt counts as empty, leader
-//! epochs are read from the log again. Source: `CheckpointFile`, `OffsetCheckpointFile`, `LeaderEpochCheckpointFile`, `PartitionMetadataFile`.
+//! A checkpoint is UTF-8 with `\n`: line 1 is the version `0`, line 2 the number of entries, and each further line one
+//! entry. A missing or empty file has no entries. Anything else is corrupt, and the caller decides what to do: a
+//! corrupt offset checkpoint counts as empty, and leader epochs are read from the log again. Source: `CheckpointFile`,
+//! `OffsetCheckpointFile`, `LeaderEpochCheckpointFile`, `PartitionMetadataFile`.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
@@ -13,9 +14,7 @@ use uuid::Uuid;
 
 use crate::leader_epochs::{EpochStart, LeaderEpochs};
 
-/// `leader-epoch-checkpoint`.
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
-/// `partition.metadata`.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
 fn encode(entries: impl ExactSizeIterator<Item = impl Display>) -> Vec<u8> {
@@ -71,7 +70,7 @@ pub fn encode_epochs(epochs: &LeaderEpochs) -> Vec<u8> {
 
 /// The entries of `leader-epoch-checkpoint`, or why it is corrupt.
 pub fn decode_epochs(bytes: &[u8]) -> Result<LeaderEpochs, String> {
-    // A power cut can take the end of the file: an offset without its last digits would still be a number.
+    // A power cut can truncate the file, and an offset without its last digits would still parse.
     if !bytes.is_empty() && !bytes.ends_with(b"\n") {
         return Err("the last line is incomplete".to_owned());
     }

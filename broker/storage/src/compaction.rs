@@ -1,16 +1,18 @@
-//! Log compaction: of every key the last value stays.
+//! Log compaction: keeps the last value of each key.
 //!
 //! ```text
 //! begin       the keys of the dirty part with their last offsets, as many as fit in memory
 //! next        one group of segments, filtered into a new one (.cleaned), which is synced          outside the append lock
-//! replace     the new segment takes the place of its group (Log::replace_segments)               under it
+//! replace     the new segment replaces its group (Log::replace_segments)                         under it
 //! ```
 //!
-//! Offsets never change, the newest record of a key never goes, tombstones and markers go after `delete.retention.ms`, once every replica
-//! has compacted them. A log that was cut, closed or is no longer
-//! compacted meanwhile is left as it is; a crash leaves each group as it was or as it is to be. What is decided is in `dirtiness`, `groups`, `transactions` and
-//! `filter`, which know no files. Source: `Cleaner`, `LogCleanerManager`. Absent: when and on which thread, which is the broker's; clocks; throttling, which is
-//! the caller's [`Pace`].
+//! Offsets never change, and the newest record of a key is kept. Tombstones and markers are removed after
+//! `delete.retention.ms`, once every replica has compacted them. A log is left unchanged if it is truncated or closed
+//! during the cleaning, or is no longer compacted. After a crash, each group of segments is either the old one or the
+//! new one.
+//!
+//! The decisions are in `dirtiness`, `groups`, `transactions` and `filter`, which use no files. Source: `Cleaner`,
+//! `LogCleanerManager`. Absent: scheduling and threads (in the broker), clocks, and throttling (the caller's [`Pace`]).
 
 mod ahead;
 mod dirtiness;
@@ -46,21 +48,22 @@ pub use dirtiness::Dirtiness;
 pub use filter::LastRecord;
 pub use key_map::KeyMapLimits;
 
-/// Smallest buffer a segment is read with.
+/// Minimum buffer size for reading a segment.
 const READ_BYTES_MIN: usize = 64 * 1024;
-/// What is left is written in pieces of about this size.
+/// The retained batches are written in pieces of about this size.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// Called between pieces of work with the bytes read or written since the last call. It may wait; false ends the cleaning.
+/// A throttling callback. It gets the bytes read or written since the last call, and may block. Returning false stops
+/// the work.
 pub type Pace<'a> = dyn FnMut(usize) -> bool + 'a;
 
 /// Why a log was not cleaned to the end.
 #[derive(Debug, thiserror::Error)]
 pub enum CleaningError {
-    /// Its pace said so.
+    /// The [`Pace`] callback returned false.
     #[error("the cleaning was stopped")]
     Stopped,
-    /// The log cannot be read, or the new segment not be written.
+    /// The log cannot be read, or the new segment cannot be written.
     #[error(transparent)]
     Read(#[from] ReadError),
 }
@@ -71,7 +74,7 @@ impl From<DiskError> for CleaningError {
     }
 }
 
-/// What a cleaning did; the names are those of `CleanerStats`.
+/// Statistics of a cleaning. The names are those of Kafka's `CleanerStats`.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CleaningStats {
     /// Bytes read to find the keys.
@@ -80,11 +83,11 @@ pub struct CleaningStats {
     pub map_records_read: i64,
     /// Bytes of the segments that were cleaned.
     pub bytes_read: u64,
-    /// Records in them.
+    /// Records of the segments that were cleaned.
     pub records_read: i64,
-    /// Bytes that are left.
+    /// Bytes retained.
     pub bytes_written: u64,
-    /// Records that are left.
+    /// Records retained.
     pub records_written: i64,
     /// Records without a key, which a compacted log cannot keep.
     pub invalid_records: i64,
@@ -94,7 +97,7 @@ pub struct CleaningStats {
     pub buffer_utilization: f64,
 }
 
-/// What a cleaner needs of a log, taken under its append lock ([`crate::Log::cleanable`]).
+/// A snapshot of a log for the cleaner, taken under the append lock ([`crate::Log::cleanable`]).
 #[derive(Clone, Debug)]
 pub struct Cleanable {
     pub(crate) location: Arc<LogLocation>,
@@ -110,17 +113,17 @@ pub struct Cleanable {
 }
 
 impl Cleanable {
-    /// The same log with other replicas, all of which have compacted it below `offset`. Later tombstones and markers stay: a
-    /// replica may still have the records that they delete or abort.
+    /// Notes that all other replicas have compacted the log below `offset`. Later tombstones and markers are kept,
+    /// because a replica may still have the records that they delete or abort.
     #[must_use]
     pub fn cleaned_everywhere_below(self, offset: Offset) -> Cleanable {
         Cleanable { cleaned_everywhere: offset, ..self }
     }
 
-    /// What there is to clean at `now`.
+    /// The part of the log that can be cleaned at `now`.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn dirtiness(&self, last_stable_offset: Offset, now: Timestamp) -> Result<Dirtiness, DiskError> {
         let uses = |lag_ms: i64| lag_ms > 0 && lag_ms < i64::MAX;
         let mut ages = Vec::with_capacity(self.segments.len());
@@ -142,7 +145,6 @@ impl Cleanable {
         Ok(dirtiness(&ages, &bounds, &self.config, now))
     }
 
-    /// The configuration of the log.
     pub fn config(&self) -> &LogConfig {
         &self.config
     }
@@ -166,7 +168,7 @@ impl Cleanable {
     }
 }
 
-/// Cleans logs, one after the other; one for each thread that does.
+/// Cleans one log at a time. Each cleaner thread has its own.
 #[derive(Debug)]
 pub struct Cleaner {
     limits: KeyMapLimits,
@@ -177,7 +179,8 @@ pub struct Cleaner {
 }
 
 impl Cleaner {
-    /// `read_bytes` at once are read of a log (`log.cleaner.io.buffer.size`, the part of one thread); `secret` is random, so that nobody can make two keys look like one.
+    /// `read_bytes` is the size of one read: this thread's share of `log.cleaner.io.buffer.size`. `secret` is random,
+    /// so that a client cannot produce keys whose hashes collide.
     pub fn new(limits: KeyMapLimits, read_bytes: usize, secret: [u64; 2]) -> Cleaner {
         Cleaner {
             limits,
@@ -214,7 +217,7 @@ impl Cleaner {
             groups.push_back(group.to_vec());
             rest = others;
         }
-        // What tombstones of formats 0 and 1 are held against: the age of the clean part.
+        // Tombstones of formats 0 and 1 have no delete horizon. They expire by the age of the last clean segment.
         let clean_until = match log.segments_between(0, start).last() {
             Some(segment) => segment.last_modified()?.saturating_sub(log.config.delete_retention_ms),
             None => 0,
@@ -362,26 +365,26 @@ pub(crate) fn each_record(
     read().map_err(|error| error.to_string())
 }
 
-/// A round of cleaning: the keys are known, and the groups of segments are replaced one after the other.
+/// One round of cleaning. The keys have been read, and the groups of segments are replaced one at a time.
 #[derive(Debug)]
 pub struct Round<'c> {
     cleaner: &'c mut Cleaner,
     log: Cleanable,
     keys: KeyMap,
     transactions: Transactions,
-    /// Of the last batch so far.
+    /// The leader epoch of the last batch that was filtered.
     leader_epoch: Cell<LeaderEpoch>,
     groups: VecDeque<Vec<Arc<Segment>>>,
     clean_until: Timestamp,
-    /// Where the dirty part ends that was to be cleaned.
+    /// The end of the dirty part that this round set out to clean.
     end: Offset,
-    /// Where the part ends whose keys fitted.
+    /// The end of the part whose keys fit into the key map.
     end_offset: Offset,
     now: Timestamp,
     stats: CleaningStats,
 }
 
-/// A new segment, synced, and those it is made of.
+/// A cleaned and synced segment, with the segments that it replaces.
 #[derive(Debug)]
 pub struct CleanedSegment {
     pub(crate) segment: Arc<Segment>,
@@ -392,7 +395,8 @@ pub struct CleanedSegment {
 }
 
 impl Round<'_> {
-    /// Clean the next group of segments; `None` if none is left. What it answers is to be given to [`crate::Log::replace_segments`] before the next call.
+    /// Cleans the next group of segments, or returns `None` if none is left. Pass the result to
+    /// [`crate::Log::replace_segments`] before the next call.
     ///
     /// # Errors
     /// [`CleaningError`]; the log is as before.
@@ -406,7 +410,7 @@ impl Round<'_> {
         let segment = Arc::new(Segment::create_cleaned(&self.log.location, first.base_offset(), self.now)?);
         let cleaned = self.clean(&replaced, &segment, last_records, pace);
         if cleaned.is_err() {
-            // What stays is removed by the next cleaning of this log or at the next start.
+            // The next cleaning of this log or the next startup removes any leftover files.
             _ = segment.remove_cleaned();
         }
         cleaned?;
@@ -496,14 +500,14 @@ impl Round<'_> {
         self.end_offset
     }
 
-    /// What was done so far.
+    /// The statistics so far.
     pub fn stats(&self) -> CleaningStats {
         self.stats
     }
 }
 
-/// Aborted transactions whose batches or markers may lie in `from..to`. One that has ended before is left out: the cleaner would
-/// not meet its marker, and would take the producer's later transactions for aborted.
+/// Aborted transactions whose batches or markers may lie in `from..to`. A transaction that ended earlier is left out:
+/// the cleaner would not see its marker, and would treat the producer's later transactions as aborted.
 fn aborted_transactions(log: &Cleanable, from: Offset, to: Offset) -> Result<Vec<AbortedTransaction>, DiskError> {
     let first = log.segments.partition_point(|segment| segment.base_offset() <= from).saturating_sub(1);
     let mut found = Vec::new();

@@ -10,9 +10,9 @@ use bytes::Bytes;
 const APPEND_BYTES_BELOW: usize = 8 * 1024;
 /// Memory that the copies of one segment may take.
 pub(crate) const COPIES_BYTES_MAX: usize = 16 * 1024;
-/// What a copy takes beside its bytes.
+/// Memory overhead of one copy.
 const OVERHEAD_BYTES: usize = 96;
-/// After this many appends without a read, the readers have gone.
+/// After this many appends without a read, the copies are dropped.
 const UNREAD_APPENDS_MAX: usize = 256;
 
 /// Consecutive appends with their positions in the .log, oldest first.

@@ -1,8 +1,8 @@
-//! Bounds what the logs of a process hold open: .log files, index files read into memory, and copies of the newest batches.
+//! Limits the resources that the logs of a process hold: .log files, index files read into memory, and copies of the newest batches.
 //!
-//! Each segment has slots that are empty until somebody reads or writes; a pool empties those that were not used lately (second chance) when it holds more
-//! than its bound. Who still uses a file that left its slot keeps it alive through its own `Arc`, so the bound is on idle files. Index files are
-//! never kept open, and only small ones are cached.
+//! Each segment has slots that are empty until its first read or write. When a pool exceeds its limit, it empties the
+//! slots that were not used recently (second chance). A thread that still uses an evicted file keeps it open through
+//! its own `Arc`, so the limit applies to idle files. Index files are never kept open, and only small ones are cached.
 //!
 //! Up to half of a pool keeps idle files with unsynced bytes open. Linux notes a write-back error in the inode, and may forget the
 //! inode of a closed file, so that a later sync succeeds.
@@ -59,7 +59,7 @@ impl Descriptors {
     }
 }
 
-/// Where a value is kept between two uses.
+/// Caches one value between uses.
 #[derive(Debug)]
 pub(crate) struct Slot<T> {
     value: Mutex<Option<T>>,
@@ -74,7 +74,7 @@ impl<T> Default for Slot<T> {
 }
 
 impl<T> Slot<T> {
-    /// Forget the value: it is no longer what is on disk.
+    /// Drops the value. Call it when the value no longer matches the disk.
     pub(crate) fn clear(&self) {
         *self.value.lock() = None;
     }
@@ -101,15 +101,15 @@ pub(crate) struct Pool<T> {
 struct Held<T> {
     weight: usize,
     queue: VecDeque<(Weak<Slot<T>>, usize)>,
-    /// Idle entries that have left the queue, but were not synced then.
+    /// Idle entries that had unsynced bytes when they left the queue.
     spared: VecDeque<(Weak<Slot<T>>, usize)>,
     /// The length of the queue after the last sweep.
     swept: usize,
 }
 
 impl<T> Held<T> {
-    /// Removes the entries of slots that have gone, and all but the newest of a slot that was filled again. Light entries could
-    /// otherwise gather for ever below the bound.
+    /// Removes the entries of dropped slots, and all but the newest entry of a refilled slot. Light entries could
+    /// otherwise accumulate for ever below the limit.
     fn sweep(&mut self) {
         let mut seen = BTreeSet::new();
         for (slot, weight) in std::mem::take(&mut self.spared).into_iter().chain(std::mem::take(&mut self.queue)).rev()
@@ -156,7 +156,7 @@ impl<T: Clone> Pool<T> {
             held.sweep();
         }
 
-        // Each entry is looked at no more than three times: for its second chance, to spare it, and to empty it.
+        // Each entry is visited at most three times: for its second chance, to spare it, and to empty it.
         let mut visits_left = (held.queue.len() + held.spared.len()) * 3;
         while held.weight > self.weight_max && visits_left > 0 {
             visits_left -= 1;
@@ -179,12 +179,12 @@ impl<T: Clone> Pool<T> {
             }
         }
         drop(held);
-        // Closing files may take time: not under the lock.
+        // Closing a file may be slow, so it happens outside the lock.
         drop(dropped);
     }
 }
 
-/// A disk together with the bounds of what is held of it.
+/// A disk, and the limits on its open files and cached data.
 #[derive(Clone, Debug)]
 pub(crate) struct BoundedDisk {
     pub(crate) disk: Arc<dyn Disk>,

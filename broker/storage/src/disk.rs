@@ -1,8 +1,11 @@
-//! `trait Disk`: the only way to files, so that a test can put a disk beneath that forgets, tears and fails.
+//! `trait Disk`: all file access goes through it, so that tests can inject lost writes, torn writes and errors.
 //!
-//! [`OsDisk`] is the real one (it alone, with its lock and `platform`, names `std::fs` and rustix), `SimDisk` (feature `sim-disk`) lives in memory. What is promised: bytes written are readable at
-//! once; they survive a process that dies; only `sync_data` (bytes, length) and `sync_dir` (names) make them survive a power cut. A failed sync must
-//! never be tried again: the kernel may have dropped the pages and marked them clean.
+//! [`OsDisk`] is the real disk. Only it, its lock and `platform` use `std::fs` and rustix. `SimDisk` (feature
+//! `sim-disk`) lives in memory.
+//!
+//! Written bytes are readable at once, and survive a crash of the process. Only `sync_data` (bytes, length) and
+//! `sync_dir` (names) make them survive a power cut. A failed sync must never be retried: the kernel may have dropped
+//! the pages and marked them clean.
 
 mod os;
 mod os_lock;
@@ -30,8 +33,8 @@ pub use sim::{Crash, Fault, SimDisk};
 pub(crate) use waiting::may_wait;
 pub use waiting::without_waiting;
 
-/// Largest read or write in the background. A kernel without preemption gives the processor to nobody else until the
-/// call returns, and a megabyte can take it two milliseconds: as long as producers would have to wait.
+/// Maximum size of a background read or write. A kernel without preemption runs no other thread on that CPU until the
+/// call returns. A megabyte can take two milliseconds, and producers would wait for that long.
 pub(crate) const PIECE_BYTES: usize = 64 * 1024;
 
 /// How a file is opened.
@@ -39,8 +42,8 @@ pub(crate) const PIECE_BYTES: usize = 64 * 1024;
 pub enum Open {
     /// Reading only; it must exist.
     Read,
-    /// As `Read`, past the page cache. The address, the length and the position of each read are multiples of 4096. A file
-    /// system that cannot do this answers `InvalidInput`.
+    /// As `Read`, but bypasses the page cache. The address, the length and the position of each read are multiples of
+    /// 4096. A file system that cannot do this returns `InvalidInput`.
     Direct,
     /// Reading and writing; it must exist.
     Write,
@@ -48,14 +51,13 @@ pub enum Open {
     Create,
 }
 
-/// What a directory says about one of its entries.
+/// Metadata of a file or directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metadata {
-    /// Whether it is a directory.
     pub is_dir: bool,
     /// Length in bytes.
     pub len: u64,
-    /// Last change of the bytes, milliseconds since the epoch.
+    /// Modification time, in milliseconds since the epoch.
     pub modified: Timestamp,
 }
 
@@ -64,24 +66,22 @@ pub struct Metadata {
 pub struct DirEntry {
     /// File name; entries whose name is not UTF-8 are not listed.
     pub name: String,
-    /// Whether it is a directory.
     pub is_dir: bool,
     /// Length in bytes (0 for a directory).
     pub len: u64,
 }
 
-/// Room on a disk.
+/// The size and the free space of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     /// Size of the file system.
     pub total_bytes: u64,
-    /// What this process may still write.
+    /// Bytes that this process can still write.
     pub usable_bytes: u64,
 }
 
 /// Files and directories.
 pub trait Disk: Send + Sync + Debug {
-    /// Open a file.
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>>;
     /// Give a file or directory another name; replaces a file of that name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
@@ -92,14 +92,14 @@ pub trait Disk: Send + Sync + Debug {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
     /// The entries of a directory, ordered by name.
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
-    /// About one file or directory; `NotFound` if there is none.
+    /// The metadata of a file or directory; `NotFound` if it does not exist.
     fn metadata(&self, path: &Path) -> io::Result<Metadata>;
     /// Make the names in a directory survive a power cut.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Create `path` if needed and lock it exclusively; `WouldBlock` if it is locked, by whom ever. Dropping the lock releases it; the file
-    /// stays.
+    /// Creates `path` if needed and locks it exclusively. Returns `WouldBlock` if this or another process holds the
+    /// lock. Dropping the lock releases it; the file stays.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
-    /// Room on the disk that holds `path`.
+    /// The space of the disk that holds `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
 
     /// Whether a file or directory is there. Only "no such file" means that it is not; any other error names the path.
@@ -121,8 +121,8 @@ pub trait Disk: Send + Sync + Debug {
         Ok(bytes)
     }
 
-    /// Replace a small file whole, by a file written beside it as `.tmp` and renamed. Survives a process that dies; a power cut only after the file
-    /// and its directory were synced.
+    /// Replaces a small file: writes a `.tmp` file and renames it. The result survives a crash of the process. It
+    /// survives a power cut only after the file and its directory are synced.
     fn replace_unsynced(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let temporary = temporary(path);
         let file = self.open(&temporary, Open::Create)?;
@@ -131,8 +131,8 @@ pub trait Disk: Send + Sync + Debug {
         self.rename(&temporary, path)
     }
 
-    /// Creates a directory and its missing parents, so that their names survive a power cut. A log dir needs this: whoever finds it
-    /// later does not sync its name.
+    /// Creates a directory and its missing parents, so that their names survive a power cut. A log dir needs this,
+    /// because later users of the directory do not sync its name.
     fn create_dir_durably(&self, path: &Path) -> io::Result<()> {
         let is_missing = |path: &&Path| self.metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         let missing: Vec<&Path> =
@@ -166,7 +166,7 @@ pub trait DiskFile: FileSource {
     }
     /// Write all of `bytes` at `position`; after an error any prefix of them may be there.
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
-    /// Cut or extend with zeros.
+    /// Truncates the file, or extends it with zeros.
     fn truncate(&self, len: u64) -> io::Result<()>;
     /// Make bytes and length survive a power cut. Never call again after an error.
     fn sync_data(&self) -> io::Result<()>;
@@ -175,7 +175,7 @@ pub trait DiskFile: FileSource {
     fn write_back(&self, _bytes: Range<u64>) -> io::Result<()> {
         Ok(())
     }
-    /// Let the last change of the bytes lie at this time, milliseconds since the epoch.
+    /// Sets the modification time, in milliseconds since the epoch.
     fn set_modified(&self, modified: Timestamp) -> io::Result<()>;
     /// Read up to `buffer.len()` bytes; fewer only at the end of the file.
     fn read_at_most(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;

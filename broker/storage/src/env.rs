@@ -1,4 +1,4 @@
-//! What a process lends to the parts below it: clocks, a seed, disk threads.
+//! The environment that the broker passes to the lower layers: clocks, a seed and disk threads.
 //!
 //! The broker builds these once and passes them down; the simulation builds others. Nothing here reads a clock, draws randomness or knows tokio.
 
@@ -19,12 +19,13 @@ pub trait Clock: Send + Sync + Debug {
 /// A job for a disk thread.
 pub type DiskJob = Box<dyn FnOnce() + Send>;
 
-/// The one door to threads: work that may wait for a disk. A job tells its owner that it is done by a callback of its own.
+/// Runs work that may wait for a disk. This is the only access to threads. A job reports its completion through its own
+/// callback.
 pub trait DiskThreads: Send + Sync + Debug {
     /// Run `job` on a thread of log dir number `log_dir`. Jobs may run in parallel and in any order.
     fn run(&self, log_dir: usize, job: DiskJob);
 
-    /// The same for a job that only computes: a disk that hangs must not hold it up.
+    /// As [`DiskThreads::run`], for a job that only computes. A hanging disk must not delay it.
     fn compute(&self, log_dir: usize, job: DiskJob) {
         self.run(log_dir, job);
     }
@@ -45,14 +46,14 @@ impl DiskThreads for InlineThreads {
     }
 }
 
-/// A clock for tests, which stands still.
+/// A clock for tests, whose time does not advance.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now_ms: Timestamp,
 }
 
 impl ManualClock {
-    /// A clock that stands at `now`.
+    /// A clock that always returns `now`.
     pub fn new(now: Timestamp) -> ManualClock {
         ManualClock { now_ms: now }
     }
@@ -68,10 +69,9 @@ impl Clock for ManualClock {
     }
 }
 
-/// Everything above together.
+/// The clocks, the disk threads and the seed of a process.
 #[derive(Clone, Debug)]
 pub struct Env {
-    /// The clocks.
     pub clock: Arc<dyn Clock>,
     /// The threads that may wait for a disk.
     pub disk_threads: Arc<dyn DiskThreads>,

@@ -1,4 +1,4 @@
-//! What can go wrong, one struct per fact and one enum per operation. The broker turns these into Kafka's codes.
+//! The errors of this crate: one struct per fact and one enum per operation. The broker turns them into Kafka's codes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,15 +9,13 @@ use uuid::Uuid;
 
 use crate::validate::ValidationError;
 
-/// A disk refused.
+/// A disk operation failed.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} {}: {source}", path.display())]
 pub struct DiskError {
-    /// What was tried, as a verb.
+    /// The operation, as a verb.
     pub operation: &'static str,
-    /// On which file or directory.
     pub path: PathBuf,
-    /// The answer of the operating system.
     pub source: io::Error,
 }
 
@@ -27,34 +25,33 @@ impl DiskError {
         move |source| DiskError { operation, path: path.to_owned(), source }
     }
 
-    /// Whether something is used up (room, quota, descriptors) while the disk itself is sound: it works again when there is more.
+    /// Whether disk space, quota or file descriptors are exhausted. The disk itself is healthy, and works again when
+    /// they are available.
     pub fn is_full(&self) -> bool {
         let used_up = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded, io::ErrorKind::FileTooLarge];
         used_up.contains(&self.source.kind()) || self.is_out_of_descriptors()
     }
 
-    /// Whether a file could not be opened for want of descriptors, so that nothing was written.
+    /// Whether a file could not be opened for lack of descriptors. Nothing was written then.
     pub fn is_out_of_descriptors(&self) -> bool {
         // EMFILE and ENFILE have no kind of their own.
         matches!(self.source.raw_os_error(), Some(23 | 24))
     }
 
-    /// Whether the device or its file system is broken, whatever was asked of it: EIO and its kin.
+    /// Whether the device or its file system has failed, whatever the operation was: EIO and similar errors.
     pub fn is_device_failure(&self) -> bool {
         // EIO ENXIO ENODEV EROFS EBADMSG ESHUTDOWN ESTALE EUCLEAN EREMOTEIO ENOMEDIUM
         matches!(self.source.raw_os_error(), Some(5 | 6 | 19 | 30 | 74 | 108 | 116 | 117 | 121 | 123))
     }
 }
 
-/// Bytes on disk are not what they must be.
+/// A file has corrupt bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is corrupt at byte {position}: {reason}", path.display())]
 pub struct CorruptFile {
-    /// Which file.
     pub path: PathBuf,
-    /// Where the bad part begins.
+    /// The position of the first corrupt byte.
     pub position: u64,
-    /// What is wrong.
     pub reason: String,
 }
 
@@ -68,7 +65,7 @@ pub fn segment_of(path: &Path) -> Option<Offset> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("offset {offset} is out of range: the log starts at {log_start_offset} and ends before {log_end_offset}")]
 pub struct OffsetOutOfRange {
-    /// The offset asked for.
+    /// The requested offset.
     pub offset: Offset,
     /// First offset of the log.
     pub log_start_offset: Offset,
@@ -83,7 +80,7 @@ pub struct OffsetOutOfRange {
 )]
 pub struct OutOfOrderSequence {
     pub producer_id: ProducerId,
-    /// Where the batch would have stood.
+    /// The offset that the batch would have got.
     pub offset: Offset,
     /// First sequence of the batch.
     pub sequence: i32,
@@ -98,21 +95,23 @@ pub struct OutOfOrderSequence {
 )]
 pub struct InvalidProducerEpoch {
     pub producer_id: ProducerId,
-    /// Where the batch would have stood.
+    /// The offset that the batch would have got.
     pub offset: Offset,
     /// Epoch of the batch.
     pub producer_epoch: ProducerEpoch,
-    /// The last one seen.
+    /// The last epoch seen.
     pub current_epoch: ProducerEpoch,
 }
 
-/// A batch outside of the producer's open transaction, or inside of one that is not open.
+/// A non-transactional batch of a producer with an open transaction, or a transactional batch whose transaction is not
+/// open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidTxnState {
     pub producer_id: ProducerId,
-    /// Where the batch would have stood.
+    /// The offset that the batch would have got.
     pub offset: Offset,
-    /// First offset of the open transaction; `None` if there is none, and the coordinator has not said that there should be.
+    /// First offset of the open transaction. `None` if no transaction is open, and the coordinator has not verified
+    /// one.
     pub first_offset: Option<Offset>,
 }
 
@@ -143,11 +142,11 @@ pub struct TransactionCoordinatorFenced {
     pub producer_id: ProducerId,
     /// Epoch in the marker.
     pub coordinator_epoch: i32,
-    /// The last one seen.
+    /// The last epoch seen.
     pub current_epoch: i32,
 }
 
-/// What producer state refuses.
+/// Why the producer state rejects a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerStateError {
     /// OUT_OF_ORDER_SEQUENCE_NUMBER.
@@ -186,7 +185,7 @@ pub enum AppendError {
     /// Replicated records do not continue this log.
     #[error(transparent)]
     UnexpectedAppendOffset(#[from] UnexpectedAppendOffset),
-    /// KAFKA_STORAGE_ERROR, and the disk is only full: what was written of the batch has been cut again.
+    /// KAFKA_STORAGE_ERROR: the disk is full. The partly written batch has been removed again.
     #[error("the disk is full: {0}")]
     DiskFull(#[source] DiskError),
     /// KAFKA_STORAGE_ERROR: the disk failed; the log, and with it the log dir, is offline.
@@ -212,7 +211,7 @@ pub enum ReadError {
     /// The log holds bytes that are not a batch, or not the one that was written.
     #[error(transparent)]
     Corrupt(#[from] CorruptFile),
-    /// The bytes are those that were written; what they mean cannot be told.
+    /// The bytes are those that were written, but they cannot be decoded.
     #[error("{0}")]
     Undecodable(CorruptFile),
 }
@@ -228,7 +227,6 @@ impl ReadError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the partition directory belongs to topic id {found}, not to the expected topic id {expected}")]
 pub struct InconsistentTopicId {
-    /// The id asked for.
     pub expected: Uuid,
     /// The id in `partition.metadata`.
     pub found: Uuid,
@@ -240,7 +238,8 @@ pub enum StorageError {
     /// The disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Bytes below the recovery point, or of a cleanly closed log, are bad: cutting them would lose what was promised.
+    /// Bytes below the recovery point, or of a cleanly closed log, are corrupt. Truncating there would lose durable
+    /// records.
     #[error(transparent)]
     Corrupt(#[from] CorruptFile),
     /// Another topic's directory.

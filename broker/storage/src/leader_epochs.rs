@@ -48,7 +48,7 @@ impl LeaderEpochs {
         self.entries.last().map(|entry| entry.leader_epoch)
     }
 
-    /// Epoch `leader_epoch` begins at `start_offset`. Answers whether anything changed.
+    /// Epoch `leader_epoch` begins at `start_offset`. Returns whether anything changed.
     pub fn assign(&mut self, leader_epoch: LeaderEpoch, start_offset: Offset) -> bool {
         if leader_epoch < 0 || start_offset < 0 {
             return false;
@@ -68,7 +68,8 @@ impl LeaderEpochs {
         true
     }
 
-    /// Where the largest epoch not above `leader_epoch` ends; `None` for an epoch this log has not heard of yet.
+    /// The end of the largest epoch that is not above `leader_epoch`. `None` for an epoch that this log does not know
+    /// yet.
     pub fn end_offset_for(&self, leader_epoch: LeaderEpoch, log_end_offset: Offset) -> Option<EpochEndOffset> {
         if leader_epoch == NO_LEADER_EPOCH {
             return None;
@@ -89,7 +90,7 @@ impl LeaderEpochs {
         after.checked_sub(1).and_then(|index| self.entries.get(index)).map(|entry| entry.leader_epoch)
     }
 
-    /// The log now ends at `end_offset`: forget epochs that begin there or later. Answers whether anything changed.
+    /// The log now ends at `end_offset`: forget epochs that begin there or later. Returns whether anything changed.
     pub fn truncate_from_end(&mut self, end_offset: Offset) -> bool {
         let before = self.entries.len();
         self.entries.retain(|entry| entry.start_offset < end_offset);
@@ -97,7 +98,7 @@ impl LeaderEpochs {
     }
 
     /// The log now starts at `start_offset`: forget epochs that ended below it and let the one that covers it begin there.
-    /// Answers whether anything changed.
+    /// Returns whether anything changed.
     pub fn truncate_from_start(&mut self, start_offset: Offset) -> bool {
         let covered = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(first_kept) = covered.checked_sub(1) else { return false };
@@ -111,7 +112,7 @@ impl LeaderEpochs {
         true
     }
 
-    /// Forget everything.
+    /// Removes all entries. Returns whether anything changed.
     pub fn clear(&mut self) -> bool {
         let changed = !self.entries.is_empty();
         self.entries.clear();

@@ -1,8 +1,9 @@
 //! Kafka's segment files: logs, indexes, producer state, recovery, disks.
 //!
-//! A [`Log`] is one partition; the broker holds it in that partition's append lock and every method is synchronous. Readers use the [`LogReader`] it
-//! publishes and never take that lock. Pure parts (producer state, leader epochs, retention, validation) know neither files nor time; `now` is an
-//! argument everywhere. What is absent: sockets, tokio, metadata, clocks, threads. `docs/storage.md` describes the bytes on disk.
+//! A [`Log`] is one partition. The broker holds it in that partition's append lock, and every method is synchronous.
+//! Readers use the [`LogReader`] that it publishes, and never take that lock. The pure parts (producer state, leader
+//! epochs, retention, validation) use neither files nor clocks; `now` is an argument everywhere. Absent: sockets,
+//! tokio, metadata, clocks, threads. `docs/storage.md` describes the bytes on disk.
 
 mod append_origin;
 pub mod checkpoint;

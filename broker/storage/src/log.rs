@@ -79,15 +79,15 @@ pub struct ActiveProducer {
     pub current_transaction_first_offset: Option<Offset>,
 }
 
-/// Where a log stands. Each of these numbers may also go back.
+/// The offsets and the last leader epoch of a log. Each of them may also decrease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogPosition {
     /// First offset.
     pub log_start_offset: Offset,
     /// End of the log, exclusive.
     pub log_end_offset: Offset,
-    /// The newest leader epoch that the log knows, -1 without one. It may have begun without a record yet: the next leader then
-    /// makes this replica forget it.
+    /// The newest leader epoch of the log, or -1. The epoch may have no record yet; the next leader then makes this
+    /// replica remove it.
     pub last_epoch: LeaderEpoch,
     /// Everything below is on stable storage: the log's recovery point.
     pub flushed: Offset,
@@ -137,9 +137,9 @@ pub struct Log {
     leader_epochs: Arc<LeaderEpochs>,
     /// `leader-epoch-checkpoint` could not be written because the disk was full.
     leader_epochs_unwritten: bool,
-    /// Whether a power cut could still take `partition.metadata`.
+    /// Whether a power cut could still lose `partition.metadata`.
     is_topic_id_unsynced: bool,
-    /// Whether a power cut could still take the name of the oldest segment.
+    /// Whether a power cut could still lose the directory entry of the oldest segment.
     is_oldest_name_unsynced: bool,
     is_offline: bool,
     /// Why the log is offline, if its disk is not the reason.
@@ -150,7 +150,8 @@ impl Log {
     /// Opens the log in a directory, or creates it. It recovers from a crash, and the report says what that changed.
     ///
     /// # Errors
-    /// [`StorageError`]: `Corrupt` if bytes that were promised to be safe are bad, `InconsistentTopicId` if the directory is another topic's.
+    /// [`StorageError`]: `Corrupt` if durable bytes are corrupt, `InconsistentTopicId` if the directory belongs to
+    /// another topic.
     pub fn open(open: OpenLog) -> Result<(Log, RecoveryReport), StorageError> {
         let bounded = BoundedDisk { disk: Arc::clone(&open.disk), descriptors: Arc::clone(&open.descriptors) };
         let location = Arc::new(LogLocation::new(bounded, &open.dir));
@@ -216,7 +217,7 @@ impl Log {
             snapshots: loaded.snapshots,
             leader_epochs,
             leader_epochs_unwritten: false,
-            // An earlier process may have written the file of an empty log, and was killed before it synced that.
+            // An earlier process may have written the file of an empty log, and crashed before the sync.
             is_topic_id_unsynced: open.topic_id.is_some()
                 && (loaded.has_written_topic_id || loaded.log_end_offset == loaded.log_start_offset),
             is_oldest_name_unsynced: false,
@@ -238,7 +239,7 @@ impl Log {
         }
         log.is_oldest_name_unsynced = log.unsynced.has_names();
         if loaded.report.has_unlisted_holes {
-            // From now on every hole passes as the work of compaction, so no power cut may leave another one.
+            // From now on every hole is attributed to compaction, so a power cut must not be able to add one.
             let synced = log.sync_handle().sync()?;
             log.on_synced(&synced, open.now);
         }
@@ -252,9 +253,11 @@ impl Log {
         self.segments.last().expect("a log has at least one segment")
     }
 
-    /// Shows readers the present state. If that breaks an invariant, they keep the last sound one and the log goes offline.
+    /// Publishes the current state to readers. If it breaks an invariant, readers keep the last valid state and the log
+    /// goes offline.
     fn publish(&mut self) {
-        // Every change of the log end comes by here, so no later check or snapshot sees the producers of a mirror's source.
+        // Every change of the log end passes through here, so no later check or snapshot sees the producers of a
+        // mirror's source.
         self.producers.advance_to(self.log_end_offset);
         let active_bytes = self.active().size();
         let first_unstable = self.producers.first_unstable_offset().map(|offset| offset.max(self.log_start_offset));
@@ -309,7 +312,7 @@ impl Log {
         Ok(())
     }
 
-    /// The invariant whose breach has taken the log offline. Its disk is sound then.
+    /// The broken invariant that has taken the log offline. The disk is healthy in that case.
     pub fn broken_invariant(&self) -> Option<&BrokenInvariant> {
         self.broken_invariant.as_ref()
     }
@@ -317,7 +320,7 @@ impl Log {
     /// Close the active segment and begin another at the log end. Nothing happens if it is empty.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn roll(&mut self, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
         self.roll_active(now).map_err(|error| self.go_offline_unless_full(error).into())
@@ -328,13 +331,14 @@ impl Log {
             return Ok(());
         }
 
-        // If a power cut took the oldest segment and left a later one, the log would seem to start there. A plain log that loses
-        // a later segment has a hole, and recovery cuts it there.
+        // If a power cut lost the oldest segment and kept a later one, the log would seem to start there. An
+        // uncompacted log that loses a later segment has a hole, and recovery truncates it there.
         if self.is_oldest_name_unsynced || self.reader.is_compacted() {
             self.sync_names()?;
         }
 
-        // If a power cut took the end of this segment and left the next one, the hole would pass for the work of compaction.
+        // If a power cut lost the end of this segment and kept the next one, the hole would be attributed to
+        // compaction.
         if self.reader.is_compacted() && self.recovery_point < self.log_end_offset {
             let closing = Arc::clone(self.active());
             // A lack of file descriptors is not a failed sync, so the log stays online.
@@ -381,7 +385,7 @@ impl Log {
         ScheduledDeletion::at_once(vec![path], Reason::NoRecords).execute(self.location.disk())
     }
 
-    /// Producer state at the log end, if it is not on disk already.
+    /// Writes a snapshot of the producer state at the log end, unless one exists.
     fn write_snapshot(&mut self) -> Result<(), DiskError> {
         if self.snapshots.contains(&self.log_end_offset) {
             return Ok(());
@@ -426,7 +430,7 @@ impl Log {
         if error.is_full() { error } else { self.go_offline(error) }
     }
 
-    /// The reader of this log, shared by everybody who reads.
+    /// The reader of this log, which all fetches share.
     pub fn reader(&self) -> Arc<LogReader> {
         Arc::clone(&self.reader)
     }
@@ -454,7 +458,6 @@ impl Log {
         self.log_end_offset
     }
 
-    /// Its offsets and its last leader epoch.
     pub fn position(&self) -> LogPosition {
         LogPosition {
             log_start_offset: self.log_start_offset,
@@ -475,12 +478,12 @@ impl Log {
         self.log_end_offset - self.recovery_point
     }
 
-    /// Time of the last sync, of the opening at first: what `flush.ms` counts from.
+    /// The time of the last sync, or of the opening if there was none. `flush.ms` counts from it.
     pub fn last_flush_time(&self) -> Timestamp {
         self.last_flush_time
     }
 
-    /// Whether a failed disk, a broken invariant, a clean stop or a deletion ended appends for good.
+    /// Whether a failed disk, a broken invariant, a clean shutdown or a deletion ended appends for good.
     pub fn is_offline(&self) -> bool {
         self.is_offline
     }
@@ -490,12 +493,11 @@ impl Log {
         self.segments.len()
     }
 
-    /// The configuration.
     pub fn config(&self) -> &Arc<LogConfig> {
         &self.config
     }
 
-    /// New configuration; acts from the next append, retention or cleaning on.
+    /// Sets the configuration. It applies from the next append, retention or cleaning on.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         if config.mirror != self.config.mirror {
             self.producers.set_stop_offset(config.mirror.stop_offset(), self.log_end_offset);
@@ -528,7 +530,7 @@ impl Log {
         self.last_markers.expire(now, &self.producers);
     }
 
-    /// A new `producer.id.expiration.ms`.
+    /// Sets `producer.id.expiration.ms`.
     pub fn set_producer_id_expiration_ms(&mut self, producer_id_expiration_ms: i64) {
         self.producer_id_expiration_ms = producer_id_expiration_ms;
     }
@@ -558,10 +560,11 @@ impl Log {
         entry.is_some_and(|entry| entry.current_txn_first_offset.is_some() && entry.producer_epoch == producer_epoch)
     }
 
-    /// Clean stop: writes indexes and a snapshot, syncs what is not. The log is offline afterwards; a log that was offline already is left as it is.
+    /// Closes the log for a clean shutdown: writes the indexes and a snapshot, and syncs all unsynced files. The log is
+    /// offline afterwards. A log that is already offline is left unchanged.
     ///
     /// # Errors
-    /// Those of the disk: the stop of this log dir is then not a clean one.
+    /// A disk operation fails. The shutdown of this log dir is then not clean.
     pub fn close(&mut self, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
         let active = Arc::clone(self.active());

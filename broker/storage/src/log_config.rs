@@ -6,7 +6,7 @@
 pub use milena_protocol::record_batch::TimestampType;
 use milena_protocol::types::Offset;
 
-/// `compression.type`: what the broker stores.
+/// `compression.type`: the codec with which the broker stores batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum CompressionType {
     /// Whatever the producer sent.
@@ -29,7 +29,7 @@ pub struct CleanupPolicy {
     pub compact: bool,
 }
 
-/// What a mirror means for one log. The metadata says it; it is no topic config.
+/// The mirroring state of a log. It comes from the metadata, and is not a topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum MirrorPhase {
     /// The log is not mirrored.
@@ -171,7 +171,8 @@ impl LogConfig {
         usize::try_from(self.max_decompressed_message_bytes).unwrap_or(usize::MAX)
     }
 
-    /// After how long a segment is closed: what is compacted may not wait in the active one for longer than `max.compaction.lag.ms`.
+    /// The maximum age of the active segment. In a compacted log, records must not stay there for longer than
+    /// `max.compaction.lag.ms`.
     pub(crate) fn segment_ms_max(&self) -> i64 {
         match self.max_compaction_lag_ms {
             lag_ms @ 1.. if self.cleanup_policy.compact => lag_ms.min(self.segment_ms),

@@ -2,21 +2,23 @@
 //!
 //! ```text
 //! .lock                               locked while a broker uses the directory; never removed
-//! meta.properties                     whose it is
-//! .kafka_cleanshutdown                only between a clean stop and the next start
+//! meta.properties                     its cluster and node
+//! .kafka_cleanshutdown                only between a clean shutdown and the next startup
 //! recovery-point-offset-checkpoint    log-start-offset-checkpoint
 //! replication-offset-checkpoint       cleaner-offset-checkpoint
 //! <topic>-<partition>/                see `log`
 //! <topic>-<partition>.<id>-future/    see `log::future_log`
 //! <id>.renaming/                      see `renaming`
-//! *-stray/  *.aside.log               see `aside`
+//! *-stray/  *.aside.log               see `quarantine`
 //! ```
 //!
-//! Opening changes nothing but `.lock`, so that a directory that is refused stays as it was; [`LogDir::begin`] removes the marker of the clean stop. A
-//! checkpoint that cannot be understood counts as one without entries and is reported ([`LogDir::corrupt_checkpoints`]), where Kafka gives up the whole
-//! directory: the logs say what it said. Without recovery points all is recovered; without log starts records that were deleted inside of a segment are
-//! there again.
-//! Directories that are no partition are left alone. Source: `LogManager`, `CleanShutdownFileHandler`, `MetaProperties`.
+//! Opening changes nothing but `.lock`, so a rejected directory stays as it was. [`LogDir::begin`] removes the clean
+//! shutdown marker. A corrupt checkpoint counts as empty and is reported ([`LogDir::corrupt_checkpoints`]), because the
+//! logs have the same information. Kafka fails the whole directory instead. Without recovery points, all segments are
+//! recovered. Without log start offsets, records that were deleted inside a segment reappear.
+//!
+//! Directories that belong to no partition are ignored. Source: `LogManager`, `CleanShutdownFileHandler`,
+//! `MetaProperties`.
 
 mod meta_properties;
 mod moves;
@@ -60,7 +62,7 @@ pub enum LogDirError {
         .0.display()
     )]
     Locked(PathBuf),
-    /// A file that must be sound is not.
+    /// A required file is corrupt.
     #[error(transparent)]
     Corrupt(#[from] CorruptFile),
     /// The disk failed.
@@ -82,7 +84,6 @@ pub enum OffsetCheckpoint {
 }
 
 impl OffsetCheckpoint {
-    /// All of them.
     pub const ALL: [OffsetCheckpoint; 4] = [
         OffsetCheckpoint::RecoveryPoint,
         OffsetCheckpoint::LogStartOffset,
@@ -105,7 +106,6 @@ impl OffsetCheckpoint {
 pub struct LoadLog {
     pub topic_partition: TopicPartition,
     pub topic_id: Option<Uuid>,
-    /// Its configuration.
     pub config: Arc<LogConfig>,
     /// The wall clock.
     pub now: Timestamp,
@@ -121,10 +121,10 @@ pub struct LogDir {
     path: PathBuf,
     meta_properties: Option<MetaProperties>,
     clean_shutdown: Option<CleanShutdown>,
-    /// What the checkpoints listed at the start, until the partition is opened.
+    /// The checkpoint entries from startup. An entry is removed when its partition is opened.
     checkpoints: Mutex<BTreeMap<OffsetCheckpoint, BTreeMap<TopicPartition, Offset>>>,
     corrupt_checkpoints: Vec<(OffsetCheckpoint, CorruptFile)>,
-    /// Released with this value: a stop that is not a clean one only drops it.
+    /// Released on drop, also in an unclean shutdown.
     _lock: Box<dyn DiskLock>,
 }
 
@@ -134,7 +134,8 @@ struct CleanShutdown {
 }
 
 impl LogDir {
-    /// Create it if it is missing, lock it, read its small files.
+    /// Creates the directory if it is missing, locks it, and reads `meta.properties`, the shutdown marker and the
+    /// checkpoints.
     ///
     /// # Errors
     /// `Locked` if another process uses it; `Corrupt` if `meta.properties` cannot be understood.
@@ -193,7 +194,7 @@ impl LogDir {
         &self.path
     }
 
-    /// The checkpoints that could not be understood when it was opened: they count as empty.
+    /// The checkpoints that were corrupt when the directory was opened. They count as empty.
     pub fn corrupt_checkpoints(&self) -> impl Iterator<Item = &CorruptFile> {
         self.corrupt_checkpoints.iter().map(|(_, corruption)| corruption)
     }
@@ -202,12 +203,11 @@ impl LogDir {
         self.corrupt_checkpoints.iter().any(|(corrupt, _)| *corrupt == checkpoint)
     }
 
-    /// The disk it lies on.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
 
-    /// What `meta.properties` said, or what was last written; `None`: not formatted.
+    /// The current `meta.properties`; `None` if the directory is not formatted.
     pub fn meta_properties(&self) -> Option<&MetaProperties> {
         self.meta_properties.as_ref()
     }
@@ -215,7 +215,7 @@ impl LogDir {
     /// Write `meta.properties`: formats the directory, or completes what an older version left out.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn write_meta_properties(&mut self, meta: MetaProperties) -> Result<(), DiskError> {
         let path = self.path.join(META_PROPERTIES);
         self.disk.replace(&path, &meta.encode()).map_err(DiskError::new("write", &path))?;
@@ -228,15 +228,16 @@ impl LogDir {
         self.clean_shutdown.is_some()
     }
 
-    /// Broker epoch of the last clean stop.
+    /// Broker epoch of the last clean shutdown.
     pub fn previous_broker_epoch(&self) -> Option<i64> {
         self.clean_shutdown.and_then(|marker| marker.broker_epoch)
     }
 
-    /// Remove the marker of the clean stop: from now on a crash is a crash. Call it before the first partition is opened.
+    /// Removes the clean shutdown marker, so that a crash from now on leads to recovery. Call it before the first
+    /// partition is opened.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn begin(&self) -> Result<(), DiskError> {
         if self.clean_shutdown.is_some() {
             let path = self.path.join(CLEAN_SHUTDOWN);
@@ -249,7 +250,7 @@ impl LogDir {
     /// All partition directories, ordered by name.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn partitions(&self) -> Result<Vec<PartitionDir>, DiskError> {
         let listing = self.disk.read_dir(&self.path).map_err(DiskError::new("list", &self.path))?;
         let mut partitions = Vec::new();
@@ -266,7 +267,7 @@ impl LogDir {
     /// The topic id in the directory with this name, if there is one.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn topic_id_in(&self, dir_name: &str) -> Result<Option<Uuid>, DiskError> {
         let metadata = self.read(&format!("{dir_name}/{PARTITION_METADATA}"))?;
         Ok(metadata.and_then(|bytes| checkpoint::decode_partition_metadata(&bytes).ok()))
@@ -277,8 +278,8 @@ impl LogDir {
         self.path.join(topic_partition.to_string())
     }
 
-    /// Open one partition, or create it, at the offsets that the checkpoints listed for it when this directory was opened. They count once: a topic that
-    /// is deleted and created again begins anew. May run in parallel.
+    /// Opens or creates one partition, with the offsets that the checkpoints had at startup. These offsets are used
+    /// only once, so a topic that is deleted and created again begins without them. Calls may run in parallel.
     ///
     /// # Errors
     /// As [`Log::open`].
@@ -286,7 +287,7 @@ impl LogDir {
         let topic_partition = load.topic_partition.clone();
         let recovery_point = self.checkpointed(OffsetCheckpoint::RecoveryPoint, &topic_partition);
         let log_start_offset = self.checkpointed(OffsetCheckpoint::LogStartOffset, &topic_partition).unwrap_or(0);
-        // Where nobody knows any more which logs were compacted, all may have been.
+        // If the cleaner's checkpoint is corrupt, any log may have been compacted.
         let first_dirty_offset = self
             .checkpointed(OffsetCheckpoint::Cleaner, &topic_partition)
             .or_else(|| self.is_corrupt(OffsetCheckpoint::Cleaner).then_some(0));
@@ -297,7 +298,8 @@ impl LogDir {
         Ok(opened)
     }
 
-    /// Create a partition that the broker knows to be new. What the checkpoints say of an earlier one of that name does not count.
+    /// Creates a partition that the broker knows to be new. The checkpoint entries of an earlier partition with that
+    /// name are ignored.
     ///
     /// # Errors
     /// As [`Log::open`].
@@ -308,18 +310,19 @@ impl LogDir {
         self.open_one(load, None, 0, None)
     }
 
-    /// Move the directory of another topic's partition of that name out of the way, as Kafka does: `<topic>-<n>.<unique>-stray`. Nothing in it changes.
+    /// Renames a partition's directory to `<topic>-<n>.<unique>-stray`, as Kafka does if it belongs to another topic
+    /// with the same name. Its contents do not change.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn quarantine(&self, topic_partition: &TopicPartition, unique: Uuid) -> Result<PathBuf, DiskError> {
         self.quarantine_from(&self.partition_path(topic_partition), topic_partition, unique)
     }
 
-    /// The same for a directory of the partition under another name, such as the copy of a move.
+    /// As [`LogDir::quarantine`], for a directory with another name, such as the copy of a move.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn quarantine_from(
         &self,
         from: &Path,
@@ -343,14 +346,14 @@ impl LogDir {
             first_dirty_offset,
             recovery_point: recovery_point.unwrap_or(0),
             log_start_offset,
-            // A clean stop lists every log. One that is not listed was not there: nobody closed it.
+            // A clean shutdown lists every log. An unlisted log was not there, so it was not closed cleanly.
             clean_shutdown: self.was_clean_shutdown() && recovery_point.is_some(),
             is_foreign: self.was_clean_shutdown() && recovery_point.is_none(),
             ..self.to_open(load)
         })
     }
 
-    /// How to open a log of this log dir of which no checkpoint knows.
+    /// The arguments to open a log that no checkpoint lists.
     pub fn to_open(&self, load: LoadLog) -> OpenLog {
         OpenLog {
             disk: Arc::clone(&self.disk),
@@ -369,7 +372,7 @@ impl LogDir {
         }
     }
 
-    /// What a checkpoint listed for a partition when this directory was opened; `None` once the partition was opened.
+    /// The offset that a checkpoint had for a partition at startup; `None` once the partition was opened.
     pub fn checkpointed(&self, checkpoint: OffsetCheckpoint, partition: &TopicPartition) -> Option<Offset> {
         self.checkpoints.lock().get(&checkpoint)?.get(partition).copied()
     }
@@ -390,7 +393,7 @@ impl LogDir {
     /// Reads a log in this log dir that is not open.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn read_closed(&self, log: &ClosedLog) -> Result<LogReader, DiskError> {
         log.read(BoundedDisk { disk: Arc::clone(&self.disk), descriptors: Arc::clone(&self.descriptors) })
     }
@@ -403,7 +406,7 @@ impl LogDir {
     /// Replace a checkpoint: written beside, synced, renamed.
     ///
     /// # Errors
-    /// Those of the disk; the old checkpoint is still there.
+    /// A disk operation fails; the old checkpoint is still there.
     pub fn write_checkpoint(
         &self,
         checkpoint: OffsetCheckpoint,
@@ -413,18 +416,19 @@ impl LogDir {
         self.disk.replace(&path, &checkpoint::encode_offsets(entries)).map_err(DiskError::new("write", &path))
     }
 
-    /// Room on its disk.
+    /// The size and the free space of its disk.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn space(&self) -> Result<Space, DiskError> {
         self.disk.space(&self.path).map_err(DiskError::new("inspect", &self.path))
     }
 
-    /// Clean stop, after every log was closed and the checkpoints were written: leaves the marker, releases the lock.
+    /// Writes the clean shutdown marker and releases the lock. Call it after all logs are closed and the checkpoints
+    /// are written.
     ///
     /// # Errors
-    /// Those of the disk; the next start then recovers.
+    /// A disk operation fails; the next startup then recovers.
     pub fn close(self, broker_epoch: i64) -> Result<(), DiskError> {
         let path = self.path.join(CLEAN_SHUTDOWN);
         let marker = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
@@ -437,7 +441,7 @@ pub fn least_loaded(partitions_per_dir: &[usize]) -> Option<usize> {
     partitions_per_dir.iter().enumerate().min_by_key(|&(index, &count)| (count, index)).map(|(index, _)| index)
 }
 
-/// `{"version":0,"brokerEpoch":5}`: the one number that matters, wherever it stands.
+/// Reads the broker epoch from `{"version":0,"brokerEpoch":5}`. The order of the fields does not matter.
 fn broker_epoch_in(bytes: &[u8]) -> Option<i64> {
     let (_, rest) = std::str::from_utf8(bytes).ok()?.split_once("\"brokerEpoch\"")?;
     let rest = rest.trim_start().strip_prefix(':')?.trim_start();

@@ -1,8 +1,8 @@
 //! An open .log file that notices when its bytes may come back from the device.
 //!
-//! Bytes are *warm* if this process wrote or verified them and the page cache still holds them. A read of other bytes may make the
-//! kernel read ahead, by a distance that it does not tell. Such a read therefore first forgets that the rest of the file was verified.
-//! This holds for every reader: a seek, the cleaner, an upload. Reads by other processes are not noticed.
+//! Bytes are *warm* if this process wrote or verified them and the page cache still holds them. A read of other bytes
+//! may make the kernel read ahead by an unknown distance. Such a read therefore first marks the rest of the file as
+//! unverified. This holds for every reader: a seek, the cleaner, an upload. Reads by other processes are not noticed.
 
 mod verified;
 
@@ -25,9 +25,9 @@ pub(crate) struct LogFile {
     file: Arc<dyn DiskFile>,
     /// Belongs to the segment, and outlives the descriptor.
     verified: Arc<Mutex<VerifiedRanges>>,
-    /// Asked when the file is opened, because on a network volume the question may block.
+    /// Determined when the file is opened, because that call may block on a network volume.
     page_cache: Option<PageCache>,
-    /// See [`LogLocation::is_local`](crate::segment::Place::is_local).
+    /// See [`LogLocation::is_local`](crate::segment::LogLocation::is_local).
     is_local: Arc<AtomicBool>,
 }
 

@@ -1,8 +1,9 @@
 //! The bytes of `.index`: from offsets to positions in the .log.
 //!
-//! Entry: `last offset of a batch - base offset` u32, `position of that batch's first byte` u32, big-endian. Both grow strictly. One entry is written when
-//! more than `index.interval.bytes` were appended since the last one; a segment's first batch never has one. A file that Kafka left preallocated
-//! ends in zeros, which are not entries. Reading never fails: what is not a growing sequence is cut off. Source: `OffsetIndex`.
+//! Entry: `last offset of a batch - base offset` u32, `position of that batch's first byte` u32, big-endian. Both grow
+//! strictly. An entry is written when more than `index.interval.bytes` were appended since the last one; a segment's
+//! first batch never has one. A file that Kafka left preallocated ends in zeros, which are not entries. Reading never
+//! fails: it stops at the first entry that does not grow. Source: `OffsetIndex`.
 
 /// Bytes of an entry.
 pub const ENTRY_BYTES: usize = 8;
@@ -57,7 +58,7 @@ pub fn lookup(bytes: &[u8], relative_offset: u32) -> u32 {
     above.checked_sub(1).and_then(|index| entry(bytes, index)).map_or(0, |entry| entry.position)
 }
 
-/// The same in entries that wait in memory; `None` if all are above.
+/// As [`lookup`], for entries that are still in memory; `None` if all are above `relative_offset`.
 pub(crate) fn lookup_pending(entries: &[OffsetIndexEntry], relative_offset: u32) -> Option<u32> {
     let above = entries.partition_point(|entry| entry.relative_offset <= relative_offset);
     above.checked_sub(1).and_then(|index| entries.get(index)).map(|entry| entry.position)

@@ -65,15 +65,16 @@ pub struct RecoveryReport {
     pub scanned_bytes: u64,
     /// Bytes cut from the tail.
     pub truncated_bytes: u64,
-    /// Those of them that now [lie aside](crate::quarantine).
+    /// The truncated bytes that were [quarantined](crate::quarantine).
     pub quarantined_bytes: u64,
-    /// Those of them that were sound batches, and found no room there.
+    /// The truncated bytes that were valid batches, but were not quarantined because the disk was full.
     pub discarded_bytes: u64,
-    /// More was cut than the beginning of one batch. A power cut can leave that, and so can a disk that has corrupted synced records.
+    /// Whether recovery removed more than one partial batch. A power cut can cause that, and so can a disk that has
+    /// corrupted synced records.
     pub was_corrupt: bool,
-    /// Segments taken out because an earlier one was cut.
+    /// Segments removed because an earlier one was truncated.
     pub removed_segments: usize,
-    /// Index files made anew because they were missing or wrong.
+    /// Index files rebuilt because they were missing or wrong.
     pub rebuilt_indexes: usize,
     /// The log has holes of a compaction that the cleaner's checkpoint does not list. List it before its policy can change.
     pub has_unlisted_holes: bool,

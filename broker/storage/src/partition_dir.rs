@@ -1,6 +1,6 @@
-//! The directories below a log dir: which partition each one is, and in which state, as its name says.
+//! Parses and builds the names of partition directories, which give the partition and the state of the directory.
 //!
-//! What is no partition's name is `None` and left alone. Nothing is read here. Source: `UnifiedLog.parseTopicPartitionName`.
+//! Any other name parses as `None`. This module reads no files. Source: `UnifiedLog.parseTopicPartitionName`.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ const CLUSTER_METADATA: &str = "__cluster_metadata";
 /// Kafka keeps directory names within this.
 const DIR_NAME_BYTES_MAX: usize = 255;
 
-/// What a directory below a log dir is.
+/// The state of a partition directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionDirKind {
     /// A partition.
@@ -24,7 +24,7 @@ pub enum PartitionDirKind {
     Stray,
     /// `-future`: a copy of a partition that moves to this log dir.
     Future,
-    /// Kafka's `__cluster_metadata-0`: not ours to read or change.
+    /// Kafka's `__cluster_metadata-0`, which must not be opened as a partition or changed.
     ClusterMetadata,
 }
 
@@ -36,13 +36,13 @@ pub struct PartitionDir {
     pub topic_partition: TopicPartition,
     /// From `partition.metadata`; `None` if that is missing or cannot be understood.
     pub topic_id: Option<Uuid>,
-    /// What it is.
     pub kind: PartitionDirKind,
-    /// The 32 hex digits in its name. A move gives the copy and what it replaces the same ones.
+    /// The 32 hex digits in its name. A move gives the same digits to the copy and to the directory that it replaces.
     pub unique: Option<Uuid>,
 }
 
-/// `<topic>-<partition>.<32 hex digits>-<suffix>`, the topic's name cut where that would be too long: a directory on its way out.
+/// Builds `<topic>-<partition>.<32 hex digits>-<suffix>`. The topic's name is shortened if the result would be too
+/// long.
 pub(crate) fn unique_dir_name(topic_partition: &TopicPartition, unique: Uuid, suffix: &str) -> String {
     let TopicPartition { topic, partition } = topic_partition;
     let rest = format!("-{partition}.{}-{suffix}", unique.simple());
@@ -50,7 +50,7 @@ pub(crate) fn unique_dir_name(topic_partition: &TopicPartition, unique: Uuid, su
     format!("{}{rest}", topic.get(..topic_bytes).unwrap_or_default())
 }
 
-/// The id in the name of a directory that is no current one.
+/// The id in the name of a `-delete`, `-stray` or `-future` directory.
 pub(crate) fn unique_of(name: &str) -> Option<Uuid> {
     let (_, end) = name.rsplit_once('.')?;
     let (unique, _) = end.split_once('-')?;

@@ -1,9 +1,10 @@
-//! What a log knows of its idempotent and transactional producers. Pure: no files, no clock.
+//! The state of a log's idempotent and transactional producers. Pure: no files, no clock.
 //!
-//! Promise: the last five batches of each producer are recognised when they come again; a gap, an older epoch or a write outside an open transaction is
-//! refused; the first unstable offset is the first offset of the oldest transaction that is open, or decided above the high watermark.
-//! Source: `ProducerStateManager`, `ProducerStateEntry`, `ProducerAppendInfo`. Absent: `.snapshot` files ([`crate::snapshot`]), and asking
-//! coordinators, which is the broker's.
+//! A retry of one of a producer's last five batches is recognised as a duplicate. A gap in the sequence, an older epoch
+//! or a write outside an open transaction is rejected. The first unstable offset is the first offset of the oldest
+//! transaction that is open, or decided above the high watermark. Source: `ProducerStateManager`, `ProducerStateEntry`,
+//! `ProducerAppendInfo`. Absent: `.snapshot` files ([`crate::snapshot`]), and requests to coordinators, which the
+//! broker sends.
 
 mod entry;
 #[cfg(test)]
@@ -37,7 +38,7 @@ pub struct EndTxn {
     pub timestamp: Timestamp,
 }
 
-/// What the check of a batch found.
+/// The result of checking a batch against the producer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checked {
     /// To be appended.
@@ -73,13 +74,15 @@ impl ProducerState {
         state
     }
 
-    /// This is the state at `offset` of a log whose mirror has this stop offset. A later state has no producer of the source.
+    /// Sets the stop offset of the log's mirror. This state must be the one at `offset`. A state after the stop offset
+    /// has no producer of the source.
     pub(crate) fn set_stop_offset(&mut self, stop_offset: Option<Offset>, offset: Offset) {
         self.stop_offset = stop_offset.filter(|stop_offset| offset <= *stop_offset);
         self.advance_to(offset);
     }
 
-    /// The log has come to `offset`. Forgets the source's producers if that is the first time at or after the stop offset.
+    /// Notes that the log has reached `offset`. The first call at or after the stop offset forgets the source's
+    /// producers.
     pub(crate) fn advance_to(&mut self, offset: Offset) {
         if self.stop_offset.take_if(|stop_offset| offset >= *stop_offset).is_some() {
             // Only an unclean election leaves a transaction open here. Without its producer no marker could end it.
@@ -97,7 +100,6 @@ impl ProducerState {
         &self.producers
     }
 
-    /// One producer.
     pub fn producer(&self, producer_id: ProducerId) -> Option<&ProducerStateEntry> {
         self.producers.get(&producer_id)
     }
@@ -106,7 +108,7 @@ impl ProducerState {
         self.producers.get_mut(&producer_id)
     }
 
-    /// See [`crate::Log::begin_verification`]. `offset` is where the batch would stand.
+    /// See [`crate::Log::begin_verification`]. `offset` is the offset that the batch would get.
     ///
     /// # Errors
     /// `InvalidProducerEpoch`
@@ -197,7 +199,7 @@ impl ProducerState {
         Ok(())
     }
 
-    /// A data batch stands in the log: a fact, whatever its sequence.
+    /// Applies a data batch that is in the log, without checking its sequence.
     pub fn apply_data(&mut self, header: &BatchHeader) {
         if header.attributes.is_transactional() {
             self.verifications.on_data(header);
@@ -216,7 +218,8 @@ impl ProducerState {
         }
     }
 
-    /// A marker stands in the log. Answers the entry for `.txnindex` if it aborts a transaction that has data here.
+    /// Applies a marker that is in the log. Returns the entry for `.txnindex` if it aborts a transaction that has data
+    /// here.
     pub fn apply_marker(&mut self, header: &BatchHeader, marker: &EndTxn) -> Option<AbortedTransaction> {
         let aborted = self.aborted_by(header, marker);
         self.verifications.on_marker(header);
@@ -235,7 +238,7 @@ impl ProducerState {
         aborted
     }
 
-    /// The entry for `.txnindex` that a marker gives rise to: it aborts a transaction that has data here.
+    /// The entry for `.txnindex`, if the marker aborts a transaction that has data here.
     pub(crate) fn aborted_by(&self, header: &BatchHeader, marker: &EndTxn) -> Option<AbortedTransaction> {
         let first_offset = self.producers.get(&header.producer_id)?.current_txn_first_offset?;
         let other = self.ongoing.iter().find(|&(_, &producer_id)| producer_id != header.producer_id);
@@ -309,7 +312,7 @@ fn stale_epoch(entry: &ProducerStateEntry, header: &BatchHeader) -> InvalidProdu
 
 fn check_sequence(entry: &ProducerStateEntry, header: &BatchHeader) -> Result<(), OutOfOrderSequence> {
     if entry.producer_epoch == NO_PRODUCER_EPOCH {
-        // Nothing is known of it, perhaps because retention removed its records: any sequence begins.
+        // The producer is unknown, perhaps because retention removed its records. It may begin with any sequence.
         return Ok(());
     }
     let last_sequence = entry.last_sequence_of(header);

@@ -1,11 +1,11 @@
-//! What lies aside in a log dir: records that belong to no log, and that only the operator removes.
+//! The quarantined files of a log dir: records that belong to no log, and that only the operator removes.
 //!
 //! ```text
 //! <topic>-<partition>.<id>-stray/                        a whole log
 //! <topic>-<partition>.<id>-stray/own-from-<offset>       an empty file: another cluster has the records below that offset
 //! <topic>-<partition>.<id>-stray/kept-because.tmp        why a reassignment or a rebuild has kept it; a start of the log removes this
 //! <base offset>.<topic>-<partition>.<time>.aside.log     batches that a recovery or a truncation has cut from a log
-//! <base offset>.<topic>-<partition>.<time>.damaged       bad bytes that healing has taken from a segment
+//! <base offset>.<topic>-<partition>.<time>.damaged       bad bytes that a repair has taken from a segment
 //! ```
 //!
 //! Kafka ignores the files, and `kafka-dump-log.sh` reads them. They are outside of the partition's directory, so they outlive
@@ -38,13 +38,13 @@ const TOPIC_BYTES_MAX: usize = 190;
 /// A name that no file of a partition has.
 const MISSING: &str = "missing.tmp";
 
-/// A directory or a file that lies aside.
+/// A quarantined directory or file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quarantined {
     pub path: PathBuf,
     /// The files that hold its batches, the oldest first. Bad bytes have none.
     pub segments: Vec<PathBuf>,
-    /// The room that it takes.
+    /// Its size on disk.
     pub bytes: u64,
     /// The partition that had it, if the name tells. The name of a very long topic is cut off.
     pub partition: Option<TopicPartition>,
@@ -54,10 +54,10 @@ pub struct Quarantined {
     pub kept_because: Option<String>,
 }
 
-/// Everything that lies aside in a log dir, ordered by name. It needs no lock.
+/// Lists the quarantined files and directories of a log dir, ordered by name. It needs no lock.
 ///
 /// # Errors
-/// Those of the disk.
+/// A disk operation fails.
 pub fn list(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Quarantined>, DiskError> {
     let mut found = Vec::new();
     for entry in disk.read_dir(log_dir).map_err(DiskError::new("list", log_dir))? {
@@ -87,19 +87,19 @@ pub fn list(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Quarantined>, DiskErr
     Ok(found)
 }
 
-/// Notes [`Quarantined::own_from`] in a directory that lies aside.
+/// Records [`Quarantined::own_from`] in a quarantined directory.
 ///
 /// # Errors
-/// Those of the disk.
+/// A disk operation fails.
 pub fn note_own_from(disk: &dyn Disk, dir: &Path, offset: Offset) -> Result<(), DiskError> {
     let path = dir.join(format!("{OWN_FROM}{offset}"));
     disk.open(&path, Open::Create).and_then(|_| disk.sync_dir(dir)).map_err(DiskError::new("create", &path))
 }
 
-/// Notes [`Quarantined::kept_because`] in a directory that lies aside.
+/// Records [`Quarantined::kept_because`] in a quarantined directory.
 ///
 /// # Errors
-/// Those of the disk.
+/// A disk operation fails.
 pub fn note_reason(disk: &dyn Disk, dir: &Path, reason: &str) -> Result<(), DiskError> {
     let path = dir.join(KEPT_BECAUSE);
     let len = reason.floor_char_boundary(REASON_BYTES_MAX as usize);
@@ -111,14 +111,14 @@ pub fn has_reason(disk: &dyn Disk, dir: &Path) -> bool {
     disk.exists(&dir.join(KEPT_BECAUSE)).unwrap_or(false)
 }
 
-/// What a file that lies aside holds.
+/// The content of a quarantined file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
     Batches,
     BadBytes,
 }
 
-/// Where the batches that one cut takes from a log go.
+/// Writes the quarantine files of one truncation or repair.
 pub(crate) struct Quarantine<'a> {
     /// The directory of the partition.
     pub(crate) dir: &'a Path,
@@ -127,7 +127,7 @@ pub(crate) struct Quarantine<'a> {
 }
 
 impl Quarantine<'_> {
-    /// Takes the `.log` of a segment, durably. A rename needs no room.
+    /// Moves the `.log` of a segment into quarantine, durably. A rename needs no disk space.
     pub(crate) fn move_segment(&self, segment: &Segment) -> Result<(), DiskError> {
         let path = segment.path(LOG);
         // A rename replaces a file, and an earlier cut may have come at the same time.
@@ -156,7 +156,7 @@ impl Quarantine<'_> {
         self.copy_from(segment, &*segment.log_file()?, ranges, Content::Batches)
     }
 
-    /// The same from another handle of its file.
+    /// As [`Quarantine::copy`], but reads from another handle of the segment's file.
     pub(crate) fn copy_from(
         &self,
         segment: &Segment,
@@ -220,7 +220,7 @@ pub(crate) fn remove_prefix(segment: &Segment) -> Result<(), DiskError> {
     removal::remove_file(segment.disk(), &path, Reason::SpareCopy).map_err(DiskError::new("remove", &path))
 }
 
-/// A copy that cannot fit would take the last room from producers.
+/// Fails early if a copy cannot fit, because the attempt would take the last disk space from producers.
 fn check_space(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<()> {
     if disk.space(dir).is_ok_and(|space| space.usable_bytes < bytes) {
         return Err(io::ErrorKind::StorageFull.into());

@@ -1,12 +1,14 @@
 //! Opens a partition directory: recovers from a crash, then reads the log's state.
 //!
-//! After a clean stop only the tail after the last index entry is walked. After any other stop the segments from the one
-//! that holds the recovery point on are read whole: every checksum is verified, the log is cut at the first bad batch,
-//! indexes, leader epochs and producer state are made anew. Below the recovery point nothing is ever cut: those bytes were
-//! on stable storage, so that a bad batch there is a failing disk and the log is not opened. Opening can be
-//! repeated with the same result, so a crash at any moment of it is harmless. `cut` sets aside what follows
-//! the damage, `leftovers` finishes what was interrupted, `overflow` renames what an earlier release misnamed, `rebuild`
-//! verifies a segment, `snapshots` finds where producer state starts. Source: `LogLoader`.
+//! After a clean shutdown, only the batches after the last index entry are read. After any other shutdown, the segments
+//! from the one with the recovery point on are read in full: every checksum is verified, the log is truncated at the
+//! first bad batch, and the indexes, leader epochs and producer state are rebuilt. The log is never truncated below the
+//! recovery point. Those bytes were on stable storage, so a bad batch there means a failing disk, and the log is not
+//! opened. Opening is idempotent, so a crash during it is harmless.
+//!
+//! `cut` quarantines the batches after the corruption, `leftovers` finishes interrupted operations, `overflow` renames
+//! segments that an earlier release misnamed, `rebuild` verifies a segment, and `snapshots` finds the snapshot to load
+//! the producer state from. Source: `LogLoader`.
 
 mod cut;
 mod fits;
@@ -145,7 +147,7 @@ impl Loader<'_> {
             match checkpoint::decode_partition_metadata(&bytes) {
                 Ok(found) if found == expected => return Ok(()),
                 Ok(found) => return Err(InconsistentTopicId { expected, found }.into()),
-                // Torn when the directory was created and the power failed.
+                // The file was torn by a power cut when the directory was created.
                 Err(_) => {}
             }
         }
@@ -195,7 +197,8 @@ impl Loader<'_> {
         Ok((files, snapshots))
     }
 
-    /// Whether an index without its segment shows a loss. Any other log shows that by its hole.
+    /// Whether an index without its segment shows that a compacted log has lost the segment. In an uncompacted log, the
+    /// hole itself shows the loss.
     fn has_vanished(&self, base_offset: Offset, files: &BTreeMap<Offset, SegmentFiles>) -> bool {
         let neighbours = files.range(..base_offset).next_back().into_iter().chain(files.range(base_offset..).next());
         let existing =
@@ -205,7 +208,8 @@ impl Loader<'_> {
             && is_hole_at(&neighbours.map(existing).collect::<Vec<_>>(), base_offset).unwrap_or(true)
     }
 
-    /// Recovery may have ended the log at the hole of a vanished segment. Its indexes then show nothing more.
+    /// Removes the indexes of vanished segments after the last segment. Recovery may have truncated the log at such a
+    /// hole.
     fn forget_cut_holes(&mut self, segments: &[Arc<Segment>], listing: &[DirEntry]) -> Result<(), StorageError> {
         let last_base = segments.last().map_or(0, |segment| segment.base_offset());
         let cut: BTreeSet<Offset> = self.vanished.extract_if(.., |base_offset| *base_offset > last_base).collect();
@@ -270,7 +274,7 @@ impl Loader<'_> {
         self.forget_cut_holes(&segments, listing)?;
         if log_end_offset < open.log_start_offset {
             // Everything that is left lies below the log start, and its producer state lacks the batches up to there. The segments
-            // are set aside, because the checkpoint may be that of another log with this name.
+            // are quarantined, because the checkpoint may be that of another log with this name.
             self.drop_snapshots(&mut snapshots, -1)?;
             producers = ProducerState::default();
             producers.set_stop_offset(open.config.mirror.stop_offset(), open.log_start_offset);
@@ -373,13 +377,13 @@ impl Loader<'_> {
         }
         match last.end_offset_from_index() {
             Ok(end) => Ok(end),
-            // The index may be the one that is wrong: the log itself decides.
+            // The index may be wrong, so read the whole segment.
             Err(ReadError::Corrupt(_)) => self.rebuild_indexes(last),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Verify the segments that may not be on stable storage, cut at the first bad batch. Answers the log's end.
+    /// Verify the segments that may not be on stable storage, cut at the first bad batch. Returns the log's end.
     fn recover_tail(&mut self, tail: &mut Tail<'_>) -> Result<Offset, StorageError> {
         let Some(first) = tail.segments.get(tail.first_unflushed) else { return Ok(self.open.log_start_offset) };
         let first_base = first.base_offset();
@@ -446,8 +450,9 @@ impl Loader<'_> {
             return Ok(false);
         }
 
-        // No checkpoint knows this log, so none could say that it was compacted under an earlier policy. After a crash, gaps elsewhere in the log
-        // prove nothing: a power cut may have made this hole, and a replica that kept it would claim records that it lacks.
+        // No checkpoint lists this log, so it may have been compacted under an earlier policy. This does not apply
+        // after a crash, even if the log has other gaps: a power cut may have made this hole, and a replica that kept
+        // it would claim records that it lacks.
         if self.open.recovery_point == 0 && self.open.is_foreign {
             self.report.has_unlisted_holes = true;
             return Ok(false);
@@ -455,7 +460,7 @@ impl Loader<'_> {
         Ok(true)
     }
 
-    /// The log was cut before segment number `index`.
+    /// Removes the segments from `index` on.
     fn remove_segments_from(&mut self, tail: &mut Tail<'_>, index: usize) -> Result<(), DiskError> {
         // Newest first, so that a crash leaves no hole.
         while tail.segments.len() > index
@@ -497,7 +502,7 @@ impl Loader<'_> {
         Ok(RecoveredSegment { end_offset: scanned.next_offset, was_truncated })
     }
 
-    /// A full disk is no reason to leave the log closed: the next start goes back to an older snapshot.
+    /// Writes a producer snapshot. A full disk is not an error, because the next startup can use an older snapshot.
     fn snapshot_tail(&mut self, tail: &mut Tail<'_>, offset: Offset) -> Result<(), DiskError> {
         tail.producers.advance_to(offset);
         match self.write_snapshot(tail.producers, offset) {
@@ -513,7 +518,7 @@ impl Loader<'_> {
     }
 
     fn remove_segment(&mut self, segment: &Segment, reason: Reason) -> Result<(), DiskError> {
-        // The .log goes last: while it is there, the segment is found again.
+        // Remove the .log last: while it exists, the next recovery finds the segment again.
         for suffix in [INDEX, TIME_INDEX, TRANSACTION_INDEX, LOG] {
             self.remove_for(&format!("{:020}{suffix}", segment.base_offset()), reason)?;
         }
@@ -527,7 +532,7 @@ impl Loader<'_> {
     }
 }
 
-/// What the recovery of the unflushed segments reads and changes.
+/// The state that the recovery of the unflushed segments reads and changes.
 struct Tail<'a> {
     segments: &'a mut Vec<Arc<Segment>>,
     first_unflushed: usize,
@@ -558,7 +563,7 @@ fn check_recovered(epochs: &LeaderEpochs, snapshots: &BTreeSet<Offset>, end: Off
     Ok(())
 }
 
-/// Epochs as the batches tell them.
+/// Reads the leader epochs from the batches.
 fn epochs_of(segments: &[Arc<Segment>]) -> Result<LeaderEpochs, ReadError> {
     let mut epochs = LeaderEpochs::default();
     for segment in segments {
@@ -581,7 +586,7 @@ fn has_hole(segments: &[Arc<Segment>]) -> Result<bool, ReadError> {
     Ok(false)
 }
 
-/// Returns `None` for damage in flushed segments. The log still opens, and a read of that place gets the error.
+/// Returns `None` for corruption in flushed segments. The log still opens, and a read of those bytes gets the error.
 fn unless_corrupt<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError> {
     match read {
         Err(ReadError::Corrupt(_) | ReadError::Undecodable(_)) => Ok(None),

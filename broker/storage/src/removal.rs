@@ -1,5 +1,6 @@
-//! Why records leave a disk or the store. Every call that removes or shortens a segment, a directory or an object, or raises a log
-//! start, takes a [`Reason`]. Without one, a node keeps the bytes: see [`aside`](crate::quarantine).
+//! Why records are removed from a disk or the store. Every call that removes or shortens a segment, a directory or an
+//! object, or raises a log start, takes a [`Reason`]. Without one, a node keeps the bytes in
+//! [quarantine](crate::quarantine).
 //!
 //! `broker/tests/removals.rs` lists which file has the evidence for which reason, and keeps all other calls out.
 
@@ -8,12 +9,12 @@ use std::path::Path;
 
 use crate::disk::{Disk, DiskFile};
 
-/// The only reasons.
+/// The reasons for which records may be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// `retention.*` has expired them.
     Retention,
-    /// Later records stand for them: those of a cleaned segment, or a coordinator's snapshot.
+    /// Other records replace them: those of a cleaned segment, or a coordinator's snapshot.
     Compaction,
     /// A client has sent DeleteRecords.
     DeleteRecords,
@@ -25,7 +26,7 @@ pub enum Reason {
     Moved,
     /// The leader or the committed tier has other records at their offsets, or has given these up.
     Replication,
-    /// A mended segment has their sound batches, and their other bytes lie aside.
+    /// A repaired segment has their valid batches, and their other bytes are quarantined.
     Repaired,
     /// A crash or a failed write has torn them.
     TornTail,
@@ -33,7 +34,7 @@ pub enum Reason {
     Command,
     /// The committed tier has them.
     Tiered,
-    /// They are a copy that has never taken the place of its log.
+    /// They are a copy that has never replaced its log.
     SpareCopy,
     /// The log starts after them, the committed manifest does not reach them, or their removal has begun. That had one of the
     /// other reasons.
@@ -53,7 +54,7 @@ pub(crate) fn remove_file(disk: &dyn Disk, path: &Path, reason: Reason) -> io::R
 /// Removes a file, or a directory with all that is in it. A missing one is no error.
 ///
 /// # Errors
-/// Those of the disk.
+/// A disk operation fails.
 pub fn remove(disk: &dyn Disk, path: &Path, reason: Reason) -> io::Result<()> {
     match disk.metadata(path) {
         Ok(found) if found.is_dir => unless_missing(disk.remove_dir_all(path)),

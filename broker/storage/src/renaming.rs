@@ -49,7 +49,7 @@ fn rename_by_files(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
         return Err(error);
     }
 
-    // The next startup removes what stays.
+    // The next startup removes any leftover directory.
     _ = removal::remove(disk, &holder, Reason::NoRecords);
     Ok(())
 }

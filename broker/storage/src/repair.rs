@@ -1,6 +1,6 @@
-//! Repair of a damaged log while its broker is stopped.
+//! Repair of a corrupt log while its broker is stopped.
 //!
-//! Every sound batch keeps its offset. Batches without records take the place of the lost offsets, so the log has no
+//! Every valid batch keeps its offset. Batches without records take the place of the lost offsets, so the log has no
 //! hole and no offset is used twice. Lost transaction markers are written again (`markers`). The removed bytes are
 //! kept in `<base offset>.damaged`.
 //!
@@ -33,7 +33,7 @@ use runs::{Run, sound_runs};
 pub(crate) use runs::{next_candidate, sound_ranges};
 
 const CORRUPT_BYTES_SUFFIX: &str = ".damaged";
-/// A start removes a file with this suffix.
+/// A startup removes a file with this suffix.
 const UNFINISHED: &str = ".log.tmp";
 /// The offsets of a segment fit into 31 bits after its base offset.
 const SEGMENT_OFFSETS_MAX: Offset = 1 << 31;
@@ -47,16 +47,16 @@ pub struct CorruptLog {
     pub dir: PathBuf,
     /// The log had at least this end offset, according to the checkpoints.
     pub known_end_offset: Offset,
-    /// Whether the log has been compacted. Holes between its batches are then no damage.
+    /// Whether the log has been compacted. Holes between its batches are then no corruption.
     pub is_compacted: bool,
 }
 
-/// A place in a segment where sound batches are missing.
+/// A part of a segment where valid batches are missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
     /// The segment file.
     pub path: PathBuf,
-    /// The damaged bytes; empty if they are gone.
+    /// The corrupt bytes; empty if they are gone.
     pub bytes: Range<u64>,
     /// The lost offsets; empty if none is known.
     pub offsets: Range<Offset>,
@@ -64,7 +64,7 @@ pub struct Loss {
     stays_hole: bool,
 }
 
-/// The damage of a log, and the plan to remove it.
+/// The corruption of a log, and the plan to remove it.
 #[derive(Debug)]
 pub struct Repair {
     log: CorruptLog,
@@ -85,7 +85,7 @@ impl CorruptLog {
     /// Reads the whole log and changes nothing.
     ///
     /// # Errors
-    /// Those of the disk; `Corrupt` in the middle of a compaction, when the segments are not all in place.
+    /// A disk operation fails; `Corrupt` in the middle of a compaction, when the segments are not all in place.
     pub fn inspect(self) -> Result<Repair, StorageError> {
         let listing = self.disk.read_dir(&self.dir).map_err(DiskError::new("list", &self.dir))?;
         if let Some(swap) = listing.iter().find(|entry| entry.name.ends_with(SWAP)) {
@@ -182,7 +182,7 @@ impl CorruptLog {
 }
 
 impl Repair {
-    /// The places of damage in the order of the log; none if the log is sound.
+    /// The losses in log order; none if the log is intact.
     pub fn losses(&self) -> impl Iterator<Item = &Loss> {
         self.segments.iter().flat_map(|segment| &segment.losses)
     }
@@ -192,10 +192,10 @@ impl Repair {
         &self.restored.undecided
     }
 
-    /// Replaces the damaged segments. Needs room for a copy of one segment.
+    /// Replaces the corrupt segments. Needs disk space for a copy of one segment.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn apply(&self) -> Result<(), DiskError> {
         for segment in self.segments.iter().filter(|segment| !segment.losses.is_empty()) {
             self.replace(segment).map_err(DiskError::new("repair", &self.log.path(segment.base_offset, LOG)))?;
@@ -227,7 +227,7 @@ impl Repair {
         new.sync_data()?;
         removed.sync_data()?;
 
-        // The old indexes must never stand beside the new segment. A start builds missing ones again.
+        // The old indexes must never be used with the new segment. Startup rebuilds missing indexes.
         for suffix in [INDEX, TIME_INDEX] {
             match disk.remove_file(&path(suffix)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

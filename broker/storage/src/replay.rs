@@ -1,4 +1,4 @@
-//! Batches that stand in the log, and what they make of producer state.
+//! Rebuilds the producer state from the batches of a log.
 //!
 //! Appends, recovery and truncation all go through [`apply`], so that they cannot come to different states. A replay reads headers and markers only, no other
 //! records. Source: `UnifiedLog.rebuildProducerState`, `ProducerStateManager.update`.
@@ -41,7 +41,8 @@ pub(crate) fn replay<T>(
     Ok(())
 }
 
-/// The header of the batch that holds `offset`, or of the next one in its segment; none where the log is damaged, which is said by those who read it.
+/// The header of the batch that holds `offset`, or of the next batch in its segment. `None` if the log is corrupt
+/// there; a later read reports that.
 pub(crate) fn header_at(segments: &[Arc<Segment>], offset: Offset) -> Result<Option<BatchHeader>, DiskError> {
     let index = segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1);
     let Some(segment) = segments.get(index) else { return Ok(None) };
@@ -99,7 +100,7 @@ pub(crate) fn end_txn_of(batch: &BatchView<'_>) -> Option<EndTxn> {
     })
 }
 
-/// A batch stands in the log: what it changes in producer state.
+/// Applies a batch of the log to the producer state. Returns the transaction that it aborts.
 pub(crate) fn apply(
     producers: &mut ProducerState,
     header: &BatchHeader,

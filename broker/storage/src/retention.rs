@@ -1,15 +1,16 @@
 //! Which segments are to be deleted. Pure.
 //!
-//! Whole segments, oldest first, never one that reaches above the high watermark: those below the log start always; with `delete` in `cleanup.policy`
-//! while the rest still holds `retention.bytes`, and those whose largest timestamp is older than `retention.ms`. A timestamp in the future never
-//! expires. The active segment may go, too, if it holds records; the log is rolled first. No limit applies while a mirror copies.
-//! Source: `UnifiedLog.deleteOldSegments`.
+//! Retention deletes whole segments, oldest first, and never one that reaches above the high watermark. Segments below
+//! the log start are always deleted. With `delete` in `cleanup.policy`, a segment is also deleted if the rest still
+//! holds `retention.bytes`, or if its largest timestamp is older than `retention.ms`. A timestamp in the future never
+//! expires. The active segment may be deleted too if it has records; the log is rolled first. No limit applies while a
+//! mirror copies. Source: `UnifiedLog.deleteOldSegments`.
 
 use milena_protocol::types::{Offset, Timestamp};
 
 use crate::log_config::{LogConfig, MirrorPhase};
 
-/// A segment, as retention sees it.
+/// The end and the size of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentSummary {
     /// End of the segment, exclusive: the next one's base offset, or the log end.

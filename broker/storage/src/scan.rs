@@ -1,8 +1,9 @@
 //! Walks over the batches of a .log file: headers only, or whole batches with their checksums.
 //!
-//! Messages of magic 0 and 1, which an old log still has, are batches here that know little of themselves
-//! ([`MessageView::as_batch_header`]). Reads in chunks, so that small batches cost no system call each. Bytes that are no batch end a walk with [`ScanError::Bad`], which says where; nothing
-//! is allocated that the file could not fill.
+//! An old log may still have messages of magic 0 and 1. They are treated as batches with an incomplete header
+//! ([`MessageView::as_batch_header`]). The file is read in chunks, so that small batches do not cost a system call
+//! each. Bytes that are not a batch end the scan with [`ScanError::Bad`], which has their position. No buffer is larger
+//! than the rest of the file.
 
 pub(crate) mod chunk;
 
@@ -89,14 +90,14 @@ impl<'a> HeaderScan<'a> {
     }
 }
 
-/// A whole batch with a right checksum.
+/// A whole batch with a valid checksum.
 #[derive(Debug)]
 pub(crate) struct ScannedBatch<'a> {
     pub(crate) position: u64,
     pub(crate) header: BatchHeader,
     /// `None` for a message of magic 0 or 1.
     pub(crate) batch: Option<BatchView<'a>>,
-    /// All of it.
+    /// The whole batch.
     pub(crate) bytes: &'a [u8],
 }
 
@@ -118,7 +119,7 @@ impl<'a> BatchScan<'a> {
         BatchScan { file, limit, position: 0, buffer: Vec::new(), buffer_position: 0, chunk_bytes: BATCH_CHUNK_BYTES }
     }
 
-    /// Begin with the batch at `position`, and read so many bytes at once.
+    /// Begins with the batch at `position`, and reads `chunk_bytes` at a time.
     pub(crate) fn starting_at(self, position: u64, chunk_bytes: usize) -> BatchScan<'a> {
         BatchScan { position, buffer_position: position, chunk_bytes, ..self }
     }
@@ -138,7 +139,7 @@ impl<'a> BatchScan<'a> {
         Ok(Some(batch))
     }
 
-    /// What is read already and not walked over: whole batches and perhaps a part of one, none of it verified.
+    /// The buffered bytes after the last returned batch. They are not verified, and may end inside a batch.
     pub(crate) fn read_ahead(&self) -> &[u8] {
         self.rest()
     }
@@ -148,7 +149,7 @@ impl<'a> BatchScan<'a> {
         self.buffer.get(skip..).unwrap_or_default()
     }
 
-    /// Have at least `needed` bytes at `position`, if the file has them.
+    /// Buffers at least `needed` bytes from `position` on, if the file has them.
     fn fill(&mut self, needed: usize) -> io::Result<()> {
         if self.rest().len() >= needed {
             return Ok(());

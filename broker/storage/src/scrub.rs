@@ -1,13 +1,15 @@
-//! Finds damage in a log, sums the log up for a comparison with other replicas, and mends it with their batches.
+//! Finds corruption in a log, computes digests for a comparison with other replicas, and repairs the log with their
+//! batches.
 //!
 //! ```text
-//! digest    reads a range from the device, checks it, and sums it up        walk, indexes, live_keys, key_table
-//! source    gives another replica the sound batches of a range              survey
-//! mending   builds new segments from sound batches, its own and theirs      survey, transactions
+//! digest    reads a range from the device, verifies it, and hashes it       walk, indexes, live_keys, key_table
+//! source    gives another replica the valid batches of a range              survey
+//! repair    builds new segments from valid batches, its own and theirs      survey, transactions
 //! ```
 //!
-//! Everything here blocks, and takes no append lock. Only [`Log::repair`](crate::Log::mend) changes a log. Absent: the network,
-//! clocks and the choice of a replica, which are the broker's. `docs/decisions/0016-scrubbing.md` has the reasons.
+//! Everything here blocks, and takes no append lock. Only [`Log::repair`](crate::Log::repair) changes a log. Absent:
+//! the network, clocks and the choice of a replica, which are in the broker. `docs/decisions/0016-scrubbing.md` has the
+//! reasons.
 
 mod closed_log;
 mod device;

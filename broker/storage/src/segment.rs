@@ -1,8 +1,9 @@
 //! One segment: a .log file and its indexes.
 //!
-//! An append is one write to the .log; what the indexes (`indexes`) and the memory of the newest batches (`recent`) learn of it is noted under the same lock.
-//! Everything else is read when first needed: an idle segment holds no descriptor and no index. Appending and sealing are the owner's alone, readers may come
-//! at any time; how they find a batch is in `find`. Source: `LogSegment`.
+//! An append is one write to the .log. The indexes (`indexes`) and the positions of the newest batches (`recent`) are
+//! then updated under one lock. Everything else is read when first needed: an idle segment holds no descriptor and no
+//! index. Only the log appends and seals, but readers may read at any time. `find` looks up batches for them. Source:
+//! `LogSegment`.
 
 mod find;
 mod index_file;
@@ -49,7 +50,7 @@ pub(crate) const DELETED: &str = ".deleted";
 pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
 pub(crate) const TEMPORARY: &str = ".tmp";
-/// A copy of the first batches of a .log that is about to be set aside. Releases that do not know it remove it as temporary.
+/// A copy of the first batches of a .log that is about to be quarantined. Releases that do not know it remove it as temporary.
 pub(crate) const PREFIX: &str = ".prefix.tmp";
 
 /// The offsets of a segment fit into 31 bits after its base, so a follower cannot begin a segment at its log end if a gap of
@@ -69,7 +70,7 @@ pub(crate) struct SegmentSizes {
 #[derive(Debug)]
 pub(crate) struct LogLocation {
     pub(crate) bounded: BoundedDisk,
-    /// Never held while the disk works.
+    /// Never held during disk I/O.
     dir: RwLock<Arc<Path>>,
     /// Held while the directory gets another name. Locked before `dir`.
     renaming: Mutex<()>,
@@ -131,9 +132,9 @@ pub(crate) struct Segment {
     copies: Arc<Slot<Arc<Mutex<Copies>>>>,
     /// Held while the files get other names, and while one of them is opened by its name.
     stage: RwLock<Stage>,
-    /// Held while the time index is cut to what fits the log. Locked before `state`.
+    /// Held while the time index is truncated to match the log. Locked before `state`.
     time_index_truncation: Mutex<()>,
-    /// Never held while the disk works: the threads that serve connections lock it.
+    /// Never held during disk I/O, because the threads that serve connections lock it.
     state: Mutex<State>,
     /// Locked after `state`.
     verified: Arc<Mutex<VerifiedRanges>>,
@@ -173,7 +174,7 @@ pub(crate) struct BatchPosition {
     pub(crate) size: u64,
 }
 
-/// What a directory listing says of a segment.
+/// The files of a segment in a directory listing.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SegmentFiles {
     pub(crate) log_bytes: u64,
@@ -215,8 +216,9 @@ impl Segment {
         }
     }
 
-    /// A new segment with its three empty files; what a crash left under their names is emptied. If it cannot be made, nothing of it stays: the
-    /// segment before it goes on, and an empty one after it would say that the log ends there.
+    /// Creates a segment with three empty files, and empties any that a crash has left. After an error none of them
+    /// stays: the previous segment remains active, and an empty segment after it would mark the log end at the next
+    /// startup.
     pub(crate) fn create(
         location: &Arc<LogLocation>,
         base_offset: Offset,
@@ -261,7 +263,7 @@ impl Segment {
         Ok(file)
     }
 
-    /// The same with its own type.
+    /// As [`Segment::log_file`], with the concrete type.
     pub(crate) fn open_log(&self) -> Result<Arc<LogFile>, DiskError> {
         self.location.bounded.descriptors.files().get(&self.log, || {
             let (path, file) = self.with_path(LOG, |path| self.location.disk().open(path, Open::Write));
@@ -309,7 +311,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Cut what a failed append left.
+    /// Removes the bytes of a failed append.
     pub(crate) fn cut_partial_append(&self) -> Result<(), DiskError> {
         let size = self.size();
         let path = self.path(LOG);
@@ -380,7 +382,7 @@ impl Segment {
         self.last_modified()
     }
 
-    /// Let the .log be as old as what it replaces: retention goes by that where records have no timestamps.
+    /// Sets the modification time of the .log. Retention uses it if the records have no timestamps.
     pub(crate) fn set_last_modified(&self, modified: Timestamp) -> Result<(), DiskError> {
         try_set_modified(&*self.log_file()?, modified).map_err(|error| DiskError::new("date", &self.path(LOG))(error))
     }
@@ -392,7 +394,8 @@ impl Segment {
         Ok(metadata.modified)
     }
 
-    /// Take over what recovery found: sizes, timestamps and the index entries, which are in the files (`is_written`) or wait.
+    /// Applies the result of recovery: sizes, timestamps and index entries. `is_written` tells whether the entries are
+    /// already in the files.
     pub(crate) fn after_recovery(&self, recovered: Recovered, is_written: bool) {
         let mut state = self.state.lock();
         state.size = recovered.valid_bytes;
@@ -445,7 +448,7 @@ impl Segment {
         self.state.lock()
     }
 
-    /// Cut everything from the batch that holds `offset` on. Index entries are cut accordingly, on disk, too.
+    /// Removes the batch that holds `offset` and all later ones, and truncates the index files to match.
     pub(crate) fn truncate_to(&self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), ReadError> {
         self.copies.clear();
         self.write_indexes()?;
@@ -535,7 +538,7 @@ fn entries_in(file_bytes: Option<u64>, entry_bytes: usize) -> usize {
     usize::try_from(file_bytes.unwrap_or(0)).unwrap_or(0) / entry_bytes
 }
 
-/// What a walk over a whole segment found: how far it is good, and what its indexes must hold.
+/// The result of scanning a whole segment: the length of its valid part, and its index entries.
 #[derive(Debug, Default)]
 pub(crate) struct Recovered {
     pub(crate) valid_bytes: u64,

@@ -14,7 +14,7 @@ const HEADER_BYTES: usize = 10;
 const ENTRY_BYTES: usize = 46;
 const CRC_END: usize = 6;
 
-/// The file's bytes.
+/// Encodes the producer state as a `.snapshot` file.
 pub fn encode(state: &ProducerState) -> Vec<u8> {
     let producers = state.producers();
     let mut bytes = Vec::with_capacity(HEADER_BYTES + producers.len() * ENTRY_BYTES);

@@ -1,8 +1,8 @@
 //! Making a log survive a power cut, outside its append lock.
 //!
-//! A [`SyncHandle`] is taken under the lock and knows which files hold bytes that were not synced yet; it runs anywhere; what it proves comes back to the log as
-//! [`Synced`], and the recovery point moves. An error is final: the kernel may have dropped the pages it could not
-//! write and marked them clean, so that a second try would succeed and prove nothing.
+//! A [`SyncHandle`] is taken under the lock, and lists the files with unsynced bytes. It can run on any thread. The log
+//! then gets a [`Synced`], and advances its recovery point. An error is final: the kernel may have dropped the pages
+//! that it could not write and marked them clean, so a retry would succeed and prove nothing.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -44,7 +44,7 @@ impl UnsyncedFiles {
         self.names_version += 1;
     }
 
-    /// Whether the directory has names that a power cut can take.
+    /// Whether the directory has unsynced names.
     pub(crate) fn has_names(&self) -> bool {
         self.names_version != self.names_synced
     }
@@ -135,7 +135,7 @@ impl UnsyncedFiles {
 /// The default value contains no file to sync.
 #[derive(Debug, Default)]
 struct Covered {
-    /// Whether it has all that the log had when the handle was taken.
+    /// Whether the sync covers the whole log as it was when the handle was taken.
     is_whole: bool,
     up_to: Offset,
     truncations: u64,
@@ -160,7 +160,7 @@ pub struct SyncHandle {
 pub struct Synced(Covered);
 
 impl SyncHandle {
-    /// End of what the sync will cover, exclusive.
+    /// The end of the records that the sync will cover, exclusive.
     pub fn up_to(&self) -> Offset {
         self.covered.up_to
     }
@@ -170,11 +170,13 @@ impl SyncHandle {
         self.active.is_none() && self.covered.segments.is_empty() && self.covered.paths.is_empty() && !self.sync_names
     }
 
-    /// fdatasync what was written below [`SyncHandle::up_to`] and not synced yet: one call if only the active segment was appended to.
+    /// Calls fdatasync for the unsynced files below [`SyncHandle::up_to`]. That is one call if only the active segment
+    /// was appended to.
     ///
     /// # Errors
-    /// The disk refused. The log dir is to go offline; never sync again. Only what could not be opened for want of descriptors may be tried again:
-    /// its operation is "open", it [`DiskError::is_full`], and nothing failed that was promised.
+    /// A disk operation fails. The log dir must go offline, and the sync must not be retried. The only exception is a
+    /// lack of file descriptors: the error's operation is then "open", it [`DiskError::is_full`], and no sync has
+    /// failed.
     pub fn sync(self) -> Result<Synced, DiskError> {
         if let Some(segment) = &self.write_back {
             segment.write_back()?;

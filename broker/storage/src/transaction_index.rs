@@ -9,7 +9,7 @@ use milena_protocol::types::{Offset, ProducerId};
 pub const ENTRY_BYTES: usize = 34;
 const VERSION: i16 = 0;
 
-/// An aborted transaction, as `.txnindex` and the Fetch answer list it.
+/// An aborted transaction, as `.txnindex` and the Fetch response list it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
     pub producer_id: ProducerId,
@@ -58,7 +58,7 @@ pub fn entries(bytes: &[u8]) -> impl Iterator<Item = AbortedTransaction> + '_ {
     })
 }
 
-/// Adds to `found` the transactions of one segment that concern `start..upper_bound`. Answers whether later segments have none.
+/// Adds to `found` the transactions of one segment that concern `start..upper_bound`. Returns whether later segments have none.
 pub fn collect(bytes: &[u8], start: Offset, upper_bound: Offset, found: &mut Vec<AbortedTransaction>) -> bool {
     for entry in entries(bytes) {
         if entry.last_offset >= start && entry.first_offset < upper_bound {

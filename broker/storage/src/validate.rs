@@ -5,10 +5,10 @@
 //! demands another codec, or if its inner offsets are not 0, 1, 2 …, as some old clients write them.
 //!
 //! ```text
-//! check_first_batch  for all partitions of a request, before anything else    RequestUtils.hasTransactionalRecords
-//! check_produce      the rules of the request's version, before the log       ProduceRequest.validateRecords
-//! prepare            everything else, before the append lock is taken         UnifiedLog.append, LogValidator
-//! place              base offset and leader epoch, under the append lock      LogValidator
+//! check_first_batch        for all partitions of a request, first       RequestUtils.hasTransactionalRecords
+//! check_produce            the request version's rules, before the log  ProduceRequest.validateRecords
+//! prepare                  everything else, before the append lock      UnifiedLog.append, LogValidator
+//! assign_offset_and_epoch  under the append lock                        LogValidator
 //! ```
 //!
 //! Validating an uncompressed batch takes one pass for the checksum and the records together, without allocations. A
@@ -55,7 +55,7 @@ const SCRATCH_BYTES_KEPT: usize = 4 * 1024 * 1024;
 /// Held while a thread decompresses a batch above [`DECOMPRESSED_BYTES_AT_ONCE`].
 pub(crate) static LARGE_BATCH: Mutex<()> = Mutex::new(());
 
-/// How `compression.type` wants batches to be stored.
+/// The compression with which batches are stored, from `compression.type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetCompression {
     /// Keep what the producer chose.
@@ -77,7 +77,7 @@ impl TargetCompression {
 /// The configuration that batches are validated against.
 #[derive(Clone, Copy, Debug)]
 pub struct ValidateConfig<'a> {
-    /// Where the batch goes; named in messages.
+    /// The partition, for error messages.
     pub topic_partition: &'a TopicPartition,
     /// `cleanup.policy` contains `compact`: every record needs a key.
     pub compacted: bool,
@@ -100,7 +100,7 @@ pub struct ValidateConfig<'a> {
 }
 
 impl<'a> ValidateConfig<'a> {
-    /// Takes what validation needs from a log's configuration.
+    /// Takes the settings for validation from a log's configuration.
     pub fn new(topic_partition: &'a TopicPartition, config: &LogConfig) -> ValidateConfig<'a> {
         let level = |level: i32| if level == -1 { Level::DEFAULT } else { Level::new(level) };
         let compression = match config.compression_type {
@@ -130,9 +130,9 @@ impl<'a> ValidateConfig<'a> {
 /// The result for a batch that may be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validated {
-    /// The batch's header, as it stands in the bytes now.
+    /// The batch's header after validation.
     pub header: BatchHeader,
-    /// Whether the batch was built anew, so that its size may have changed.
+    /// Whether the batch was rebuilt, so that its size may have changed.
     pub rebuilt: bool,
     /// The broker's time for `LogAppendTime`, else -1.
     pub log_append_time: Timestamp,
@@ -155,7 +155,7 @@ pub fn validate(
     Ok(validated)
 }
 
-/// Checks the start of one partition's records. If this fails for any partition, Kafka answers the error for all partitions
+/// Checks the start of one partition's records. If this fails for any partition, Kafka returns the error for all partitions
 /// of the request (`RequestUtils.hasTransactionalRecords`).
 ///
 /// # Errors
@@ -170,7 +170,7 @@ pub fn check_first_batch(records: &[u8]) -> Result<(), ValidationError> {
 }
 
 /// Checks one partition's records against the rules of the Produce request's version, before the topic is looked up. The
-/// answer to such an error has log start offset -1.
+/// response to such an error has log start offset -1.
 ///
 /// Before v3 only [`check_first_batch`] applies, because some old clients send one message format in the version of another.
 ///
@@ -310,7 +310,7 @@ pub fn check_replicated(records: &[u8]) -> Result<(Vec<BatchHeader>, usize), Val
                 }
                 *view.header()
             }
-            // From a leader's old segments: kept as they are, too.
+            // A message from a leader's old segments is also stored unchanged.
             Err(BatchError::OldMagic { size_in_bytes, .. }) => {
                 let start = walk.position() - size_in_bytes;
                 let message = MessageView::parse(records.get(start..).unwrap_or_default());
@@ -337,7 +337,7 @@ pub fn check_replicated(records: &[u8]) -> Result<(Vec<BatchHeader>, usize), Val
     Ok((headers, walk.position()))
 }
 
-/// `max.message.bytes` against a whole batch; equal passes.
+/// Checks the size of a batch against `max.message.bytes`. An equal size passes.
 ///
 /// # Errors
 /// `TooLarge`.
@@ -348,7 +348,7 @@ pub fn check_message_size(size: usize, config: &ValidateConfig<'_>) -> Result<()
     Ok(())
 }
 
-/// `segment.bytes` against all that is appended at once; equal passes.
+/// Checks the size of an append against `segment.bytes`. An equal size passes.
 ///
 /// # Errors
 /// `LargerThanSegment`.
@@ -379,7 +379,7 @@ fn only_batch(records: &[u8]) -> Result<BatchView<'_>, ValidationError> {
     }
 }
 
-/// What only a client can get wrong, in Kafka's order (`LogValidator.validateBatch`).
+/// The header checks that apply only to clients, in Kafka's order (`LogValidator.validateBatch`).
 fn check_client_header(header: &BatchHeader) -> Result<(), ValidationError> {
     let count_from_offsets = i64::from(header.last_offset_delta) + 1;
     let count = header.records_count;
@@ -416,7 +416,7 @@ fn set_timestamps(batch: &mut [u8], walked: &Walked, timestamp_type: TimestampTy
     record_batch::set_max_timestamp_and_type(batch, timestamp_type, max_timestamp);
 }
 
-/// Run `then` over the decompressed records, in a buffer that this thread uses again and again.
+/// Calls `then` with the decompressed records, which are in a reused buffer.
 fn with_decompressed<T>(
     codec: Codec,
     batch: &BatchView<'_>,
@@ -425,7 +425,7 @@ fn with_decompressed<T>(
 ) -> Result<T, ValidationError> {
     with_scratch(config, |bytes_max, scratch| {
         let decompressed = compression::decompress_strictly_into(codec, batch.record_bytes(), bytes_max, scratch);
-        // Also after a failure: the size of a record stands before it, so the rest need not be decompressed.
+        // Also after a failure: a record begins with its size, so the rest need not be decompressed.
         RecordTooLarge::check_records(scratch, batch.header().records_count, config.record_bytes_max)?;
         match decompressed {
             Ok(()) => then(scratch),
@@ -437,8 +437,8 @@ fn with_decompressed<T>(
     })
 }
 
-/// Run `decompress` with a bound and a buffer for its output; again, alone, with the configured bound where the first
-/// one was too small.
+/// Calls `decompress` with a small limit and a shared buffer. If that limit is too small, calls it again with the
+/// configured limit, while it holds [`LARGE_BATCH`].
 fn with_scratch<T>(
     config: &ValidateConfig<'_>,
     decompress: impl Fn(usize, &mut Vec<u8>) -> Result<T, ValidationError>,

@@ -1,8 +1,9 @@
-//! Transactions that are about to begin in a log, while their coordinator is asked about them (KIP-890). Pure.
+//! Transactions that are about to begin in a log, while their coordinator verifies them (KIP-890). Pure.
 //!
-//! The first batch of a transaction may be appended only if the coordinator knows that the partition takes part: nobody would write a marker here, and
-//! readers of committed data would wait for ever. The question goes out before the append, so a marker can come in between. The guard that belongs to the
-//! question is void then, and the batch is refused. Source: `VerificationStateEntry`, `UnifiedLog.maybeStartTransactionVerification`.
+//! The first batch of a transaction may be appended only if the coordinator knows that the partition is part of it.
+//! Otherwise no marker would be written here, and `read_committed` consumers would wait for ever. The verification is
+//! requested before the append, so a marker can arrive in between. The guard of that verification is then invalid, and
+//! the batch is rejected. Source: `VerificationStateEntry`, `UnifiedLog.maybeStartTransactionVerification`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,29 +11,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{ProducerEpoch, ProducerId, Timestamp};
 
-/// Belongs to one question to a coordinator. Valid until the transaction begins here, or ends.
+/// Identifies one pending verification. Valid until the transaction begins in this log, or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerificationGuard(u64);
 
 impl VerificationGuard {
-    /// Differs from all other guards of this process. A truncation makes a log forget its questions, whose answers may still come.
+    /// A guard that differs from all others of this process. A truncation makes a log forget its verifications, whose
+    /// responses may still arrive.
     fn unique() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         Self(NEXT.fetch_add(1, Ordering::Relaxed))
     }
 }
 
-/// Who asks the coordinator.
+/// How the partition is added to the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verification {
-    /// The producer has added the partition; the coordinator is asked whether that is so.
+    /// The producer has added the partition, and the coordinator verifies that.
     Explicit,
     /// The producer writes, and that adds the partition (Produce v12 and later). Each of its transactions has an epoch of its own, so its first
     /// sequence in a log that does not know it is 0.
     Implicit,
 }
 
-/// Who is about to write to its transaction.
+/// A producer that is about to write to its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransactionalWriter {
     pub producer_id: ProducerId,
@@ -42,7 +44,7 @@ pub struct TransactionalWriter {
 }
 
 impl TransactionalWriter {
-    /// Who wrote a batch.
+    /// The producer of a batch.
     pub fn of(header: &BatchHeader) -> TransactionalWriter {
         TransactionalWriter {
             producer_id: header.producer_id,
@@ -58,18 +60,19 @@ struct Pending {
     since: Timestamp,
     kind: Verification,
     producer_epoch: ProducerEpoch,
-    /// The lowest sequence that was to be appended: one that is tried again must not find a later one in its place.
+    /// The lowest sequence that the producer has tried to append. A later batch must not be appended before the retry
+    /// of that one.
     lowest_sequence: i32,
 }
 
-/// The open questions of one log, by producer.
+/// The pending verifications of one log, by producer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Verifications {
     pending: BTreeMap<ProducerId, Pending>,
 }
 
 impl Verifications {
-    /// The guard for a question about this writer: the same for all batches of the transaction until one is appended.
+    /// Returns the guard for this writer. All batches of the transaction get the same guard until one is appended.
     pub(crate) fn begin(
         &mut self,
         writer: TransactionalWriter,
@@ -93,7 +96,7 @@ impl Verifications {
         pending.guard
     }
 
-    /// Whether the guard is that of the producer's open question.
+    /// Whether the guard is that of the producer's pending verification.
     pub(crate) fn admits(&self, producer_id: ProducerId, guard: Option<VerificationGuard>) -> bool {
         guard.is_some() && self.pending.get(&producer_id).map(|pending| pending.guard) == guard
     }
@@ -104,15 +107,15 @@ impl Verifications {
         Some(if pending.kind == Verification::Implicit && !is_known { 0 } else { pending.lowest_sequence })
     }
 
-    /// A transactional batch stands in the log: its transaction has begun.
+    /// Notes a transactional batch in the log: its transaction has begun.
     pub(crate) fn on_data(&mut self, header: &BatchHeader) {
         if !self.pending.is_empty() {
             self.pending.remove(&header.producer_id);
         }
     }
 
-    /// A marker stands in the log: whatever was asked is out of date. Only a question about the transaction after the marker is not; with
-    /// `Verification::Implicit` its epoch tells.
+    /// Notes a marker in the log, which invalidates the producer's pending verification. A verification of the next
+    /// transaction stays valid; with `Verification::Implicit` its epoch identifies it.
     pub(crate) fn on_marker(&mut self, header: &BatchHeader) {
         let is_next = |pending: &Pending| {
             pending.kind == Verification::Implicit && pending.producer_epoch == header.producer_epoch
@@ -122,7 +125,7 @@ impl Verifications {
         }
     }
 
-    /// Forgets questions that led to nothing.
+    /// Removes old verifications that no append has followed.
     pub(crate) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
         self.pending.retain(|_, pending| now.saturating_sub(pending.since) < expiration_ms);
     }

@@ -1,4 +1,4 @@
-//! What readers see of a log: a view that the appender publishes, and the reads on it.
+//! The view of a log that the appender publishes to readers, and the reads on it.
 //!
 //! A reader copies the view (two counted pointers and a few numbers, under a lock held for nanoseconds) and never takes the append lock. Segments in a view
 //! stay readable while it is held, also when retention renames them. Source: `LocalLog.read`, `LogSegment.read`.
@@ -29,13 +29,13 @@ use summary::Summary;
 pub use timestamps::{TimestampOffset, first_record_in};
 pub use upload::ClosedSegment;
 
-/// What a read found.
+/// The result of planning a read.
 #[derive(Clone, Debug, Default)]
 pub struct ReadPlan {
     /// The bytes to send: they begin with the whole batch that holds the offset, lie in one segment and may end inside
     /// a later batch. `None` if there is nothing below the bound, or if the first batch does not fit.
     pub range: Option<FileRange>,
-    /// What these bytes must be.
+    /// Verifies these bytes before they are sent.
     pub check: Option<RangeCheck>,
     /// Size of the first batch, also if it does not fit.
     pub first_batch_bytes: usize,
@@ -55,7 +55,7 @@ impl ReadPlan {
     }
 }
 
-/// What the appender publishes.
+/// The state of a log that the appender publishes to readers.
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     /// Oldest first, never empty; the last one is active.
@@ -106,7 +106,7 @@ pub struct Bounds {
     pub epoch_end: Option<EpochEndOffset>,
 }
 
-/// A moment in the truncations of a log: see [`LogReader::was_cut_since`].
+/// The value of a log's truncation counter: see [`LogReader::was_cut_since`].
 #[derive(Clone, Copy, Debug)]
 pub struct Cuts(u64);
 
@@ -122,12 +122,12 @@ impl LogReader {
         fence(Ordering::Release);
     }
 
-    /// The present moment. Take it before a read is planned.
+    /// The current truncation counter. Take it before a read is planned.
     pub fn cuts(&self) -> Cuts {
         Cuts(self.cuts.load(Ordering::SeqCst))
     }
 
-    /// Whether a truncation was under way at `earlier`, or has begun since. A read that failed meanwhile proves no damage.
+    /// Whether a truncation was under way at `earlier`, or has begun since. A read that failed meanwhile proves no corruption.
     pub fn was_cut_since(&self, earlier: Cuts) -> bool {
         // Orders the read of the file before the second load of the count. The load orders only what follows it.
         fence(Ordering::Acquire);
@@ -169,7 +169,8 @@ impl LogReader {
         self.view.read().first_unstable_offset
     }
 
-    /// What `read_committed` consumers may read, exclusive: the first unstable offset, but never above `high_watermark`.
+    /// The end of the records that `read_committed` consumers may read, exclusive: the first unstable offset, but never
+    /// above `high_watermark`.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         self.first_unstable_offset().map_or(high_watermark, |unstable| unstable.min(high_watermark))
     }
@@ -276,8 +277,8 @@ impl LogReader {
         self.with_view(|view| view.read(start, max_bytes, upper_bound_exclusive, min_one_batch))
     }
 
-    /// As [`LogReader::read`], with the aborted transactions that concern the planned bytes, in the order of their markers. Both are of the same
-    /// moment: where compaction has removed what a transaction wrote, it is not told of any more.
+    /// As [`LogReader::read`], with the aborted transactions that concern the planned bytes, in the order of their
+    /// markers. Both come from the same view, so a transaction whose records compaction has removed is not listed.
     ///
     /// # Errors
     /// As [`LogReader::read`].
@@ -292,7 +293,7 @@ impl LogReader {
             let plan = view.read(start, max_bytes, upper_bound_exclusive, min_one_batch)?;
             let Some(RangeCheck { segment, to, end_offset, .. }) = &plan.check else { return Ok((plan, Vec::new())) };
 
-            // A consumer with a backlog would otherwise get all later transactions with every answer.
+            // A consumer with a backlog would otherwise get all later transactions with every response.
             let mut later = self.segments_with_aborts(view, start).peekable();
             let is_worth_a_search = *to < segment.size() && later.peek().is_some();
             let later_offset = if is_worth_a_search { segment.indexed_offset_from(*to)? } else { None };
@@ -305,7 +306,7 @@ impl LogReader {
         let view = self.view();
         let result = read(&view);
         if matches!(result, Err(ReadError::Disk(_) | ReadError::Corrupt(_))) {
-            // The files may have gone or been cut since the view was copied: then the view of now tells the truth.
+            // The files may have been removed or truncated since the view was copied. Retry with the current view.
             let now = self.view();
             if !Arc::ptr_eq(&now.segments, &view.segments) || now.log_end_offset < view.log_end_offset {
                 return read(&now);
@@ -345,7 +346,7 @@ impl LogReader {
     /// Aborted transactions that concern `start..upper_bound_exclusive`, in the order of their markers.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn aborted_transactions(
         &self,
         start: Offset,
@@ -354,7 +355,8 @@ impl LogReader {
         self.with_view(|view| aborted_in(self.segments_with_aborts(view, start), start, upper_bound_exclusive))
     }
 
-    /// The largest epoch not above `leader_epoch` and where it ends; `None` for an epoch this log has not heard of yet.
+    /// The largest epoch that is not above `leader_epoch`, and its end. `None` for an epoch that this log does not know
+    /// yet.
     pub fn end_offset_for_epoch(&self, leader_epoch: LeaderEpoch) -> Option<EpochEndOffset> {
         let view = self.view.read();
         view.leader_epochs.end_offset_for(leader_epoch, view.log_end_offset)
@@ -362,11 +364,12 @@ impl LogReader {
 
     /// Where an epoch ends at the earliest, for a leader whose own epoch began at `epoch_start_offset`.
     ///
-    /// If a gap lies before the next epoch, that one may have begun anywhere in the gap. A follower keeps there only what it knows
-    /// to be `committed`: it needs the markers among those records, which this log may have lost.
+    /// If a gap lies before the next epoch, that epoch may have begun anywhere in the gap. Within the gap, a follower
+    /// keeps only the records that it knows to be `committed`: it needs the markers among them, which this log may have
+    /// lost.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn certain_end_of_epoch(
         &self,
         epoch: LeaderEpoch,
@@ -384,12 +387,12 @@ impl LogReader {
     /// Where the last batch below `offset` ends: `offset` itself, unless a gap lies before it. At least the log start.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn end_of_batches_below(&self, offset: Offset) -> Result<Offset, ReadError> {
         self.with_view(|view| {
             let mut low = view.log_start_offset;
             let mut high = offset;
-            // Mostly there is no gap, and the first look shows that.
+            // Usually there is no gap, and the first probe shows that.
             let mut middle = high - 1;
             while low < high {
                 if view.first_header_from(middle)?.is_some_and(|header| header.base_offset < offset) {
@@ -407,7 +410,7 @@ impl LogReader {
     /// that one. Retention then needs no read under the append lock.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn first_unexpired_timestamp(&self, expired_before: Timestamp) -> Result<Option<Timestamp>, ReadError> {
         self.with_view(|view| {
             for segment in view.segments.iter().filter(|segment| segment.size() > 0) {
@@ -423,7 +426,7 @@ impl LogReader {
     /// The last batch, with its checksum verified. `None` if the log has no record.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn last_batch(&self) -> Result<Option<Bytes>, ReadError> {
         self.batch_below(self.log_end_offset())
     }
@@ -546,7 +549,7 @@ impl View {
         self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset())
     }
 
-    /// Whether a hole between a segment and the next one is no sign of damage.
+    /// Whether a hole between a segment and the next one is no sign of corruption.
     pub(crate) fn may_end_early(&self, index: usize) -> bool {
         let has_next_end = self.is_end_known || !self.is_active(index + 1);
         let end = self.end_of(index + usize::from(has_next_end));

@@ -1,9 +1,9 @@
 //! Rewrites the header of an lz4 frame where Kafka's reader accepts more than the library does.
 //!
-//! In message sets of magic 0, the header's checksum also covers the frame's magic number.
-//! The first Kafka clients computed it so, and readers of magic 0 have to take it as it is ever since: such frames are
-//! read whatever checksum they carry and written with the wrong one. From magic 1 on the checksum is lz4's own.
-//! Source: `Lz4BlockOutputStream.writeHeader`, `Lz4BlockInputStream.readHeader`, KAFKA-3160.
+//! In message sets of magic 0, the header's checksum also covers the frame's magic number, because the first Kafka
+//! clients computed it that way. Such frames are read with any checksum, and written with the wrong one. From magic 1
+//! on, the checksum is the standard one of lz4. Source: `Lz4BlockOutputStream.writeHeader`,
+//! `Lz4BlockInputStream.readHeader`, KAFKA-3160.
 
 use super::{CompressionError, LZ4_MAGIC, read_lz4_frame};
 
@@ -31,7 +31,8 @@ pub(super) fn unlz4_of_magic_0(input: &[u8], max_output: usize, output: &mut Vec
     read_lz4_frame(header, blocks, max_output, output)
 }
 
-/// If `frame` has a valid header that declares its content's checksum or size: a header that does not, and the rest of `frame`.
+/// Returns a header without the content's checksum and size, and the rest of `frame`. `None` if the header is invalid
+/// or declares neither.
 pub(super) fn without_content_checks(frame: &[u8]) -> Option<([u8; CONTENT_SIZE_AT + 1], &[u8])> {
     let (declared, [checksum, blocks @ ..]) = frame.split_at_checked(checksum_at(frame))? else { return None };
     let mut header = *frame.first_chunk::<{ CONTENT_SIZE_AT + 1 }>()?;

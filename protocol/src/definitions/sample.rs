@@ -1,13 +1,13 @@
 //! Sampled messages of any version in the table, and hostile variants of them: for tests, with the feature `sample`.
 //!
-//! A sample is valid and canonical: what a decoder reads from it, an encoder writes back byte for byte. So tagged
-//! fields are in order and never hold their default. Everything follows from the seed.
+//! A sample is valid and canonical: decoding and encoding it gives the same bytes. So tagged fields are in order and
+//! never hold their default. The seed determines the sample.
 
 use std::ops::Range;
 
 use super::{Field, Message, Type, request as request_message};
 
-/// A sampled body, and the places in it that a hostile sender would touch.
+/// A sampled body, and the positions in it that [`mutations`] changes.
 #[derive(Clone, Debug)]
 pub struct Sample {
     /// The body.
@@ -16,16 +16,15 @@ pub struct Sample {
     pub sites: Vec<Site>,
 }
 
-/// A place in a sample.
+/// A position in a sample.
 #[derive(Clone, Debug)]
 pub struct Site {
     /// The bytes of the length or text; empty for the start of a field.
     pub range: Range<usize>,
-    /// What is there.
     pub kind: SiteKind,
 }
 
-/// What is at a site.
+/// The kind of value at a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SiteKind {
     /// A field begins.
@@ -54,7 +53,7 @@ pub enum SiteKind {
 /// A hostile variant of a sample.
 #[derive(Clone, Debug)]
 pub struct Mutation {
-    /// What was done, for the message of a failed test.
+    /// A description of the change, for the message of a failed test.
     pub what: String,
     /// The body.
     pub bytes: Vec<u8>,
@@ -77,11 +76,11 @@ pub fn message(message: &Message, version: i16, seed: u64) -> Sample {
     generate(message, version, Style::Mixed, seed)
 }
 
-/// A dense sample names only about so many of its sites.
+/// Approximate maximum number of sites that a dense sample lists.
 const DENSE_SITES_MAX: usize = 1000;
 
-/// A body that decodes to as much memory per byte as possible: `count` least elements in each outermost array, each of
-/// whose own arrays has `inner` elements.
+/// A body that decodes to as much memory per byte as possible: each outermost array has `count` minimal elements, and
+/// each array in them has `inner` elements.
 ///
 /// # Panics
 /// If the message does not have this version.
@@ -89,8 +88,9 @@ pub fn dense(message: &Message, version: i16, count: usize, inner: usize) -> Sam
     generate(message, version, Style::Dense { count, inner, letters: 0 }, 0)
 }
 
-/// A body with one element in each outermost array, whose strings have `letters` letters and whose own arrays have
-/// `inner` least elements: what a server copies for each of these costs it `letters` times as much as the sender.
+/// A body with one element in each outermost array. Its strings have `letters` letters, and its own arrays have `inner`
+/// minimal elements. A server that copies a string for each inner element needs `letters` times as much memory as the
+/// sender.
 ///
 /// # Panics
 /// If the message does not have this version.
@@ -196,7 +196,7 @@ struct Generator {
 }
 
 impl Generator {
-    /// `depth` counts the arrays around.
+    /// `depth` is the number of enclosing arrays.
     fn fields(&mut self, fields: &[Field], depth: usize) {
         for field in fields {
             if field.versions.contains(self.version) && field.tag_in(self.version).is_none() {

@@ -13,7 +13,7 @@ const SLICE_BYTES: u32 = 32;
 const VEC_BYTES: u32 = 24;
 /// Every struct keeps its unknown tagged fields in a `BTreeMap`.
 const MAP_BYTES: u32 = 24;
-/// See [`element_memory`]; below 8, so that honest frames keep room for the rest of the request.
+/// See [`element_memory`]. It is below 8, so that the rest of a valid request still fits within the limit.
 const NUMBER_FACTOR: u32 = 6;
 
 /// One step of a walk.
@@ -42,11 +42,11 @@ pub(super) enum Step {
 pub(super) struct Array {
     pub(super) null: Null,
     pub(super) compact: bool,
-    /// Whether all elements take `element_wire` bytes and need no look.
+    /// Whether all elements take `element_wire` bytes and need no check.
     pub(super) fixed: bool,
-    /// The least that an element takes on the wire.
+    /// The minimum size of an element on the wire.
     pub(super) element_wire: u32,
-    /// What an element takes in memory.
+    /// The size of a decoded element in memory.
     pub(super) element_memory: u32,
     /// Where its element's steps end.
     pub(super) end: u32,
@@ -92,14 +92,14 @@ impl Program {
 struct Compiler {
     version: i16,
     flexible: bool,
-    /// Steps before this one are not added to any more.
+    /// Later fields are not merged into the steps before this index.
     fence: usize,
     steps: Vec<Step>,
     known_tags: Vec<KnownTag>,
 }
 
 impl Compiler {
-    /// A message's or a struct's fields; returns the least that they take on the wire.
+    /// Compiles the fields of a message or a struct. Returns their minimum size on the wire.
     fn fields(&mut self, fields: &[Field]) -> u32 {
         let mut wire = 0;
         for field in fields {
@@ -132,7 +132,7 @@ impl Compiler {
         1
     }
 
-    /// One field; returns the least that it takes on the wire.
+    /// Compiles one field. Returns its minimum size on the wire.
     fn field(&mut self, field: &Field) -> u32 {
         let null = if field.is_nullable(self.version) { Null::Allowed } else { Null::Refused };
         let compact = self.flexible && !field.inflexible;
@@ -181,7 +181,7 @@ impl Compiler {
         if compact { 1 } else { 4 }
     }
 
-    /// Keeps a place for a step that encloses those that follow.
+    /// Adds a placeholder for a step that encloses the following steps, and returns its index.
     fn open(&mut self) -> usize {
         self.steps.push(Step::Skip(0));
         self.fence() - 1
@@ -208,9 +208,9 @@ impl Compiler {
     }
 }
 
-/// Memory of an element in a decoded array. Eight million partition numbers would decode to no more than their bytes, but
-/// an answer has a row for each: numbers count as a good part of such a row, the most that leaves a frame full of them
-/// within the limit.
+/// The memory that an element of a decoded array counts for. Eight million partition numbers would decode to no more
+/// than their bytes, but the response has an entry for each. So a number counts as a large part of such an entry: as
+/// much as still lets a frame full of numbers pass the limit.
 fn element_memory(field: &Field) -> u32 {
     match field.kind {
         Type::Struct => struct_memory(&field.fields),

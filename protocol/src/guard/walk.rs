@@ -7,7 +7,7 @@ use super::{GuardError, Measured};
 use crate::utf8::decode_as_java;
 use crate::wire::{Encoding, STRING_BYTES_MAX, WireError, Writer, get_uvarint};
 
-/// What the decoder may allocate once, besides structs: the shared counter of the frame's buffer.
+/// The decoder's fixed allocation besides structs: the reference count of the frame's buffer.
 const DECODER_BYTES: usize = 64;
 /// A `BTreeMap<i32, Bytes>` allocates a node for eleven with its first entry, and every node is at least about half full.
 const FIRST_TAG_BYTES: usize = 416;
@@ -40,7 +40,7 @@ pub(super) fn repair(program: &Program, bytes: &[u8], limit: usize) -> Result<(B
 #[derive(Default)]
 struct Repair {
     copy: BytesMut,
-    /// The copy stands for the original bytes below this offset.
+    /// The original bytes below this position have been copied.
     copied: usize,
 }
 
@@ -155,7 +155,7 @@ impl<'a> Walk<'a> {
             let tag = self.varint()?;
             let size = self.varint()? as usize;
             match known.iter().find(|known| known.tag == tag) {
-                // The size counts nothing here: Kafka and the crate read the value as its type says.
+                // The declared size is ignored: Kafka and the crate read the value by its type.
                 Some(KnownTag { steps: Some(steps), .. }) => {
                     // A longer string would falsify the size. Only brokers send strings in tagged fields.
                     let repair = self.repair.take();

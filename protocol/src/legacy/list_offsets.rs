@@ -1,7 +1,7 @@
 //! ListOffsets v0 (key 2): a list of offsets at which segments begin, up to a number that the client names.
 //!
-//! v1 replaced both the number and the list, so v0 is no floor with fields missing. Source: `ListOffsetsRequest.json`
-//! and `ListOffsetsResponse.json` of Kafka 3.9.
+//! v1 replaced both the number and the list, so v0 cannot be converted to v1 by adding fields. Source:
+//! `ListOffsetsRequest.json` and `ListOffsetsResponse.json` of Kafka 3.9.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::StrBytes;
@@ -18,7 +18,7 @@ const TOPIC_BYTES_MIN: usize = 6;
 /// A request of v0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Who asks: a follower's id, -1 for a consumer, -2 for a debugging one.
+    /// A follower's id, -1 for a consumer, or -2 for a debugging consumer.
     pub replica_id: i32,
     /// Topics in the request's order.
     pub topics: Vec<RequestTopic>,
@@ -33,27 +33,27 @@ pub struct RequestTopic {
     pub partitions: Vec<RequestPartition>,
 }
 
-/// What is asked about a partition.
+/// The query for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestPartition {
     /// The partition's index.
     pub index: i32,
     /// Segments last changed up to then; -1 for all of them and the log's end, -2 for the first.
     pub timestamp: Timestamp,
-    /// The most offsets to answer.
+    /// Maximum number of offsets to return.
     pub max_num_offsets: i32,
 }
 
-/// One topic's rows.
+/// The response for one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResponseTopic {
     /// The topic's name.
     pub name: StrBytes,
-    /// Rows in the request's order.
+    /// Partitions in the request's order.
     pub partitions: Vec<ResponsePartition>,
 }
 
-/// A partition's row.
+/// The response for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResponsePartition {
     /// The partition's index.

@@ -14,8 +14,8 @@
 //! | 4 | 5..=7, wrapper at 7 |   | 0 | 1 | 2 |                        | 5 | 6 | 7 |
 //! ```
 //!
-//! Reading is as lenient as Kafka's and in the same order, since what an append answers depends on the first thing
-//! found. Source: `LegacyRecord`, `AbstractLegacyRecordBatch`, `ByteBufferLogInputStream` of Kafka 3.9.
+//! The checks are as lenient as Kafka's and in the same order, because the first error decides the response to an
+//! append. Source: `LegacyRecord`, `AbstractLegacyRecordBatch`, `ByteBufferLogInputStream` of Kafka 3.9.
 
 use crate::bytes_at::{i32_at, i64_at, u32_at};
 use crate::compression::{self, Codec, CompressionError};
@@ -42,7 +42,7 @@ pub enum Magic {
     V1 = 1,
 }
 
-/// What is wrong with a message set, with the code that Kafka answers to its producer.
+/// Why a message set is invalid, with the error code that Kafka returns to its producer.
 #[derive(Debug, thiserror::Error)]
 pub enum MessageSetError {
     /// 2 CORRUPT_MESSAGE: an impossible size or an undefined format.
@@ -56,10 +56,10 @@ pub enum MessageSetError {
         /// The checksum of its bytes.
         computed: u32,
     },
-    /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: a key or a value reaches over the end of its message.
+    /// -1 UNKNOWN_SERVER_ERROR, as in Kafka: a key or a value reaches over the end of its message.
     #[error("a key or value extends beyond the end of its message")]
     Structure,
-    /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: an id of 5 to 7.
+    /// -1 UNKNOWN_SERVER_ERROR, as in Kafka: an id of 5 to 7.
     #[error("Unknown compression type id: {id}")]
     UnknownCodec { id: u8 },
     /// 87 INVALID_RECORD: zstd came with format 2.
@@ -74,15 +74,12 @@ pub enum MessageSetError {
         /// The wrapper's format.
         magic: i8,
     },
-    /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: broken or truncated compressed data.
+    /// -1 UNKNOWN_SERVER_ERROR, as in Kafka: broken or truncated compressed data.
     #[error(transparent)]
     Undecodable(CompressionError),
-    /// 10 MESSAGE_TOO_LARGE: no rule of Kafka's but the caller's bound.
+    /// 10 MESSAGE_TOO_LARGE: the caller's limit is exceeded. Kafka has no such limit.
     #[error("the decompressed messages exceed {max_output} bytes")]
-    DecompressedTooLarge {
-        /// The bound.
-        max_output: usize,
-    },
+    DecompressedTooLarge { max_output: usize },
     /// 87 INVALID_RECORD: a wrapper without a whole message inside.
     #[error("Found invalid compressed record set with no inner records")]
     NoInnerMessages,
@@ -151,8 +148,8 @@ impl<'a> MessageView<'a> {
         Ok(bytes.get(..LOG_OVERHEAD + size as usize).map(|bytes| MessageView { bytes }))
     }
 
-    /// The stored offset: the message's own, the last one inside for a wrapper, a relative one inside a wrapper of
-    /// magic 1, whatever the client liked in a Produce request.
+    /// The stored offset. A wrapper has the offset of its last message, a message inside a wrapper of magic 1 has a
+    /// relative offset, and in a Produce request it may be any value.
     pub fn offset(&self) -> Offset {
         i64_at(self.bytes, 0).unwrap_or_default()
     }
@@ -162,7 +159,7 @@ impl<'a> MessageView<'a> {
         self.byte_at(MAGIC_AT) as i8
     }
 
-    /// The attribute bits: codec and timestamp type stand where they stand in a batch of format 2.
+    /// The attribute bits: codec and timestamp type use the same bits as in a batch of format 2.
     pub fn attributes(&self) -> Attributes {
         Attributes(i16::from(self.byte_at(ATTRIBUTES_AT)))
     }
@@ -175,7 +172,7 @@ impl<'a> MessageView<'a> {
         self.attributes().codec().map_err(|id| MessageSetError::UnknownCodec { id })
     }
 
-    /// Who decided the timestamp; `CreateTime` for magic 0, which has none.
+    /// The timestamp type; `CreateTime` for magic 0, which has no timestamp.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.magic() == 0 { TimestampType::CreateTime } else { self.attributes().timestamp_type() }
     }
@@ -210,7 +207,7 @@ impl<'a> MessageView<'a> {
         crc32fast::hash(self.bytes.get(MAGIC_AT..).unwrap_or_default())
     }
 
-    /// Whether there is a key, without a look at its bytes.
+    /// Whether there is a key, without checking its bytes.
     ///
     /// # Errors
     /// `Structure` if the message ends before the key's length.
@@ -288,7 +285,7 @@ impl<'a> MessageView<'a> {
         })
     }
 
-    /// What a walk over a log needs to know of this message, in the form of a batch's header.
+    /// This message's fields as a batch header, for scanning a log.
     ///
     /// The first offset inside a wrapper cannot be told without decompressing it: base offset and last offset are both
     /// the stored one, as where Kafka walks over such logs. There is no producer and no leader epoch.
@@ -333,7 +330,7 @@ impl<'a> MessageView<'a> {
         if self.magic() == 0 { KEY_AT_MAGIC_0 } else { KEY_AT_MAGIC_1 }
     }
 
-    /// The bytes whose length stands at `at`, and where they end.
+    /// The bytes whose length is stored at `at`, and where they end.
     fn nullable(&self, at: usize) -> Option<(Option<&'a [u8]>, usize)> {
         let start = at + 4;
         let Ok(length) = usize::try_from(i32_at(self.bytes, at)?) else { return Some((None, start)) };
@@ -346,7 +343,7 @@ impl<'a> MessageView<'a> {
     }
 }
 
-/// What stands around the messages of a walk.
+/// The wrapper, if any, that contains the messages.
 #[derive(Clone, Copy, Debug)]
 enum Wrapper {
     None,

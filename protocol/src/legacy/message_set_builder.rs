@@ -41,7 +41,7 @@ impl MessageSetBuilder {
         self
     }
 
-    /// Carry the broker's append time instead of the messages' own timestamps; no matter for magic 0.
+    /// Uses the broker's append time instead of the messages' own timestamps. Ignored for magic 0.
     #[must_use]
     pub fn log_append_time(mut self, now: Timestamp) -> MessageSetBuilder {
         self.log_append_time = Some(now);
@@ -53,7 +53,7 @@ impl MessageSetBuilder {
         self.messages.len()
     }
 
-    /// Add a message, after those before it. Timestamps below -1 cannot be said and become -1.
+    /// Appends a message. Timestamps below -1 cannot be represented, and become -1.
     pub fn append(
         &mut self,
         offset: Offset,

@@ -1,11 +1,12 @@
 //! Record batches as message sets of magic 0 or 1, for consumers from before Kafka 0.11 (Fetch v0-3).
 //!
-//! What the old formats cannot say is left out: headers, producers, transactions, control batches. Compression is kept,
-//! one wrapper for a batch; messages of a format the consumer understands are copied as they are. An uncompressed batch
-//! becomes single messages, of which those below the wanted offset are left out (some versions of librdkafka rely on
-//! that); a compressed one stays whole, as in format 1 itself.
+//! Headers, producers, transactions and control batches are left out, because the old formats cannot represent them.
+//! Compression is kept, with one wrapper for each batch. Messages in a format that the consumer understands are copied
+//! unchanged. An uncompressed batch becomes single messages, without those below the fetch offset (some versions of
+//! librdkafka rely on that). A compressed batch stays whole, as in format 1 itself.
+//!
 //! Source: `RecordsUtil.downConvert`, `LazyDownConversionRecords` of Kafka 3.9. Differences: timestamps below -1 become
-//! -1 instead of failing the fetch, and no bytes are sent to fill a size that was announced before.
+//! -1 instead of failing the fetch, and no padding is sent to reach a size that was announced before.
 
 use std::mem;
 
@@ -16,24 +17,24 @@ use crate::record_batch::{BatchError, BatchView, TimestampType};
 use crate::records::{RecordError, records};
 use crate::types::Offset;
 
-/// What one batch may become: its records uncompressed, and its messages before they are compressed again.
+/// Default limit for one batch's decompressed records, and for its messages before they are compressed again.
 pub const DOWN_CONVERTED_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// A batch may in any case become so many times larger: seven bytes of an empty record are 34 as a message, and whoever
-/// allows large batches allows what honest ones become.
+/// A batch may always grow by this factor. An empty record of seven bytes takes 34 as a message, and a topic that
+/// allows large batches must also allow their converted size.
 const GROWTH_MAX: usize = 8;
 
 /// A message set made of batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DownConverted {
-    /// Whole messages; empty if the batches hold nothing that the format can say.
+    /// Whole messages; empty if the batches have no record that the format can represent.
     pub message_set: Vec<u8>,
-    /// The offset after the last batch that was converted or left out, the wanted offset if there was none. If the
-    /// message set is empty and this lies above the wanted offset, then only from here on there is something to find:
-    /// a consumer that is sent nothing would ask for the same offset for ever.
+    /// The offset after the last batch that was converted or left out, or the fetch offset if there was none. If the
+    /// message set is empty and this is above the fetch offset, the caller must read on from here: a consumer that gets
+    /// nothing would fetch the same offset for ever.
     pub next_offset: Offset,
 }
 
-/// Why the first batch with something to say could not be converted.
+/// Why the first batch with convertible records could not be converted.
 #[derive(Debug, thiserror::Error)]
 pub enum DownConvertError {
     /// 76 UNSUPPORTED_COMPRESSION_TYPE.
@@ -56,22 +57,19 @@ pub enum DownConvertError {
     Compression(#[from] CompressionError),
     /// The batch would become too large.
     #[error("after down-conversion, a batch would become a message set of more than {bytes_max} bytes")]
-    TooLarge {
-        /// The bound.
-        bytes_max: usize,
-    },
+    TooLarge { bytes_max: usize },
 }
 
 /// Convert the whole batches of `batches`, a piece of a log in which formats may be mixed, for a consumer that wants
 /// the records from `first_offset` on. A trailing batch that is cut off is left out.
 ///
-/// The first batch that has something to say is converted whatever its size, up to `converted_bytes_max`
-/// ([`DOWN_CONVERTED_BYTES_MAX`] if nothing speaks for another bound) or eight times its size; more follow as long as all of them fit into as
-/// many bytes as `batches` has. No more than two batches are in memory at once, besides the message set.
+/// The first batch with convertible records may grow to `converted_bytes_max` (usually [`DOWN_CONVERTED_BYTES_MAX`]) or
+/// to eight times its size, whichever is larger. More batches follow as long as the message set is no larger than
+/// `batches`. At most two batches are in memory at once, besides the message set.
 ///
 /// # Errors
-/// [`DownConvertError`] about the first batch only; before a later one the conversion ends, and the consumer will
-/// find the error when it asks for that one.
+/// [`DownConvertError`], only for the first batch. An error in a later batch ends the conversion before it, and the
+/// consumer gets the error when it fetches that batch.
 pub fn down_convert(
     batches: &[u8],
     target: Magic,
@@ -114,7 +112,7 @@ fn convert_up_to(
     Ok(converted)
 }
 
-/// One batch and what became of it.
+/// A batch and its converted messages.
 struct ConvertedBatch {
     size_in_bytes: usize,
     next_offset: Offset,
@@ -145,7 +143,7 @@ impl Converter {
                     messages: self.convert_message(&message)?,
                 })
             }
-            // A batch whose declared size leaves no room for its header may still be just cut off.
+            // A batch whose declared size is too small for its header may still be only cut off.
             Err(BatchError::HeaderCutShort { size_in_bytes }) if size_in_bytes > bytes.len() => {
                 Err(BatchError::TooShort { needed: size_in_bytes, available: bytes.len() }.into())
             }
@@ -192,7 +190,7 @@ impl Converter {
     }
 
     fn convert_message(&mut self, message: &MessageView<'_>) -> Result<Vec<u8>, DownConvertError> {
-        // A damaged batch may look like one.
+        // A corrupt batch may look like an old message.
         message.check_crc()?;
         if message.magic() <= self.target as i8 {
             return Ok(message.bytes().to_vec());

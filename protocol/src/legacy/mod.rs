@@ -1,11 +1,11 @@
 //! Versions of messages below those that the `kafka-protocol` crate knows, which Apache Kafka served until 3.9.
 //!
-//! An old version is nearly always the crate's lowest one, the *floor*, with some fields missing. So a request's body
-//! is rewritten to the floor's form and the crate decodes it; an answer is encoded at the floor and rewritten to the
-//! old form. What to rewrite follows from the schema's table alone (`transcode`). Where an old version says
-//! something that the floor cannot, a codec of its own does it: [`list_offsets`], [`offset_commit`]. Produce and Fetch
-//! have hand-written codecs for all versions ([`crate::produce_request`], [`crate::fetch_response`]); the message sets
-//! in them are the concern of others.
+//! An old version is nearly always the crate's lowest version, the *floor*, with some fields missing. So a request's
+//! body is rewritten to the floor and the crate decodes it, and a response is encoded at the floor and rewritten to the
+//! old version. The schema's table alone drives the rewriting (`transcode`). Old versions with fields that the floor
+//! cannot represent have their own codecs: [`list_offsets`], [`offset_commit`]. Produce and Fetch have hand-written
+//! codecs for all versions ([`crate::produce_request`], [`crate::fetch_response`]), which do not look at the message
+//! sets in them.
 //!
 //! `DescribeConfigsResponse.IsDefault` of v0 is written as false, as Kafka 3.9 does: its broker never sets it.
 
@@ -32,18 +32,14 @@ pub enum LegacyError {
     Guard(#[from] GuardError),
     /// The table has no such message in this version.
     #[error("no schema for API key {api_key} in version {version}")]
-    UnknownVersion {
-        api_key: i16,
-        /// The version asked for.
-        version: i16,
-    },
+    UnknownVersion { api_key: i16, version: i16 },
     /// A value reaches over the end of the body, or a length is negative.
     #[error("the message body ends in the middle of {field}")]
     UnexpectedEnd { field: &'static str },
     /// Null where the other version allows none.
     #[error("{field} is null")]
     UnexpectedNull { field: &'static str },
-    /// The other version has no place for a value that must not be lost.
+    /// The other version has no field for a value that must not be lost.
     #[error("{field} would be lost in the conversion to another API version")]
     Lost { field: &'static str },
     /// Both forms together would take more memory than the guard allows for this body.
@@ -64,7 +60,7 @@ pub fn is_below_floor(api_key: i16, version: i16) -> bool {
     floor(api_key).is_some_and(|floor| version < floor)
 }
 
-/// A request's body as it would be at the API's [`floor`].
+/// Converts a request's body to the API's [`floor`].
 ///
 /// # Errors
 /// [`LegacyError`] if it is malformed, or if rewriting and decoding it would together pass the guard's limit.
@@ -91,10 +87,10 @@ fn raise(
     Ok(raised.freeze())
 }
 
-/// An answer's body that was encoded at the API's [`floor`], written in an older version.
+/// Converts a response's body from the API's [`floor`] to an older version.
 ///
 /// # Errors
-/// [`LegacyError::Lost`] if the old version cannot say what the answer says.
+/// [`LegacyError::Lost`] if the old version cannot represent a value of the response.
 pub fn lower_response(api_key: i16, version: i16, body: &[u8], buffer: &mut BytesMut) -> Result<(), LegacyError> {
     let unknown = LegacyError::UnknownVersion { api_key, version };
     let message = definitions::response(api_key).ok_or(unknown)?;

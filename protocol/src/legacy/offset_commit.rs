@@ -1,5 +1,6 @@
-//! OffsetCommit v1 (key 8): it alone says of each offset when it was committed. A coordinator counts the offset's
-//! retention from then on, so the time must not be lost on the way to v2. v0 and v1 are read here, v0 without times.
+//! OffsetCommit v1 (key 8) is the only version with a commit timestamp for each offset. A coordinator counts the
+//! offset's retention from that time, so it must not be lost in the conversion to v2. This module reads v0 and v1; v0
+//! has no timestamps.
 //!
 //! Source: `OffsetCommitRequest.json` and `GroupCoordinatorAdapter` of Kafka 3.9.
 
@@ -11,13 +12,13 @@ use super::transcode::Collected;
 use crate::messages::{MessageError, crate_error};
 use crate::types::Timestamp;
 
-/// Its number.
+/// The API key of OffsetCommit.
 const OFFSET_COMMIT: i16 = 8;
 /// The lowest version that the crate reads.
 const FLOOR: i16 = 2;
 
-/// Read a request's body of v0 or v1: the request as of v2, and when each of its offsets was committed, in the order of
-/// topics and partitions; -1 is now. No times are there in v0.
+/// Reads a request's body of v0 or v1. Returns the request as v2, and the commit timestamp of each offset in the order
+/// of topics and partitions; -1 means now. v0 has no timestamps.
 ///
 /// # Errors
 /// [`MessageError`] if the body is cut off, malformed or refused by the guard.

@@ -1,12 +1,12 @@
 //! One version of a message rewritten as another, field by field as the schema's table says.
 //!
-//! A field of both versions is copied, one that only the target has gets its default, one that only the source has is
-//! dropped: silently if the table calls it ignorable or it holds its default, else with an error, unless the caller
-//! collects its values. Lengths follow each
-//! side's encoding. Elements of an array are rewritten one by one, so a hostile count costs nothing.
+//! A field of both versions is copied. A field that only the target has gets its default. A field that only the source
+//! has is dropped if it is ignorable, holds its default or is collected by the caller; otherwise it is an error.
+//! Lengths follow each side's encoding. Elements of an array are rewritten one by one, so a hostile count costs
+//! nothing.
 //!
-//! Absent: tagged fields and nullable structs, which no version below a floor and no floor has (a test looks).
-//! Those of a source are skipped.
+//! Absent: tagged fields and nullable structs, which neither a floor nor any version below it has (a test checks this).
+//! Tagged fields of the source are skipped.
 
 use bytes::{BufMut, BytesMut};
 
@@ -16,7 +16,7 @@ use crate::wire::{get_uvarint, put_uvarint};
 
 /// A field that only the source has and whose values are wanted.
 pub(super) struct Collected {
-    /// Its name; a number.
+    /// The name of the field, which must be numeric.
     pub(super) field: &'static str,
     /// Its values, in the order of the body.
     pub(super) values: Vec<i64>,
@@ -130,7 +130,7 @@ impl<'a> Rewrite<'a> {
         }
     }
 
-    /// Steps over a field of the source; whether it held its default.
+    /// Skips a field of the source. Returns whether it held its default.
     fn skip(&mut self, field: &Field) -> Result<bool, LegacyError> {
         if !field.is_array {
             return self.skip_value(field);

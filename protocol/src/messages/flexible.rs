@@ -43,7 +43,7 @@ pub trait Field: Sized {
     }
 }
 
-/// Takes the bytes of a message. Records are not copied: the sink remembers where they belong.
+/// Collects the bytes of a message. Records are not copied: the sink notes their positions.
 #[derive(Debug)]
 pub struct Sink<'a> {
     bytes: &'a mut BytesMut,
@@ -82,7 +82,7 @@ impl<'a> Sink<'a> {
         self.bytes.len() + self.records.iter().flat_map(|(_, chunks)| chunks).map(Chunk::len).sum::<usize>()
     }
 
-    /// Takes all bytes out of the buffer, with the records in their places. The first four bytes become the frame's length.
+    /// Takes all bytes out of the buffer, with the records inserted. The first four bytes become the frame's length.
     pub fn into_frame(self) -> Vec<Chunk> {
         let length = self.size().saturating_sub(4) as u32;
         if let Some(prefix) = self.bytes.first_chunk_mut() {
@@ -228,7 +228,7 @@ impl<T: Field> Field for Option<T> {
     }
 }
 
-/// Declares structs that implement [`Field`](crate::messages::flexible::Field). Their fields stand in the order of Kafka's schema:
+/// Declares structs that implement [`Field`](crate::messages::flexible::Field). Their fields are listed in the order of Kafka's schema:
 ///
 /// ```text
 /// flexible_structs! {

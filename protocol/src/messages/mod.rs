@@ -16,13 +16,13 @@ pub use crate::wire::WireError;
 /// A body that could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum MessageError {
-    /// By the code in this module.
+    /// An error of this module's codecs.
     #[error(transparent)]
     Wire(#[from] WireError),
-    /// By the rewriting of a version that is older than the crate's.
+    /// An error in converting a version that is older than the crate's.
     #[error(transparent)]
     Legacy(#[from] LegacyError),
-    /// By the `kafka-protocol` crate, whose errors have no type.
+    /// An error of the `kafka-protocol` crate, whose errors have no type.
     #[error("{0}")]
     Crate(String),
 }

@@ -1,6 +1,6 @@
 //! ShareFetch (key 78) and ShareAcknowledge (key 79), versions 1 and 2. v2 adds the acquire mode (KIP-1206) and renewals (KIP-1222).
 //!
-//! Unlike the crate's response, ours carries records as ranges of files. The two APIs share their rows.
+//! Unlike the crate's response, ours carries records as ranges of files. The two APIs share some of their structs.
 
 use std::sync::Arc;
 

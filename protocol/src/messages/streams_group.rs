@@ -21,7 +21,7 @@ pub mod description_status {
     pub const NOT_STORED: i8 = 1;
     /// The broker could not read the description.
     pub const ERROR: i8 = 2;
-    /// The answer has the description.
+    /// The response has the description.
     pub const AVAILABLE: i8 = 3;
 }
 

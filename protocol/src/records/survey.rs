@@ -8,7 +8,7 @@ use crate::record_batch::BatchView;
 /// fastest loop of the crate `crc32c` if they begin at a multiple of eight.
 const BLOCK_BYTES: usize = 24 << 10;
 
-/// What holds for all records of a batch.
+/// A summary of all records of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Survey {
     /// The smallest timestamp delta; `i64::MAX` without records.

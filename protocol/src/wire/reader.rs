@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
         self.fixed().map(Uuid::from_bytes)
     }
 
-    /// A length with its own null: `None`.
+    /// Reads a length; `None` for null.
     fn length(&mut self, plain: impl FnOnce(&mut Self) -> Result<i32, WireError>) -> Result<Option<usize>, WireError> {
         Ok(match self.encoding {
             Encoding::Plain => usize::try_from(plain(self)?).ok(),
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Text as it stands in the bytes.
+    /// Reads a string without copying it.
     pub fn nullable_str(&mut self) -> Result<Option<&'a str>, WireError> {
         let Some(length) = self.length(|reader| reader.int16().map(i32::from))? else { return Ok(None) };
         std::str::from_utf8(self.take(length)?).map(Some).map_err(|_| WireError::NotUtf8)
@@ -158,7 +158,8 @@ impl<'a> Reader<'a> {
         self.nullable_array(16, Reader::uuid)
     }
 
-    /// Hands every tagged field to `read`; what it leaves unread is skipped, so an unknown tag is `Ok(())`.
+    /// Calls `read` for every tagged field. Bytes that it leaves unread are skipped, so it can return `Ok(())` for an
+    /// unknown tag.
     pub fn tagged_fields(
         &mut self,
         mut read: impl FnMut(u32, &mut Reader<'a>) -> Result<(), WireError>,

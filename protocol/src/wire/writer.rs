@@ -134,7 +134,8 @@ impl<'a> Writer<'a> {
         self.array(values, |writer, value| writer.uuid(*value));
     }
 
-    /// Ends a struct: with the fields that are then set, in ascending order of their tags. Plain structs have none.
+    /// Ends a struct. Add its tagged fields to the result, in ascending order of their tags. The plain encoding has
+    /// none.
     pub fn tagged_fields(&mut self) -> TaggedFields<'_, 'a> {
         let count_at = self.bytes.len();
         if self.encoding == Encoding::Flexible {
@@ -153,7 +154,7 @@ impl<'a> Writer<'a> {
 #[derive(Debug)]
 pub struct TaggedFields<'w, 'a> {
     writer: &'w mut Writer<'a>,
-    /// Where their number stands; it takes one byte.
+    /// The position of the field count, which takes one byte.
     count_at: usize,
     /// No lower tag may follow.
     above: u32,
@@ -177,7 +178,7 @@ impl TaggedFields<'_, '_> {
 }
 
 impl Writer<'_> {
-    /// Puts the number of bytes after `length_at` there, where one byte has been left for it.
+    /// Writes the number of bytes after `length_at` as a varint at that position, where one byte is reserved for it.
     fn close_length(&mut self, length_at: usize) {
         let end = self.bytes.len();
         let length = (end - length_at - 1) as u32;

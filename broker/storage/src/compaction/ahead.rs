@@ -1,6 +1,6 @@
-//! Keys of the records that come next: hashed, and looked up together, so that hardly any of them waits for memory alone.
+//! Hashes the keys of upcoming records and prefetches their slots in the key map, so that the cache misses overlap.
 //!
-//! Who asks for a hash gets the right one whether it was foreseen or not.
+//! [`Lookahead::hash`] returns the correct hash whether or not the key was prefetched.
 
 use milena_protocol::compression::Codec;
 use milena_protocol::record_batch::{BatchHeader, batches};
@@ -9,10 +9,10 @@ use milena_protocol::types::Offset;
 
 use super::key_map::{KeyHash, KeyMap};
 
-/// As many places in the map are brought near at once: 16 KiB of them.
+/// Number of slots that are prefetched at once: 16 KiB of cache lines.
 const RECORDS_AHEAD: usize = 256;
 
-/// See the module's documentation.
+/// The precomputed key hashes of upcoming records.
 #[derive(Debug, Default)]
 pub(super) struct Lookahead {
     /// By offset, ascending.
@@ -21,7 +21,7 @@ pub(super) struct Lookahead {
 }
 
 impl Lookahead {
-    /// Before a batch is read: look into it and those after it, as far as they are in memory and need no decompression.
+    /// Call it before a batch is read. Prefetches the keys of the uncompressed batches in `bytes`.
     pub(super) fn before_batch(&mut self, keys: &KeyMap, bytes: &[u8]) {
         if self.next < self.hashes.len() {
             return;
@@ -36,7 +36,7 @@ impl Lookahead {
         );
     }
 
-    /// Before a record of a batch is read: `rest` begins with it.
+    /// Call it before a record is read. `rest` begins with that record.
     #[inline]
     pub(super) fn before_record(&mut self, keys: &KeyMap, header: &BatchHeader, rest: &Records<'_>) {
         if self.next >= self.hashes.len() {
@@ -51,7 +51,7 @@ impl Lookahead {
         keys.prefetch(self.hashes.iter().map(|(_, hash)| *hash));
     }
 
-    /// The hash of the key at `offset`; offsets come in order.
+    /// The hash of the key at `offset`. Call it with ascending offsets.
     #[inline]
     pub(super) fn hash(&mut self, keys: &KeyMap, offset: Offset, key: &[u8]) -> KeyHash {
         while let Some((known, hash)) = self.hashes.get(self.next)
@@ -65,7 +65,7 @@ impl Lookahead {
         keys.hash(key)
     }
 
-    /// Other records come: what was foreseen is not to be believed.
+    /// Discards the precomputed hashes. Call it before another segment is read.
     pub(super) fn forget(&mut self) {
         self.hashes.clear();
         self.next = 0;

@@ -1,32 +1,35 @@
-//! Which part of a log may be cleaned, and how much it needs it. Pure.
+//! Decides which part of a log may be cleaned, and how dirty it is. Pure.
 //!
 //! ```text
 //!  first segment      first_dirty_offset        first_uncleanable_offset
 //!       |   was cleaned    |     to be cleaned          |   not yet            active  |
 //! ```
 //!
-//! The part that is not cleaned yet begins with the active segment, the segment of the last stable offset, the first one that holds records younger than
-//! `min.compaction.lag.ms`, or the first one that is not on stable storage: a power cut must not take the newer value of a key when the older one has gone. The last
-//! rule is not Kafka's, which relies on other replicas. Source: `LogCleanerManager.cleanableOffsets`, `maxCompactionDelay`, `LogToClean`.
+//! The uncleanable part begins at the earliest of these segments: the active one, the one with the last stable offset,
+//! the first one with records younger than `min.compaction.lag.ms`, and the first one that is not on stable storage.
+//! The last rule keeps a power cut from losing the newer value of a key after the older one was removed. Kafka does not
+//! have that rule, and relies on other replicas. Source: `LogCleanerManager.cleanableOffsets`, `maxCompactionDelay`,
+//! `LogToClean`.
 
 use milena_protocol::types::{Offset, Timestamp};
 
 use crate::log_config::LogConfig;
 
-/// A segment, as the choice sees it.
+/// The size and the age of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentAge {
     /// First offset it can hold.
     pub(super) base_offset: Offset,
     /// Bytes of its .log.
     pub(super) size: u64,
-    /// Largest timestamp of its records; where they have none, the last change of the file. Looked at if there is a `min.compaction.lag.ms`.
+    /// The largest record timestamp, or the file's modification time if the records have none. Used only with
+    /// `min.compaction.lag.ms`.
     pub(super) largest_timestamp: Timestamp,
-    /// Largest timestamp of its first batch, -1 if there is none. Looked at if there is a `max.compaction.lag.ms`.
+    /// The largest timestamp of the first batch, or -1. Used only with `max.compaction.lag.ms`.
     pub(super) first_batch_timestamp: Timestamp,
 }
 
-/// Offsets that the choice depends on.
+/// The offsets that limit the cleanable part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
     /// From `cleaner-offset-checkpoint`; `None` if the log was never cleaned.
@@ -41,7 +44,7 @@ pub(super) struct Bounds {
     pub(super) recovery_point: Offset,
 }
 
-/// What there is to clean in a log.
+/// The cleanable part of a log.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Dirtiness {
     /// Everything below was cleaned.
@@ -50,9 +53,9 @@ pub struct Dirtiness {
     pub first_uncleanable_offset: Offset,
     /// Bytes of the segments that begin below `first_dirty_offset`.
     pub clean_bytes: u64,
-    /// Bytes of the segments between the two.
+    /// Bytes of the segments from `first_dirty_offset` to `first_uncleanable_offset`.
     pub cleanable_bytes: u64,
-    /// For how long something should have been cleaned already, by `max.compaction.lag.ms`.
+    /// The time by which the cleaning exceeds `max.compaction.lag.ms`.
     pub overdue_ms: i64,
 }
 
@@ -71,9 +74,9 @@ impl Dirtiness {
     }
 }
 
-/// Judge a log by its segments, oldest first, of which the last one is active.
+/// Computes the cleanable part. `segments` are ordered oldest first, and the last one is active.
 pub(super) fn dirtiness(segments: &[SegmentAge], bounds: &Bounds, config: &LogConfig, now: Timestamp) -> Dirtiness {
-    // A checkpoint outside of the log is one of another time of it.
+    // A checkpoint outside the log's range is stale.
     let first_dirty_offset = bounds
         .first_dirty_offset
         .filter(|dirty| (bounds.log_start_offset..=bounds.log_end_offset).contains(dirty))

@@ -1,10 +1,12 @@
-//! What is left of one batch. Pure: bytes in, bytes out.
+//! Filters the records of one batch. Pure: bytes in, bytes out.
 //!
-//! A batch of which everything stays is copied as it is. One that loses records keeps its offsets, its producer with its sequences, its leader epoch and its codec; one
-//! that loses all of them goes, unless it is the last of a living producer or of the round, or the first of a leader epoch: then its header stays, with no
-//! record after it. Tombstones and markers of which nothing else is left get a delete horizon when they are first met, and
-//! go after it. Messages of formats 0 and 1 become batches. Source: `Cleaner.cleanInto`, `shouldRetainRecord`,
-//! `MemoryRecords.filterTo`.
+//! A batch that keeps all its records is copied unchanged. A batch that loses some keeps its offsets, producer,
+//! sequences, leader epoch and codec. A batch that loses all its records is removed, unless it is the last batch of an
+//! active producer or of the round, or the first of a leader epoch: then its header is kept without records.
+//!
+//! A tombstone, or a marker whose transaction has no records left, gets a delete horizon when the cleaner first sees
+//! it, and is removed after that time. Messages of formats 0 and 1 become batches. Source: `Cleaner.cleanInto`,
+//! `shouldRetainRecord`, `MemoryRecords.filterTo`.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -26,7 +28,7 @@ use super::key_map::{KeyHash, KeyMap};
 use super::transactions::Transactions;
 use crate::validate::{DECOMPRESSED_BYTES_AT_ONCE, RecordTooLarge};
 
-/// Records of one batch may take this much memory; large ones wait for each other.
+/// Maximum decompressed size of a batch. Large batches are decompressed one at a time.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 28;
 
 /// Why a batch whose checksum is right cannot be read.
@@ -44,7 +46,7 @@ pub(super) enum Undecodable {
     TooLarge(#[from] RecordTooLarge),
 }
 
-/// Room that is used again for every batch.
+/// Buffers that are reused for every batch.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     pub(super) plain: Vec<u8>,
@@ -52,7 +54,7 @@ pub(super) struct Scratch {
 }
 
 impl Scratch {
-    /// Give back what a large batch took.
+    /// Frees the buffer if a large batch has grown it.
     pub(super) fn shrink(&mut self) {
         if self.plain.capacity() > 2 * DECOMPRESSED_BYTES_AT_ONCE {
             self.plain = Vec::new();
@@ -60,7 +62,7 @@ impl Scratch {
     }
 }
 
-/// The last thing that a living producer wrote.
+/// The last write of an active producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastRecord {
     /// Offset of its last record; `None` if its last batch is not known or was a marker of a newer epoch.
@@ -68,7 +70,7 @@ pub struct LastRecord {
     pub producer_epoch: ProducerEpoch,
 }
 
-/// What a round of cleaning knows when it meets a batch.
+/// The inputs with which a round of cleaning filters a batch.
 pub(super) struct Filter<'a> {
     pub(super) keys: &'a KeyMap,
     pub(super) last_records: &'a BTreeMap<ProducerId, LastRecord>,
@@ -86,14 +88,14 @@ pub(super) struct Filter<'a> {
     pub(super) leader_epoch: &'a Cell<LeaderEpoch>,
 }
 
-/// What is to be done with a batch, before its records are looked at.
+/// The decision about a batch that follows from its header, before its records are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Verdict {
-    /// None of its records stays.
+    /// Whether all its records are removed.
     discards_records: bool,
     /// The header that stays even if no record does.
     kept_header: Option<BatchHeader>,
-    /// It is a marker of a transaction of which nothing else is left.
+    /// Whether it is the marker of a transaction that has no records left.
     is_marker_without_records: bool,
 }
 
@@ -140,12 +142,12 @@ pub(super) fn inner_messages<'b>(
 /// The kind of a control batch; `None` if it has no record any more.
 pub(super) fn control_kind(batch: &BatchView<'_>) -> Option<ControlRecordType> {
     let first = records(batch.record_bytes(), batch.header().records_count).next()?.ok();
-    // A key that cannot be read is nobody's marker: it stays.
+    // A control record with an unreadable key is no transaction marker, so it is kept.
     Some(first.and_then(|record| ControlRecordType::parse(record.key?)).unwrap_or(ControlRecordType::Unknown(-1)))
 }
 
 impl Filter<'_> {
-    /// Append to `output` what is left of `batch`.
+    /// Appends the retained part of `batch` to `output`.
     pub(super) fn batch(
         &self,
         batch: &BatchView<'_>,
@@ -211,7 +213,7 @@ impl Filter<'_> {
         Ok(())
     }
 
-    /// The same for a message of format 0 or 1. What is left of it is a batch.
+    /// As [`Filter::batch`], for a message of format 0 or 1. The retained records become a batch.
     pub(super) fn message(
         &self,
         message: &MessageView<'_>,
@@ -309,7 +311,7 @@ impl Filter<'_> {
         (has_value || !self.has_expired(header)) && self.is_newest(ahead.hash(self.keys, offset, key), offset)
     }
 
-    /// Whether the tombstones or the marker of this batch may go.
+    /// Whether the tombstones or the marker of this batch may be removed.
     fn has_expired(&self, header: &BatchHeader) -> bool {
         self.is_past_horizon(header) && self.is_cleaned_everywhere(header)
     }
@@ -336,7 +338,7 @@ fn without_transaction(header: &BatchHeader) -> BatchHeader {
     BatchHeader { attributes, producer_id: -1, producer_epoch: -1, base_sequence: -1, ..*header }
 }
 
-/// A header without records, which remembers offsets and sequences.
+/// Writes a header without records, which preserves the offsets and sequences.
 fn write_empty(header: &BatchHeader, output: &mut Vec<u8>) {
     let attributes = Attributes::default()
         .with_timestamp_type(header.attributes.timestamp_type())

@@ -1,11 +1,13 @@
-//! Which segments become one when they are cleaned, so that repeated cleanings do not leave ever smaller ones. Pure. Source: `Cleaner.groupSegmentsBySize`.
+//! Groups the segments that are merged when they are cleaned, so that repeated cleanings do not leave ever smaller
+//! segments. Pure. Source: `Cleaner.groupSegmentsBySize`.
 
 use milena_protocol::types::Offset;
 
 use crate::log_config::LogConfig;
 use crate::segment::SegmentSizes;
 
-/// How many segments each group takes, in their order. `end_offset`: where the last one ends at most.
+/// Returns the number of segments in each group, in order. `end_offset` is an upper bound for the end of the last
+/// segment.
 pub(super) fn group(segments: &[SegmentSizes], config: &LogConfig, end_offset: Offset) -> Vec<usize> {
     let log_bytes_max = config.segment_bytes.max(0) as u64;
     let index_bytes_max = config.segment_index_bytes.max(0) as u64;

@@ -1,35 +1,38 @@
 //! The last offset of each key in the dirty part of a log, in bounded memory.
 //!
-//! A key is known by 96 bits of its keyed hash: two keys are taken for one with a probability that no log reaches, and nobody who does not know the secret can make
-//! two that are. The number of keys that count as full is Kafka's, whose entries take 24 bytes; these take 16, so that the table is never crowded and a search ends
-//! after a step or two. It begins small and grows. Source: `SkimpyOffsetMap` (MD5).
+//! A key is identified by 96 bits of its keyed hash. A collision is too improbable for any real log, and cannot be
+//! constructed without the secret. The map holds as many keys as Kafka's, whose entries take 24 bytes. Entries here
+//! take 16, so the table is never crowded and a lookup ends after one or two probes. The table begins small and grows.
+//! Source: `SkimpyOffsetMap` (MD5).
 //!
-//! Nearly every look at a large table waits for memory. [`KeyMap::prefetch`] looks at many places at once, which waits hardly longer than one look, before they are needed.
+//! Nearly every lookup in a large table is a cache miss. [`KeyMap::prefetch`] loads many slots in advance, which takes
+//! hardly longer than one miss.
 
 use milena_protocol::types::Offset;
 use siphasher::sip128::SipHasher13;
 
 /// Bytes that Kafka counts for a key.
 const KAFKA_ENTRY_BYTES: usize = 24;
-/// A table that grows is there twice for a moment: five quarters of its 16 bytes an entry.
+/// Bytes to budget for a slot. A slot takes 16 bytes, but the old and the new table coexist during growth, which adds a
+/// quarter.
 const ENTRY_BYTES: usize = 20;
 const SLOTS_MIN: usize = 1 << 12;
-/// A table has four times the places of the one before.
+/// The factor by which the table grows.
 const GROWTH: usize = 4;
-/// Offsets are kept as distances from the first one; 0 is a free place.
+/// An offset is stored as its distance from the first offset, plus one. 0 marks a free slot.
 const DISTANCE_MAX: i64 = u32::MAX as i64 - 1;
 
-/// What a key is known by.
+/// The hash that identifies a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeyHash {
     high: u64,
     low: u64,
 }
 
-/// Memory for keys.
+/// The memory limits of the key map.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct KeyMapLimits {
-    /// `log.cleaner.dedupe.buffer.size`, the part of one thread.
+    /// One thread's share of `log.cleaner.dedupe.buffer.size`.
     pub bytes: usize,
     /// `log.cleaner.io.buffer.load.factor`.
     pub load_factor: f64,
@@ -43,7 +46,7 @@ impl KeyMapLimits {
     }
 }
 
-/// See the module's documentation.
+/// A hash table from key hashes to offsets, with linear probing.
 #[derive(Debug)]
 pub(super) struct KeyMap {
     secret: [u64; 2],
@@ -72,12 +75,12 @@ impl KeyMap {
         KeyHash { high: hash.h1, low: hash.h2 }
     }
 
-    /// Whether no record at `offset` can be taken any more.
+    /// Whether the map cannot take a record at `offset`.
     pub(super) fn is_full_for(&self, offset: Offset) -> bool {
         self.keys >= self.keys_max || offset - self.first_offset > DISTANCE_MAX
     }
 
-    /// The last record of a key stands at `offset`, for now. Not for a full map.
+    /// Sets the last offset of a key. The map must not be full.
     pub(super) fn put(&mut self, hash: KeyHash, offset: Offset) {
         let distance = (offset - self.first_offset + 1) as u64 & 0xffff_ffff;
         let slot = self.slot_of(hash);
@@ -103,7 +106,7 @@ impl KeyMap {
         }
     }
 
-    /// Bring the places of these keys near.
+    /// Loads the slots of these keys into the CPU cache.
     pub(super) fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
         let seen = hashes.fold(0, |seen, hash| seen ^ self.entries[self.first_slot_of(hash)][1]);
         std::hint::black_box(seen);
@@ -120,7 +123,7 @@ impl KeyMap {
         ((u128::from(hash.high) * self.entries.len() as u128) >> 64) as usize
     }
 
-    /// Where the key is, or would be. There is always a free place.
+    /// The slot of a key, or the free slot that it would get. There is always a free slot.
     fn slot_of(&self, hash: KeyHash) -> usize {
         let slots = self.entries.len();
         let mut slot = self.first_slot_of(hash);
@@ -133,7 +136,7 @@ impl KeyMap {
         }
     }
 
-    /// Everything up to here is in the map: later records are not judged by it. -1 if nothing is.
+    /// The last offset that the map covers, or -1. Later records must not be filtered by the map.
     pub(super) fn latest_offset(&self) -> Offset {
         self.latest_offset
     }

@@ -1,4 +1,5 @@
-//! Which transactions a cleaner walks through: what an aborted one wrote goes, and a marker when nothing of its transaction is left. Pure.
+//! Tracks transactions while the cleaner reads a log. Pure. The records of an aborted transaction are removed, and a
+//! marker is removed when its transaction has no records left.
 //!
 //! Everything below the last stable offset is decided, so that the aborted transactions of a segment are known before its batches are read.
 //! Source: `CleanedTransactionMetadata`.
@@ -14,18 +15,18 @@ use crate::transaction_index::AbortedTransaction;
 /// The transactions around the batch that is being read.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
-    /// Aborted ones that begin further on, by their first offset; a transaction may be told of several times.
+    /// Aborted transactions that begin later, by first offset. The same transaction may be added several times.
     ahead: BTreeMap<(Offset, ProducerId), AbortedTransaction>,
-    /// Aborted ones that have begun, and whether a batch of them was met.
+    /// Aborted transactions that have begun, and whether one of their batches was seen.
     aborted: BTreeMap<ProducerId, (AbortedTransaction, bool)>,
-    /// Producers of committed ones of which a batch was met.
+    /// Producers with a committed transaction of which a batch was seen.
     committed: BTreeSet<ProducerId>,
-    /// Aborted ones whose marker stays.
+    /// Aborted transactions whose marker is kept.
     retained: Vec<AbortedTransaction>,
 }
 
 impl Transactions {
-    /// What the `.txnindex` files say of the batches to come.
+    /// Adds the entries of `.txnindex` for the batches that are read next.
     pub(super) fn add_aborted(&mut self, aborted: impl IntoIterator<Item = AbortedTransaction>) {
         self.ahead.extend(aborted.into_iter().map(|aborted| ((aborted.first_offset, aborted.producer_id), aborted)));
     }
@@ -39,7 +40,7 @@ impl Transactions {
         }
     }
 
-    /// A batch of records is met. Answers whether its transaction was aborted.
+    /// Notes a data batch. Returns whether its transaction was aborted.
     pub(super) fn on_data(&mut self, header: &BatchHeader) -> bool {
         self.advance(header.last_offset());
         if !header.attributes.is_transactional() {
@@ -53,7 +54,8 @@ impl Transactions {
         false
     }
 
-    /// A control batch is met; `kind` is that of its record, `None` if an earlier cleaning left it empty. Answers whether nothing of its transaction is left.
+    /// Notes a control batch. Returns whether its transaction has no records left. `kind` is `None` if an earlier
+    /// cleaning has emptied the batch.
     pub(super) fn on_control(&mut self, header: &BatchHeader, kind: Option<ControlRecordType>) -> bool {
         self.advance(header.last_offset());
         match kind {
@@ -70,7 +72,7 @@ impl Transactions {
         }
     }
 
-    /// The entries for the `.txnindex` of what was written since the last call.
+    /// The `.txnindex` entries for the batches written since the last call.
     pub(super) fn take_retained(&mut self) -> Vec<AbortedTransaction> {
         std::mem::take(&mut self.retained)
     }

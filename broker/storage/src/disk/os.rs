@@ -55,12 +55,12 @@ impl Disk for OsDisk {
         for entry in fs::read_dir(path)? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
-            // A link stands for its target, as in Kafka. A broken one stays in the listing, so that opening it fails.
+            // Symbolic links are followed, as in Kafka. A broken one stays in the listing, so that opening it fails.
             let follow =
                 |own: fs::Metadata| if own.is_symlink() { fs::metadata(entry.path()).unwrap_or(own) } else { own };
             let metadata = match entry.metadata().map(follow) {
                 Ok(metadata) => metadata,
-                // Removed between the listing and the question.
+                // The entry was removed after the listing.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(error),
             };
@@ -97,7 +97,8 @@ impl Disk for OsDisk {
     }
 }
 
-/// Says so if `path` could not be created because the volume has no inodes left. `df -h` does not show that.
+/// Adds a hint to the error if `path` could not be created because the volume has no inodes left. `df -h` does not show
+/// that.
 fn explain_full(error: io::Error, path: &Path) -> io::Error {
     // A file system without a limit reports no inodes at all.
     let lacks_inodes = || {

@@ -1,8 +1,9 @@
 //! The lock of a log dir on the real disk: held against other processes and against other parts of this one.
 //!
-//! Two kinds of lock are taken, and on Linux neither sees the other: `fcntl`, as Java's `FileChannel.tryLock` does and with it Kafka, and `flock`,
-//! which earlier versions of this broker take alone. `fcntl` has two traps: it never refuses the process that holds the lock, and the lock is gone as
-//! soon as that process closes any descriptor of the file. So a file that is locked in this process is not opened again.
+//! Two kinds of lock are taken, which are independent on Linux: `fcntl`, which Kafka takes through Java's
+//! `FileChannel.tryLock`, and `flock`, the only lock that earlier versions of this broker take. `fcntl` has two traps:
+//! it always succeeds for the process that holds the lock, and the lock is released as soon as that process closes any
+//! descriptor of the file. So a file that this process has locked is not opened again.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -50,7 +51,7 @@ pub(super) fn lock(path: &Path) -> io::Result<OsLock> {
         lock_both(&file)?;
         let metadata = file.metadata()?;
         let id = (metadata.dev(), metadata.ino());
-        // A Kafka that stops removes its file: a lock of what had this name before protects nothing.
+        // Kafka removes its lock file at shutdown. A lock on a removed file protects nothing.
         if file_id(path)? == Some(id) {
             locked.insert(id);
             return Ok(OsLock { id, file: Some(file) });
@@ -72,7 +73,7 @@ fn lock_both(file: &File) -> io::Result<()> {
         return Ok(());
     }
     match rustix::fs::fcntl_lock(file, NonBlockingLockExclusive) {
-        // POSIX leaves it open which of the two says that another process holds the lock.
+        // POSIX allows either error if another process holds the lock.
         Err(Errno::ACCESS | Errno::AGAIN) => Err(io::Error::from(io::ErrorKind::WouldBlock)),
         // A file system without such locks: no Kafka can hold one there.
         Ok(()) | Err(Errno::NOLCK | Errno::NOSYS | Errno::OPNOTSUPP | Errno::INVAL) => Ok(()),

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::Open;
 
-/// A page cache that tells nothing.
+/// A page cache whose contents are unknown.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PageCache;
 

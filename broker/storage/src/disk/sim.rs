@@ -1,9 +1,9 @@
-//! A disk in memory that does what disks do at their worst: forgets what was not synced, tears it, is full, breaks.
+//! A disk in memory that simulates faults: lost writes, torn writes, a full disk and I/O errors.
 //!
-//! Each file keeps the bytes of its last sync beside those written; each directory the names of its last sync beside the current ones. A process that dies
-//! loses nothing. A power cut keeps, of everything that was not synced, a part chosen by a seed: sectors of 512 bytes, lengths and names independently,
-//! but a renamed file has at least one of its names.
-//! Handles from before a crash are dead. The same seed and the same calls give the same disk.
+//! Each file has its current bytes and the bytes of its last sync. Each directory has its current names and the names
+//! of its last sync. A crash of the process loses nothing. A power cut keeps a part of the unsynced changes, chosen by
+//! a seed: sectors of 512 bytes, lengths and names are chosen independently, but a renamed file keeps at least one of
+//! its names. Handles from before a crash return errors. The same seed and the same calls give the same disk.
 
 mod file;
 
@@ -27,20 +27,20 @@ const SECTOR_BYTES: usize = 512;
 pub enum Crash {
     /// The process dies: every byte written and every name stays.
     Process,
-    /// The power fails: of what was not synced a part chosen by this seed stays.
+    /// The power fails. The seed chooses which unsynced changes survive.
     Power(u64),
 }
 
-/// What goes wrong.
+/// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// This one operation fails with EIO; a write may have happened in part.
     Broken,
     /// Writes fail with ENOSPC, after a part of them, and nothing new is created, until the fault is cleared.
     Full,
-    /// Only writes fail in that way. Empty files need no room, as on most file systems.
+    /// As `Full`, but only writes fail. Empty files need no space, as on most file systems.
     FullOfData,
-    /// This one operation fails with ENOSPC, a sync, too: room that is only looked for when pages are written back.
+    /// This one operation fails with ENOSPC, even a sync. That happens if space is allocated only at write-back.
     FullOnce,
     /// The machine stops in the middle of this operation: it and all later ones fail. [`SimDisk::crash`] starts it again.
     Stop,
@@ -59,10 +59,10 @@ pub struct SimDisk {
 #[derive(Clone)]
 struct State {
     nodes: Vec<Node>,
-    /// Grows with each crash: older handles and locks are dead.
+    /// Grows with each crash. Handles and locks of an older generation are invalid.
     generation: u64,
     locks: BTreeMap<usize, u64>,
-    /// Operations that change something, so far.
+    /// The number of mutating operations so far.
     operations: u64,
     faults: Vec<(u64, Fault)>,
     /// Reads of file bytes so far, and which of them fails with EIO.
@@ -136,13 +136,13 @@ impl SimDisk {
         self.state.lock().is_foreign = true;
     }
 
-    /// A disk of its own with the same content, faults and random state.
+    /// An independent copy with the same content, faults and random state.
     #[must_use]
     pub fn fork(&self) -> SimDisk {
         SimDisk { state: Arc::new(Mutex::new(self.state.lock().clone())), during_syncs: Arc::default() }
     }
 
-    /// Runs `hook` during the next sync of a file's bytes; after a second call, also during the sync after that.
+    /// Runs `hook` during the next sync of a file's bytes. Each further call adds a hook for the following sync.
     pub fn during_next_sync(&self, hook: impl FnOnce() + Send + 'static) {
         self.during_syncs.lock().push_back(Box::new(hook));
     }
@@ -152,13 +152,13 @@ impl SimDisk {
         self.state.lock().operations
     }
 
-    /// The changing operation number `operations() + after` meets `fault`.
+    /// Injects `fault` into mutating operation number `operations() + after`.
     pub fn fail_after(&self, after: u64, fault: Fault) {
         let mut state = self.state.lock();
         state.faults = vec![(state.operations + after, fault)];
     }
 
-    /// As [`SimDisk::fail_after`], besides the faults that are to come already.
+    /// As [`SimDisk::fail_after`], but keeps the faults that are already scheduled.
     pub fn also_fail_after(&self, after: u64, fault: Fault) {
         let mut state = self.state.lock();
         let at = state.operations + after;
@@ -181,13 +181,12 @@ impl SimDisk {
         state.failing_read = Some(state.reads + after);
     }
 
-    /// The files can grow by only so many bytes, and by what is removed. `None` ends the limit, which outlasts a crash.
+    /// Limits the free space to `bytes`. Removing files frees more. The limit survives a crash, and `None` lifts it.
     pub fn limit_free_space(&self, bytes: Option<usize>) {
         let mut state = self.state.lock();
         state.capacity = bytes.map(|bytes| state.bytes_below(0) + bytes);
     }
 
-    /// No fault any more.
     pub fn clear_faults(&self) {
         let mut state = self.state.lock();
         state.faults.clear();
@@ -220,7 +219,7 @@ impl SimDisk {
         }
     }
 
-    /// Replace the bytes of a file, synced: what a test does to a disk without the broker's knowledge.
+    /// Replaces the bytes of a file durably, without the broker's knowledge.
     ///
     /// # Panics
     /// If the directory does not exist.
@@ -238,7 +237,7 @@ impl SimDisk {
         state.nodes[index] = Node::File { bytes: content.to_vec(), synced: content.to_vec() };
     }
 
-    /// All files, with their bytes, below a directory.
+    /// All files of the disk, with their bytes.
     pub fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let state = self.state.lock();
         let mut files = BTreeMap::new();
@@ -349,7 +348,8 @@ impl State {
         }
     }
 
-    /// Count a changing operation and let its fault happen. `Some(error)`: do a part of it, then fail with this.
+    /// Counts a mutating operation and applies its fault. With `Some(error)`, the caller does a part of the operation
+    /// and then returns that error.
     fn change(&mut self) -> io::Result<Option<io::Error>> {
         if self.stopped {
             return Err(stopped());
@@ -389,7 +389,7 @@ impl State {
         self.faults.iter().any(|&(at, kind)| kind == fault && self.operations > at)
     }
 
-    /// A changing operation that happens or does not.
+    /// As [`State::change`], for an atomic operation.
     fn change_whole(&mut self) -> io::Result<()> {
         match self.change()? {
             None => Ok(()),
@@ -468,7 +468,7 @@ impl Disk for SimDisk {
         Ok(())
     }
 
-    /// One name after the other, last first: no order is promised.
+    /// Removes the entries one at a time, in reverse order, because callers must not rely on an order.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         for entry in self.read_dir(path)?.iter().rev() {
             let path = path.join(&entry.name);

@@ -105,7 +105,7 @@ impl Prepared {
     }
 }
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
     /// Offset of the first record (of the original batch if `duplicate`); -1 if an old client sent no whole message.
@@ -144,7 +144,8 @@ impl Log {
         self.producers.begin_verification(writer, kind, self.log_end_offset, now)
     }
 
-    /// After an unclean election, a leader's log may end below the stop offset of its mirror. It takes this cluster's producers all the same.
+    /// After an unclean election, a leader's log may end below the stop offset of its mirror. The leader must still
+    /// accept this cluster's producers, so it forgets those of the source.
     fn forget_source_producers(&mut self) {
         self.producers.advance_to(Offset::MAX);
     }
@@ -251,7 +252,7 @@ impl Log {
         self.append_replicated(&Replicated::new(records)?, now)
     }
 
-    /// The same for batches that have been checked already.
+    /// As [`Log::append_as_follower`], for batches that are already checked.
     ///
     /// # Errors
     /// [`AppendError`]; nothing was appended.
@@ -291,8 +292,8 @@ impl Log {
         })
     }
 
-    /// Begins a segment after a gap that is too wide for one (KAFKA-4451). Recovery accepts such a gap, so the records before it
-    /// must be on stable storage: a power cut that took them would not be noticed.
+    /// Begins a segment after a gap that is too wide for one segment (KAFKA-4451). Recovery accepts such a gap, so the
+    /// records before it must be on stable storage: their loss in a power cut would not be noticed.
     fn roll_after_gap(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), AppendError> {
         let synced = self.sync_handle().sync().map_err(|error| self.go_offline(error))?;
         self.on_synced(&synced, now);
@@ -351,7 +352,8 @@ impl Log {
         }
     }
 
-    /// Syncs `partition.metadata` before the first records. If a power cut kept only those, a new topic of this name would get them.
+    /// Syncs `partition.metadata` before the first records are written. If a power cut kept the records without that
+    /// file, a new topic with this name would get them.
     #[cold]
     fn sync_topic_id(&mut self) -> Result<(), AppendError> {
         let disk = self.location.disk();
@@ -404,7 +406,7 @@ impl Log {
         }
 
         if let Err(error) = active.append(records, self.config.index_interval_bytes, now) {
-            // An abort without its marker could hide committed records. The next start makes the index again.
+            // An abort without its marker could hide committed records. The next startup makes the index again.
             if index_len_before.is_some_and(|len| active.cut_transaction_index(len).is_err()) {
                 return Err(self.go_offline(error).into());
             }
@@ -430,7 +432,7 @@ impl Log {
         batches(records).flatten().filter_map(apply).collect()
     }
 
-    /// Cut off what a failed write left. The log goes offline if that fails, or if the disk has another problem than being full.
+    /// Removes the bytes of a failed write. The log goes offline if that fails, or if the error is not a full disk.
     fn undo_failed_append(&mut self, error: DiskError) -> AppendError {
         let is_cut = self.active().cut_partial_append().is_ok();
         if error.is_full() && is_cut {
@@ -500,7 +502,8 @@ impl Log {
         self.active().should_roll(&self.config, segment_ms, bytes, max_timestamp, last_offset, now)
     }
 
-    /// The error of an append that wrote nothing. A later append may succeed if room or descriptors were missing; any other error takes the log offline.
+    /// The error of an append that wrote nothing. A later append may succeed if disk space or descriptors were
+    /// exhausted. Any other error takes the log offline.
     fn append_error(&mut self, error: DiskError) -> AppendError {
         if error.is_full() { AppendError::DiskFull(error) } else { self.go_offline(error).into() }
     }

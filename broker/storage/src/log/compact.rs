@@ -1,11 +1,11 @@
-//! What compaction changes in a log: closed segments give way to a smaller one. Reading and writing them is `compaction`'s, outside the append lock.
+//! Replaces closed segments by a cleaned one. The module `compaction` reads and writes them, outside the append lock.
 //!
 //! ```text
 //! new: .cleaned -> .swap | old: -> .deleted | new: .swap -> its name |        each | a synced directory
 //! ```
 //!
-//! Until the first | a start forgets the new segment, from then on it completes the exchange: there is no moment at which a record is lost or is there twice.
-//! Source: `LocalLog.replaceSegments`, `UnifiedLog.lastRecordsOfActiveProducers`.
+//! Before the first `|`, a startup discards the new segment. After it, a startup completes the swap. At no moment is a
+//! record lost or duplicated. Source: `LocalLog.replaceSegments`, `UnifiedLog.lastRecordsOfActiveProducers`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,19 +21,21 @@ use crate::error::{DiskError, StorageError};
 use crate::removal::Reason;
 use crate::segment::{Segment, Stage};
 
-/// What became of a cleaned segment.
+/// The result of replacing segments.
 #[derive(Debug)]
 pub enum Replacement {
-    /// It is part of the log; the files of the old ones go at their time.
+    /// The new segment is part of the log. The caller deletes the old files after their delay.
     Done(ScheduledDeletion),
-    /// The log was cut, lost segments to retention or is no longer compacted: nothing has changed, and the round is to end.
+    /// The log was truncated, lost segments to retention or is no longer compacted. Nothing has changed, and the round
+    /// must end.
     Outdated,
 }
 
 impl Log {
-    /// What a cleaner needs to know, as it is now.
+    /// Takes a snapshot of the log for the cleaner.
     pub fn cleanable(&self) -> Cleanable {
-        // From the first compaction on, a start takes every hole for its work. So no power cut may leave another one.
+        // After the first compaction, recovery attributes every hole to compaction. So a power cut must not be able to
+        // add one.
         let may_tear = self.recovery_point < self.closed_unsynced.min(self.log_end_offset);
         Cleanable {
             location: Arc::clone(&self.location),
@@ -48,12 +50,13 @@ impl Log {
         }
     }
 
-    /// Whether the log was cut since: what a cleaner then finds damaged may be what was cut.
+    /// Whether the log was truncated after `earlier` was taken. Corruption that the cleaner has found may then be due
+    /// to the truncation.
     pub fn was_cut_since(&self, earlier: &Cleanable) -> bool {
         self.truncations != earlier.truncations
     }
 
-    /// The last thing that each living producer wrote: its sequence must not be lost.
+    /// The last write of each active producer. The cleaner must preserve its sequence.
     pub fn last_records(&self) -> BTreeMap<ProducerId, LastRecord> {
         let last = |(&producer_id, entry): (&ProducerId, &crate::producer_state::ProducerStateEntry)| {
             let last_data_offset = entry.batches().last().map(|batch| batch.last_offset);
@@ -62,7 +65,7 @@ impl Log {
         self.producers.producers().iter().map(last).collect()
     }
 
-    /// Everything that `source` had below `offset` has been cleaned. That says nothing about a log that was cut since.
+    /// Notes that the log is clean below `offset`. Does nothing if the log was truncated after `source` was taken.
     pub fn cleaned_up_to(&mut self, source: &Cleanable, offset: Offset) {
         if self.was_cut_since(source) {
             return;
@@ -71,10 +74,10 @@ impl Log {
         self.publish();
     }
 
-    /// Let a cleaned segment take the place of those it was made of.
+    /// Replaces segments by their cleaned version.
     ///
     /// # Errors
-    /// Those of the disk. On a full one nothing has changed.
+    /// A disk operation fails. On a full one nothing has changed.
     pub fn replace_segments(&mut self, cleaned: &CleanedSegment) -> Result<Replacement, StorageError> {
         let is_current = !self.is_offline
             && cleaned.truncations == self.truncations
@@ -82,7 +85,7 @@ impl Log {
             && !self.config.is_retention_paused
             && !cleaned.replaced.is_empty();
         let Some(first) = self.position_of(&cleaned.replaced).filter(|_| is_current) else {
-            // What stays is removed by the next cleaning or at the next start.
+            // The next cleaning or the next startup removes any leftover files.
             _ = cleaned.segment.remove_cleaned();
             return Ok(Replacement::Outdated);
         };
@@ -93,7 +96,7 @@ impl Log {
         self.swap_in(std::slice::from_ref(&cleaned.segment), first, &cleaned.replaced, Reason::Compaction)
     }
 
-    /// Lets synced `.cleaned` segments take the place of the `old` ones, which begin with segment number `first`.
+    /// Replaces the `old` segments, which begin at index `first`, by synced `.cleaned` segments.
     pub(super) fn swap_in(
         &mut self,
         new: &[Arc<Segment>],
@@ -116,13 +119,13 @@ impl Log {
         }
         self.publish();
 
-        // Snapshots stand where segments begin.
+        // Snapshots are kept only at the base offsets of segments.
         let newest = self.snapshots.last().copied();
         for base_offset in old.iter().skip(1).map(|old| old.base_offset()) {
             if Some(base_offset) != newest && self.snapshots.contains(&base_offset) {
                 match self.remove_snapshot(base_offset) {
                     Err(error) if !error.is_full() => return Err(self.go_offline(error).into()),
-                    // The next start removes what stays.
+                    // The next startup removes any leftover file.
                     _ => {}
                 }
             }
@@ -130,7 +133,7 @@ impl Log {
         Ok(Replacement::Done(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths, reason }))
     }
 
-    /// Where these segments stand in the log, if they do, one after the other.
+    /// The index of the first of these segments, if they are consecutive segments of the log.
     pub(super) fn position_of(&self, wanted: &[Arc<Segment>]) -> Option<usize> {
         let is_same = |(one, other): (&Arc<Segment>, &Arc<Segment>)| Arc::ptr_eq(one, other);
         // The active segment is never among them.
@@ -146,13 +149,13 @@ impl Log {
             paths.extend(old.mark_deleted(reason)?);
         }
         self.sync_dir()?;
-        // A start removes every segment between two `.swap` files, so they get their names in order.
+        // A startup removes every segment between two `.swap` files, so they get their names in order.
         for new in new {
             if let Err(error) = new.advance_to(Stage::Live) {
                 if !error.is_full() {
                     return Err(error);
                 }
-                // Make room by removing the old files. Only readers need them, and readers find the new segment.
+                // Free disk space by removing the old files. Only readers need them, and readers find the new segment.
                 ScheduledDeletion::at_once(std::mem::take(&mut paths), reason).execute(self.location.disk())?;
                 new.advance_to(Stage::Live)?;
             }

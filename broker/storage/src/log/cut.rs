@@ -1,4 +1,4 @@
-//! What makes a log shorter: DeleteRecords, truncation, topic deletion. `expiry` has retention.
+//! DeleteRecords, truncation and topic deletion. Retention is in `expiry`.
 //!
 //! At every step, the remaining files form a log without a hole. A truncation removes the newest segment
 //! first, and each removal is on stable storage before the next one begins. Files that readers may still use are
@@ -25,11 +25,10 @@ use crate::snapshot;
 /// Files that were renamed to `.deleted` (or a directory to `-delete`) and are to be removed later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduledDeletion {
-    /// How long they wait: `file.delete.delay.ms`. Count it on a clock that does not jump.
+    /// The delay before the removal: `file.delete.delay.ms`. Measure it on a monotonic clock.
     pub delay_ms: i64,
     /// Files and directories.
     pub paths: Vec<PathBuf>,
-    /// Why they go.
     pub reason: Reason,
 }
 
@@ -55,7 +54,7 @@ impl ScheduledDeletion {
 }
 
 impl Log {
-    /// DeleteRecords: the log starts at `up_to` from now on, also inside a batch; -1 means the high watermark. Answers the log start offset.
+    /// DeleteRecords: the log starts at `up_to` from now on, also inside a batch; -1 means the high watermark. Returns the log start offset.
     ///
     /// # Errors
     /// `OffsetOutOfRange` above the high watermark.
@@ -79,7 +78,7 @@ impl Log {
     /// Raises the log start to `offset`, for DeleteRecords or to follow the leader. A lower offset does not lower it.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn increment_log_start_offset(&mut self, offset: Offset, _: Reason) -> Result<(), StorageError> {
         if offset <= self.lost_from.unwrap_or(self.log_start_offset) {
             return Ok(());
@@ -91,12 +90,12 @@ impl Log {
         self.give_up_below(offset)
     }
 
-    /// The log is about to be cut at `offset`: the recovery point goes back if it lies past that offset. Its checkpoint is
-    /// written before the cut, or a crash in the middle of it would look like a disk that lost what it had promised. Answers
-    /// whether the recovery point moved.
+    /// Prepares a truncation to `offset`: lowers the recovery point if it is above that offset. Returns whether it was
+    /// lowered. The caller must write its checkpoint before the truncation. Otherwise a crash during the truncation
+    /// would look like a loss of durable records.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn prepare_truncation(&mut self, offset: Offset) -> Result<bool, StorageError> {
         if offset >= self.recovery_point {
             return Ok(false);
@@ -112,11 +111,11 @@ impl Log {
         Ok(true)
     }
 
-    /// Cut the log to end at `offset`, or before it if that lies inside a batch. Answers whether anything was cut. Call [`Log::prepare_truncation`] and write
-    /// the recovery point's checkpoint first.
+    /// Truncates the log to `offset`, or to the start of the batch that contains it. Returns whether any record was
+    /// removed. Call [`Log::prepare_truncation`] and write the recovery point's checkpoint first.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn truncate_to(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<bool, StorageError> {
         self.check_online()?;
         if offset >= self.log_end_offset {
@@ -151,8 +150,8 @@ impl Log {
         result
     }
 
-    /// Writes the files for which a truncation needs room. A full disk then refuses the truncation while the log is intact; an
-    /// error in the middle of it takes the log offline.
+    /// Writes the files for which a truncation needs disk space. A full disk then fails the truncation while the log is
+    /// still intact, whereas an error during the truncation takes the log offline.
     pub(super) fn check_space_for_truncation(&mut self) -> Result<(), DiskError> {
         let written = self.active().write_indexes().and_then(|()| self.write_leader_epochs());
         written.map_err(|error| self.go_offline_unless_full(error))
@@ -226,7 +225,8 @@ impl Log {
         self.reload_producers()
     }
 
-    /// Makes the producer state anew from the newest snapshot and the batches after it. After an error it is as before.
+    /// Rebuilds the producer state from the newest snapshot and the batches after it. After an error the state is
+    /// unchanged.
     pub(super) fn reload_producers(&mut self) -> Result<(), StorageError> {
         let mut producers = ProducerState::default();
         let mut taken_at = 0;
@@ -247,7 +247,7 @@ impl Log {
         let end = self.log_end_offset;
         producers.set_stop_offset(self.config.mirror.stop_offset(), taken_at);
         replay::replay(&self.segments, from, end, |header, marker| replay::apply(&mut producers, header, marker))?;
-        // The replay takes every marker for unreplicated.
+        // The replay treats every marker as unreplicated.
         producers.on_high_watermark(self.high_watermark.max(self.log_start_offset));
 
         self.is_history_complete = producers.is_empty();
@@ -261,7 +261,7 @@ impl Log {
     /// recovery point's checkpoint first.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn truncate_fully_and_start_at(
         &mut self,
         offset: Offset,
@@ -273,7 +273,8 @@ impl Log {
         self.run_truncation(|log| log.restart_at(offset, None, now, reason))
     }
 
-    /// A log that starts anew needs only empty files, which most file systems create even when they are full.
+    /// Checks that an empty file can be created. A full truncation needs only empty files, which most file systems
+    /// create even when they are full.
     pub(super) fn check_space_for_empty_file(&mut self) -> Result<(), DiskError> {
         let disk = self.location.disk();
         let path = self.location.path(self.log_end_offset, TEMPORARY);
@@ -296,7 +297,7 @@ impl Log {
         while let Some(&snapshot) = self.snapshots.last() {
             self.remove_snapshot(snapshot)?;
         }
-        // Without this file the log knows no epoch, also if there is no room for the new one.
+        // Remove the old epochs first, because the disk may have no space for the new file.
         ScheduledDeletion::at_once(vec![self.location.dir().join(LEADER_EPOCH_CHECKPOINT)], Reason::NoRecords)
             .execute(self.location.disk())?;
 
@@ -321,11 +322,12 @@ impl Log {
         self.after_cut()
     }
 
-    /// Topic deletion: the directory becomes `<topic>-<partition>.<32 hex digits>-delete`, which the caller removes at its time. The log is offline afterwards,
-    /// and its files are closed. Readers that still hold it go on reading.
+    /// Renames the directory to `<topic>-<partition>.<32 hex digits>-delete`, for a topic deletion. The caller removes
+    /// it after the delay. The log is offline afterwards, and its files are closed. Readers that still hold it can go
+    /// on reading.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn delete(&mut self, unique: Uuid, reason: Reason) -> Result<ScheduledDeletion, StorageError> {
         let from = self.location.dir();
         match self.rename_for_deletion(unique, reason) {
@@ -341,7 +343,7 @@ impl Log {
     /// As [`Log::delete`], but a full disk removes nothing.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn rename_for_deletion(&mut self, unique: Uuid, reason: Reason) -> Result<ScheduledDeletion, DiskError> {
         let from = self.location.dir();
         let to = from.with_file_name(unique_dir_name(&self.topic_partition, unique, "delete"));
@@ -355,7 +357,8 @@ impl Log {
         Ok(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths: vec![to], reason })
     }
 
-    /// The topic's id goes last: what a crash leaves must not be taken for the log of a new topic of that name.
+    /// Removes `partition.metadata` last, so that the leftovers of a crash are not taken for the log of a new topic
+    /// with that name.
     fn remove_directory(&self, dir: &Path, reason: Reason) -> io::Result<()> {
         let disk = self.location.disk();
         for entry in disk.read_dir(dir)?.iter().filter(|entry| entry.name != PARTITION_METADATA) {

@@ -16,7 +16,7 @@ impl Log {
     /// This broker leads from now on: `leader_epoch` begins at the log end.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn start_leader_epoch(&mut self, leader_epoch: LeaderEpoch) -> Result<(), StorageError> {
         self.check_online()?;
         if Arc::make_mut(&mut self.leader_epochs).assign(leader_epoch, self.log_end_offset) {
@@ -67,7 +67,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the shortened epochs durable, so that no start takes segments that were removed on purpose for lost.
+    /// Makes the shortened epochs durable, so that recovery does not treat deliberately removed segments as lost.
     pub(super) fn sync_first_epoch(&mut self) -> Result<(), DiskError> {
         if self.leader_epochs_unwritten {
             return self.remove_outdated_epochs();
@@ -75,7 +75,7 @@ impl Log {
         self.unsynced.sync_path(self.location.disk(), &self.location.dir().join(LEADER_EPOCH_CHECKPOINT))
     }
 
-    /// Removes a checkpoint that a full disk has left outdated. Without the file, a start reads the epochs from the batches.
+    /// Removes a checkpoint that a full disk has left outdated. Without the file, a startup reads the epochs from the batches.
     fn remove_outdated_epochs(&mut self) -> Result<(), DiskError> {
         let path = self.location.dir().join(LEADER_EPOCH_CHECKPOINT);
         removal::remove_file(self.location.disk(), &path, Reason::NoRecords)

@@ -1,4 +1,4 @@
-//! Removes the segments that retention gives up, without a sync under the append lock.
+//! Removes expired segments, without a sync under the append lock.
 //!
 //! ```text
 //! lock:    raise the log start        rename the oldest         rename the next ...
@@ -27,12 +27,12 @@ use crate::sync::sync_file;
 #[derive(Debug)]
 pub struct Expiry {
     location: Arc<LogLocation>,
-    /// The segments below this offset go.
+    /// The segments below this offset are removed.
     end: Offset,
     /// The log's oldest segment and its truncation count before the sync. If either changes, the sync proves nothing.
     oldest: Arc<Segment>,
     truncations: u64,
-    /// Small files that must be durable before a segment goes.
+    /// Small files that must be durable before a segment is removed.
     unsynced: Vec<PathBuf>,
     deletion: ScheduledDeletion,
 }
@@ -41,7 +41,7 @@ pub struct Expiry {
 #[derive(Debug)]
 pub struct SyncedExpiry(Expiry, Result<(), DiskError>);
 
-/// What follows the removal of a segment.
+/// The next step after the removal of a segment.
 #[derive(Debug)]
 pub enum ExpiryStep {
     /// Another segment waits for a sync.
@@ -51,7 +51,7 @@ pub enum ExpiryStep {
 }
 
 impl Expiry {
-    /// Syncs what must be durable before the next segment goes.
+    /// Syncs the files that must be durable before the next segment is removed.
     pub fn sync(mut self) -> SyncedExpiry {
         let disk = self.location.disk();
         let dir = self.location.dir().to_path_buf();
@@ -65,7 +65,7 @@ impl Log {
     /// Runs all steps of retention, with their syncs.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn run_retention(
         &mut self,
         now: Timestamp,
@@ -83,13 +83,13 @@ impl Log {
     /// Raises the log start above the expired segments. Returns `None` if there are none.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn begin_retention(&mut self, now: Timestamp, high_watermark: Offset) -> Result<Option<Expiry>, StorageError> {
         self.check_online()?;
 
         let reason = if self.config.remote_storage_enable { Reason::Decided } else { Reason::Retention };
         let mut count = if self.config.remote_storage_enable {
-            // The leader moves the start of a tiered log. Everything below it goes, and nothing else.
+            // The leader moves the start of a tiered log. Only the segments below it are removed.
             let everything = LogConfig { retention_bytes: 0, retention_ms: -1, ..LogConfig::default() };
             self.expired(&everything, now, high_watermark.min(self.log_start_offset), Segment::retention_timestamp)?
         } else {
@@ -97,7 +97,7 @@ impl Log {
         };
         if count == self.segments.len() {
             match self.roll_expired(now) {
-                // The closed segments make room for the next attempt.
+                // Removing the closed segments frees disk space for the next attempt.
                 Err(error) if error.is_full() && count > 1 && !self.is_offline => count -= 1,
                 rolled => rolled.map_err(|error| self.go_offline_unless_full(error))?,
             }
@@ -126,7 +126,7 @@ impl Log {
     /// Renames the oldest segment and takes it out of the log, unless the log has changed during the sync.
     ///
     /// # Errors
-    /// Those of the sync and of the disk. The segment stays, below the log start.
+    /// The sync or another disk operation fails. The segment stays, below the log start.
     pub fn remove_expired(&mut self, synced: SyncedExpiry) -> Result<ExpiryStep, StorageError> {
         let SyncedExpiry(mut expiry, result) = synced;
         self.check_online()?;
@@ -185,7 +185,7 @@ impl Log {
         };
         let summaries: Vec<_> = self.segments.iter().enumerate().map(summary).collect();
         let age = |index: usize| match self.segments.get(index) {
-            // An empty segment stands before a wide gap. Its file is younger than the records after it.
+            // An empty segment precedes a wide gap. Its file is younger than the records after it.
             Some(segment) if segment.size() == 0 && index + 1 < self.segments.len() => {
                 self.segments.get(index + 1).map_or(Ok(now), |next| timestamp(next))
             }
@@ -194,8 +194,8 @@ impl Log {
         retention::deletable(&summaries, limits, now, self.log_start_offset, bound, age)
     }
 
-    /// Closes an active segment that is about to leave the disk. On a full disk it needs only empty files: the segment does without the
-    /// end of its indexes, and the producers without a snapshot. A tiered log writes that later.
+    /// Rolls an active segment that is about to be removed. On a full disk this needs only empty files: the last index
+    /// entries and the producer snapshot are skipped. A tiered log writes that snapshot later.
     pub(super) fn roll_expired(&mut self, now: Timestamp) -> Result<(), DiskError> {
         match self.roll_active(now) {
             Err(error) if error.is_full() && !self.is_offline => self.begin_segment(self.log_end_offset, now),

@@ -1,13 +1,15 @@
-//! The copy of a log in another log dir, made while the log goes on, until it takes the log's place.
+//! Copies a log to another log dir while appends continue, until the copy replaces the log.
 //!
 //! ```text
-//! <topic>-<n>.<id>-future    segment by segment, what the active one holds last      outside of the append lock
+//! <topic>-<n>.<id>-future    segment by segment, the active one last                 outside of the append lock
 //! <topic>-<n>                the rest, then the names change (Log::move_to)           under it
 //! ```
 //!
-//! Batches are copied as they are, their checksums verified; indexes are made anew. A segment that retention or compaction removes from the log is removed here,
-//! too, and a log that was cut is copied from its beginning. A start begins the copy anew: only the wish to move survives, as the name of the directory.
-//! Source: `ReplicaAlterLogDirsThread`, which fetches from the log as a follower would. Absent: threads, throttling ([`Pace`]), who moves where.
+//! Batches are copied unchanged, and their checksums are verified. Indexes are rebuilt. A segment that retention or
+//! compaction removes from the log is removed from the copy too, and a truncated log is copied again from its start.
+//! After a restart the copy begins again: only the name of its directory shows that a move was requested. Source:
+//! `ReplicaAlterLogDirsThread`, which fetches from the log as a follower would. Absent: threads, throttling ([`Pace`]),
+//! and the choice of what to move where.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,15 +32,15 @@ use crate::scan::BatchScan;
 use crate::segment::{LOG, LogLocation, SNAPSHOT, Segment};
 use crate::transaction_index;
 
-/// Lies in a copy until it has taken the log's place: a directory that has it holds nothing that is not elsewhere.
+/// A file that marks a copy until it has replaced the log. All records in such a directory also exist elsewhere.
 pub(crate) const UNFINISHED_MOVE: &str = "unfinished-move";
 /// Bytes that are read, written and reported at once.
 const COPY_BYTES: usize = 1 << 20;
 
-/// Why a copy does not go on.
+/// Why copying a log has stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveError {
-    /// Its pace said so.
+    /// The [`Pace`] callback returned false.
     #[error("the move was stopped")]
     Stopped,
     /// The log cannot be read. It may have changed meanwhile: see [`crate::Log::has_changed_since`].
@@ -55,7 +57,7 @@ pub enum MoveError {
     Offline,
 }
 
-/// What there is to copy of a log, taken under its append lock ([`crate::Log::movable`]).
+/// A snapshot of the log to copy, taken under its append lock ([`crate::Log::movable`]).
 #[derive(Clone, Debug)]
 pub struct Movable {
     /// Oldest first; the last one is active.
@@ -75,7 +77,7 @@ impl Movable {
     }
 }
 
-/// A copy as others than its copier see it.
+/// The progress of a copy, which other threads can read.
 #[derive(Debug)]
 pub struct FutureReplica {
     location: Arc<LogLocation>,
@@ -89,22 +91,22 @@ impl FutureReplica {
         self.size_in_bytes.load(Ordering::Relaxed)
     }
 
-    /// End of what is copied, exclusive.
+    /// The end of the copied records, exclusive.
     pub fn log_end_offset(&self) -> Offset {
         self.log_end_offset.load(Ordering::Relaxed)
     }
 
-    /// Give the move up: from now on no start goes on with it. Answers what is to be removed when the copier has ended.
+    /// Abandons the move, so that no startup resumes it. Returns the files to remove when the copying has ended.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn discard(&self) -> Result<ScheduledDeletion, DiskError> {
         let dir = self.location.dir();
         let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let deleted = dir.with_file_name(format!("{}-delete", name.strip_suffix("-future").unwrap_or(name)));
         match self.location.rename_dir(&deleted) {
             Ok(()) => {}
-            // The new name may need room, a removal does not.
+            // The new name may need disk space, but a removal does not.
             Err(error) if error.is_full() => {
                 return Ok(ScheduledDeletion::at_once(vec![dir.to_path_buf()], Reason::SpareCopy));
             }
@@ -169,12 +171,13 @@ impl FutureLog {
         Ok(FutureLog { location, unique, segments: BTreeMap::new(), truncations: None, replica })
     }
 
-    /// How others see it.
+    /// The shared progress of this copy.
     pub fn replica(&self) -> Arc<FutureReplica> {
         Arc::clone(&self.replica)
     }
 
-    /// Copy what the log holds and this copy does not; remove what the log no longer holds. What is copied is on stable storage afterwards.
+    /// Copies the batches that the copy lacks, and removes the segments that the log no longer has. The copied batches
+    /// are on stable storage afterwards.
     ///
     /// # Errors
     /// [`MoveError`]; after `Stopped` or a change of the log it may be called again.
@@ -250,7 +253,8 @@ impl FutureLog {
         Ok(())
     }
 
-    /// What of the active segment is copied whole each time, and the names of all files: the copy is then the log.
+    /// Copies the `.txnindex` of the active segment, and syncs that segment and the directory. The copy can then
+    /// replace the log.
     pub(crate) fn complete(&self) -> Result<(), MoveError> {
         if let Some(active) = self.segments.values().next_back() {
             active.copy_transaction_index()?;
@@ -313,7 +317,7 @@ impl CopiedSegment {
         }
     }
 
-    /// The source takes no more batches: neither does the copy.
+    /// Seals and syncs the copy of a closed segment.
     fn finish(&mut self) -> Result<(), MoveError> {
         let modified = self.source.last_modified().map_err(|error| MoveError::Source(error.into()))?;
         self.copy_transaction_index()?;

@@ -1,6 +1,7 @@
-//! Finds each producer's last five batches again after a start or a truncation. A `.snapshot` keeps only the newest one.
+//! Finds each producer's last five batches again after a startup or a truncation. A `.snapshot` keeps only the newest one.
 //!
-//! The log reads the headers of its last segments once: when a sequence does not fit, or before it loses one of these segments.
+//! The log reads the headers of its last segments once: when a sequence is out of order, or before one of these
+//! segments is removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

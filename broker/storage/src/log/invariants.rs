@@ -1,4 +1,4 @@
-//! What must hold where a log's range or its leader epochs change. Only a bug can break it, whatever the batches say.
+//! The invariants of a log's offsets and leader epochs. Only a bug can break them, whatever the batches contain.
 
 use milena_protocol::types::{LeaderEpoch, Offset};
 use milena_protocol::{BrokenInvariant, invariant};

@@ -19,7 +19,7 @@ impl Log {
     /// Forgets the epochs below `offset`, and gives up the lost batches there. An offset above the log start counts as that start.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn give_up_below(&mut self, offset: Offset) -> Result<(), StorageError> {
         let start = self.log_start_offset;
         let offset = offset.min(self.log_start_offset);
@@ -36,7 +36,7 @@ impl Log {
     /// A segment of a compacted log began at this offset, and is gone with its indexes. An empty index becomes the evidence.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn note_vanished(&mut self, base_offset: Offset) -> Result<(), StorageError> {
         if !crate::recovery::is_hole_at(&self.segments, base_offset)? {
             return Ok(());
@@ -52,7 +52,7 @@ impl Log {
     /// Lets the holes of vanished segments count as the work of compaction.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn give_up_vanished(&mut self) -> Result<(), StorageError> {
         self.forget_vanished(|_| true)
     }
@@ -66,7 +66,7 @@ impl Log {
     fn forget_vanished(&self, is_forgotten: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
         let Some(vanished) = self.reader.view().vanished else { return Ok(()) };
         let (forgotten, kept): (Vec<Offset>, Vec<Offset>) = vanished.iter().partition(|base| is_forgotten(**base));
-        // A log that starts anew may have a segment with that name.
+        // A fully truncated log may have a segment with that name.
         for base_offset in forgotten.into_iter().filter(|base| *base != self.active().base_offset()) {
             for path in [INDEX, TIME_INDEX, TRANSACTION_INDEX].map(|suffix| self.location.path(base_offset, suffix)) {
                 removal::remove_file(self.location.disk(), &path, Reason::NoRecords)

@@ -1,4 +1,4 @@
-//! What a mirror does to a log: it appends another cluster's batches in this cluster's leader epoch, and aborts their transactions.
+//! Appends a mirror's batches in this cluster's leader epoch, and aborts their open transactions.
 
 use bytes::BytesMut;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
@@ -92,7 +92,7 @@ impl Log {
     /// are the log end if there is no such marker. They come from the log, because an earlier leader may have aborted.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn last_aborts(&self) -> Result<(Offset, Offset), ReadError> {
         let end = self.log_end_offset;
         let mut window = 64_i64;

@@ -1,11 +1,12 @@
-//! How a log gets to another log dir: its copy ([`FutureLog`]) takes its place.
+//! Completes a move to another log dir: the copy ([`FutureLog`]) replaces the log.
 //!
 //! ```text
 //! copy: the rest, synced | old: <t>-<n> -> <t>-<n>.<id>-delete | copy: <t>-<n>.<id>-future -> <t>-<n> |        each | a synced directory
 //! ```
 //!
-//! Until the second | a start knows an unfinished copy, from then on it completes the exchange ([`crate::log_dir::finish_moves`]): at every moment exactly one of the two
-//! is the log. If the new log dir fails in between, the old directory gets its name back. Source: `LogManager.replaceCurrentWithFutureLog`.
+//! Before the second `|`, a startup finds an unfinished copy. After it, a startup completes the exchange
+//! ([`crate::log_dir::finish_moves`]). At every moment exactly one of the two directories is the log. If the new log
+//! dir fails in between, the old directory gets its name back. Source: `LogManager.replaceCurrentWithFutureLog`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,17 +23,17 @@ use crate::removal::Reason;
 use crate::segment::LogLocation;
 use crate::sync::UnsyncedFiles;
 
-/// What became of a move.
+/// The result of [`Log::move_to`].
 #[derive(Debug)]
 pub enum Moved {
-    /// The log lies in its new log dir; the old directory goes at its time.
+    /// The log is in its new log dir. The caller deletes the old directory after its delay.
     Done(ScheduledDeletion),
-    /// Too much has come or changed since: catch up, and try again.
+    /// The copy is too far behind, or the log has changed. Catch up and try again.
     Behind,
 }
 
 impl Log {
-    /// What a copy needs to know, as it is now.
+    /// Takes a snapshot of the log for copying.
     pub fn movable(&self) -> Movable {
         Movable {
             segments: Arc::clone(&self.segments),
@@ -45,12 +46,14 @@ impl Log {
         }
     }
 
-    /// Whether segments were cut, compacted or deleted since: what a copier then cannot read may be what is gone.
+    /// Whether the segments have changed after `earlier` was taken, for example by a truncation, compaction or
+    /// retention. A read error of the copy may then be due to that change.
     pub fn has_changed_since(&self, earlier: &Movable) -> bool {
         self.truncations != earlier.truncations || !Arc::ptr_eq(&self.segments, &earlier.segments)
     }
 
-    /// Let a copy take this log's place, after at most `bytes_max` were copied to it. The checkpoints of the new log dir must list the log as it was in `listed`.
+    /// Copies the last bytes, at most `bytes_max`, and replaces this log by the copy. The checkpoints of the new log
+    /// dir must list the log as it was in `listed`.
     ///
     /// # Errors
     /// [`MoveError`]; the log stays where it is, unless it is offline afterwards.
@@ -80,7 +83,7 @@ impl Log {
         self.location = Arc::clone(&future.location);
         self.is_marked_synced = false;
 
-        // Everything was synced there. A sync or a cleaning that is under way is about the old files.
+        // The copy is fully synced. A sync or a cleaning that is under way concerns the old files.
         self.unsynced = UnsyncedFiles::default();
         // If the note cannot be removed, it matters only while another copy of this log exists.
         _ = self.location.disk().remove_file(&self.location.dir().join(UNFINISHED_MOVE));
@@ -110,7 +113,7 @@ impl Log {
         let deleted = old.with_file_name(unique_dir_name(&self.topic_partition, future.unique, "delete"));
         let new = copy.with_file_name(self.topic_partition.to_string());
         if let Err(error) = rename(&self.location, &deleted) {
-            // A full disk has changed nothing. After another error, the next start finds the old name or the new one.
+            // A full disk has changed nothing. After another error, the next startup finds the old name or the new one.
             self.is_offline = !error.is_full() || self.location.dir() != old;
             return Err(MoveError::Source(error.into()));
         }
@@ -134,7 +137,7 @@ impl Log {
     }
 }
 
-/// Give a partition's directory another name for good.
+/// Renames a partition's directory durably.
 pub(super) fn rename(location: &LogLocation, to: &Path) -> Result<(), DiskError> {
     location.rename_dir(to)?;
     let parent = to.parent().unwrap_or(Path::new("."));

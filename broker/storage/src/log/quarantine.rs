@@ -1,10 +1,10 @@
-//! A truncation that keeps what it cuts: the records are [set aside](crate::quarantine).
+//! Truncations that [quarantine](crate::quarantine) the records that they remove.
 //!
 //! Segments after the cut are renamed. The segment that holds the cut must become two files, so one part of it is copied:
 //!
 //! ```text
-//! the tail     is copied aside, and the segment is shortened
-//! the prefix   only without room for the tail: the whole segment is renamed, and the copy takes its place
+//! the tail     is copied to quarantine, and the segment is shortened
+//! the prefix   only without disk space for the tail: the whole segment is renamed, and the copy replaces it
 //! ```
 //!
 //! The log never lacks a record below the cut, not even after a crash: an election may count on these records.
@@ -27,10 +27,12 @@ enum Copied {
 }
 
 impl Log {
-    /// As [`Log::truncate_to`], for records that no other replica may have: they are [set aside](crate::quarantine).
+    /// As [`Log::truncate_to`], but [quarantines](crate::quarantine) the removed records, because no other replica may
+    /// have them.
     ///
     /// # Errors
-    /// Those of the disk. If it has room for neither part of the segment that holds `offset`, the log stays as it is.
+    /// A disk operation fails. If neither part of the segment that holds `offset` fits on the disk, the log is
+    /// unchanged.
     pub fn truncate_and_quarantine(
         &mut self,
         offset: Offset,
@@ -72,12 +74,13 @@ impl Log {
         Ok(true)
     }
 
-    /// Raises the log start to `offset`, and sets the records below it aside.
+    /// Raises the log start to `offset`, and quarantines the records below it.
     ///
-    /// The segments go before the start moves. After a crash, the log then seems to have lost them, and retention deletes nothing.
+    /// The segments are moved before the log start is raised. After a crash, the log then seems to have lost them, and
+    /// retention deletes nothing.
     ///
     /// # Errors
-    /// Those of the disk. Without room for a part of the segment that holds `offset`, the log stays as it is.
+    /// A disk operation fails. Without disk space for a part of the segment that holds `offset`, the log stays as it is.
     pub fn raise_start_and_quarantine(
         &mut self,
         offset: Offset,
@@ -124,7 +127,7 @@ impl Log {
         })
     }
 
-    /// Copies the bytes from `position` on or, without room for them, the bytes before it.
+    /// Copies the bytes from `position` on or, without disk space for them, the bytes before it.
     fn copy_part(
         &mut self,
         quarantine: &Quarantine<'_>,
@@ -137,10 +140,10 @@ impl Log {
             Err(error) => return Err(self.go_offline_unless_full(error)),
         }
 
-        // The rename frees nothing, so the truncation needs its room beside the copy.
+        // The rename frees nothing, so the truncation needs its disk space beside the copy.
         let copied = quarantine::copy_prefix(segment, position).and_then(|()| self.check_space_for_truncation());
         if let Err(error) = copied {
-            // A start would put a forgotten copy in the place of a segment that retention has removed.
+            // If the copy stayed, a startup could restore it after retention has removed the segment.
             quarantine::remove_prefix(segment)
                 .and_then(|()| self.sync_dir())
                 .map_err(|error| self.go_offline(error))?;
@@ -151,8 +154,8 @@ impl Log {
     }
 }
 
-/// Sets the whole segment aside, and returns the segment that its copied prefix becomes. After a crash between the two renames,
-/// the next start does the second one.
+/// Quarantines the whole segment, and returns its copied prefix as a new segment. After a crash between the two
+/// renames, the next startup does the second one.
 fn replace_by_prefix(
     quarantine: &Quarantine<'_>,
     whole: &Segment,

@@ -1,4 +1,4 @@
-//! A new log that is built beside an old one in the same log dir, and then takes its place.
+//! Builds a new log beside an old one in the same log dir, and then replaces the old one.
 //!
 //! ```text
 //! copy: synced | old: <t>-<n> -> <t>-<n>.<id>-stray | copy: <t>-<n>.<id>-future -> <t>-<n> |        each | a synced directory
@@ -38,13 +38,13 @@ pub struct Rebuild {
     cleanup: RemoveOnDrop,
 }
 
-/// Removes a directory that has nothing of its own.
+/// Removes the directory of an unused copy when it is dropped.
 #[derive(Debug)]
 struct RemoveOnDrop(Option<Arc<LogLocation>>);
 
 impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
-        // The next startup removes what stays.
+        // The next startup removes any leftover files.
         _ = self.0.take().map(|location| removal::remove(location.disk(), &location.dir(), Reason::SpareCopy));
     }
 }
@@ -53,7 +53,7 @@ impl Rebuild {
     /// Begins an empty copy for the log that `open` describes. It starts at `start`, with the producers of a `.snapshot`.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn begin(open: OpenLog, unique: Uuid, start: Offset, producers: &[u8]) -> Result<Self, StorageError> {
         let (open, cleanup) = create_dir(open, unique)?;
         let now = open.now;
@@ -64,7 +64,7 @@ impl Rebuild {
         Ok(Self { log, unique, cleanup })
     }
 
-    /// Makes a copy of the sound batches of a corrupt log, as [`crate::repair`] does. Also returns the offsets that it lacks.
+    /// Makes a copy of the valid batches of a corrupt log, as [`crate::repair`] does. Also returns the offsets that it lacks.
     ///
     /// # Errors
     /// [`ScrubError`].
@@ -87,12 +87,11 @@ impl Rebuild {
         Ok((Self { log, unique, cleanup }, repair.losses().map(|loss| loss.offsets.clone()).collect()))
     }
 
-    /// Its directory.
     pub fn dir(&self) -> PathBuf {
         self.log.dir()
     }
 
-    /// What it has so far.
+    /// A reader for the batches copied so far.
     pub fn reader(&self) -> Arc<LogReader> {
         self.log.reader()
     }
@@ -114,7 +113,7 @@ impl Rebuild {
     /// Takes over the source's log start and its [`LogReader::keys_end`], and syncs the copy.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn sync(&mut self, log_start_offset: Offset, keys_end: Offset, now: Timestamp) -> Result<(), StorageError> {
         let log = &mut self.log;
         log.increment_log_start_offset(log_start_offset.min(log.log_end_offset), Reason::SpareCopy)?;
@@ -123,10 +122,10 @@ impl Rebuild {
         Ok(log.sync_dir()?)
     }
 
-    /// Takes the place of a log that is not open. Returns the path of that log, and `reason` is noted there.
+    /// Replaces a log that is not open. Returns the new path of the old log, and records `reason` in that directory.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn replace_closed(mut self, reason: &str) -> Result<PathBuf, DiskError> {
         let dir = self.log.location.dir().with_file_name(self.log.topic_partition.to_string());
         self.exchange(&LogLocation::new(self.log.location.bounded.clone(), &dir), reason)
@@ -161,11 +160,11 @@ impl Log {
         self.publish();
     }
 
-    /// Lets a [synced](Rebuild::sync) copy take the place of this log. Returns the path of the old directory, and `reason` is noted
-    /// there. Readers keep their [`LogReader`], and see a truncation.
+    /// Replaces this log by a [synced](Rebuild::sync) copy. Returns the new path of the old directory, and records
+    /// `reason` there. Readers keep their [`LogReader`], and see a truncation.
     ///
     /// # Errors
-    /// Those of the disk. After the first rename, an error takes the log offline, and a startup completes the exchange.
+    /// A disk operation fails. After the first rename, an error takes the log offline, and a startup completes the exchange.
     pub fn replace_by(&mut self, mut copy: Rebuild, reason: &str) -> Result<PathBuf, StorageError> {
         self.check_online()?;
         self.reader.note_cut();
@@ -189,7 +188,8 @@ impl Log {
     }
 }
 
-/// Creates the directory of the copy, and returns how to open it. Its note has the name of the log, which a long name would cut.
+/// Creates the directory of the copy, and returns how to open it. Its marker file has the partition's full name,
+/// because the directory name may be shortened.
 fn create_dir(open: OpenLog, unique: Uuid) -> Result<(OpenLog, RemoveOnDrop), DiskError> {
     let disk = &open.disk;
     let name = &open.topic_partition;

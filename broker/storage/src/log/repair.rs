@@ -1,4 +1,4 @@
-//! What healing changes in a log: mended segments take the place of damaged ones, as a cleaned one does.
+//! Replaces corrupt segments by repaired ones, in the same way as compaction replaces segments.
 
 use std::io;
 use std::ops::Range;
@@ -13,16 +13,16 @@ use crate::scrub::SegmentRepair;
 use crate::segment::LOG;
 
 impl Log {
-    /// Closes the active segment if it holds some of these offsets, so that it can be mended.
+    /// Closes the active segment if it holds some of these offsets, so that it can be repaired.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn close_for_repair(&mut self, offsets: &Range<Offset>, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
         if offsets.end <= self.active().base_offset() {
             return Ok(());
         }
-        // A roll would take a missing file for a failure of the disk. An empty one is only damaged.
+        // A roll would take a missing file for a failure of the disk. An empty one is only corrupt.
         if self.active().log_file().is_err_and(|error| error.source.kind() == io::ErrorKind::NotFound) {
             let path = self.active().path(LOG);
             self.location.disk().open(&path, Open::Create).map_err(DiskError::new("create", &path))?;
@@ -30,11 +30,11 @@ impl Log {
         self.roll(now)
     }
 
-    /// Lets the segments of a [finished](Mending::finish) mending take the place of the old ones. A sync that is under way does
-    /// not count afterwards.
+    /// Replaces the old segments by those of a [finished](SegmentRepair::finish) repair. The result of a sync that is
+    /// under way is ignored afterwards.
     ///
     /// # Errors
-    /// Those of the disk. On a full one the segments stay as they were.
+    /// A disk operation fails. On a full one the segments stay as they were.
     pub fn repair(&mut self, repair: &mut SegmentRepair) -> Result<Replacement, StorageError> {
         let is_current = !self.is_offline && !self.reader.was_cut_since(repair.cuts);
         let offsets = repair.summary().offsets.clone();
@@ -55,7 +55,7 @@ impl Log {
         // As after a truncation, a move copies the files again, and a read that fails in the old segments proves nothing.
         self.truncations += 1;
         self.reader.note_cut();
-        // After a failure these may be the only files of their records, so the mending must not be able to abandon them.
+        // After a failure these may be the only files of their records, so the repair must not be able to abandon them.
         let new = std::mem::take(&mut repair.new);
         let replacement = self.swap_in(&new, first, repair.old(), Reason::Repaired);
         self.reader.note_cut();
@@ -65,8 +65,8 @@ impl Log {
             self.publish();
         }
         if replacement.is_ok() && outdated.end == Offset::MAX {
-            // If another segment is damaged, the producer state stays as it is. The mending of that segment rebuilds it,
-            // and so does a start without a snapshot.
+            // If another segment is corrupt, the producer state stays as it is. The repair of that segment rebuilds it,
+            // and so does a startup without a snapshot.
             _ = self.reload_producers().and_then(|()| Ok(self.write_snapshot()?));
         }
         replacement

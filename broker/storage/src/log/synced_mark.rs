@@ -1,4 +1,4 @@
-//! An empty file that proves after a crash that the log has all that its replica has acknowledged.
+//! An empty file that proves, after a crash, that the log has every record that its replica has acknowledged.
 //!
 //! The present `flush.messages=1` does not prove that: it may have been set just before the crash, or after it. The mark is written when
 //! the earlier records are synced too. It is removed durably before another value takes effect, and before a truncation.
@@ -30,7 +30,7 @@ impl Log {
     /// replica: any other may have lost acknowledged records before.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn mark_synced(&mut self) -> Result<(), StorageError> {
         if !self.lacks_synced_mark() || self.recovery_point < self.syncs_each_from.min(self.log_end_offset) {
             return Ok(());

@@ -8,7 +8,8 @@ use crate::error::StorageError;
 use crate::sync::{SyncHandle, Synced};
 
 impl Log {
-    /// What to sync. Take it under the append lock, run [`SyncHandle::sync`] outside, then [`Log::on_synced`] or [`Log::on_sync_failed`] under it.
+    /// Returns the files to sync. Call it under the append lock, run [`SyncHandle::sync`] without the lock, and then
+    /// call [`Log::on_synced`] or [`Log::on_sync_failed`] under the lock.
     pub fn sync_handle(&self) -> SyncHandle {
         let active = (self.log_end_offset > self.recovery_point).then(|| self.active());
         self.unsynced.handle(&self.location, active, self.log_end_offset, self.truncations)
@@ -24,7 +25,7 @@ impl Log {
         self.needs_write_back().then(|| self.unsynced.next_piece(self.sync_handle(), self.active()))
     }
 
-    /// The recovery point moves to what was synced.
+    /// Advances the recovery point to the end of the synced records.
     pub fn on_synced(&mut self, synced: &Synced, now: Timestamp) {
         self.is_topic_id_unsynced &= !synced.has_file(PARTITION_METADATA);
         if synced.truncations() == self.truncations {
@@ -37,15 +38,15 @@ impl Log {
         }
     }
 
-    /// A sync failed: what it should have covered may be lost, and nothing is written any more.
+    /// Takes the log offline after a failed sync, because the unsynced records may be lost.
     pub fn on_sync_failed(&mut self) {
         self.is_offline = true;
     }
 
-    /// Write the waiting index entries and sync, here and now.
+    /// Writes the pending index entries, and syncs on this thread.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn flush(&mut self, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
         self.active().write_indexes().map_err(|error| self.go_offline_unless_full(error))?;

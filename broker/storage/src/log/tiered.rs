@@ -1,4 +1,4 @@
-//! What changes the local part of a tiered partition: local retention, and a restart at the end of a tiered segment.
+//! Changes to the local part of a tiered partition: local retention, and a restart at the end of a tiered segment.
 //!
 //! The log knows nothing of the tier. Its start is the local start; the start of the whole partition is in the metadata. So no
 //! recovery, retention or checkpoint can delete a tier.
@@ -17,7 +17,7 @@ impl Log {
     /// An active segment that has expired is closed, so that it can be uploaded.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn apply_local_retention(
         &mut self,
         now: Timestamp,
@@ -45,7 +45,7 @@ impl Log {
     /// Counts the segments that exceed `local.retention.*`. Also returns the log start without them, at most `tiered_end`.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn locally_expired(
         &self,
         now: Timestamp,
@@ -65,8 +65,8 @@ impl Log {
         Ok((count, ends.take(count).take_while(|end| *end <= tiered_end).last()))
     }
 
-    /// Writes the producer snapshot for which a full disk had no room when it closed a segment. Local retention removes that segment,
-    /// and after a crash the log would then take a producer's retry for a new batch.
+    /// Writes the producer snapshot that was skipped when a segment was rolled on a full disk. Local retention removes
+    /// that segment, and after a crash the log would then take a producer's retry for a new batch.
     pub(super) fn write_missing_snapshot(&mut self) -> Result<(), DiskError> {
         let is_at_start = self.active().base_offset() == self.log_end_offset;
         if self.config.remote_storage_enable && is_at_start && !self.producers.is_empty() {
@@ -78,7 +78,7 @@ impl Log {
     /// As [`Log::truncate_fully_and_start_at`], with the producers of a `.snapshot` that was taken at `offset`.
     ///
     /// # Errors
-    /// Those of the disk. A full disk leaves the log as it is.
+    /// A disk operation fails. A full disk leaves the log as it is.
     pub fn restart_with_producers(
         &mut self,
         offset: Offset,

@@ -1,9 +1,10 @@
-//! `meta.properties`: whose a log dir is.
+//! `meta.properties`: the cluster and the node that own a log dir.
 //!
 //! A Java properties file. Keys that are not known are kept and written again. Version 0 is that of a ZooKeeper-era broker. Source: `MetaProperties`,
 //! `PropertiesUtils`.
 //!
-//! The guard is a suffix of `version`. Every Apache Kafka ends at a version that is no number, changes nothing, and prints it.
+//! The guard is a suffix of `version`. If the version is not a number, every Apache Kafka prints it and exits without
+//! changing anything.
 
 use std::collections::BTreeMap;
 

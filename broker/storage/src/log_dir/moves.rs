@@ -1,8 +1,8 @@
-//! Moves of partitions between log dirs: how one begins, and what a start makes of those that a stop interrupted.
+//! Moves of partitions between log dirs: beginning a move, and handling interrupted moves at startup.
 //!
-//! | one log dir has | another has | the stop came | the start |
+//! | one log dir has | another has | the broker stopped | the next startup |
 //! |---|---|---|---|
-//! | `t-0` | `t-0.<id>-future` | while it was copied | leaves it; the broker copies anew |
+//! | `t-0` | `t-0.<id>-future` | while it was copied | leaves it; the broker copies again |
 //! | `t-0.<id>-delete` | `t-0.<id>-future` | between the two renames | gives the copy its name |
 //! | `t-0` | `t-0` with a note | after the second rename had failed | removes the copy |
 //! | `t-0.<id>-stray`, `t-0.<id>-future` | | between the two renames of a [rebuild](crate::Rebuild) | gives the copy its name |
@@ -24,7 +24,7 @@ impl LogDir {
     /// Begin to move a partition to this log dir. `unique` is that of the copy that a stop interrupted, or a new one.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn begin_move(
         &self,
         topic_partition: &TopicPartition,
@@ -35,10 +35,10 @@ impl LogDir {
         FutureLog::create(disk, &self.path, topic_partition, topic_id, unique)
     }
 
-    /// Whether a directory is the copy of a move that has not taken the log's place: it holds nothing that is not elsewhere.
+    /// Whether a directory is the copy of a move that has not replaced the log. All its records also exist elsewhere.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn is_unfinished(&self, partition: &PartitionDir) -> Result<bool, DiskError> {
         let note = partition.path.join(UNFINISHED_MOVE);
         match self.disk.metadata(&note) {
@@ -56,7 +56,7 @@ impl LogDir {
     /// Gives the copy of a move its partition's name.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn promote(&self, copy: &PartitionDir) -> Result<(), DiskError> {
         self.rename(copy, &copy.topic_partition.to_string())
     }
@@ -79,7 +79,7 @@ impl LogDir {
 /// Complete the moves that stopped between their two renames: every partition then lies in one log dir. Call it with all log dirs, before anything in them is opened.
 ///
 /// # Errors
-/// Those of the disk.
+/// A disk operation fails.
 pub fn finish_moves(dirs: &[LogDir]) -> Result<(), DiskError> {
     let mut found = Vec::new();
     for dir in dirs {

@@ -1,7 +1,8 @@
 //! Which bytes of a .log this process has written or verified: the others are checked before they are sent.
 //!
-//! A few disjoint ranges: a writer grows one at the end, each reader one of its own, and ranges that meet become one. Where there are too many the
-//! smallest is forgotten, which only costs a second check. Kafka has no such thing: it leaves checksums to its clients.
+//! They form a few disjoint ranges. The writer extends the last one, each reader extends its own, and adjacent ranges
+//! are merged. If there are too many, the smallest is dropped, which only costs a second check. Kafka does not have
+//! this: it leaves checksums to its clients.
 
 const RANGES_MAX: usize = 32;
 
@@ -16,7 +17,7 @@ impl VerifiedRanges {
         if from >= to {
             return;
         }
-        // The writer's road: one range that grows at its end.
+        // Fast path for the writer: extend the last range.
         if let Some(last) = self.ranges.last_mut()
             && last.1 == from
         {

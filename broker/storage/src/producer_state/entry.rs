@@ -1,4 +1,4 @@
-//! What a log remembers of one producer: its epoch, its open transaction and its last batches. Source: `ProducerStateEntry`.
+//! The state of one producer: its epoch, its open transaction and its last batches. Source: `ProducerStateEntry`.
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, Offset, ProducerEpoch, Timestamp};
@@ -21,7 +21,6 @@ pub struct BatchMetadata {
 }
 
 impl BatchMetadata {
-    /// What a header says of its batch.
     pub fn of(header: &BatchHeader) -> BatchMetadata {
         BatchMetadata {
             last_sequence: header.last_sequence(),
@@ -46,7 +45,7 @@ impl BatchMetadata {
     }
 }
 
-/// One producer.
+/// The state of one producer in a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerStateEntry {
     /// Epoch of its last batch or marker.
@@ -87,7 +86,7 @@ impl ProducerStateEntry {
         self.batches.last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
-    /// After which sequence the batch must come; -1 if its epoch begins with it.
+    /// The sequence that the batch must follow; -1 if the batch begins a new epoch.
     pub(super) fn last_sequence_of(&self, header: &BatchHeader) -> i32 {
         if header.producer_epoch == self.producer_epoch { self.last_sequence() } else { NO_SEQUENCE }
     }

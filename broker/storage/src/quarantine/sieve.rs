@@ -6,7 +6,7 @@ use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{Offset, ProducerId};
 
-/// What becomes of a batch.
+/// Whether a batch is exported, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// Consumers could read it before the first offset of the export, or it is a marker.
@@ -36,7 +36,7 @@ impl Sieve {
         Self { from, ..Self::default() }
     }
 
-    /// The first reading. `marker` is the type of a control batch's record.
+    /// Notes a batch in the first pass. `marker` is the type of a control batch's record.
     pub fn note(&mut self, number: u64, header: &BatchHeader, marker: Option<ControlRecordType>) {
         if header.base_offset < std::mem::replace(&mut self.end, header.next_offset()) {
             let open = std::mem::take(&mut self.open).into_iter();
@@ -58,7 +58,7 @@ impl Sieve {
         }
     }
 
-    /// The second reading.
+    /// Decides about a batch in the second pass.
     pub fn fate(&self, number: u64, header: &BatchHeader) -> Fate {
         let producer = header.producer_id;
         if header.attributes.is_control() {

@@ -1,4 +1,5 @@
-//! Cuts a log after its last sound batch. Sound batches that follow the damage are [set aside](crate::quarantine), not removed.
+//! Truncates a log after its last valid batch. Valid batches after the corruption are [quarantined](crate::quarantine),
+//! not removed.
 
 use std::ops::Range;
 
@@ -13,7 +14,8 @@ use crate::repair::sound_ranges;
 use crate::segment::{INDEX, LOG, Segment, TIME_INDEX, TRANSACTION_INDEX};
 
 impl Loader<'_> {
-    /// Cuts a segment at `torn.start`. Without room for a copy, the batches after the damage go as a part of the torn tail.
+    /// Truncates a segment at `torn.start`. If the disk has no space for a copy, valid batches after the corruption are
+    /// discarded with the torn tail.
     pub(super) fn cut_tail(&mut self, segment: &Segment, torn: Range<u64>) -> Result<(), DiskError> {
         let file = segment.log_file()?;
         let path = segment.path(LOG);
@@ -35,13 +37,13 @@ impl Loader<'_> {
             }
         }
 
-        // What was cut must not come back after what will be written here.
+        // Sync, so that the truncated bytes cannot reappear behind later appends.
         removal::shorten(&*file, torn.start, Reason::TornTail)
             .and_then(|()| file.sync_data())
             .map_err(DiskError::new("truncate", &path))
     }
 
-    /// Takes a whole segment out of the log. A rename needs no room.
+    /// Takes a whole segment out of the log. A rename needs no disk space.
     pub(super) fn cut_segment(&mut self, segment: &Segment) -> Result<(), DiskError> {
         self.report.removed_segments += 1;
         self.report.truncated_bytes += segment.size();
@@ -57,7 +59,7 @@ impl Loader<'_> {
         self.remove_segment(segment, Reason::TornTail)
     }
 
-    /// The mark goes before the evidence does.
+    /// Removes the synced mark durably. Call it before the corrupt bytes are removed.
     fn note_corruption(&mut self) -> Result<(), DiskError> {
         self.report.was_corrupt = true;
         let path = self.open.dir.join(SYNCED_MARK);

@@ -14,7 +14,7 @@ use crate::producer_state::ProducerStateEntry;
 use crate::replay::header_at;
 use crate::segment::Segment;
 
-/// Producers of a snapshot that are looked up.
+/// Maximum number of a snapshot's producers that are compared with the log.
 const PRODUCERS_LOOKED_UP: usize = 64;
 
 /// Whether every epoch begins where the log says, right after the one before, and the newest is that of the last batch. A
@@ -53,8 +53,9 @@ fn has_leader_epoch(header: &BatchHeader) -> bool {
     header.leader_epoch != NO_LEADER_EPOCH
 }
 
-/// Whether a snapshot of producer state at `offset` knows the producer of the batch before it, and the log the batches that it names. A producer that has not
-/// written since `expired_before` may be forgotten, and so may those of a mirror's source from its `stop_offset` on.
+/// Whether a producer snapshot at `offset` matches the log: it has the producer of the batch before `offset`, and the
+/// log has the batches that it names. The snapshot may lack a producer that has not written since `expired_before`.
+/// From a mirror's `stop_offset` on, it may also lack the source's producers.
 pub(super) fn producers_match_log(
     producers: &[(ProducerId, ProducerStateEntry)],
     segments: &[Arc<Segment>],

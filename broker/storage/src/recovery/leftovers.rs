@@ -1,13 +1,13 @@
-//! What a stop in the middle of a change of files left in a partition directory.
+//! Cleans up the files that an interrupted operation left in a partition directory.
 //!
 //! ```text
-//! .prefix.tmp              becomes the .log if that has been set aside; otherwise removed
+//! .prefix.tmp              becomes the .log if that has been quarantined; otherwise removed
 //! .deleted .tmp .cleaned   removed
 //! .swap                    the new segment is whole: it replaces what it covers, unless a .cleaned file of the same split is still there
 //! ```
 //!
-//! Only names change and only whole files go; stopping in the middle and beginning again ends the same. Source: `LogLoader.load`,
-//! `removeTempFilesAndCollectSwapFiles`.
+//! This only renames and removes whole files, so it can be interrupted and repeated with the same result. Source:
+//! `LogLoader.load`, `removeTempFilesAndCollectSwapFiles`.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ impl Loader<'_> {
             let (unfinished, finished): (Vec<&DirEntry>, Vec<&DirEntry>) = swaps
                 .into_iter()
                 .partition(|entry| base_offset_of(&entry.name).is_none_or(|base| base >= first_cleaned));
-            // These swaps are removed before the `.cleaned` file. Without that file, the next start would take them for finished.
+            // These swaps are removed before the `.cleaned` file. Without that file, the next startup would take them for finished.
             if !unfinished.is_empty() {
                 unfinished.iter().try_for_each(|entry| self.remove_for(&entry.name, Reason::Decided))?;
                 self.sync_dir()?;
@@ -63,7 +63,8 @@ impl Loader<'_> {
         Ok(listing)
     }
 
-    /// Puts the prefix of a segment in its place, if a truncation has set the segment aside. Returns whether it did.
+    /// Renames a copied prefix to `.log`, if a truncation has quarantined the original segment. Returns whether it
+    /// renamed one.
     fn finish_quarantine(&mut self, listing: &[DirEntry]) -> Result<bool, DiskError> {
         let mut is_changed = false;
         for (entry, base) in listing.iter().filter_map(|entry| Some((entry, entry.name.strip_suffix(PREFIX)?))) {
@@ -116,7 +117,7 @@ impl Loader<'_> {
             }
         }
 
-        // Old segments that a power cut brings back must not stand beside the new one.
+        // A power cut must not bring old segments back beside the new one.
         self.sync_dir()?;
         let mut swaps: Vec<&String> = swaps.iter().collect();
         swaps.sort_by_key(|name| (base_offset_of(name), !name.contains(LOG)));
@@ -125,7 +126,7 @@ impl Loader<'_> {
             let to = self.open.dir.join(name.strip_suffix(SWAP).unwrap_or(name));
             self.names_changed = true;
             self.location.disk().rename(&from, &to).map_err(DiskError::new("rename", &from))?;
-            // The next start would remove an index that has its name while its .log has not.
+            // Sync each rename: the next startup would remove an index that has its final name before its .log does.
             self.sync_dir()?;
         }
         Ok(())

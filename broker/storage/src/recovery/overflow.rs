@@ -40,7 +40,7 @@ impl Loader<'_> {
                     has_renamed = true;
                 }
                 Err(ReadError::Disk(error)) => return Err(error),
-                // The rest of the recovery reports damage.
+                // The rest of the recovery reports corruption.
                 Ok(None) | Err(_) => {}
             }
         }
@@ -49,7 +49,7 @@ impl Loader<'_> {
 
     /// Whether the gap between two neighbours comes from a rename. Such a gap may be narrow.
     ///
-    /// It ignores damaged batches. Recovery truncates them, and the next start must give the same answer without them.
+    /// It ignores corrupt batches. Recovery truncates them, and the next startup must give the same result without them.
     pub(super) fn was_renamed(&mut self, before: &Segment, segment: &Segment) -> Result<bool, DiskError> {
         if before.size() > 0 {
             return Ok(false);
@@ -80,7 +80,7 @@ impl Loader<'_> {
 
 /// The offset of the first batch, if the segment overflows and would be sound under that name.
 ///
-/// One batch after a gap looks like a damaged offset. It is believed only if it ends at `confirmed` or before.
+/// A single batch after a gap looks like a corrupt offset. It is accepted only if it ends at `confirmed` or before.
 fn true_base_offset(segment: &Segment, end_max: Offset, confirmed: Offset) -> Result<Option<Offset>, ReadError> {
     let Some(first) = segment.header_at(0)?.filter(|first| first.base_offset > segment.base_offset()) else {
         return Ok(None);

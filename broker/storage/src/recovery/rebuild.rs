@@ -1,4 +1,4 @@
-//! Reading a segment whole: every checksum and offset is verified, and its indexes are made anew from what is good.
+//! Reads a whole segment, verifies every checksum and offset, and rebuilds the indexes from the valid batches.
 //!
 //! Reading ends at the first bad batch. The caller decides whether to cut the segment or refuse the log. Source: `LogSegment.recover`.
 
@@ -23,8 +23,8 @@ use crate::transaction_index::AbortedTransaction;
 impl Loader<'_> {
     /// Builds the indexes that are missing or cut, and returns their segments.
     ///
-    /// A segment without aborts has no `.txnindex`. If `.index` is missing too, somebody has removed indexes or copied only the
-    /// records, so the aborts are searched.
+    /// A segment without aborts has no `.txnindex`. If `.index` is missing too, the operator may have removed the
+    /// indexes or copied only the `.log`, so the batches are searched for aborts.
     pub(super) fn rebuild_unsound_indexes(
         &mut self,
         segments: &[Arc<Segment>],
@@ -57,12 +57,13 @@ impl Loader<'_> {
         Ok(rebuilt)
     }
 
-    /// Make the indexes of a segment anew whose bytes must all be good. Answers the segment's end.
+    /// Rebuilds the indexes of a segment that must have no bad batch. Returns the segment's end offset.
     pub(super) fn rebuild_indexes(&mut self, segment: &Arc<Segment>) -> Result<Offset, StorageError> {
         self.rebuild_with_aborts(segment, None)
     }
 
-    /// With the `producers` at the segment's start, it builds `.txnindex` too, and moves them to its end.
+    /// Given the `producers` at the segment's start, it also builds `.txnindex`, and advances them to the segment's
+    /// end.
     fn rebuild_with_aborts(
         &mut self,
         segment: &Arc<Segment>,
@@ -79,7 +80,7 @@ impl Loader<'_> {
             return Err(CorruptFile { path: segment.path(LOG), position, reason }.into());
         }
 
-        // It must be on stable storage before `.index`, or the next start would not search again.
+        // It must be on stable storage before `.index`, or the next startup would not search again.
         if !aborts.is_empty() {
             let path = segment.path(TRANSACTION_INDEX);
             self.location.disk().replace(&path, &aborts).map_err(DiskError::new("write", &path))?;
@@ -90,7 +91,7 @@ impl Loader<'_> {
         Ok(end)
     }
 
-    /// On a full disk the entries wait in memory, and the files go, so that the next start makes them anew.
+    /// On a full disk the entries stay in memory and the files are removed, so that the next startup rebuilds them.
     pub(super) fn write_indexes(&mut self, segment: &Arc<Segment>, recovered: Recovered) -> Result<(), DiskError> {
         let offsets: Vec<u8> = recovered.offset_entries.iter().flat_map(|entry| entry.encode()).collect();
         let times: Vec<u8> = recovered.time_entries.iter().flat_map(|entry| entry.encode()).collect();
@@ -124,7 +125,8 @@ impl Loader<'_> {
         write().map_err(DiskError::new("write", path))
     }
 
-    /// Read a whole segment and verify it; `good` sees every batch up to the first bad one, with the marker of those that end a transaction.
+    /// Reads and verifies a whole segment. Calls `good` for each batch before the first bad one, with its marker if it
+    /// ends a transaction.
     pub(super) fn scan(
         &mut self,
         segment: &Segment,
@@ -164,7 +166,7 @@ impl Loader<'_> {
     }
 }
 
-/// What reading a segment found.
+/// The result of scanning a segment.
 pub(super) struct Scanned {
     pub(super) file_bytes: u64,
     pub(super) next_offset: Offset,
@@ -173,7 +175,8 @@ pub(super) struct Scanned {
     pub(super) recovered: Recovered,
 }
 
-/// Collects the index entries of a segment that is read from its start, at the places where Kafka's recovery puts them.
+/// Collects the index entries of a segment that is read from its start. They are the same entries as in Kafka's
+/// recovery.
 struct IndexBuilder {
     base_offset: Offset,
     index_interval_bytes: u64,

@@ -1,6 +1,7 @@
-//! The `.snapshot` files of a partition directory: which one producer state starts from, and which ones go.
+//! Chooses the `.snapshot` file to load the producer state from, and removes the obsolete ones.
 //!
-//! A snapshot that cannot be read is removed and the one before it taken: it only saves work. Source: `ProducerStateManager`.
+//! An unreadable snapshot is removed and the previous one is used, because a snapshot only saves work. Source:
+//! `ProducerStateManager`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +39,8 @@ impl Loader<'_> {
         snapshots.extract_if(..first_base, |_| true).try_for_each(|below| self.remove(&snapshot_name(below)))
     }
 
-    /// State and offset of the newest snapshot not above `offset` that can be read and is of this log; others are removed.
+    /// The state and offset of the newest usable snapshot at or below `offset`. Snapshots that are unreadable or do not
+    /// match the log are removed.
     pub(super) fn newest_snapshot(
         &mut self,
         snapshots: &mut BTreeSet<Offset>,

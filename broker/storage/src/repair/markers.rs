@@ -28,13 +28,13 @@ pub(super) struct Restored {
 enum Fact {
     /// A transaction of the producer begins here, so its earlier one has ended.
     Begins(ProducerId),
-    /// The producer's abort marker stands here.
+    /// The producer's abort marker is at this offset.
     Aborts(ProducerId),
     /// Only these producers have an open transaction here.
     Open(BTreeSet<ProducerId>),
 }
 
-/// Takes all facts first, then the sound batches in order.
+/// Restores markers. Add all facts first, then the valid batches in order.
 #[derive(Debug)]
 pub(super) struct Markers {
     lost: Vec<Range<Offset>>,

@@ -1,7 +1,7 @@
-//! Finds the sound batches of a damaged segment.
+//! Finds the valid batches of a corrupt segment.
 //!
-//! After bad bytes the search goes on byte by byte, because a batch's length may be the damaged part. The checksum does
-//! not cover the base offset, so a batch with a right checksum must also fit between its neighbours.
+//! After bad bytes the search goes on byte by byte, because a batch's length may be the corrupt part. The checksum does
+//! not cover the base offset, so a batch with a valid checksum must also fit between its neighbours.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use milena_protocol::types::Offset;
 use crate::disk::{DiskFile, PIECE_BYTES};
 use crate::scan::{BatchScan, ScanError, ScannedBatch};
 
-/// Batches with right checksums that follow each other in the file and in their offsets.
+/// Batches with valid checksums that follow each other in the file and in their offsets.
 #[derive(Clone, Debug)]
 pub(super) struct Run {
     pub(super) bytes: Range<u64>,
@@ -69,7 +69,7 @@ pub(super) fn sound_runs(
     Ok(kept.into_values().collect())
 }
 
-/// Where the batches with right checksums are in a part of the segment at `base_offset`.
+/// Where the batches with valid checksums are in a part of the segment at `base_offset`.
 pub(crate) fn sound_ranges(file: &dyn DiskFile, part: Range<u64>, base_offset: Offset) -> io::Result<Vec<Range<u64>>> {
     let offsets = base_offset..base_offset.saturating_add(1 << 31);
     Ok(all_runs(file, part, &offsets)?.into_iter().map(|run| run.bytes).collect())

@@ -1,4 +1,4 @@
-//! Reads a log that is not open: one that a start has refused, or one that has left this broker.
+//! Reads a log that is not open, because it failed to load at startup or has left this broker.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,12 +12,10 @@ use crate::error::DiskError;
 use crate::segment::{LOG, LogLocation, Segment, SegmentFiles, TRANSACTION_INDEX, parse_offset};
 use crate::view::{LogReader, View};
 
-/// What the files of a log do not tell.
+/// A log that is not open, with the facts that its files do not contain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClosedLog {
-    /// Its directory.
     pub dir: PathBuf,
-    /// Its first offset.
     pub log_start_offset: Offset,
     /// Its end, exclusive. `None` allows every offset that its last segment can hold.
     pub log_end_offset: Option<Offset>,

@@ -1,6 +1,6 @@
-//! Reads a .log from its device. The page cache could hide damage there, and a scrub must not push other pages out of it.
+//! Reads a .log from its device. The page cache could hide corruption there, and a scrub must not push other pages out of it.
 //!
-//! Bytes that the device cannot read appear as zeros. They are then damage of this segment, and no failure of the log dir.
+//! Bytes that the device cannot read appear as zeros. They are then corruption of this segment, and no failure of the log dir.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -24,7 +24,7 @@ const EIO: i32 = 5;
 pub(super) struct OpenedFile {
     /// `None` if no bytes are left.
     file: Option<Arc<dyn DiskFile>>,
-    /// Whether the file has lost its name. An open descriptor may still reach its bytes.
+    /// Whether the file was removed from its directory. An open descriptor may still reach its bytes.
     pub(super) is_missing: bool,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct DeviceFile {
 
 #[derive(Debug, Default)]
 struct Block {
-    /// It has room to align the bytes.
+    /// Has spare bytes for alignment.
     buffer: Vec<u8>,
     /// The position in the file, and the number of bytes.
     held: Option<(u64, usize)>,

@@ -1,7 +1,8 @@
-//! Sums up a range of a log, so that replicas can compare it without sending it.
+//! Computes the digest of a range of a log, so that replicas can compare the range without sending it.
 //!
-//! The range is divided into buckets of offsets. A bucket's sum adds keyed hashes, so it does not depend on where segments roll,
-//! and the buckets that differ say where to look. The key is new for each question: nobody can make two logs look alike.
+//! The range is divided into buckets of offsets. A bucket's sum adds keyed hashes, so it does not depend on where
+//! segments roll, and the buckets that differ show where to look. Each comparison uses a new key, so a client cannot
+//! construct two logs with the same digest.
 
 use std::collections::BTreeSet;
 use std::hash::Hasher as _;
@@ -20,12 +21,12 @@ use crate::scan::ScannedBatch;
 use crate::view::LogReader;
 
 const BUCKETS_MAX: u64 = 256;
-/// The most segments with damage, and with gaps, that one digest names.
+/// Maximum number of corrupt segments, and of segments with gaps, in one digest.
 const FINDINGS_MAX: usize = 100;
 /// The most keys that one digest lists.
 const LISTED_KEYS_MAX: usize = 250_000;
 
-/// What is summed up.
+/// What a digest covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Method {
     /// The offsets, the leader epoch and the checksum of each batch. A batch belongs to the bucket of its last offset.
@@ -39,27 +40,26 @@ pub enum Method {
         /// Whether a key may also repeat in the part that counts as compacted. That takes more memory, or a temporary file.
         is_thorough: bool,
     },
-    /// Sums up nothing, but lists the keys of the committed records.
+    /// Computes no sums, but lists the keys of the committed records.
     Keys,
 }
 
-/// What every replica is asked in one comparison.
+/// The digest request that every replica gets in one comparison.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
-    /// The offsets to sum up.
+    /// The offsets that the digest covers.
     pub offsets: Range<Offset>,
-    /// What to sum up.
     pub method: Method,
     /// The key of the hashes.
     pub secret: [u64; 2],
 }
 
-/// One replica's answer.
+/// One replica's response to a [`Question`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digest {
-    /// One for each bucket. They mean nothing if there is damage.
+    /// One for each bucket. They mean nothing if there is corruption.
     pub sums: Vec<u64>,
-    /// The damaged segments, the oldest first.
+    /// The corrupt segments, the oldest first.
     #[serde(rename = "damage")]
     pub corruptions: Vec<Corruption>,
     /// An offset without a batch for each segment that has one, the newest first.
@@ -68,7 +68,7 @@ pub struct Digest {
     pub is_thinned: bool,
     /// For [`Method::Keys`]: the hash of each key.
     pub keys: BTreeSet<u64>,
-    /// The offset at which the listing must go on, if it has not all keys.
+    /// The offset at which the listing continues, if `keys` is incomplete.
     #[serde(default)]
     pub more_keys_from: Option<Offset>,
 }
@@ -117,7 +117,7 @@ impl Question {
 }
 
 impl LogReader {
-    /// Reads a range from the device, checks it and sums it up. It holds at most `keys_max` keys in memory.
+    /// Reads a range from the device, verifies it and computes its digest. It holds at most `keys_max` keys in memory.
     ///
     /// # Errors
     /// [`ScrubError`]. It is `Changed` if the log lacks a part of the range, or was compacted beyond it.

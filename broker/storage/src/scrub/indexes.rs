@@ -86,8 +86,8 @@ impl IndexCheck {
         Ok(IndexCheck { indexes, checked: (0, 0), aborted })
     }
 
-    /// `seen` is the transaction that this batch aborts, as far as its batches were met. An earlier transaction of its producer
-    /// has ended at `ended_at`.
+    /// `seen` is the transaction that this batch aborts, according to the batches read so far. An earlier transaction
+    /// of its producer has ended at `ended_at`.
     pub(super) fn on_batch(
         &mut self,
         (position, header): (u64, &BatchHeader),

@@ -20,7 +20,7 @@ use crate::segment::{LogLocation, TEMPORARY};
 use crate::view::LogReader;
 
 const ENTRY_BYTES: usize = 24;
-/// What the merge reads of a run at once.
+/// Bytes of a run that the merge reads at once.
 const BUFFER_BYTES: u64 = 1024 * ENTRY_BYTES as u64;
 /// The file leaves this much disk space to the logs.
 const RESERVE_BYTES: u64 = 16 << 20;
@@ -35,7 +35,7 @@ pub struct KeyTable {
     name: String,
     keys_max: usize,
     newest: HashMap<u64, (Offset, u64)>,
-    /// It has no name, so it is gone with this table.
+    /// The temporary file is unlinked, so it is deleted when this table is dropped.
     file: Option<Arc<dyn DiskFile>>,
     /// Their positions in the file.
     runs: Vec<Range<u64>>,
@@ -52,7 +52,7 @@ impl KeyTable {
     /// No record of these keys is live, because another log has [listed](super::Method::Keys) later ones with the same secret.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn replace(&mut self, keys: impl IntoIterator<Item = u64>) -> Result<(), DiskError> {
         keys.into_iter().try_for_each(|key| self.insert((key, Offset::MAX, 0)))
     }

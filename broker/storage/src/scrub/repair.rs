@@ -1,14 +1,15 @@
-//! Builds the segments that take the place of a damaged one: its own sound batches, and between them those of other replicas.
+//! Builds the segments that replace a corrupt one, from its own valid batches and from batches of other replicas.
 //!
 //! ```text
 //! plan      which bytes stay, and which offsets are wanted
 //! advance   copies what stays, up to the next wanted offsets        \ in turns, into .cleaned files
 //! fill      adds a piece of another replica                         /
-//! finish    makes .txnindex, syncs, and copies the bad bytes aside
+//! finish    makes .txnindex, syncs, and quarantines the bad bytes
 //! ```
 //!
-//! The log does not change before [`Log::repair`](crate::Log::mend). No sound batch is dropped, unless the operator has chosen
-//! another replica. A compacted log takes no batches of others, so only its indexes can be mended. The caller keeps the cleaner away, which uses the same names.
+//! The log does not change before [`Log::repair`](crate::Log::repair). No valid batch is dropped, unless the operator
+//! has chosen another replica. A compacted log takes no batches of other replicas, so only its indexes can be repaired.
+//! The caller must pause the cleaner, which uses the same file names.
 
 mod aborts;
 
@@ -37,17 +38,17 @@ pub(crate) use aborts::Aborts;
 /// Batches are written in pieces of about this size.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// What to mend.
+/// The part of a log to repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Aim {
     /// The bad bytes, the missing end and the indexes of the segment that holds this offset.
     Corruption(Offset),
-    /// Like `Corruption`, for a log that a start has refused. Its recovery point is the second offset; damage after that is a
-    /// torn tail.
+    /// Like `Corruption`, for a log that failed to load at startup. The second offset is its recovery point; corruption
+    /// after it is a torn tail.
     Refused(Offset, Offset),
     /// Also the gaps in the segment that holds this offset, as far as another replica has batches there.
     Gaps(Offset),
-    /// All batches of the segments that hold these offsets. The old ones are set aside.
+    /// All batches of the segments that hold these offsets. The old ones are quarantined.
     Replace(Range<Offset>),
     /// The [lost](LogReader::lost_from) batches from this offset up to the first segment.
     Head(Offset),
@@ -62,18 +63,18 @@ enum Step {
     Gap(Range<Offset>),
 }
 
-/// What a mending has done.
+/// The result of a repair.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RepairSummary {
     /// The offsets of the replaced segments.
     pub offsets: Range<Offset>,
     /// The bytes that came from other replicas.
     pub copied_bytes: u64,
-    /// The bytes that lie aside.
+    /// The bytes that were quarantined.
     pub quarantined_bytes: u64,
 }
 
-/// A mending under way. Call [`SegmentRepair::abandon`] unless it is given to a log.
+/// A repair in progress. Pass it to a log, or call [`SegmentRepair::abandon`].
 #[derive(Debug)]
 pub struct SegmentRepair {
     aim: Aim,
@@ -98,7 +99,7 @@ pub struct SegmentRepair {
 }
 
 impl SegmentRepair {
-    /// Reads the damaged segment. It must be closed, unless the log is not open.
+    /// Reads the corrupt segment. It must be closed, unless the log is not open.
     ///
     /// # Errors
     /// [`ScrubError`].
@@ -152,7 +153,7 @@ impl SegmentRepair {
         })
     }
 
-    /// What it has done so far.
+    /// The result so far.
     pub fn summary(&self) -> &RepairSummary {
         &self.summary
     }
@@ -210,10 +211,10 @@ impl SegmentRepair {
         Wanted { witnesses: witnesses.map(epoch_at).collect(), offsets, is_forced: matches!(self.aim, Aim::Replace(_)) }
     }
 
-    /// Adds the answer to what [`SegmentRepair::advance`] has returned.
+    /// Adds another replica's batches for the offsets that [`SegmentRepair::advance`] has returned.
     ///
     /// # Errors
-    /// `Unfit` if the piece has other batches than were wanted; those of the disk.
+    /// `Unfit` if the piece has other batches than were wanted; disk errors.
     pub fn fill(&mut self, piece: &Piece) -> Result<(), ScrubError> {
         let Some(Step::Lost(offsets) | Step::Gap(offsets)) = self.steps.front_mut() else { return Ok(()) };
         let unfit = |reason: &dyn std::fmt::Display| {
@@ -252,7 +253,8 @@ impl SegmentRepair {
         self.add(&piece.batches)
     }
 
-    /// Skips the offsets that [`SegmentRepair::advance`] has asked for, since no replica has them. Returns false if they are required.
+    /// Skips the offsets that [`SegmentRepair::advance`] has returned, because no replica has them. Returns false if
+    /// they are required.
     pub fn pass_over(&mut self) -> bool {
         self.steps.pop_front_if(|step| matches!(step, Step::Gap(_))).is_some()
     }
@@ -298,12 +300,13 @@ impl SegmentRepair {
         segment.write_indexes_if_many()
     }
 
-    /// Completes the new segments, and copies aside what they lack of the old ones. `reader` is that of the plan.
+    /// Completes the new segments, and quarantines the old bytes that they do not contain. `reader` must be the one
+    /// given to [`SegmentRepair::plan`].
     ///
     /// # Errors
     /// [`ScrubError`].
     pub fn finish(&mut self, reader: &LogReader, partition: &TopicPartition) -> Result<(), ScrubError> {
-        // The source lacks these offsets too. A hole after the segment would count as damage.
+        // The source lacks these offsets too. A hole after the segment would count as corruption.
         let (last, rest) = (self.replaced.end - 1, self.next_offset..self.summary.offsets.end);
         let may_be_torn = matches!(self.aim, Aim::Refused(_, recovery_point) if recovery_point < rest.end);
         if !rest.is_empty() && !may_be_torn && !self.view.may_end_early(last) && !self.view.is_active(last) {
@@ -347,14 +350,14 @@ impl SegmentRepair {
     /// For a log that is not open: its next opening exchanges the segments.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn leave_for_start(&self) -> Result<(), DiskError> {
         self.aborts.note_later(&self.view.segments)?;
         Segment::all_to_swap(&self.new)?;
         self.survey.segment.sync_dir()
     }
 
-    /// Removes the new segments, unless a log has begun to swap them in. The next start removes what stays of them.
+    /// Removes the new segments, unless a log has begun to swap them in. The next startup removes any leftover files.
     pub fn abandon(&self) {
         _ = Segment::remove_all_cleaned(&self.new);
     }
@@ -377,7 +380,8 @@ impl Aim {
     }
 }
 
-/// What to do with the runs of a segment, and its bad bytes. Nothing is wanted or kept after damage from `torn_from` on.
+/// Plans the steps for the runs of a segment, and returns them with its bad bytes. After corruption at or above
+/// `torn_from`, no batch is kept or requested.
 fn steps(survey: &Survey, runs: Vec<Run>, torn_from: Offset) -> (VecDeque<Step>, Vec<Range<u64>>) {
     let (mut steps, mut bad_bytes) = (VecDeque::new(), Vec::new());
     let mut last = Run { bytes: 0..0, offsets: survey.offsets.start..survey.offsets.start };

@@ -1,7 +1,7 @@
 //! Gives another replica the batches of a range, after reading them from the device.
 //!
-//! A piece ends where this log cannot tell what it has had: at damage, and at a gap unless the log is compacted. So two replicas
-//! that are damaged in different places can mend each other.
+//! A piece ends where this log cannot know its original batches: at corruption, and at a gap unless the log is
+//! compacted. So two replicas that are corrupt at different offsets can repair each other.
 
 use std::ops::Range;
 use std::path::Path;
@@ -24,14 +24,14 @@ use crate::view::LogReader;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted {
     pub offsets: Range<Offset>,
-    /// Offsets at the end of the range, and their leader epochs in the log that asks. Two logs that agree on one such pair have
-    /// the same history up to there.
+    /// Offsets at the end of the range, and their leader epochs in the requesting log. Two logs that agree on one such
+    /// pair have the same history up to there.
     pub witnesses: Vec<(Offset, LeaderEpoch)>,
     /// Whether the source sends its batches without comparing leader epochs, and skips its own gaps.
     pub is_forced: bool,
 }
 
-/// The beginning of what was wanted.
+/// The first batches of a [`Wanted`] range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Piece {
     /// The log has no other batch from the first wanted offset up to this one. It is that first offset if the log cannot help.
@@ -95,7 +95,7 @@ impl LogReader {
 }
 
 impl LogReader {
-    /// The end of the last sound batch in the last segment. A log that is not open knows its end in no other way.
+    /// The end of the last valid batch in the last segment. A log that is not open knows its end in no other way.
     ///
     /// # Errors
     /// [`ScrubError`].
@@ -175,7 +175,7 @@ impl LogReader {
 }
 
 impl Survey {
-    /// Finds the run of sound batches that covers `offset`.
+    /// Finds the run of valid batches that covers `offset`.
     fn run_from(&self, offset: Offset, bytes: usize, pace: &mut Pace<'_>) -> Result<Option<Run>, ScrubError> {
         let before = u32::try_from(offset - self.offsets.start - 1).ok();
         let mut position = before.map_or(0, |before| offset_index::lookup(&self.indexes.offsets, before)).into();

@@ -1,8 +1,9 @@
-//! Finds the batches of a segment that can be trusted, also after damage.
+//! Finds the batches of a segment that can be trusted, also after corruption.
 //!
-//! No checksum covers a batch's offset, so a batch counts only if the next one does not contradict it. After bad bytes the search
-//! goes on byte by byte. It could find a batch inside the value of a record, so what it finds must lead to an entry of the index,
-//! or to the end of the file. The bad bytes may also end inside the offset of the next batch, so that batch must fit what follows it.
+//! No checksum covers a batch's offset, so a batch counts only if the next one does not contradict it. After bad bytes
+//! the search goes on byte by byte. It could find a batch inside the value of a record, so the batches that it finds
+//! must lead to an index entry or to the end of the file. The bad bytes may also end inside the offset of the next
+//! batch, so that batch must fit the one after it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::scan::{BatchScan, HeaderScan, ScanError, ScannedBatch};
 use crate::segment::{LOG, Segment};
 use crate::view::View;
 
-/// Sound batches that follow each other in the file, with ascending offsets.
+/// Valid batches that follow each other in the file, with ascending offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) bytes: Range<u64>,

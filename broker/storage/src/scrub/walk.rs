@@ -1,6 +1,6 @@
 //! Reads a range of a log from the disk, and verifies its checksums, the order of its offsets, and its indexes.
 //!
-//! A walk works on the segments of one moment. Damage ends the reading of its segment, and the walk continues with the next one.
+//! A walk works on the segments of one moment. Corruption ends the reading of its segment, and the walk continues with the next one.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,12 +23,12 @@ use crate::view::{Cuts, LogReader, View};
 
 /// A walk keeps at most this many files open, so that the cleaner cannot take them away.
 const PINNED_MAX: usize = 64;
-/// A batch with a damaged offset may seem to lie past the range. The one after it then shows the damage.
+/// A batch with a corrupt offset may seem to lie past the range. The one after it then shows the corruption.
 const BATCHES_BEYOND: usize = 2;
 /// The most producers whose last marker is remembered.
 const MARKERS_MAX: usize = 100_000;
 
-/// A replica's own evidence that a segment is not what was written.
+/// Corruption that a replica has found in one of its own segments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Corruption {
     /// The segment's base offset.
@@ -37,7 +37,7 @@ pub struct Corruption {
     pub reason: String,
 }
 
-/// Sees a batch. The error says why its records cannot be read.
+/// A callback for each batch. The error says why its records cannot be read.
 pub(super) type Visit<'a> = dyn FnMut(&ScannedBatch<'_>) -> Result<(), String> + 'a;
 
 pub(super) struct Walk<'a> {
@@ -55,7 +55,7 @@ pub(super) struct Walk<'a> {
     pub(super) skips_earlier_batches: bool,
 }
 
-/// What a walk knows of the transactions before a batch.
+/// The state of the transactions before a batch.
 struct Transactions {
     open: OpenTransactions,
     last_markers: BTreeMap<ProducerId, Offset>,
@@ -103,7 +103,7 @@ impl<'a> Walk<'a> {
             match self.check_segment(index, offsets, &mut transactions, pace, visit) {
                 Err(ScrubError::Read(ReadError::Corrupt(corruption))) => {
                     self.corruptions.insert(index, corruption.to_string());
-                    // The markers after the damage were not met.
+                    // The markers after the corruption were not read.
                     transactions.open.open.clear();
                 }
                 checked => checked?,
@@ -189,10 +189,10 @@ impl<'a> Walk<'a> {
         !self.corruptions.is_empty()
     }
 
-    /// The damage that the walks have found.
+    /// The corruption that the walks have found.
     ///
     /// # Errors
-    /// `Changed` if what looks like damage may be a truncation, or a segment that has left the log.
+    /// `Changed` if what looks like corruption may be a truncation, or a segment that has left the log.
     pub(super) fn finish(self) -> Result<Vec<Corruption>, ScrubError> {
         let now = self.reader.view();
         let has_left =

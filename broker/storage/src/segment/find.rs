@@ -1,7 +1,8 @@
 //! Finding a batch by offset, and the end of a segment: index first, then a walk over the headers after it.
 //!
-//! To a search an index is a hint: one that points elsewhere than at a batch costs a longer walk, never a wrong answer. The end of the segment is stricter,
-//! because a log is opened by it: there an index that does not fit is `Corrupt`. Source: `LogSegment.translateOffset`, `findOffsetByTimestamp`.
+//! A search treats the index as a hint: a wrong entry costs a longer scan, but never gives a wrong result. Finding the
+//! end of the segment is stricter, because opening a log depends on it: there an index that does not match is
+//! `Corrupt`. Source: `LogSegment.translateOffset`, `findOffsetByTimestamp`.
 
 use milena_protocol::compression::Codec;
 use milena_protocol::record_batch::BatchHeader;
@@ -39,7 +40,7 @@ impl Segment {
         let file = self.log_file()?;
         if start > 0 && start < limit {
             let mut scan = HeaderScan::new(&*file, start, limit);
-            // An index that points elsewhere than at a batch, or too far, is not believed: the walk begins at the segment's start instead.
+            // If the entry does not point at a batch, or points too far, scan from the start of the segment instead.
             match scan.next().map_err(|error| error.at(&self.path(LOG))) {
                 Ok(Some(first)) if first.1.base_offset <= target => return self.walk(Some(first), scan, target),
                 Err(error) if error.would_block() => return Err(error),
@@ -64,7 +65,7 @@ impl Segment {
         };
         let Some(entry) = written.or(pending) else { return Ok(None) };
 
-        // A damaged index may name too low an offset.
+        // A corrupt index may name too low an offset.
         let offset = self.base_offset + i64::from(entry.relative_offset);
         Ok(self.find(offset, self.size())?.filter(|found| found.position >= position).map(|_| offset))
     }
@@ -109,8 +110,8 @@ impl Segment {
         }
     }
 
-    /// First offset of the batch that holds `offset`, or of the next one. For a wrapper of magic 0 or 1, whose first offset is hidden by its codec, that of
-    /// the segment.
+    /// The first offset of the batch that holds `offset`, or of the next batch. For a wrapper of magic 0 or 1 it is the
+    /// segment's base offset, because the wrapper's first offset is compressed.
     pub(crate) fn base_offset_of_batch(&self, offset: Offset) -> Result<Option<Offset>, ReadError> {
         let Some(found) = self.find(offset, self.size())? else { return Ok(None) };
         Ok(self.header_at(found.position)?.map(|header| {
@@ -126,7 +127,7 @@ impl Segment {
         Ok(found.map_err(|error| error.at(&self.path(LOG)))?.map(|(_, header)| header))
     }
 
-    /// The batch that holds `target`, from `first` on, which the scan has just passed.
+    /// Scans for the batch that holds `target`. `first` is a batch that `scan` has already returned.
     fn walk(
         &self,
         first: Option<(u64, BatchHeader)>,

@@ -18,7 +18,7 @@ use crate::transaction_index::{self, AbortedTransaction};
 
 /// Largest index file that is cached.
 const CACHED_BYTES_MAX: usize = 32 * 1024;
-/// What a cached file counts at least: empty ones must not gather without bound.
+/// Minimum weight of a cached file, so that empty files cannot accumulate without limit.
 const CACHED_BYTES_MIN: usize = 32;
 /// Entries that one read takes from a large file.
 const PAGE_ENTRIES: usize = 256;
@@ -50,7 +50,8 @@ impl IndexFile {
         }
     }
 
-    /// Finds the place where `is_before` turns false. Returns entries from both sides of it, and the number of the first.
+    /// Finds the entry at which `is_before` turns false. Returns the entries around it, and the number of the first of
+    /// them.
     fn around(&self, entry_bytes: usize, is_before: &dyn Fn(&[u8]) -> bool) -> Result<(usize, Arc<[u8]>), DiskError> {
         if let Self::Cached(bytes) = self {
             return Ok((0, Arc::clone(bytes)));
@@ -70,7 +71,8 @@ impl IndexFile {
 }
 
 impl Segment {
-    /// The valid entries of `.index` around the place where `is_before` turns false, and the number of the first.
+    /// The valid entries of `.index` around the one at which `is_before` turns false, and the number of the first of
+    /// them.
     pub(super) fn offset_index_around(
         &self,
         is_before: &dyn Fn(OffsetIndexEntry) -> bool,
@@ -174,7 +176,8 @@ impl Segment {
         });
         match opened {
             Ok((len, file)) => Ok(IndexFile::Large { file, len, path }),
-            // Without another index a search only takes longer. Without this one aborted records would count as committed.
+            // A missing offset or time index only slows a search down. Without `.txnindex`, aborted records would count
+            // as committed.
             Err(error) if error.kind() == io::ErrorKind::NotFound && suffix != TRANSACTION_INDEX => {
                 Ok(IndexFile::Cached(Arc::default()))
             }

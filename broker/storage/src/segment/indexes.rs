@@ -1,7 +1,8 @@
 //! Writes the index files of a segment, after the .log.
 //!
-//! Entries wait in memory until many do, the segment is sealed or the log is closed; what a crash takes of them, recovery makes anew. Only `.txnindex` is written
-//! at once, before the marker it tells of. Source: `AbstractIndex`, `LogSegment.append`, `onBecomeInactiveSegment`.
+//! Entries stay in memory until there are many, the segment is sealed or the log is closed. Recovery rebuilds the
+//! entries that a crash loses. Only `.txnindex` is written at once, before its marker. Source: `AbstractIndex`,
+//! `LogSegment.append`, `onBecomeInactiveSegment`.
 
 use super::{INDEX, Segment, TIME_INDEX, TRANSACTION_INDEX};
 use crate::disk::Open;
@@ -14,12 +15,12 @@ use crate::transaction_index::{self, AbortedTransaction};
 const PENDING_ENTRIES_MAX: usize = 1024;
 
 impl Segment {
-    /// Write the waiting index entries if many wait.
+    /// Writes the pending index entries if there are many.
     pub(crate) fn write_indexes_if_many(&self) -> Result<(), DiskError> {
         if self.state.lock().pending_offsets.len() < PENDING_ENTRIES_MAX { Ok(()) } else { self.write_indexes() }
     }
 
-    /// Write the waiting index entries after those on disk.
+    /// Appends the pending index entries to the files.
     pub(crate) fn write_indexes(&self) -> Result<(), DiskError> {
         let (offsets, times, offset_at, time_at) = {
             let state = self.state.lock();
@@ -50,7 +51,8 @@ impl Segment {
         write().map_err(DiskError::new("write", &path))
     }
 
-    /// No more appends: write the last time index entry and all that waits, forget what only a tail needs.
+    /// Ends the appends: writes the last time index entry and all pending entries, and drops the caches for reads at
+    /// the log end.
     pub(crate) fn seal(&self) -> Result<(), DiskError> {
         self.note_largest_timestamp()?;
         self.write_indexes()?;
@@ -59,7 +61,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Write what waits, as at a clean stop. Answers whether anything was appended since the segment was opened.
+    /// Writes the pending index entries for a clean shutdown. Returns whether there were any.
     pub(crate) fn close_indexes(&self) -> Result<bool, DiskError> {
         if self.state.lock().times.is_none() {
             return Ok(false);
@@ -83,7 +85,7 @@ impl Segment {
         let append = || {
             let file = self.location.disk().open(&path, Open::Create)?;
             let entry_bytes = transaction_index::ENTRY_BYTES as u64;
-            // A torn entry of an earlier life is written over.
+            // Overwrite a torn entry that a crash has left.
             let len = file.len()? / entry_bytes * entry_bytes;
             file.write_all_at(&entries, len).inspect_err(|_| _ = file.truncate(len))?;
             Ok(len)

@@ -1,7 +1,7 @@
-//! Where the newest batches of a segment are, so that a read at the tail needs no system call to find its place.
+//! The positions of a segment's newest batches, so that a read at the log end finds its position without a system call.
 //!
-//! Bounded: the oldest goes when there are too many. It never answers wrongly, only that it does not know: whoever cuts the segment lets it forget. Kafka has no
-//! such thing.
+//! The list is bounded, and drops the oldest batch first. A lookup may return "unknown", but never a wrong position,
+//! because a truncation clears the list. Kafka does not have this.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use milena_protocol::types::{Offset, Timestamp};
 use super::BatchPosition;
 
 const RECENT_BATCHES_MAX: usize = 64;
-/// What was appended this short a time ago has not been written back, let alone dropped from the page cache.
+/// Bytes that were appended within this time have not been written back, so they are still in the page cache.
 const JUST_WRITTEN_MS: u64 = 5_000;
 
 /// The newest batches, oldest first.
@@ -43,7 +43,7 @@ impl Written {
     }
 }
 
-/// What the newest batches say of an offset.
+/// The result of looking up an offset in the newest batches.
 pub(super) enum RecentFind {
     At(BatchPosition),
     /// After the newest batch.

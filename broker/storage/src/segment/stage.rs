@@ -1,13 +1,14 @@
-//! The names that a segment's files have in the course of its life, and the way of a cleaned one into the log.
+//! The file names of a segment in each stage of its life, and the renames that put a cleaned segment into the log.
 //!
 //! ```text
-//! .cleaned   being written; goes at the next start
-//! .swap      whole and synced; the next start lets it replace what it was made of
+//! .cleaned   being written; the next startup removes it
+//! .swap      whole and synced; the next startup swaps it in for the old segments
 //!            (no suffix) part of the log
-//! .deleted   out of the log, there for those who still read it
+//! .deleted   out of the log, kept for its current readers
 //! ```
 //!
-//! The .log is renamed first, so that the others never stand alone under the later name. Source: `LogSegment.changeFileSuffixes`, `LocalLog.createNewCleanedSegment`.
+//! The .log is renamed first, so that an index never has the new name before its .log. Source:
+//! `LogSegment.changeFileSuffixes`, `LocalLog.createNewCleanedSegment`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ use crate::{offset_index, time_index};
 
 const SUFFIXES: [&str; 4] = [LOG, INDEX, TIME_INDEX, TRANSACTION_INDEX];
 
-/// Where a segment stands in its life.
+/// The stage of a segment, which decides the suffix of its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Live,
@@ -47,7 +48,8 @@ impl Stage {
 }
 
 impl Segment {
-    /// One of its files, as it is called now. During a rename, a thread that may not wait gets a name that suits only messages.
+    /// The current path of one of its files. During a rename, a thread that may not wait gets a path that is only good
+    /// for messages.
     pub(crate) fn path(&self, suffix: &str) -> PathBuf {
         let stage = if may_wait() { Some(self.stage.read()) } else { self.stage.try_read() };
         self.path_at(stage.as_deref().map_or(Stage::Live, |stage| *stage), suffix)
@@ -59,7 +61,8 @@ impl Segment {
         path
     }
 
-    /// Do something with one of its files by its name, which does not change meanwhile.
+    /// Calls `how` with the path of one of its files, and keeps the file from being renamed meanwhile. Also returns the
+    /// path.
     pub(crate) fn with_path<T>(&self, suffix: &str, how: impl Fn(&Path) -> io::Result<T>) -> (PathBuf, io::Result<T>) {
         let stage = if may_wait() { Some(self.stage.read()) } else { self.stage.try_read() };
         let Some(stage) = stage.filter(|_| may_wait() || self.location.is_local()) else {
@@ -71,13 +74,13 @@ impl Segment {
             (path, result)
         };
         match attempt() {
-            // A topic deletion may have renamed the directory between the two.
+            // A topic deletion may have renamed the directory after the path was built.
             (_, Err(error)) if error.kind() == io::ErrorKind::NotFound => attempt(),
             result => result,
         }
     }
 
-    /// A new segment beside the log, under names that the next start removes.
+    /// A new segment beside the log, under names that the next startup removes.
     pub(crate) fn create_cleaned(
         location: &Arc<LogLocation>,
         base_offset: Offset,
@@ -85,7 +88,7 @@ impl Segment {
     ) -> Result<Segment, DiskError> {
         let segment = Segment::existing(location, base_offset, &SegmentFiles::default(), now);
         *segment.stage.write() = Stage::Cleaned;
-        // An earlier one that was given up may have left files.
+        // An abandoned cleaning may have left files.
         segment.remove_cleaned()?;
         for suffix in [LOG, INDEX, TIME_INDEX] {
             let path = segment.path(suffix);
@@ -95,7 +98,8 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Remove a segment that is not to become part of the log, under whichever name its files are: the .log first, for without it a start forgets the others.
+    /// Removes the `.swap` and `.cleaned` files of a segment that will not become part of the log. The .log is removed
+    /// first, because a startup discards the other files without it.
     pub(crate) fn remove_cleaned(&self) -> Result<(), DiskError> {
         for (suffix, stage) in SUFFIXES.iter().flat_map(|suffix| [SWAP, CLEANED].map(|stage| (suffix, stage))) {
             let path = self.location.path(self.base_offset, &format!("{suffix}{stage}"));
@@ -111,8 +115,8 @@ impl Segment {
         *self.stage.read() == Stage::Live
     }
 
-    /// Renames the `.cleaned` segments of one exchange to `.swap`. The first one comes last: while it is `.cleaned`, a start
-    /// forgets them all.
+    /// Renames the `.cleaned` segments of one exchange to `.swap`. The first segment is renamed last: while it is
+    /// `.cleaned`, a startup discards them all.
     pub(crate) fn all_to_swap(new: &[Arc<Segment>]) -> Result<(), DiskError> {
         // Otherwise a power cut could leave an index as `.swap`, and its .log under no name. The old .log would get that index.
         new.first().map_or(Ok(()), |first| first.sync_dir())?;
@@ -154,12 +158,14 @@ impl Segment {
         }
     }
 
-    /// Give all files the names of the next stage. After an error it may be called again: what was renamed is passed over.
+    /// Renames all files for the next stage. It may be called again after an error, and then skips the files that are
+    /// already renamed.
     pub(crate) fn advance_to(&self, next: Stage) -> Result<(), DiskError> {
         let keeps_order = next == Stage::Live && self.has_transaction_index();
         let mut stage = self.stage.write();
         for suffix in SUFFIXES {
-            // A start removes an index that has its name while its .log has not. It cannot tell that a .txnindex is missing.
+            // A startup removes an index that has its final name before its .log does, and cannot detect a missing
+            // .txnindex.
             if keeps_order && suffix == TRANSACTION_INDEX {
                 self.sync_dir()?;
             }
@@ -176,8 +182,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Give the files their `.deleted` names, the .log first: without it the others are nobody's, and one that keeps its name goes at the next start.
-    /// Answers the new names.
+    /// Renames the files to `.deleted`, and returns the new names. The .log is renamed first, so the next startup
+    /// removes any other file that keeps its name.
     pub(crate) fn mark_deleted(&self, reason: Reason) -> Result<Vec<PathBuf>, DiskError> {
         let mut renamed = Vec::new();
         let mut stage = self.stage.write();
@@ -187,7 +193,8 @@ impl Segment {
             match self.location.disk().rename(&from, &to).map_err(DiskError::new("rename", &from)) {
                 Ok(()) => renamed.push(to),
                 Err(error) if error.source.kind() == io::ErrorKind::NotFound => {}
-                // A longer name may need room in the directory. A removal does not, and makes some; who reads has the file open.
+                // A longer name may need space in the directory. A removal frees space instead, and current readers
+                // have the file open.
                 Err(error) if error.is_full() && removal::remove_file(self.location.disk(), &from, reason).is_ok() => {}
                 Err(error) if suffix != LOG && error.is_full() => {}
                 Err(error) => return Err(error),

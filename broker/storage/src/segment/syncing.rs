@@ -66,7 +66,7 @@ impl Segment {
             let how = if suffix == TRANSACTION_INDEX { Open::Create } else { Open::Write };
             match self.location.disk().open(&path, how) {
                 Ok(file) => file.sync_data().map_err(DiskError::new("sync", &path))?,
-                // A start on a full disk left the entries in memory. The next start would trust an empty file.
+                // A startup on a full disk left the entries in memory. The next startup would trust an empty file.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && how == Open::Write => {}
                 Err(error) => return Err(DiskError::new("open", &path)(error)),
             }

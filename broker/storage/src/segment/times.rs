@@ -1,9 +1,9 @@
 //! The largest timestamp of a segment, and where to look for a timestamp.
 //!
-//! The time index is held against the log when it is first needed, and again wherever it is followed: an entry must name a batch of that timestamp, and the
-//! batches after the last one may hold a larger. What does not fit is cut off; an index that was lost, swapped or is of an
-//! earlier time costs a walk over the headers, never a wrong answer. Source: `TimeIndex`,
-//! `LogSegment.findOffsetByTimestamp`, which believe it.
+//! The time index is checked against the log when it is first needed, and again for each entry that a search uses. An
+//! entry must name a batch with that timestamp, and the batches after the last entry may have a larger one. If the last
+//! entry does not match, the index is emptied. So a lost, swapped or stale index costs a scan of the headers, but never
+//! gives a wrong result. Source: `TimeIndex`, `LogSegment.findOffsetByTimestamp`, which trust the index.
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
@@ -14,7 +14,7 @@ use crate::error::{DiskError, ReadError};
 use crate::scan::{HeaderScan, ScanError};
 use crate::time_index::{self, TimeIndexEntry};
 
-/// What the time index is about.
+/// The largest timestamps of a segment and of its time index.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Times {
     /// Largest timestamp so far, -1 if none, and the batch that holds it.
@@ -59,7 +59,7 @@ impl Segment {
             return Ok(known);
         }
         if entries != state.time_entries_written {
-            // Nothing is written to it before its times are known.
+            // Nothing is appended to the time index before `times` is set.
             MutexGuard::unlocked(&mut state, || self.cut(TIME_INDEX, (entries * time_index::ENTRY_BYTES) as u64))?;
             state.time_entries_written = entries;
         }
@@ -75,7 +75,7 @@ impl Segment {
         let found = match self.find(self.base_offset + i64::from(entry.relative_offset), size) {
             Ok(Some(found)) => found,
             Err(ReadError::Disk(error)) => return Err(error),
-            // That the log is damaged is said by those who read it.
+            // A later read reports the corruption.
             Ok(None) | Err(ReadError::OffsetOutOfRange(_) | ReadError::Corrupt(_) | ReadError::Undecodable(_)) => {
                 return Ok(None);
             }
@@ -85,7 +85,7 @@ impl Segment {
         Ok(header.filter(|header| header.max_timestamp == entry.timestamp).map(|_| found.position))
     }
 
-    /// Lets the batches from `position` on raise `largest`.
+    /// Updates `largest` with the batches from `position` on.
     fn walk_for_largest(&self, position: u64, size: u64, largest: &mut TimeIndexEntry) -> Result<(), DiskError> {
         if position >= size {
             return Ok(());
@@ -102,7 +102,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The next header; none where the log is damaged, which is said by those who read it.
+    /// The next header. `None` if the log is corrupt there; a later read reports that.
     fn next_header(&self, scan: &mut HeaderScan<'_>) -> Result<Option<BatchHeader>, DiskError> {
         match scan.next() {
             Ok(found) => Ok(found.map(|(_, header)| header)),
@@ -118,7 +118,7 @@ impl Segment {
         Ok((largest.timestamp >= 0).then_some((largest.timestamp, offset)))
     }
 
-    /// The time index ends with the largest timestamp, as after a roll or a clean stop.
+    /// Adds the largest timestamp to the time index, as a roll or a clean shutdown requires.
     pub(crate) fn note_largest_timestamp(&self) -> Result<(), DiskError> {
         let times = self.times()?;
         if times.largest.timestamp > times.last_entry {

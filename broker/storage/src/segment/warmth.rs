@@ -1,4 +1,4 @@
-//! What a segment knows about the origin of its bytes: which were just appended, and which are verified.
+//! Tracks which bytes of a segment were just appended, and which are verified.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl Segment {
         copies.lock().read(position, len)
     }
 
-    /// The checksums of all batches in this range of the .log are right.
+    /// Notes that all batches in this range of the .log have valid checksums.
     pub(crate) fn mark_verified(&self, from: u64, to: u64) {
         let state = self.state.lock();
         self.verified.lock().add(from, to.min(state.size));

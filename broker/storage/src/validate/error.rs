@@ -1,4 +1,4 @@
-//! Why records are refused. The broker turns each variant into the code that stands beside it; the texts are Kafka's.
+//! Why records are rejected. The broker turns each variant into the error code in its comment. The texts are Kafka's.
 
 use std::fmt;
 
@@ -34,12 +34,12 @@ pub enum ValidationError {
         /// The version of the request.
         version: i16,
     },
-    /// 2 CORRUPT_MESSAGE in *every* row of the request, with error_message: a first batch of impossible size or
-    /// undefined format, at which Kafka stumbles before it looks at single partitions.
+    /// 2 CORRUPT_MESSAGE for *every* partition of the request, with error_message: a first batch has an impossible size
+    /// or an undefined format. Kafka fails on it before it looks at single partitions.
     #[error(transparent)]
     MalformedFirstBatch(BatchError),
-    /// 2 CORRUPT_MESSAGE: what follows the first batch, or comes from a leader, is malformed; or a batch has no room
-    /// for its own header.
+    /// 2 CORRUPT_MESSAGE: the bytes after the first batch, or from a leader, are malformed; or a batch is too short for
+    /// its header.
     #[error(transparent)]
     CorruptBatch(BatchError),
     /// 2 CORRUPT_MESSAGE.
@@ -67,24 +67,21 @@ pub enum ValidationError {
     /// 18 RECORD_LIST_TOO_LARGE.
     #[error("Message batch size is {size} bytes which exceeds the maximum configured segment size of {segment_bytes}")]
     LargerThanSegment {
-        /// Size of what was to be appended.
+        /// The size of the append.
         size: usize,
         /// `segment.bytes`.
         segment_bytes: usize,
     },
-    /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: an id of 5 to 7.
+    /// -1 UNKNOWN_SERVER_ERROR, as in Kafka: an id of 5 to 7.
     #[error("Unknown compression type id: {id}")]
     UnknownCodec { id: u8 },
-    /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: broken or truncated compressed data. 2 CORRUPT_MESSAGE for an lz4 frame with a wrong
+    /// -1 UNKNOWN_SERVER_ERROR, as in Kafka: broken or truncated compressed data. 2 CORRUPT_MESSAGE for an lz4 frame with a wrong
     /// content checksum, which Kafka accepts.
     #[error(transparent)]
     Undecodable(CompressionError),
-    /// 10 MESSAGE_TOO_LARGE: nobody configures this bound, but the Java producer splits its batch at this code.
+    /// 10 MESSAGE_TOO_LARGE. This limit has no setting, but the code makes the Java producer split its batch.
     #[error("the decompressed records exceed {decompressed_bytes_max} bytes")]
-    DecompressedTooLarge {
-        /// The bound.
-        decompressed_bytes_max: usize,
-    },
+    DecompressedTooLarge { decompressed_bytes_max: usize },
     /// 87 INVALID_RECORD.
     #[error(transparent)]
     RecordTooLarge(#[from] RecordTooLarge),
@@ -135,12 +132,11 @@ pub enum ValidationError {
         rejections.count
     )]
     Rejected {
-        /// Where they were to go.
         topic_partition: TopicPartition,
         /// The refused records.
         rejections: Rejections,
     },
-    /// The code that stands beside each variant there: from an old client, a message set that is none.
+    /// A malformed message set from an old client. [`MessageSetError::code`] has the error code.
     #[error(transparent)]
     MessageSet(MessageSetError),
     /// 87 INVALID_RECORD, from an old client: messages of different formats.
@@ -154,7 +150,7 @@ pub enum ValidationError {
     /// 87 INVALID_RECORD, from an old client.
     #[error("Compressed outer record has more than one batch")]
     MoreThanOneWrapper,
-    /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: a message with a timestamp below -1.
+    /// -1 UNKNOWN_SERVER_ERROR, as in Kafka: a message with a timestamp below -1.
     #[error("Invalid negative timestamp {timestamp}")]
     NegativeTimestamp { timestamp: Timestamp },
     /// 2 CORRUPT_MESSAGE, from a leader only: batches that do not follow each other.
@@ -203,20 +199,20 @@ impl ValidationError {
         }
     }
 
-    /// Whether the row names the true log start offset (v5+) if the append found this error; else it says -1, as it
-    /// does for everything that [`check_produce`](super::check_produce) finds. The codes 2, 10 and 18 never name it
+    /// Whether the partition response (v5+) has the real log start offset if the append finds this error. Otherwise it
+    /// has -1, as for every error of [`check_produce`](super::check_produce). The codes 2, 10 and 18 never have it
     /// (`ReplicaManager.appendToLocalLog`).
     pub fn reports_log_start_offset(&self) -> bool {
         matches!(self.code(), -1 | 32 | 87)
     }
 
-    /// Whether a refused timestamp decides about the code of a `Rejected`.
+    /// Whether this is a `Rejected` with an invalid timestamp, which decides its error code.
     pub fn is_timestamp(&self) -> bool {
         let ValidationError::Rejected { rejections, .. } = self else { return false };
         rejections.has_timestamp
     }
 
-    /// The answer's `record_errors` (v8+): index in the batch and text of the refused records, of the first thousand.
+    /// The response's `record_errors` (v8+): the batch index and the message of the first thousand rejected records.
     pub fn record_errors(&self) -> impl Iterator<Item = (i32, String)> {
         let (topic_partition, rejections) = match self {
             ValidationError::Rejected { topic_partition, rejections } => (Some(topic_partition), &rejections.first[..]),
@@ -227,7 +223,7 @@ impl ValidationError {
         })
     }
 
-    /// The answer's `error_message` (v8+): null for all but refused records and a malformed first
+    /// The response's `error_message` (v8+): null for all but refused records and a malformed first
     /// batch.
     pub fn error_message(&self) -> Option<String> {
         match self {
@@ -307,7 +303,6 @@ impl Rejections {
 pub struct RecordRejection {
     /// Its index in the batch.
     pub batch_index: i32,
-    /// Why.
     pub fault: RecordFault,
 }
 

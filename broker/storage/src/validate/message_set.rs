@@ -1,9 +1,9 @@
 //! A message set of magic 0 or 1, from an old client, as one batch of format 2.
 //!
-//! Every check and its place among the others is that of Kafka 3.9 (`UnifiedLog.analyzeAndValidateRecords`,
-//! `LogValidator` with target format 2), since the first one that fails decides about the answer. Plain messages become
-//! one batch together, a wrapper must be alone. Offsets are given anew, whatever the client wrote; timestamps are kept,
-//! -1 for magic 0. Old clients know no error but its code, so the texts are not Kafka's everywhere.
+//! The checks and their order are those of Kafka 3.9 (`UnifiedLog.analyzeAndValidateRecords`, `LogValidator` with
+//! target format 2), because the first failed check decides the response. All plain messages together become one batch;
+//! a wrapper must be alone. Offsets are reassigned, whatever the client wrote. Timestamps are kept, and are -1 for
+//! magic 0. Old clients see only the error code, so not all texts are Kafka's.
 
 use bytes::BytesMut;
 use milena_protocol::compression::Codec;
@@ -51,13 +51,13 @@ pub(super) fn convert(set: &[u8], config: &ValidateConfig<'_>, now: Timestamp) -
     })
 }
 
-/// What the first walk found: whole messages, unharmed and not too large.
+/// The result of the first pass: whole messages with valid checksums and sizes.
 struct Analyzed<'a> {
     /// The whole messages.
     bytes: &'a [u8],
     /// The codec of the last wrapper.
     source: Codec,
-    /// A batch of format 2 stands among the messages.
+    /// Whether the set also contains a batch of format 2.
     has_batch: bool,
 }
 
@@ -118,7 +118,7 @@ fn analyze_batch(rest: &[u8], config: &ValidateConfig<'_>) -> Result<Option<(usi
     Ok(Some((view.bytes().len(), codec)))
 }
 
-/// Messages that are no wrappers: each is a batch of its own to Kafka, so the first bad one decides.
+/// Converts uncompressed messages. Kafka treats each as a batch of its own, so the first bad one decides the error.
 fn convert_plain(
     set: &Analyzed<'_>,
     target: Codec,
@@ -128,8 +128,8 @@ fn convert_plain(
 ) -> Result<(), ValidationError> {
     let first = set.first().magic();
     let messages = || milena_protocol::legacy::messages(set.bytes).flatten();
-    // Kafka reads the messages twice: to estimate the batch's size and to fill it; which comes before the checks
-    // depends on whether it compresses.
+    // Kafka reads the messages twice: to estimate the batch's size, and to fill the batch. Their order relative to the
+    // checks depends on whether it compresses.
     let fills_at_once = target == Codec::None;
     if fills_at_once {
         for message in messages() {
@@ -160,7 +160,7 @@ fn convert_plain(
     Ok(())
 }
 
-/// Every bad record of a message is named; what has a code of its own ends the walk.
+/// Collects all rejected records of a message. An error with its own code ends the check at once.
 fn check(
     outer: &MessageView<'_>,
     records: MessageRecords<'_>,
@@ -190,7 +190,7 @@ fn fault(
 ) -> Result<Option<RecordFault>, ValidationError> {
     let MessageRecord { offset, timestamp, message } = *record;
     if message.magic() != outer.magic() {
-        // Kafka names the message's key and value in its error, and stumbles over what is none.
+        // Kafka prints the message's key and value in its error, and fails if they are malformed.
         message.value().map_err(message_set)?;
         return Ok(Some(RecordFault::Magic { offset, magic: message.magic(), wrapper: outer.magic() }));
     }

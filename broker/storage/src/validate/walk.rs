@@ -1,4 +1,4 @@
-//! The walk over a batch's records: structure, keys, timestamps, order of offsets; nothing is allocated for a good one.
+//! Checks a batch's records: structure, keys, timestamps and the order of offsets. A valid batch needs no allocation.
 
 use milena_protocol::record_batch::{BatchHeader, TimestampType};
 use milena_protocol::records::{RecordView, Survey, records};
@@ -7,7 +7,7 @@ use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
 use super::ValidateConfig;
 use super::error::{RecordFault, Rejections, ValidationError};
 
-/// What the walk found.
+/// The result of checking a batch's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Walked {
     /// The largest timestamp, -1 if none is larger.
@@ -31,7 +31,7 @@ pub(super) fn walk(
     }
 }
 
-/// The usual batch is judged by its earliest and its latest timestamp. `None` if a record may be bad.
+/// Fast path: checks only the earliest and the latest timestamp. Returns `None` if a record may be invalid.
 fn walk_good_batch(
     survey: Survey,
     header: &BatchHeader,

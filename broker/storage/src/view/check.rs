@@ -1,7 +1,8 @@
-//! What the bytes of a planned read must be. The reader that takes them from the device compares them before they are sent.
+//! Checks the offsets of a planned read. A reader that loads the bytes from the device checks them before they are
+//! sent.
 //!
 //! A batch's offset lies outside its checksum. Any log may have gaps, since a follower copies those of a compacted leader. A
-//! damaged offset is found all the same: in a log without gaps it overlaps the batch before or the batch after.
+//! corrupt offset is found all the same: in a log without gaps it overlaps the batch before or the batch after.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -70,7 +71,8 @@ impl RangeCheck {
         self.file.note_read(self.from, len)
     }
 
-    /// The first `len` bytes, for a caller that knows that they are warm. Its reads do not ask the page cache again.
+    /// The first `len` bytes, for a caller that knows that they are warm. Reads of the range do not check the page
+    /// cache again.
     pub fn warm_range(&self, len: usize) -> FileRange {
         FileRange { source: self.file.plain(), position: self.from, len }
     }
@@ -90,7 +92,8 @@ impl RangeCheck {
         self.warm_range(len)
     }
 
-    /// Whether a batch may stand where it does. Call it for each batch in order, and then [`RangeCheck::ends_in_place`].
+    /// Whether a batch's offsets follow those of the previous batch. Call it for each batch in order, and then
+    /// [`RangeCheck::ends_in_place`].
     pub fn follows(&mut self, header: &BatchHeader) -> bool {
         let lowest = if self.next_position == self.from { header.last_offset() } else { header.base_offset };
         self.follows_gap = header.base_offset > self.next_offset;
@@ -111,21 +114,23 @@ impl RangeCheck {
         is_in_order
     }
 
-    /// Whether the last batch leaves room for the one after the range. Reads its header if a gap makes that doubtful.
+    /// Whether the last batch does not overlap the batch after the range. Reads that batch's header only if a gap
+    /// precedes the last batch.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn ends_in_place(&self) -> Result<bool, ReadError> {
         let next = if self.follows_gap { self.segment.header_at(self.next_position)? } else { None };
         Ok(next.is_none_or(|next| next.base_offset >= self.next_offset))
     }
 
-    /// Every batch that begins here and ends before `end` is sound. It is checked again only when it comes from the device again.
+    /// Marks the batches from the start of the range up to `end` as verified. They are checked again only after they
+    /// are read from the device again.
     pub fn verified_up_to(&self, end: u64) {
         self.segment.mark_verified(self.from, end.min(self.to));
     }
 
-    /// The file, for a message about it.
+    /// The path of the file, for error messages.
     pub fn path(&self) -> PathBuf {
         self.segment.path(LOG)
     }

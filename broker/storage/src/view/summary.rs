@@ -15,7 +15,7 @@ use super::{LogReader, View};
 use crate::error::DiskError;
 use crate::segment::Segment;
 
-/// It holds for all views that agree with its first three fields.
+/// A summary is valid for every view that matches its first three fields.
 #[derive(Debug)]
 pub(super) struct Summary {
     /// Identifies the list, and keeps no segment alive.

@@ -17,10 +17,10 @@ use crate::scan::{HeaderScan, headers};
 use crate::segment::{LOG, Segment};
 use crate::validate::{DECOMPRESSED_BYTES_AT_ONCE, LARGE_BATCH};
 
-/// Records of one batch may take this much memory while a timestamp is looked for in them; large ones wait for each other.
+/// Maximum decompressed size of a batch during a timestamp lookup. Large batches are decompressed one at a time.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 28;
 
-/// Batches that are looked into at once: each may be decompressed, and anybody may ask for a timestamp.
+/// Limits the concurrent lookups, because each may decompress a batch, and any client may request one.
 static LOOK_UPS: [Mutex<()>; 4] = [const { Mutex::new(()) }; 4];
 static NEXT_LOOK_UP: AtomicUsize = AtomicUsize::new(0);
 
@@ -40,7 +40,7 @@ impl LogReader {
     /// The first record at or above the log start whose timestamp is `timestamp` or later, if it lies below `upper_bound_exclusive`.
     ///
     /// # Errors
-    /// Those of the disk; `Corrupt` if a batch cannot be decoded.
+    /// A disk operation fails; `Corrupt` if a batch cannot be decoded.
     pub fn offset_for_timestamp(
         &self,
         timestamp: Timestamp,
@@ -67,7 +67,7 @@ impl LogReader {
     /// The first record that holds the largest timestamp of the log.
     ///
     /// # Errors
-    /// Those of the disk; `Corrupt` if a batch cannot be decoded.
+    /// A disk operation fails; `Corrupt` if a batch cannot be decoded.
     pub fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, ReadError> {
         let view = self.view();
         let mut best: Option<(usize, Timestamp, Offset)> = None;
@@ -85,12 +85,12 @@ impl LogReader {
         first_record(segment, batch.position, limit, |_| true, |found| found.timestamp >= timestamp)
     }
 
-    /// Where segments begin, largest first, as ListOffsets v0 knows them: of the segments last changed up to `timestamp`
-    /// (and of the log's end, which counts as changed `now` if the active segment holds anything), the last
-    /// `max_num_offsets`. `None` asks without regard to the time, and is answered with the log's end first.
+    /// The base offsets of segments for ListOffsets v0, largest first and at most `max_num_offsets`. Only segments that
+    /// were last modified at or before `timestamp` count. The log end counts too if the active segment is not empty, as
+    /// modified `now`. With `None`, the time is ignored.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn segment_offsets_before(
         &self,
         timestamp: Option<Timestamp>,
@@ -106,7 +106,7 @@ impl LogReader {
             if offsets.len() >= max_num_offsets {
                 break;
             }
-            // From the first segment that is old enough on, the ones before it belong to it whatever their time.
+            // Once a segment is old enough, all earlier segments are included, whatever their time.
             let is_old_enough = match timestamp {
                 Some(timestamp) if offsets.is_empty() => segment.last_modified()? <= timestamp,
                 Some(_) | None => true,

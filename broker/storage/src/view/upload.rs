@@ -1,4 +1,4 @@
-//! What an upload to remote storage reads of a log. None of it takes the append lock.
+//! The reads for an upload to remote storage. None of them takes the append lock.
 
 use std::io;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub struct ClosedSegment {
     has_passed_gap: bool,
     /// Where the next segment begins.
     pub end_offset: Offset,
-    /// The time by which retention judges it.
+    /// The timestamp that retention uses for the segment.
     pub timestamp: Timestamp,
     /// Bytes of all later segments, the active one included.
     pub newer_bytes: u64,
@@ -38,7 +38,7 @@ impl ClosedSegment {
     /// They replace the contents of `buffer`.
     ///
     /// # Errors
-    /// Those of the disk; `Corrupt` for a wrong checksum, and for offsets that do not belong here.
+    /// A disk operation fails; `Corrupt` for a wrong checksum, and for offsets that do not belong here.
     pub fn read(&mut self, bytes_max: usize, buffer: Vec<u8>) -> Result<Vec<u8>, ReadError> {
         let file = self.segment.log_file()?;
         let path = self.segment.path(LOG);
@@ -67,7 +67,7 @@ impl ClosedSegment {
         Arc::ptr_eq(&self.segment, &other.segment) && self.end_offset == other.end_offset
     }
 
-    /// Whether an offset between the start and [`Self::end_offset`] has no batch. Ask when all batches are read.
+    /// Whether an offset between the start and [`Self::end_offset`] has no batch. Call it after all batches are read.
     pub fn has_gap(&self) -> bool {
         self.has_passed_gap || self.expected_offset < self.end_offset
     }
@@ -77,7 +77,7 @@ impl LogReader {
     /// The rest of the segment with the first batch that ends after `start`, if it is closed and ends at `bound` or before.
     ///
     /// # Errors
-    /// `OffsetOutOfRange`, and those of the disk.
+    /// `OffsetOutOfRange`, and disk errors.
     pub fn closed_segment(&self, start: Offset, bound: Offset) -> Result<Option<ClosedSegment>, ReadError> {
         let view = self.view();
         view.check_in_range(start)?;
@@ -116,7 +116,7 @@ impl LogReader {
     /// The segments from `start` on with their timestamps, the active one last. Bytes below `start` do not count.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn segments_from(&self, start: Offset) -> Result<Vec<(SegmentSummary, Timestamp)>, ReadError> {
         self.with_view(|view| {
             let first = view.segment_of(start);
@@ -140,7 +140,7 @@ impl LogReader {
     /// The header of the first batch that ends at `offset` or later.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn header_from(&self, offset: Offset) -> Result<Option<BatchHeader>, ReadError> {
         self.with_view(|view| view.first_header_from(offset))
     }
@@ -148,7 +148,7 @@ impl LogReader {
     /// The bytes of the `.snapshot` at `offset`, where a segment begins. An older one and the batches replace a missing one.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk operation fails.
     pub fn producers_at(&self, offset: Offset) -> Result<Vec<u8>, ReadError> {
         let view = self.view();
         let mut producers = ProducerState::default();

@@ -39,7 +39,7 @@ pub(super) fn allocate_after(file: &File, written: Range<u64>) {
     }
 }
 
-/// `File::sync_data` would try again after EINTR, but only the result of the first call can be believed.
+/// `File::sync_data` would retry after EINTR, but only the result of the first call is reliable.
 #[expect(unsafe_code, reason = "rustix bypasses the C library, in which the benchmark slows the syncs of both brokers")]
 pub(super) fn sync_data(file: &File) -> io::Result<()> {
     // SAFETY: the descriptor is open, and the call uses no memory of this process.
@@ -60,7 +60,8 @@ fn result_of(code: libc::c_int) -> io::Result<()> {
     if code == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Network file systems make one lock of both kinds, so that the second would conflict with the first.
+/// Whether `flock` is implemented as an `fcntl` lock. Network file systems do that, so a second lock would conflict
+/// with the first.
 pub(super) fn flock_is_fcntl(file: &File) -> bool {
     const NFS: u32 = 0x6969;
     const SMB: u32 = 0x517b;
@@ -72,7 +73,7 @@ pub(super) fn flock_is_fcntl(file: &File) -> bool {
 
 /// The blocks to allocate after a write. ext4 otherwise reserves them one by one, which is a quarter of the cost of an append.
 ///
-/// A file grows in steps of at most an eighth of its size and 16 MiB, so that little room stays unused.
+/// A file grows in steps of at most an eighth of its size and 16 MiB, so that little disk space stays unused.
 fn to_allocate(written: Range<u64>) -> Option<Range<u64>> {
     let step = (1 << (written.end / 8).checked_ilog2()?).min(16 * MIB);
     let begins_a_step = step >= MIB && written.start / step < written.end / step;

@@ -1,8 +1,8 @@
 //! Whether the page cache holds the bytes of a file: reads that never wait for the device.
 //!
-//! `preadv2` with `RWF_NOWAIT` reads and tells in one system call. tmpfs and overlayfs refuse the flag. What lies on tmpfs
-//! is in memory; elsewhere `mincore` is asked about a mapping of the range. The same applies where an old kernel, an emulator
-//! or a sandbox refuses the call. For 1000 bytes in memory that takes
+//! `preadv2` with `RWF_NOWAIT` reads and checks in one system call. tmpfs and overlayfs reject the flag. Files on tmpfs
+//! are always in memory; elsewhere `mincore` checks a mapping of the range. The same applies where an old kernel, an
+//! emulator or a sandbox rejects the call. Reading 1000 cached bytes takes:
 //!
 //! | file system | calls | time |
 //! |---|---|---|
@@ -11,7 +11,7 @@
 //! | overlayfs | `preadv2`, `fstatfs`, `mmap`, `mincore`, `munmap`, `pread` | 2 µs |
 //! | any | a `pread` on another thread | 3.5 µs and more |
 //!
-//! `preadv2` does not tell where bytes come from: it starts to read ahead, and succeeds if a fast device answers at once.
+//! `preadv2` does not tell where bytes come from: it starts to read ahead, and succeeds if a fast device responds at once.
 //! `cachestat` (Linux 6.5) and `mincore` start no read. `cachestat` comes first, because a mapping locks the memory map of the process.
 
 use std::io;
@@ -33,12 +33,13 @@ const F2FS_MAGIC: rustix::fs::FsWord = 0xF2F5_2010;
 /// The `libc` crate lacks this number for most architectures.
 const SYS_CACHESTAT: libc::c_long = 451;
 
-/// How a file system tells what the page cache holds of a file.
+/// How to find out which pages of a file are cached. It depends on the file system.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PageCache {
-    /// It has no device.
+    /// The file system has no device.
     HoldsAll,
-    /// `cachestat` tells whether it holds a whole range. `mincore` finds the missing page, and answers if that call is refused.
+    /// `cachestat` tells whether a whole range is cached. `mincore` finds the missing page, and is the fallback if
+    /// `cachestat` is unavailable.
     Counted,
     /// Only `mincore` tells it. On overlayfs, `cachestat` does not see the pages of the underlying file.
     Mapped,
@@ -56,7 +57,8 @@ impl PageCache {
         }
     }
 
-    /// Where the first page of the range begins that is not in memory. Starts no read. In doubt, nothing is in memory.
+    /// The position of the first page of the range that is not cached. Starts no read. If the check fails, no page
+    /// counts as cached.
     ///
     /// A page that the kernel is still reading may count as in memory. If a read of this process caused that, `LogFile` has
     /// noted the page as unverified before. So a caller must know that the bytes are verified, or use [`read_resident`].
@@ -70,8 +72,7 @@ impl PageCache {
     }
 }
 
-/// Reads what the page cache holds without waiting for the device. How many bytes that was; 0 if the first one is not
-/// there.
+/// Reads cached bytes without waiting for the device. Returns their number, which is 0 if the first byte is not cached.
 pub fn read_resident(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position: u64) -> usize {
     let len = buffer.len();
     let is_in_memory = || match PageCache::of(descriptor) {
@@ -99,7 +100,7 @@ pub fn make_resident(descriptor: BorrowedFd<'_>, mut position: u64, len: usize) 
     true
 }
 
-/// Whether the call or its flag is not available. A seccomp filter answers EPERM.
+/// Whether the call or its flag is not available. A seccomp filter returns EPERM.
 fn is_unsupported(error: Errno) -> bool {
     matches!(error, Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM)
 }

@@ -1,8 +1,8 @@
-//! The entries of `.txnindex` that mended segments need. They come from the batches, since the old file may be lost or wrong.
+//! The entries of `.txnindex` that repaired segments need. They come from the batches, since the old file may be lost or wrong.
 //!
-//! Copied batches may belong to a transaction that this log has never seen whole. Its marker may lie in a
-//! later segment, whose `.txnindex` then changes too. A hole may also have kept a marker from the log. All that the log has
-//! concluded since is then made again, up to the first snapshot that agrees.
+//! Copied batches may belong to a transaction that this log has never seen in full. Its marker may be in a later
+//! segment, whose `.txnindex` then changes too. A hole may also have hidden a marker from the log. The later aborts and
+//! snapshots are then rebuilt, up to the first snapshot that agrees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,7 +23,7 @@ use crate::snapshot;
 use crate::transaction_index::{self, AbortedTransaction};
 use crate::view::LogReader;
 
-/// What the batches of mended segments mean for the rest of the log.
+/// The effects of repaired segments on the rest of the log.
 #[derive(Debug, Default)]
 pub(crate) struct Aborts {
     /// The aborts after them that may be missing or wrong.
@@ -83,7 +83,7 @@ impl Aborts {
             match verified_replay(segment, view.log_end_offset, |header, marker| {
                 later.extend(transactions.on_batch(header, marker));
             }) {
-                // That damaged segment is mended later, from the producer snapshot before it. So that snapshot must be current.
+                // That corrupt segment is repaired later, from the producer snapshot before it. So that snapshot must be current.
                 Err(ReadError::Corrupt(_)) => {
                     return Ok(Aborts { outdated: aborts.outdated.start..aborts.outdated.end + 1, ..aborts });
                 }
@@ -114,7 +114,7 @@ impl Aborts {
                 entries.values().flat_map(AbortedTransaction::encode).collect::<Vec<u8>>(),
                 segment.path(TRANSACTION_INDEX),
             );
-            // The rest of a damaged file stays for the mending of its own segment.
+            // The rest of a corrupt file stays for the repair of its own segment.
             if new != old && transaction_index::entries(&old).count() == old.len() / transaction_index::ENTRY_BYTES {
                 segment.disk().replace(&path, &new).map_err(DiskError::new("write", &path))?;
                 segment.set_transaction_index(true);
@@ -130,7 +130,7 @@ fn open_in(snapshot: &[u8]) -> Option<BTreeMap<ProducerId, Offset>> {
     Some(producers.iter().filter_map(|(id, entry)| Some((*id, entry.current_txn_first_offset?))).collect())
 }
 
-/// Visits the batches of a segment below `end`. That segment may be damaged too, so it reads whole batches, not only headers.
+/// Visits the batches of a segment below `end`. That segment may be corrupt too, so it reads whole batches, not only headers.
 fn verified_replay(
     segment: &Segment,
     end: Offset,
