@@ -140,7 +140,7 @@ impl Acl {
     }
 }
 
-/// An address as ACLs name it. Java writes all eight groups of an IPv6 address.
+/// Formats an address as it appears in ACLs. Java writes all eight groups of an IPv6 address.
 pub fn host_address(host: IpAddr) -> String {
     match host.to_canonical() {
         IpAddr::V4(host) => host.to_string(),
@@ -148,7 +148,7 @@ pub fn host_address(host: IpAddr) -> String {
     }
 }
 
-/// The ACLs whose host is in one IP family, and that no equal ACL repeats for the other family. DENYs come first.
+/// Returns the ACLs whose host is in one IP family, and that have no equal ACL for the other family. DENYs come first.
 pub fn of_one_ip_family<'a>(acls: impl Iterator<Item = &'a Acl>) -> Vec<&'a Acl> {
     let mut by_rule: BTreeMap<Acl, Vec<&Acl>> = BTreeMap::new();
     for acl in acls {

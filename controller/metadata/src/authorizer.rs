@@ -1,7 +1,7 @@
 //! Decides from the ACLs of an image whether a principal may do an operation on a resource.
 //!
-//! A super user may do everything. For all others a DENY wins over an ALLOW, and without either the answer is no.
-//! `allow.everyone.if.no.acl.found` opens only resources that no ACL of any principal covers.
+//! A super user may do everything. For all others a DENY wins over an ALLOW, and without either the operation is
+//! denied. `allow.everyone.if.no.acl.found` opens only resources that no ACL of any principal covers.
 //! Source: `StandardAuthorizerData`, `Authorizer.authorizeByResourceType`.
 
 use std::collections::BTreeSet;
@@ -30,7 +30,7 @@ pub struct Authorizer {
     pub allow_everyone_if_no_acl_found: bool,
 }
 
-/// A question to the authorizer, without the name of the resource.
+/// An action to authorize, without the name of the resource.
 #[derive(Debug, Clone, Copy)]
 pub struct Action<'a> {
     /// The identity of the peer.
@@ -57,7 +57,7 @@ pub enum Rule<'a> {
     NotReady,
 }
 
-/// A peer with its authorizer, for decisions that are made after the peer's request is answered.
+/// A peer with its authorizer, for authorization after the peer's request has completed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Requester {
     /// The authorizer of this node.
@@ -99,7 +99,7 @@ impl Authorizer {
         let leaves_a_name = |acl: &Acl| {
             let name = &*acl.resource_name;
             match acl.pattern_type {
-                // A literal DENY takes only one name from a prefix. No topic has a name with a NUL.
+                // A literal DENY excludes only one name from a prefix. No topic has a name with a NUL.
                 PatternType::Prefixed => allows(&format!("{name}\0")),
                 _ => allows(name),
             }
@@ -151,7 +151,7 @@ impl Rule<'_> {
     }
 }
 
-/// The words of Kafka's authorizer log.
+/// Formats the rule as Kafka's authorizer log does.
 impl fmt::Display for Rule<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::MatchingAcl(acl) = self else { return fmt::Debug::fmt(self, formatter) };
@@ -166,7 +166,7 @@ impl fmt::Display for Rule<'_> {
 }
 
 impl Requester {
-    /// Whether the peer may know of a topic.
+    /// Whether the peer has the DESCRIBE permission on a topic.
     pub fn may_describe_topic(&self, image: &MetadataImage, topic: &str) -> bool {
         let (operation, resource_type) = (AclOperation::Describe, ResourceType::Topic);
         let action = Action { principal: &self.principal, host: self.host, operation, resource_type };

@@ -36,7 +36,7 @@ static KEYS: [ConfigDef; 3] = [
         .doc("Prefixes of the names of the metrics that clients send, or * for all metrics."),
 ];
 
-/// Why a configuration is not a subscription. Displays as Kafka words it.
+/// Why a configuration is not a valid subscription. The messages are Kafka's.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSubscription {
     #[error("Unknown client metrics configuration: {0}")]
@@ -88,7 +88,7 @@ pub fn definition(name: &str) -> Option<&'static ConfigDef> {
     KEYS.iter().find(|key| key.name == name)
 }
 
-/// The keys as DescribeConfigs answers them, sorted by name.
+/// The keys as DescribeConfigs returns them, sorted by name.
 pub fn describe(configs: &ConfigMap) -> Vec<EffectiveConfig> {
     let describe_key = |definition: &'static ConfigDef| {
         let value = value(definition, configs).map(|value| value.to_string()).unwrap_or_default();

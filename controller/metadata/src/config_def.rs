@@ -1,8 +1,8 @@
 //! Definitions of configuration keys: types, defaults, validators and Kafka's messages.
 //!
-//! The machinery of `org.apache.kafka.common.config.ConfigDef`, without its class loading: a CLASS is any name, and
-//! who defines the key says by a validator which ones it takes. The tables themselves stand elsewhere
-//! (`topic_config` here, the broker's keys in the broker).
+//! Follows `org.apache.kafka.common.config.ConfigDef`, without its class loading: a CLASS is any name, and the key's
+//! validator decides which names are accepted. The definitions themselves are elsewhere: those of topics in
+//! `topic_config`, and those of brokers in the broker.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,7 +23,7 @@ pub enum ConfigType {
 }
 
 impl ConfigType {
-    /// The number that DescribeConfigs answers.
+    /// The number that DescribeConfigs returns.
     pub fn id(self) -> i8 {
         self as i8
     }
@@ -141,7 +141,7 @@ fn java_double(value: f64) -> String {
     }
 }
 
-/// What a value must satisfy beyond its type.
+/// The constraint on a value, in addition to its type.
 #[derive(Debug, Clone, Copy)]
 pub enum Validator {
     /// Anything.
@@ -159,18 +159,18 @@ pub enum Validator {
     OneOfIgnoringCase(&'static [&'static str]),
     /// A string that is not empty.
     NonEmpty,
-    /// A list; elements that come again are dropped when it is parsed.
+    /// A list. Parsing drops duplicate elements.
     List {
         /// The elements that are allowed; empty when any are.
         allowed: &'static [&'static str],
         /// Whether the list may be empty.
         empty_allowed: bool,
     },
-    /// Whatever the function says of (key, value); its error is the text after "Invalid value v for configuration k: ".
+    /// A function that checks a key and its value. Its error is the text after "Invalid value v for configuration k: ".
     Custom(fn(&str, &Value) -> Result<(), String>),
 }
 
-/// A value that a key does not take. Displays as Kafka words it.
+/// An invalid value for a key. The message is Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidConfig(pub String);
@@ -187,18 +187,17 @@ impl InvalidConfig {
 pub struct ConfigDef {
     /// The key.
     pub name: &'static str,
-    /// Its type.
     pub kind: ConfigType,
-    /// Its default as one would write it; None for null.
+    /// The default in its text form; `None` for null.
     pub default: Option<&'static str>,
-    /// What values it takes.
+    /// The constraint on its values.
     pub validator: Validator,
-    /// What it means, in a sentence or two.
+    /// The documentation of the key, in a sentence or two.
     pub documentation: &'static str,
 }
 
 impl ConfigDef {
-    /// A key that takes anything of its type.
+    /// Defines a key that accepts any value of its type.
     pub const fn new(name: &'static str, kind: ConfigType, default: Option<&'static str>) -> Self {
         ConfigDef { name, kind, default, validator: Validator::None, documentation: "" }
     }
@@ -338,12 +337,12 @@ fn java_object(value: &Value) -> String {
     }
 }
 
-/// A bound as Kafka's definitions write it: whole ones are integers there.
+/// Formats a bound as Kafka's definitions do: a whole number has no decimal point.
 fn java_number(value: f64) -> String {
     if value.fract() == 0.0 { format!("{}", value as i64) } else { java_double(value) }
 }
 
-/// `Double.parseDouble` of a trimmed string, hexadecimal notation apart.
+/// Parses a trimmed string as `Double.parseDouble` does, except for hexadecimal notation.
 fn parse_java_double(text: &str) -> Option<f64> {
     let unsigned = text.trim_start_matches(['+', '-']);
     match unsigned {

@@ -1,4 +1,4 @@
-//! Delegation tokens (KIP-48): passwords with a short life that stand for their owner.
+//! Delegation tokens (KIP-48): short-lived passwords that authenticate a client as the token's owner.
 //!
 //! The password is the HMAC of the token's id under `delegation.token.secret.key`. The metadata contains neither of the two.
 

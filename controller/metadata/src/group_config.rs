@@ -1,7 +1,8 @@
-//! The configuration of groups: definitions, checks, and what is in force.
+//! The configuration of groups: definitions, validation, and effective values.
 //!
-//! A group's own value goes before the broker's, which holds for all groups and has the same name after `group.`. It must lie
-//! within the broker's bounds when it is set; coordinators cut it to them, for they may have changed since.
+//! A group's own value overrides the broker's, which applies to all groups and has the same name with the prefix
+//! `group.`. The value must be within the broker's bounds when it is set. Coordinators also clamp it to these bounds,
+//! because they may have changed since.
 //! Source: `GroupConfig`, `ConfigHelper.createGroupConfigEntry`.
 
 use std::collections::BTreeSet;
@@ -12,7 +13,7 @@ use crate::config_def::{ConfigDef, ConfigType, InvalidConfig, Validator, Value};
 use crate::image::ConfigMap;
 use crate::topic_config::{ConfigSource, EffectiveConfig, Layers};
 
-/// A key of groups, with the broker's keys beside it.
+/// A group config key, and the broker keys that give its default and its bounds.
 struct Key {
     definition: ConfigDef,
     /// The broker's key for all groups; its default is the same.
@@ -25,7 +26,7 @@ struct Key {
     is_internal: bool,
 }
 
-/// What the keys mean, as DescribeConfigs tells it.
+/// The documentation of the keys, as DescribeConfigs returns it.
 const DOCUMENTATION: [(&str, &str); 27] = [
     (
         "consumer.assignment.interval.ms",
@@ -316,7 +317,7 @@ pub fn validate(group: &ConfigMap, layers: &Layers<'_>) -> Result<(), InvalidCon
     Ok(())
 }
 
-/// The keys as DescribeConfigs answers them, sorted by name, for a group with these keys of its own.
+/// The keys as DescribeConfigs returns them, sorted by name. `group` has the keys that are set on the group.
 pub fn describe(group: &ConfigMap, layers: &Layers<'_>) -> Vec<EffectiveConfig> {
     let mut configs = Vec::new();
     for key in &KEYS {
@@ -342,7 +343,7 @@ pub fn definitions() -> impl Iterator<Item = (&'static ConfigDef, bool)> {
     KEYS.iter().map(|key| (&key.definition, key.is_internal))
 }
 
-/// What a key of groups means; `None` for any other key.
+/// The documentation of a group config key; `None` for any other key.
 pub fn documentation(name: &str) -> Option<String> {
     DOCUMENTATION.iter().find(|(key, _)| *key == name).map(|(_, text)| (*text).to_owned())
 }
@@ -361,7 +362,7 @@ fn effective_value(key: &Key, group: &ConfigMap, layers: &Layers<'_>) -> String 
     }
 }
 
-/// What brokers have for all groups, the strongest first.
+/// The broker-level values of a key, in order of precedence.
 fn broker_values(key: &Key, layers: &Layers<'_>) -> Vec<(String, String, ConfigSource)> {
     let Some(name) = key.synonym else { return Vec::new() };
     let values = layers.by_strength();

@@ -1,4 +1,4 @@
-//! What the metadata knows against the replicas of a partition, and how a broker reports it.
+//! The known defects of a partition's replicas in the metadata, and how a broker reports them.
 //!
 //! A report travels in a tagged field of an AssignReplicasToDirs request without directories. A broker repeats it until the metadata
 //! agrees. All of this needs `milena.version` 7; `docs/decisions/0016-scrubbing.md` has the rules.
@@ -22,21 +22,22 @@ pub struct PartitionIntegrity {
     /// Replicas that may have committed records which the leader lacks: an unclean election or a loss has passed their logs over.
     /// A replica leaves this list when it joins the ISR.
     pub passed_over: Vec<i32>,
-    /// Covers all offsets that were lost, and not deleted. A copy of these records is quarantined, never deleted.
+    /// A range that covers all offsets that were lost rather than deleted. A copy of these records is quarantined,
+    /// never deleted.
     pub lost: Range<Offset>,
     /// The first leader epoch after the last loss, or after the election of a replica that may still have the lost records. It is also
     /// `None` if a controller of release 0.8.0 wrote this state last.
     pub loss_epoch: Option<LeaderEpoch>,
 }
 
-/// What a broker knows of one of its replicas.
+/// A broker's report about the integrity of one of its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IntegrityReport {
     /// The partition's topic.
     pub topic_id: Uuid,
     /// The partition's index.
     pub partition_id: i32,
-    /// The opposite of [`PartitionIntegrity::incomplete`].
+    /// False if the replica belongs in [`PartitionIntegrity::incomplete`].
     pub is_complete: bool,
     /// Offsets that the replica gives up. Usually empty.
     pub lost: Range<Offset>,

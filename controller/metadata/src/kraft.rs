@@ -45,13 +45,13 @@ const PLACEMENT_RECORDS: [u32; 10] = [0, 1, 2, 3, 5, 7, 8, 9, 17, 28];
 /// The values of `ZkMigrationState` without a migration: none, and finished.
 const NOT_MIGRATING: [i8; 2] = [0, 3];
 
-/// Why a replay cannot go on.
+/// Why a replay cannot continue.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    /// The bytes make no sense.
+    /// The bytes are malformed, or contradict earlier records.
     #[error("{0}")]
     Corrupt(String),
-    /// A later Kafka has written this.
+    /// A newer version of Kafka has written a record that Milena does not know.
     #[error("Kafka's metadata log has a record that Milena cannot read ({0})")]
     Unknown(String),
     /// The brokers may still get their metadata from ZooKeeper.
@@ -68,15 +68,15 @@ impl From<WireError> for ReplayError {
 /// Why Milena reads Kafka's log. This decides which unknown records it may skip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// The image has all that Kafka has stored.
+    /// The image must have everything that Kafka has stored.
     Adoption,
-    /// The image has what Kafka's brokers act on.
+    /// The image must have the metadata that Kafka's brokers act on.
     JoinedBroker,
     /// As for a joined broker, but only to check its logs: no client is served with the image.
     Release,
 }
 
-/// The state after some batches. It is of no use after an error.
+/// The state after some batches. It must not be used after an error.
 #[derive(Debug)]
 pub struct Replay {
     purpose: Purpose,
@@ -229,7 +229,7 @@ impl Replay {
 }
 
 impl State {
-    /// Returns whether the record makes sense.
+    /// Applies a record. Returns false if it contradicts earlier records.
     fn replay(&mut self, mut record: Record) -> Result<bool, ReplayError> {
         let image = &mut self.image;
         let level = image.features.metadata_version();
@@ -262,7 +262,7 @@ impl State {
             Record::RemoveUserScramCredential { .. } | Record::RemoveDelegationToken { .. } => {
                 let _existed = image.try_replay(&record);
             }
-            // A migration from ZooKeeper that was begun again repeats its records.
+            // A restarted migration from ZooKeeper repeats its records.
             Record::Topic(topic) if image.topics.by_id(topic.topic_id).is_some_and(|it| it.name == topic.name) => {}
             Record::PartitionChange(change) => {
                 let partition = image.topics.partition_by_id(change.topic_id, change.partition_id);
@@ -287,9 +287,10 @@ impl State {
     }
 }
 
-/// Makes a record of Kafka mean to Milena what it means to Kafka. Returns false if Kafka ignores it at this `metadata.version`.
+/// Adjusts a record of Kafka so that it has the same effect in Milena as in Kafka. Returns false if Kafka ignores the
+/// record at this `metadata.version`.
 pub fn normalize_kafka_record(record: &mut Record, metadata_version: i16) -> bool {
-    // Milena takes every directory but the unassigned one for a disk.
+    // Milena treats every directory id except the unassigned one as a real disk.
     let forget_unknown = |directories: &mut Vec<Uuid>| {
         directories.iter_mut().filter(|it| **it == MIGRATING_DIRECTORY).for_each(|it| *it = UNASSIGNED_DIRECTORY);
     };

@@ -1,7 +1,7 @@
 //! The configuration keys that Kafka 4.4 added. An older Kafka ignores them, and so does Milena 0.6.0.
 
-/// The keys of brokers, topics and groups. The broker's key for all groups has `group.` in front, and that for all topics
-/// may have `log.`. A name that ends in `.` stands for all keys that begin with it.
+/// The keys of brokers, topics and groups. The broker's key for all groups has the prefix `group.`, and its key for all
+/// topics may have the prefix `log.`. A name that ends in `.` stands for all keys that begin with it.
 const OF_KAFKA_4_4: [&str; 17] = [
     "consumer.assignor.offload.enable",
     "errors.deadletterqueue.",

@@ -1,7 +1,7 @@
-//! The metadata of a cluster: Kafka's records, the image they make, and the decisions upon it.
+//! The metadata of a cluster: Kafka's records, the image that they build, and the controller's decisions.
 //!
-//! Everything here is pure: no IO, no clock, no global randomness, no hash order. The controller asks [`decide()`] what a
-//! request comes to, has the records committed, and every node gets its next [`MetadataImage`] from them.
+//! Everything here is pure: no IO, no clock, no global randomness, no hash order. The controller calls [`decide()`] for
+//! each request and commits the resulting records. Every node builds its next [`MetadataImage`] from them.
 
 pub mod acl;
 pub mod authorizer;

@@ -1,4 +1,4 @@
-//! Limits the log lines about single partitions. The failure of one broker may change tens of thousands.
+//! Limits the log lines about single partitions. The failure of one broker may change tens of thousands of partitions.
 
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ pub struct LineLimit {
 }
 
 impl LineLimit {
-    /// Returns the lines to log for `events`. One more line says when the limit is reached, and calls them `name`.
+    /// Returns the lines to log for `events`. When the limit is reached, one more line reports the omitted events, and
+    /// calls them `name`.
     pub fn lines<T>(&mut self, now: Duration, name: &str, events: &[T], line: impl Fn(&T) -> String) -> Vec<String> {
         if now >= self.window_end && !events.is_empty() {
             *self = Self { window_end: now + WINDOW, events: 0 };

@@ -1,10 +1,10 @@
 //! A broker's reports about the logs of its partitions without a leader.
 //!
-//! A log does not change while its partition has no leader. A report therefore holds until the partition has another leader
-//! epoch or the broker another broker epoch.
+//! A log does not change while its partition has no leader. A report therefore stays valid until the leader epoch or
+//! the broker epoch changes.
 //!
-//! They travel in a tagged field of an AssignReplicasToDirs request without directories. A controller of an older release
-//! ignores that request.
+//! The reports are sent in a tagged field of an AssignReplicasToDirs request without directories. A controller of an
+//! older release ignores that request.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
@@ -35,29 +35,29 @@ pub struct LogReport {
     pub loss: Option<Loss>,
     /// The end of its log. A replica without a log reports the default.
     pub tail: LogTail,
-    /// How far the log can stand in for those of absent replicas.
+    /// How far an election can trust this log in place of the logs of absent replicas.
     pub trust: Trust,
 }
 
-/// What a broker knows of its log, beyond a [`Loss`].
+/// How reliable a broker knows its log to be, apart from a [`Loss`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trust {
     /// The log may be stale, corrupt or incomplete.
     Doubtful,
-    /// It has all that the replica has acknowledged, unless a power cut has taken its end.
+    /// The log has all records that the replica has acknowledged, unless it has lost its end in a power cut.
     Intact,
-    /// The replica has synced before each acknowledgement, so no power cut can have taken an acknowledged record.
+    /// The replica has synced before each acknowledgement, so no power cut can have lost an acknowledged record.
     Synced,
 }
 
 /// How a replica has lost records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
-    /// The log dir is there, and the log is missing or shorter than it was. A log that was never created looks the same.
+    /// The log dir exists, but the log is missing or shorter than it was. A log that was never created looks the same.
     Log,
-    /// The log dir is gone. Its disk was replaced, or is only not mounted.
+    /// The log dir is missing. Its disk was replaced, or is merely unmounted.
     LogDir,
-    /// The log is whole, but the broker has taken metadata that may be older than the log.
+    /// The log is intact, but the broker has accepted metadata that may be older than the log.
     Metadata,
 }
 
@@ -104,8 +104,9 @@ impl LogTail {
         self.end_offset >= other.end_offset && epochs.is_none_or(|(own, others)| own == others)
     }
 
-    /// Whether this log shows that `of_leader` is not the log with which the last leader has led in `leader_epoch`, but an older
-    /// copy. That leader had all committed records, and all that a follower had before a record of that epoch.
+    /// Whether this log proves that `of_leader` is an older copy of the log with which the last leader led in
+    /// `leader_epoch`. That leader had all committed records. If a follower has a record of that epoch, the leader also
+    /// had all the follower's earlier records.
     pub(crate) fn disproves(&self, of_leader: &LogTail, leader_epoch: LeaderEpoch) -> bool {
         let shared_end = if self.last_epoch() >= Some(leader_epoch) { self.end_offset } else { self.high_watermark };
         let offset = shared_end.min(self.end_offset).min(of_leader.end_offset);

@@ -1,11 +1,12 @@
-//! What the metadata says about mirrors, and the changes that brokers ask for.
+//! The metadata of mirrors, and the changes that brokers request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-/// The reason in [`MirrorOutcome::refused`] for what did not fit into one operation. The same change goes on with it.
+/// The reason in [`MirrorOutcome::refused`] for items that did not fit into one operation. Repeating the change
+/// continues with them.
 pub const NEXT_BATCH: &str = "It did not fit into one change of the metadata, and follows with the next.";
 /// Why every change of a mirror is refused below `milena.version` 4.
 pub const UPGRADE_FIRST: &str = "Mirrors need milena.version 4. Upgrade all nodes, then run \"kafka-features.sh upgrade --feature milena.version=4\".";
@@ -28,7 +29,8 @@ pub struct Mirror {
     pub config: MirrorConfig,
     /// `cluster.id` of the source.
     pub source_cluster_id: Arc<str>,
-    /// What starts and cut-overs have added to `mirror.topics.include` and `.exclude`. The last rule that matches counts.
+    /// The rules that starts and cutovers have added to `mirror.topics.include` and `.exclude`. The last rule that
+    /// matches counts.
     pub rules: Vec<Rule>,
 }
 
@@ -56,7 +58,7 @@ pub enum MirrorState {
     Forced,
     /// Every partition has a stop offset.
     Stopped,
-    /// The source does not continue the copy. Leaders do not copy.
+    /// The source's log does not continue the copied log. Leaders do not copy.
     Failed,
 }
 
@@ -72,41 +74,43 @@ pub struct MirroredTopic {
     pub reason: Option<Arc<str>>,
 }
 
-/// A partition of such a topic.
+/// The state of one partition of a [`MirroredTopic`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MirroredPartition {
-    /// Where the source's records end. The partition takes writes, and its replicas forget the source's producers there.
+    /// The offset at which the source's records end. The partition then accepts writes, and its replicas drop the state
+    /// of the source's producers at this offset.
     pub stop_offset: Option<i64>,
     /// The leader epoch in which the copy has ended. Clients write only in later ones. Older records of a stop lack it.
     pub stop_epoch: Option<i32>,
     /// For a topic that had records before it was mirrored: the log must end here before anything is copied.
     pub joins_at: Option<i64>,
-    /// The newest end of the source that the copy is known to have reached, or the beginning of the copy.
+    /// The newest log end offset of the source that the copy is known to have reached, or the beginning of the copy.
     pub reached: Option<Reached>,
     /// The smallest `delete.retention.ms` with which the source has compacted since `reached`.
     pub tombstones_ms: Option<i64>,
     /// For a topic that had records before it was mirrored: where they ended.
     pub joined_at: Option<i64>,
-    /// From this offset on, the source may lack the records. It has the earlier ones, except for their open transactions.
+    /// From this offset on, the source may lack this log's records. It has the earlier records, except for their open
+    /// transactions.
     pub own_from: Option<i64>,
     /// `own_from` holds only for a log whose batch before that offset has this checksum.
     pub shared_crc: Option<u32>,
-    /// Where and when the cut-over has ended the copy. An older broker or controller does not store this.
+    /// Where and when the cutover has ended the copy. An older broker or controller does not store this.
     pub parting: Option<Parting>,
 }
 
-/// Where and when a stopped partition has left its source.
+/// The offsets and the time at which a stopped partition ended its copy of the source.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Parting {
     /// Consumers of both clusters get the same records below this offset. A transaction that the stop has aborted begins here.
     pub shared_end: i64,
-    /// The offset after the last copied batch. A forced cut-over writes its abort markers from there on.
+    /// The offset after the last copied batch. A forced cutover writes its abort markers from there on.
     pub copied_end: i64,
     /// The checksum of the batch before `copied_end`.
     pub last_crc: Option<u32>,
     /// The log start offset at the stop.
     pub log_start: i64,
-    /// By this cluster's clocks. No client has written here earlier.
+    /// The time of the stop, by this cluster's clocks. No client has written to this partition earlier.
     pub at_ms: i64,
     /// Whether the source may have had more records.
     pub is_forced: bool,
@@ -137,7 +141,7 @@ pub enum MirrorChange {
     Create { config: MirrorConfig, source_cluster_id: Arc<str> },
     /// Replaces its keys. The source must be the same cluster.
     Alter { config: MirrorConfig, source_cluster_id: Arc<str> },
-    /// Removes it, if all its topics are stopped.
+    /// Removes the mirror, if all its topics are stopped.
     Delete,
     /// Appends rules, and drops earlier ones with the same pattern.
     AddRules(Vec<Rule>),
@@ -147,9 +151,9 @@ pub enum MirrorChange {
     SetState { topics: Vec<Uuid>, state: MirrorState, rules: Vec<Rule> },
     /// Fails each topic with its reason, unless it is forced or stopped.
     Fail(Vec<(Uuid, Arc<str>)>),
-    /// Removes these failed topics. Their brokers set the logs aside.
+    /// Removes these failed topics. Their brokers quarantine the logs.
     Recover(Vec<Uuid>),
-    /// What a leader has found. A report from another leadership is ignored.
+    /// Reports of a leader. A report from another leader or leader epoch is ignored.
     Report { broker_id: i32, broker_epoch: i64, reports: Vec<PartitionReport> },
     /// The source's ACLs. Adds those that are missing, and removes those that this mirror has added and the source lacks.
     Acls(Vec<crate::acl::Acl>),
@@ -173,7 +177,7 @@ pub struct SourceTopic {
 /// A topic of this cluster, of which the source has a stopped copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Join {
-    /// Its id here.
+    /// The topic's id in this cluster.
     pub topic_id: Uuid,
     /// Where each partition must end.
     pub offsets: Vec<i64>,
@@ -188,7 +192,7 @@ pub struct Join {
 /// [`MirroredPartition::own_from`] and [`MirroredPartition::shared_crc`].
 pub type Tail = (i64, Option<u32>);
 
-/// What the leader of one partition has found.
+/// A leader's report about one mirrored partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionReport {
     /// The topic's id in this cluster.
@@ -196,7 +200,6 @@ pub struct PartitionReport {
     pub partition_id: i32,
     /// The epoch in which the broker leads it.
     pub leader_epoch: i32,
-    /// What it has found.
     pub finding: Finding,
 }
 
@@ -205,13 +208,14 @@ pub struct PartitionReport {
 pub enum Finding {
     /// The log ends at `joins_at`, with the source's batch.
     Joined,
-    /// The copy has come this far. The second value is `tombstones_ms`.
+    /// The copy has reached this offset. The second value is `tombstones_ms`.
     Reached(Reached, Option<i64>),
-    /// The log ends here, everything is committed, and this leadership appends no more. Raises the leader epoch.
+    /// The log ends at this offset, all records are committed, and the leader appends no more in this epoch. Raises the
+    /// leader epoch.
     Ended(i64, Option<Parting>),
 }
 
-/// The answer to a [`ChangeMirror`].
+/// The response to a [`ChangeMirror`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MirrorOutcome {
     /// Kafka's error code and a message, if the whole change is refused.

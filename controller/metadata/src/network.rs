@@ -24,9 +24,9 @@ pub(crate) struct Network {
 /// The zones that an IPv6 address may have after its `%`. Kafka accepts a name only on a machine that has this interface.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Zones {
-    /// What Kafka accepts on every machine.
+    /// Only numbers, which Kafka accepts on every machine.
     Numeric,
-    /// What Kafka accepts on some machine.
+    /// Any zone, which Kafka accepts on some machine.
     Any,
 }
 

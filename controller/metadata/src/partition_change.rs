@@ -22,7 +22,7 @@ use crate::record::{LEADER_RECOVERING, NO_LEADER, PartitionChangeRecord};
 pub enum Election {
     /// The first replica if it may lead, else as `Online`.
     Preferred,
-    /// The present leader if it may stay, else any replica that lost nothing.
+    /// The present leader if it may stay, else any in-sync or eligible replica.
     Online,
     /// As `Online`, else any available replica, even if records are lost.
     Unclean,
@@ -37,17 +37,15 @@ pub struct Fallback {
     pub witnessed: Option<i32>,
     /// The absent replicas that may have a better log than `best` and `witnessed`.
     pub passed_over: Vec<i32>,
-    /// Leads in an unclean election. Without it the first acceptable replica does, a complete one if possible.
+    /// Leads in an unclean election. If it is `None`, the first acceptable replica leads, a complete one if possible.
     pub unclean: Option<i32>,
 }
 
 /// Builds the record for a change of one partition.
 pub struct PartitionChange<'a> {
-    /// The state before.
+    /// The partition's state before the change.
     pub partition: &'a PartitionRegistration,
-    /// Which topic it belongs to.
     pub topic_id: Uuid,
-    /// Which partition of the topic it is.
     pub partition_id: i32,
     /// Whether a broker may lead this partition: alive, not stopping, with its directory online.
     pub is_acceptable_leader: &'a dyn Fn(i32) -> bool,
@@ -55,13 +53,13 @@ pub struct PartitionChange<'a> {
     pub min_isr: usize,
     /// Whether eligible leader replicas are kept.
     pub elr_enabled: bool,
-    /// Whether the last known ELR may have more than the last leader.
+    /// Whether the last known ELR may list other replicas besides the last leader.
     pub remembers_replicas: bool,
     /// See [`FeaturesImage::elects_by_witnesses`].
     pub elects_by_witnesses: bool,
-    /// What is known against the replicas after the change; `None` unless [`FeaturesImage::records_integrity`].
+    /// The known defects of the replicas after the change; `None` unless [`FeaturesImage::records_integrity`].
     pub integrity: Option<PartitionIntegrity>,
-    /// Which leader is wanted.
+    /// The type of election.
     pub election: Election,
     /// The in-sync replicas that are wanted.
     pub target_isr: Vec<i32>,
@@ -69,9 +67,10 @@ pub struct PartitionChange<'a> {
     pub target_leader_recovery_state: i8,
     /// A replica that may have lost records: it is neither eligible nor the last member of the ISR any longer.
     pub unclean_shutdown_replica: Option<i32>,
-    /// A replica that has reported a loss. If the partition has a leader, it copies the log again, and is not remembered.
+    /// A replica that has reported a loss. If the partition has a leader, this replica copies the log again, and is
+    /// left out of the last known ELR.
     pub replica_with_loss: Option<i32>,
-    /// The choices by the replicas' logs.
+    /// The fallback leaders, chosen by the replicas' log reports.
     pub fallback: Fallback,
     /// The wanted replicas, and which of them a reassignment adds and removes.
     pub target: Reassignment,
@@ -100,7 +99,7 @@ enum Elected {
 }
 
 impl<'a> PartitionChange<'a> {
-    /// A change that keeps the ISR and asks for any online leader.
+    /// Creates a change that keeps the ISR and elects any online leader.
     pub fn new(
         partition: &'a PartitionRegistration,
         topic_id: Uuid,
@@ -202,8 +201,8 @@ impl<'a> PartitionChange<'a> {
         self.integrity.as_ref().is_none_or(|it| !it.incomplete.contains(&replica))
     }
 
-    /// Whether the leader is named again, which raises the leader epoch. That fences the fetches of a removed replica, and of one
-    /// that does not know of a new loss yet.
+    /// Whether the record must name the same leader again, which raises the leader epoch. That fences the fetches of a
+    /// removed replica, and of a replica that does not know of a new loss yet.
     fn needs_new_epoch(&self) -> bool {
         let partition = self.partition;
         let has_loss = self.integrity.as_ref().is_some_and(|it| it.lost != partition.integrity.lost);
@@ -257,7 +256,7 @@ impl<'a> PartitionChange<'a> {
             integrity.pass_over(&passed_over);
         }
 
-        // Only a replica without a log is elected although it has no directory.
+        // Only a replica without a log can be elected while its directory is not online.
         if !(self.is_acceptable_leader)(leader) {
             record.directories = Some(self.directories_without(leader));
         }
@@ -284,7 +283,8 @@ impl<'a> PartitionChange<'a> {
         without(replicas, &[leader])
     }
 
-    /// Checks the state `after` this change. The state before may come from Kafka, so nothing is assumed about it.
+    /// Checks the state `after` this change. The state before the change may come from Kafka, so nothing is assumed
+    /// about it.
     fn check(&self, after: &PartitionRegistration) -> Result<(), BrokenInvariant> {
         let before = self.partition;
         let wanted_isr = &self.target_isr;
@@ -324,7 +324,8 @@ impl<'a> PartitionChange<'a> {
         Ok(())
     }
 
-    /// Whether replicas that leave an ISR of this size stay eligible: the high watermark does not move.
+    /// Whether replicas that leave an ISR of this size stay eligible. They do if the ISR is too small for the high
+    /// watermark to advance.
     fn keeps_eligible(&self, isr: &[i32]) -> bool {
         self.elr_enabled && isr.len() < self.min_isr.min(self.target.replicas.len())
     }
@@ -402,8 +403,8 @@ impl<'a> PartitionChange<'a> {
         in_order.filter(may_lead).min_by_key(|replica| !self.is_complete(*replica))
     }
 
-    /// Whether no replica is in sync after the change. Without eligible leader replicas the last ones stay in the ISR, unless they
-    /// may have lost records.
+    /// Whether the ISR is empty after the change. Without eligible leader replicas, the last replicas stay in the ISR
+    /// unless they may have lost records.
     fn empties_isr(&self) -> bool {
         self.target_isr.is_empty()
             && (self.elr_enabled || self.unclean_shutdown_replica.is_some() || self.partition.isr.is_empty())
@@ -437,11 +438,11 @@ impl<'a> PartitionChange<'a> {
 
     /// Whether a replica other than the last leader belongs in the last known ELR `after` this change.
     fn must_remember(&self, replica: i32, after: &PartitionRegistration, is_unclean: bool) -> bool {
-        // The ISR or the ELR names it already.
+        // The replica is already in the ISR or the ELR.
         if after.is_electable(replica) {
             return false;
         }
-        // It copies the leader's log again.
+        // The replica copies the leader's log again.
         if after.has_leader() && self.replica_with_loss == Some(replica) {
             return false;
         }

@@ -1,8 +1,8 @@
-//! Where the replicas of new partitions go.
+//! Places the replicas of new partitions on brokers.
 //!
-//! The stripes of `StripedReplicaPlacer`: replicas of one partition on as many racks as there are, leaders spread over
-//! all brokers, a replica on a fenced broker only when there are not enough others, and never the first one. All
-//! chance comes from the seed.
+//! Follows `StripedReplicaPlacer`. The replicas of one partition are on as many racks as possible, and leaders are
+//! spread over all brokers. A fenced broker gets a replica only if there are not enough other brokers, and never the
+//! first replica. All randomness comes from the seed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::UNASSIGNED_DIRECTORY;
 use crate::image::{BrokersImage, MetadataImage};
 
-/// Why replicas cannot be placed; displays as Kafka words it.
+/// Why replicas cannot be placed. The messages are Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
     #[error("Invalid replication factor {0}: the replication factor must be positive.")]
@@ -49,7 +49,7 @@ pub fn place(
     Ok((0..partition_count).map(|_| racks.place(replication_factor as usize, rng)).collect())
 }
 
-/// A generator for one decision.
+/// A random number generator for one decision.
 pub(crate) fn rng(seed: u64) -> SmallRng {
     SmallRng::seed_from_u64(seed)
 }
@@ -71,7 +71,8 @@ pub(crate) fn new_id(rng: &mut impl Rng, is_taken: impl Fn(Uuid) -> bool) -> Uui
     }
 }
 
-/// The directory of a new replica: the broker's if it has but one, else the broker chooses and tells.
+/// The directory of a new replica: the broker's only log dir, if it has one. A broker with several chooses one and
+/// reports it later.
 pub(crate) fn default_directory(brokers: &BrokersImage, broker_id: i32) -> Uuid {
     match brokers.get(broker_id).map(|broker| broker.log_dirs.as_slice()) {
         Some([only]) => *only,
@@ -80,7 +81,8 @@ pub(crate) fn default_directory(brokers: &BrokersImage, broker_id: i32) -> Uuid 
     }
 }
 
-/// Brokers in a shuffled circle, gone round once per epoch from a place that moves on.
+/// A shuffled, circular list of brokers. Each epoch visits every broker once, and starts one position later than the
+/// epoch before.
 struct Circle {
     brokers: Vec<i32>,
     epoch: usize,

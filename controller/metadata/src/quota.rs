@@ -9,7 +9,7 @@ use crate::config_def::ConfigType;
 pub enum QuotaKind {
     /// New connections a second from one IP address.
     ConnectionRate,
-    /// Bytes a second in answers to Fetch.
+    /// Bytes a second in Fetch responses.
     Fetch,
     /// Partitions created or deleted a second.
     ControllerMutation,
@@ -86,7 +86,7 @@ impl EntityName {
     }
 }
 
-/// What a quota is set on: a user, a client id, both together, or an IP address.
+/// The entity that a quota is set on: a user, a client id, both together, or an IP address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaEntity {
     /// An address or a host name.

@@ -34,8 +34,9 @@ impl Reassignment {
 
     /// Starts a reassignment to `wanted`. Replicas that a running one has added still count as added, so that a cancellation removes them.
     ///
-    /// An added replica that is out of sync and no longer wanted must never become a full replica: its broker would trust a log from an
-    /// earlier assignment. So it goes at once. Without a leader it may have the best log, and then it is in both lists.
+    /// An added replica that is out of sync and no longer wanted must never become a full replica: its broker would
+    /// trust a log from an earlier assignment. So it is removed at once. In a partition without a leader it may have
+    /// the best log, and then it is listed in both `adding` and `removing`.
     pub fn to(partition: &PartitionRegistration, wanted: &[i32]) -> Reassignment {
         let before = without(&partition.replicas, &partition.adding_replicas);
         let (mut adding, mut removing) = (without(wanted, &before), without(&partition.replicas, wanted));

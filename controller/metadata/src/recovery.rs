@@ -1,7 +1,9 @@
-//! The metadata with which a survivor begins a new quorum after the majority of the old one is gone for good.
+//! Builds the metadata with which a surviving node begins a new quorum after the majority of the old quorum is lost
+//! permanently.
 //!
-//! The old quorum may have gone on without the survivor. Clients and logs may know its later leader epochs, broker epochs
-//! and producer ids, so all of them leap ahead. Partitions keep their surviving replicas only, and so accept `acks=all`.
+//! The old quorum may have continued without the survivor. Clients and logs may know its later leader epochs, broker
+//! epochs and producer ids, so all of them jump ahead. Partitions keep only their surviving replicas, and so accept
+//! `acks=all`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,11 +15,11 @@ use crate::image::{MetadataImage, pause_removal, pause_retention};
 use crate::mirror::MirrorState;
 use crate::record::{MirrorRecord, NO_LEADER, PartitionRecord, ProducerIdsRecord, Record};
 
-/// How far leader epochs, partition epochs and the quorum's term leap.
+/// The amount added to leader epochs, partition epochs and the quorum's term.
 pub const EPOCH_LEAP: i32 = 1_000_000;
-/// How far producer ids and the metadata offset leap. Broker epochs are offsets.
+/// The amount added to producer ids and the metadata offset. Broker epochs are offsets.
 const ID_JUMP: i64 = 1_000_000_000;
-/// The lost metadata may have had a cut-over, and the copy must not go on after the records of this cluster's producers.
+/// The lost metadata may have had a cutover, and copying must not continue after records of this cluster's producers.
 const MIRROR_IN_DOUBT: &str = "The cluster metadata was recovered from a copy that may be outdated, so it may not show \
     that this topic was cut over. If the topic was cut over, run --stop with --force, and never --recover. Otherwise \
     run --resume.";
@@ -34,10 +36,10 @@ pub enum Origin {
     Backup,
 }
 
-/// The new metadata, and what it costs.
+/// The new metadata, and the partitions that lose replicas.
 #[derive(Debug, Clone)]
 pub struct Recovered {
-    /// What the new quorum begins with.
+    /// The first image of the new quorum.
     pub image: MetadataImage,
     /// Partitions that lose replicas and keep one that was in sync.
     pub in_sync: Vec<Name>,

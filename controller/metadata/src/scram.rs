@@ -1,4 +1,4 @@
-//! SCRAM credentials (RFC 5802): what a server stores to check a password without knowing it.
+//! SCRAM credentials (RFC 5802), with which a server checks a password without knowing it.
 
 use std::fmt;
 use std::num::NonZeroU32;

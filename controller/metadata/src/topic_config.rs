@@ -1,8 +1,8 @@
-//! The configuration of topics: definitions, checks, and what is in force.
+//! The configuration of topics: definitions, validation, and effective values.
 //!
 //! The 37 keys of Kafka 4.4 and `internal.segment.bytes` (`LogConfig`), with the broker keys they inherit from
-//! (`ServerTopicConfigSynonyms`). A topic's own value goes before a broker's dynamic one, the dynamic default of all
-//! brokers, what stands in `server.properties`, and the default, in this order.
+//! (`ServerTopicConfigSynonyms`). The order of precedence is: the topic's own value, the broker's dynamic value, the
+//! dynamic default of all brokers, `server.properties`, and the default.
 
 mod definitions;
 mod inherit;
@@ -38,19 +38,19 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
-    /// The number that DescribeConfigs answers.
+    /// The number that DescribeConfigs returns.
     pub fn id(self) -> i8 {
         self as i8
     }
 }
 
-/// The broker configuration below a topic's own.
+/// The layers of broker configuration that a topic inherits from.
 #[derive(Debug, Clone, Copy)]
 pub struct Layers<'a> {
     /// Dynamic configuration of the broker itself.
     pub dynamic_broker: &'a ConfigMap,
     /// Dynamic default of all brokers.
     pub dynamic_default: &'a ConfigMap,
-    /// What was set in `server.properties`.
+    /// The keys set in `server.properties`.
     pub static_config: &'a BTreeMap<String, String>,
 }

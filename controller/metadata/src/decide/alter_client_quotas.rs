@@ -1,7 +1,8 @@
-//! AlterClientQuotas (key 49): sets and removes quotas, each entity for itself (KIP-546).
+//! AlterClientQuotas (key 49): sets and removes quotas (KIP-546). Each entity succeeds or fails independently.
 //!
-//! Order of checks, as in `ClientQuotaControlManager`: duplicates, entity types and names, their combination, keys and values.
-//! An entity that comes twice gets an error, but its first change is made. The handler checks that a host name resolves.
+//! Order of checks, as in `ClientQuotaControlManager`: duplicates, entity types and names, their combination, keys and
+//! values. A duplicate entity gets an error, but its first change is made. The handler checks that a host name
+//! resolves.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,9 @@
-//! IncrementalAlterConfigs (key 44): keys are set, deleted, extended or shortened, each resource for itself.
+//! IncrementalAlterConfigs (key 44): sets, deletes, appends to or subtracts from keys. Each resource succeeds or fails
+//! independently.
 //!
-//! Versions 0-1 (KIP-339). One bad key leaves its whole resource as it was. Absent: BROKER_LOGGER, and whether a broker
-//! can change a key while it runs; the broker that got the request sees to both before it asks.
+//! Versions 0-1 (KIP-339). One invalid key leaves its whole resource unchanged. Absent: BROKER_LOGGER, and the check
+//! whether a broker can change a key while it runs. The broker that receives the request handles both before it
+//! forwards the request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -120,7 +122,7 @@ fn broker_list_default(key: &str) -> Option<&'static str> {
     }
 }
 
-/// Blanks around an element count here, as in Kafka; they fall away where the value is parsed.
+/// Blanks around an element are significant here, as in Kafka. They are trimmed when the value is parsed.
 fn edit_list(list: &str, given: &str, append: bool) -> String {
     let mut items: Vec<&str> = list.split(',').filter(|item| !item.is_empty()).collect();
     for item in given.split(',') {

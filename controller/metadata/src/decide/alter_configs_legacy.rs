@@ -1,6 +1,6 @@
-//! AlterConfigs (key 33): what is given replaces everything that was set, each resource for itself.
+//! AlterConfigs (key 33): replaces the whole configuration of resources. Each resource succeeds or fails independently.
 //!
-//! Versions 0-2; deprecated, and still what older admin clients send. A key that is not given is deleted.
+//! Versions 0-2. The API is deprecated, but older admin clients still use it. A key that the request omits is deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_duplicate: boo
         .map_err(ApiError::invalid_request)?;
     let mut changes: BTreeMap<Arc<str>, Option<Arc<str>>> =
         context.image.configs.get(&resource).keys().map(|key| (Arc::clone(key), None)).collect();
-    // Eligible leader replicas need this default of the cluster, of which an application of Kafka 3 does not know.
+    // Eligible leader replicas need this cluster default, which an application for Kafka 3 does not know about.
     if resource.resource_type == ConfigResourceType::Broker && context.image.features.elr_enabled() {
         changes.remove(MIN_INSYNC_REPLICAS);
     }

@@ -1,5 +1,5 @@
-//! AlterPartition (key 56): a leader changes its in-sync replicas, reports that it has recovered, or asks for an epoch
-//! above those of its log.
+//! AlterPartition (key 56): a leader changes its in-sync replicas, reports that it has recovered, or requests a leader
+//! epoch above those in its log.
 //!
 //! Versions 2-3. v3 adds the broker epoch of every in-sync replica (KIP-903): a replica that has restarted since may lack
 //! records and is refused. The checks and their order are those of `ReplicationControlManager.alterPartition`.
@@ -24,7 +24,7 @@ use super::{Context, Decision, Response};
 
 /// The tag of a partition with the newest leader epoch of the leader's log; Kafka has no such field.
 pub const LOG_EPOCH: i32 = 0x4D4D;
-/// A partition whose epoch is raised must have room for further elections.
+/// The highest log epoch that is accepted. It leaves enough leader epochs for further elections.
 const LOG_EPOCH_MAX: i32 = i32::MAX - (1 << 20);
 
 pub(super) fn decide(context: &Context<'_>, version: i16, request: &AlterPartitionRequest) -> Decision {
@@ -57,12 +57,12 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &AlterPartiti
     decision(records, AlterPartitionResponse::default().with_topics(topics))
 }
 
-/// Version 2 knows no broker epochs; -1 skips their check.
+/// Version 2 has no broker epochs; -1 skips their check.
 fn without_epochs(isr: &[BrokerId]) -> Vec<BrokerState> {
     isr.iter().map(|replica| BrokerState::default().with_broker_id(*replica).with_broker_epoch(-1)).collect()
 }
 
-/// Adds the record of the change, if there is one. Returns the partition after it.
+/// Adds the record of the change, if there is one. Returns the partition's state after the change.
 fn alter(
     context: &Context<'_>,
     leader: i32,

@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments (key 45): moves replicas to other brokers, or cancels a move (KIP-455).
 //!
-//! Versions 0-1: v1 can forbid another replication factor. The checks and their order are those of
+//! Versions 0-1: v1 can forbid a change of the replication factor. The checks and their order are those of
 //! `ReplicationControlManager.alterPartitionReassignments`.
 
 use kafka_protocol::ResponseError;

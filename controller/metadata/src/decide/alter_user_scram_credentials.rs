@@ -38,7 +38,7 @@ pub(super) fn decide(context: &Context<'_>, request: &AlterUserScramCredentialsR
     Decision { records, response: Response::AlterUserScramCredentials(response) }
 }
 
-/// Adds a change to the earlier ones of the same user.
+/// Adds a change to the earlier changes of the same user.
 fn joined(mut records: Vec<Record>, next: Result<Record, ApiError>) -> Result<Vec<Record>, ApiError> {
     use Record::{RemoveUserScramCredential as Delete, UserScramCredential as Set};
 

@@ -1,10 +1,11 @@
-//! AssignReplicasToDirs (key 73): a broker says in which of its log directories its replicas lie (KIP-858).
+//! AssignReplicasToDirs (key 73): a broker reports which of its log directories hold its replicas (KIP-858).
 //!
-//! `ReplicationControlManager.handleAssignReplicasToDirs`. A broker with one directory need not ask: its replicas are
-//! placed there. What is assigned already makes no record. A replica in a directory that is not online leaves the ISR, and another
-//! one leads. That is also how a broker reports a replica that failed alone: it assigns it to [`crate::LOST_DIRECTORY`].
+//! Source: `ReplicationControlManager.handleAssignReplicasToDirs`. A broker with one directory need not send this
+//! request: its replicas are placed there. An unchanged assignment writes no record. A replica in a directory that is
+//! not online leaves the ISR, and another replica leads. A broker also reports a single failed replica this way: it
+//! assigns the replica to [`crate::LOST_DIRECTORY`].
 //!
-//! A request may carry [`LogReport`]s or [`IntegrityReport`]s in the place of directories.
+//! A request may carry [`LogReport`]s or [`IntegrityReport`]s instead of directories.
 
 use std::collections::BTreeMap;
 
@@ -96,7 +97,8 @@ fn assign(
     Ok(Some(record))
 }
 
-/// Who is in sync and leads now that the directories are these; `lost` is the replica that has none.
+/// Updates the ISR and the leader of a partition whose directories have changed. `lost` is a replica whose directory is
+/// offline.
 fn elect(
     context: &Context<'_>,
     topic: &TopicImage,
@@ -110,14 +112,15 @@ fn elect(
         }
         if let Some(lost) = lost {
             change.target_isr.retain(|replica| *replica != lost);
-            // Its log may lack records that another replica has, also when the directory is back.
+            // Its log may lack records that another replica has, even after the directory is online again.
             let has_others = partition.isr.iter().chain(&partition.elr).any(|replica| *replica != lost);
             change.unclean_shutdown_replica = has_others.then_some(lost);
         }
     })
 }
 
-/// A replica that has lost records is no longer in sync or eligible, and the last report of a partition elects its leader.
+/// Handles a log report. A replica that has lost records is no longer in sync or eligible. The last report of a
+/// partition elects its leader.
 fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogReport) -> Option<PartitionChangeRecord> {
     let topic = context.image.topics.by_id(report.topic_id)?;
     let partition = topic.partitions.get(&report.partition_id)?;
@@ -137,7 +140,7 @@ fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogRep
     })
 }
 
-/// Records what a broker knows against its replica. An incomplete leader gives way to a complete replica.
+/// Records the defects that a broker reports for its replica. A complete replica replaces an incomplete leader.
 fn on_integrity(context: &Context<'_>, broker: i32, report: &IntegrityReport) -> Option<PartitionChangeRecord> {
     if !context.image.features.records_integrity() {
         return None;

@@ -1,8 +1,9 @@
-//! Topics that come into being because somebody asked for them.
+//! Automatic creation of topics that clients request.
 //!
-//! `AutoTopicCreationManager`: an ordinary topic gets `num.partitions` and `default.replication.factor`, an internal one
-//! what its coordinator's keys say: those in the file of the broker that asks. If that file lacks one of the first two
-//! keys, the controller's file counts. Absent: whether topics are created at all, which is the handler's to know.
+//! Source: `AutoTopicCreationManager`. An ordinary topic gets `num.partitions` and `default.replication.factor`, and an
+//! internal topic gets the values of its coordinator's keys. These keys come from the static configuration of the
+//! requesting broker. If that lacks one of the first two keys, the controller's value applies. Absent: the check
+//! whether automatic creation is enabled, which the handler makes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,10 +17,10 @@ use super::response::number_in;
 use super::topic_name::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use super::{Allowance, Context, Decision, Response, create_topics};
 
-/// Any version that answers topic ids.
+/// Any version whose response has topic ids.
 const CREATE_TOPICS_VERSION: i16 = 7;
 
-/// How the keys begin that say how a topic is created.
+/// The prefixes of the keys that configure the creation of topics.
 const KEYS: [&str; 5] = [
     "num.partitions",
     "default.replication.factor",
@@ -28,42 +29,43 @@ const KEYS: [&str; 5] = [
     "share.coordinator.state.topic.",
 ];
 
-/// Topics that a Metadata or FindCoordinator request wants to exist.
+/// Topics to create automatically for a Metadata or FindCoordinator request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AutoCreateTopics {
-    /// Their names. An internal topic gets the partitions, replicas and configuration that the broker's keys give it.
+    /// The topic names. An internal topic gets its partitions, replicas and configuration from the broker's keys.
     pub names: Vec<Arc<str>>,
-    /// What the broker's file says about them. None from an older release: then the deciding node's file counts.
+    /// The relevant keys of the broker's static configuration. An older release sends none; then the deciding node's
+    /// keys apply.
     pub settings: Option<BTreeMap<String, String>>,
 }
 
 impl AutoCreateTopics {
-    /// What a broker with this static configuration asks for.
+    /// Creates the request of a broker with this static configuration.
     pub fn new(names: Vec<Arc<str>>, static_config: &BTreeMap<String, String>) -> Self {
         let concerns = |key: &str| KEYS.iter().any(|known| key.starts_with(known));
         let settings = static_config.iter().filter(|(key, _)| concerns(key));
         Self { names, settings: Some(settings.map(|(key, value)| (key.clone(), value.clone())).collect()) }
     }
 
-    /// One of the topics, as CreateTopics asks Kafka's controller for it.
+    /// Describes one of the topics for a CreateTopics request to Kafka's controller.
     pub fn creatable(&self, name: &str) -> CreatableTopic {
         topic_with_defaults(self.settings.as_ref().unwrap_or(&BTreeMap::new()), name)
     }
 }
 
-/// What came of one of them, in the order of the request.
+/// The result for one topic of an [`AutoCreateTopics`]. The results have the order of the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AutoCreatedTopic {
     pub name: Arc<str>,
-    /// The topic's id; that of the existing one when it was there already, zero on an error.
+    /// The id of the new or existing topic; zero after an error.
     pub topic_id: Uuid,
-    /// 0 when the topic exists now (new or not), else as CreateTopics answers.
+    /// 0 if the topic exists now, otherwise the error code of CreateTopics.
     pub error_code: i16,
     /// The text of the error.
     pub error_message: Option<String>,
 }
 
-/// The partitions, replicas and configuration of a topic that nobody described.
+/// The default partitions, replicas and configuration of an automatically created topic.
 fn topic_with_defaults(settings: &BTreeMap<String, String>, name: &str) -> CreatableTopic {
     let number = |key: &str, default: i32| number_in(settings, key, default);
     let replicas = |key: &str| number_in(settings, key, 3);

@@ -5,9 +5,10 @@
 //! that was never in sync. If the last in-sync and eligible replicas have all lost their logs, any other copy may be the best one,
 //! so the partition waits for that replica too, and for missing log dirs.
 //!
-//! After a session, *witnesses* can end the wait for absent replicas. A witness had all committed records, and nothing is known against
-//! its log. A replica is *absent* if its broker is dead or cannot read the log. An earlier report of an absent replica still counts as
-//! evidence about the other logs. `docs/replication.md` has the rules and their limits.
+//! After one session timeout, *witnesses* can end the wait for absent replicas. A witness had all committed records,
+//! and its log has no known defect. A replica is *absent* if its broker is dead or cannot read the log. An earlier
+//! report of an absent replica still counts as evidence about the other logs. `docs/replication.md` has the rules and
+//! their limits.
 
 use milena_protocol::{LeaderEpoch, Offset};
 use uuid::Uuid;
@@ -34,7 +35,7 @@ pub(super) struct Candidates<'a> {
     replicas: Vec<Candidate<'a>>,
     last_leader: Option<i32>,
     all_can_report: bool,
-    /// No broker is still recovering its logs, and the absent replicas have had a session to return.
+    /// No broker is still recovering its logs, and the absent replicas have had one session timeout to return.
     is_settled: bool,
 }
 
@@ -48,11 +49,12 @@ struct Candidate<'a> {
     is_directory_online: bool,
     /// It was in sync or eligible when the last record was committed.
     had_all_committed: bool,
-    /// The same, or a reassignment is adding it and it has been in sync at some time.
+    /// As `had_all_committed`, or a reassignment is adding it and it has been in sync at some time.
     may_have_all_committed: bool,
     /// A reassignment is adding it, and it has never been in sync.
     is_newcomer: bool,
-    /// It is not recorded as incomplete. That decides only between equal logs, since a shorter log would lose records for good.
+    /// It is not recorded as incomplete. That decides only between equal logs, since a shorter log would lose records
+    /// permanently.
     is_complete: bool,
 }
 
@@ -79,7 +81,8 @@ impl Candidate<'_> {
         self.report.is_some_and(|report| matches!(report.loss, None | Some(Loss::Metadata)))
     }
 
-    /// A newcomer that runs reports within a second, and may have records that a power cut has taken from the others.
+    /// Whether it is a newcomer that has not reported and cannot lead. A running newcomer is awaited: it reports within
+    /// a second, and may have records that the others have lost in a power cut.
     fn is_absent_newcomer(&self) -> bool {
         self.is_newcomer && self.report.is_none() && !self.may_lead()
     }
@@ -107,11 +110,11 @@ impl<'a> Candidates<'a> {
             return Self { replicas: Vec::new(), last_leader: None, all_can_report: true, is_settled: false };
         }
 
-        // A broker that Kafka left out of sync may be gone for good, so no election waits for its report.
+        // A broker that was out of sync when Kafka stopped may never return, so no election waits for its report.
         let is_awaited = |id: &i32| partition.counts_on(*id) || !is_left_by_kafka(image, *id);
         let mut replicas = Vec::new();
         for id in partition.replicas.iter().copied().filter(is_awaited) {
-            // An added replica is also remembered if it has left the ISR long ago.
+            // A replica that is being added stays in the last known ELR even if it left the ISR long ago.
             let had_all_committed = partition.last_known_leader() == Some(id)
                 || (partition.counts_on(id) && !partition.adding_replicas.contains(&id));
             replicas.push(Candidate {
@@ -127,11 +130,11 @@ impl<'a> Candidates<'a> {
             });
         }
 
-        // The partition's epoch has grown with the loss of its leader.
+        // The leader epoch rose by one when the partition lost its leader.
         let last_leader =
             partition.last_known_leader().filter(|id| !has_older_copy(&replicas, *id, partition.leader_epoch - 1));
 
-        // Milena cannot vouch for what a log has acknowledged under Kafka.
+        // Milena cannot know whether a log still has the records that it acknowledged under Kafka.
         let is_replica_settled = |replica: &Candidate<'_>| {
             context.log_reports.is_settled(image, topic_id, index, replica.id) && !is_left_by_kafka(image, replica.id)
         };
@@ -168,7 +171,7 @@ impl<'a> Candidates<'a> {
             return self.last_leader().filter(|leader| leader.may_lead()).map(|leader| leader.id);
         }
 
-        // A leader that lacks committed records would take them from the logs on disks that are only not mounted.
+        // A leader that lacks committed records would truncate them from the logs on disks that are merely unmounted.
         let has_full_log = self.replicas.iter().any(|replica| replica.had_all_committed && replica.has_kept_its_log());
         if !has_full_log && self.replicas.iter().any(|replica| replica.loss() == Some(Loss::LogDir)) {
             return None;
@@ -202,13 +205,14 @@ impl<'a> Candidates<'a> {
 
     /// Returns the replica to elect although others are absent, if there are enough witnesses.
     ///
-    /// A power cut takes only the end of a log. So a witness that lacks a committed record ranks below each witness that has all.
+    /// A power cut loses only the end of a log. So a witness that lacks a committed record ranks below each witness
+    /// that has all of them.
     fn witnessed(&self) -> Option<&Candidate<'a>> {
         if !self.is_settled || self.has_lost_metadata() {
             return None;
         }
 
-        // A witness that has died since its report is of use only if a present replica has its records.
+        // A witness that has died since its report counts only if a present replica has its records.
         let present = || self.replicas.iter().filter(|replica| replica.is_present());
         let mut witnesses: Vec<&Candidate<'a>> = self.replicas.iter().filter(|it| self.is_witness(it)).collect();
         witnesses.retain(|witness| present().any(|replica| replica.contains(witness)));
@@ -232,7 +236,8 @@ impl<'a> Candidates<'a> {
         (witnesses.len() >= 2 && !misses_complete_log).then_some(leader)
     }
 
-    /// Whether a replica may have a better log than the elected one: it has not reported, or is absent since a better report.
+    /// Whether a replica may have a better log than the elected one: it has not reported, or it reported a better log
+    /// and is absent now.
     fn is_passed_over(&self, replica: &Candidate<'_>, witnessed: Option<&Candidate<'_>>) -> bool {
         if replica.report.is_none() {
             return true;
@@ -264,8 +269,9 @@ impl<'a> Candidates<'a> {
         best.map(|replica| replica.id)
     }
 
-    /// The last leader had all committed records. A log that diverges from its log has none beyond that point, even if it
-    /// has records of a later epoch: a leader also commits the records of earlier epochs.
+    /// Ranks a replica's reported log. The last leader had all committed records. So a log that diverges from the last
+    /// leader's log has no committed record beyond that point, even if it has records of a later epoch: a leader also
+    /// commits the records of earlier epochs.
     fn rank(&self, replica: &Candidate<'_>) -> Option<Rank> {
         let LogReport { tail, loss, .. } = replica.report?;
         let of_last_leader = self.last_leader().and_then(|leader| leader.report);
@@ -302,7 +308,7 @@ fn has_older_copy(replicas: &[Candidate<'_>], leader: i32, leader_epoch: LeaderE
     reports.any(|report| report.tail.disproves(&of_leader.tail, leader_epoch))
 }
 
-/// Whether no replica is on a broker of a release of Milena that does not report logs.
+/// Whether all replicas on Milena brokers run a release that reports logs.
 pub(super) fn all_can_report(image: &MetadataImage, partition: &PartitionRegistration) -> bool {
     let brokers = partition.replicas.iter().filter_map(|id| image.brokers.get(*id));
     brokers.filter(|broker| !image.is_left_by_kafka(broker)).all(|broker| broker.reports_logs())

@@ -17,7 +17,8 @@ pub fn bootstrap_records(static_config: &BTreeMap<String, String>) -> Vec<Record
     formatted_records(static_config, &[])
 }
 
-/// The records that a cluster begins with. A feature has its lowest level in `formatted`, or else its highest.
+/// The records that a cluster begins with. Each feature gets the lowest level that `formatted` names for it, or else
+/// its highest supported level.
 pub fn formatted_records(static_config: &BTreeMap<String, String>, formatted: &[Record]) -> Vec<Record> {
     let chosen = |name: &str| {
         let levels = formatted.iter().filter_map(|record| match record {

@@ -1,11 +1,11 @@
-//! BrokerHeartbeat (key 63): a broker is there, and says what it wants to be.
+//! BrokerHeartbeat (key 63): a broker reports that it is alive, and whether it wants to be fenced or to shut down.
 //!
-//! `BrokerHeartbeatManager.calculateNextBrokerState`: fenced -> unfenced once it has caught up, unfenced -> controlled shutdown
-//! while it still leads, then fenced for good. A heartbeat that changes nothing makes no record. To have caught up, a broker
-//! needs the record that fenced it; Kafka asks only for its registration. The last in-sync replica of a partition is not fenced
-//! at its own wish.
+//! Source: `BrokerHeartbeatManager.calculateNextBrokerState`. A fenced broker is unfenced once it has caught up. A
+//! stopping broker is in controlled shutdown while it still leads, and is then fenced until it registers again. A
+//! heartbeat that changes nothing writes no record. To have caught up, a broker needs the record that fenced it; Kafka
+//! requires only its registration. The last in-sync replica of a partition is not fenced at its own request.
 //!
-//! Absent: session timeouts, which the controller keeps; their end is [`fence`].
+//! Absent: session timeouts. The controller tracks them, and [`fence`] handles their expiry.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -55,7 +55,8 @@ pub(super) fn decide(context: &Context<'_>, request: &BrokerHeartbeatRequest) ->
     decision(records, response)
 }
 
-/// These brokers, each with its epoch, have been silent for too long. One that is fenced or has another epoch by now is left out.
+/// Fences brokers whose sessions have expired, each given with its epoch. Skips a broker that is already fenced or has
+/// another epoch.
 pub(super) fn fence(context: &Context<'_>, brokers: &[(i32, i64)]) -> Decision {
     let registered = brokers.iter().filter_map(|(id, epoch)| current_registration(context.image, *id, *epoch));
     let unfenced: Vec<_> = registered.filter(|broker| !broker.fenced).collect();
@@ -63,7 +64,8 @@ pub(super) fn fence(context: &Context<'_>, brokers: &[(i32, i64)]) -> Decision {
     Decision { records, response: Response::FenceBroker }
 }
 
-/// The broker's log dirs that take no new replicas are these. Nothing happens if it has another epoch by now.
+/// Sets the broker's cordoned log dirs, which take no new replicas. Does nothing if the broker has another epoch by
+/// now.
 pub(super) fn cordon(context: &Context<'_>, broker_id: i32, broker_epoch: i64, cordoned: Vec<Uuid>) -> Decision {
     let records = match current_registration(context.image, broker_id, broker_epoch) {
         Some(broker) if broker.cordoned_log_dirs.as_deref().unwrap_or_default() != cordoned => {
@@ -80,7 +82,7 @@ pub(super) fn current_registration(image: &MetadataImage, id: i32, epoch: i64) -
     image.brokers.get(id).map(|broker| &**broker).filter(|broker| broker.epoch == epoch)
 }
 
-/// A broker that began a controlled shutdown stays `stopping`: it returns by another registration or not at all.
+/// A broker that began a controlled shutdown stays `stopping` until it registers again.
 fn next_state(
     image: &MetadataImage,
     present: State,
@@ -96,7 +98,8 @@ fn next_state(
         State::Fenced if stopping => State::ShutdownNow,
         State::Fenced if !request.want_fence && caught_up => State::Unfenced,
         State::Unfenced if request.want_fence && request.want_shut_down => State::ShutdownNow,
-        // Brokers whose disks fill together each count on the others.
+        // If several disks fill up together, each broker expects the others to take over. So the last in-sync replica
+        // stays.
         State::Unfenced if request.want_fence && image.topics.stay_available_without(request.broker_id.0) => {
             State::Fenced
         }
@@ -134,7 +137,8 @@ fn begin_controlled_shutdown(context: &Context<'_>, broker: &BrokerRegistration)
     records
 }
 
-/// Log directories that failed since: the broker loses them, and with them what it led there.
+/// Removes newly failed log directories from the broker's registration, and moves the leadership of their partitions
+/// away.
 fn directories_offline(context: &Context<'_>, broker: &BrokerRegistration, offline: &[Uuid]) -> Vec<Record> {
     let newly: Vec<_> = broker.log_dirs.iter().copied().filter(|dir| offline.contains(dir)).collect();
     if newly.is_empty() {

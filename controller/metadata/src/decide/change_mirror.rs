@@ -1,6 +1,7 @@
-//! An operator or a broker changes a mirror. A repeated change succeeds and writes nothing. An error refuses all of a change.
+//! An operator or a broker changes a mirror. A repeated change succeeds and writes nothing. An error rejects the whole
+//! change.
 //!
-//! Absent: the meaning of a mirror's keys and patterns, which the broker checks before it asks.
+//! Absent: validation of a mirror's keys and patterns. The broker checks them before it sends the change.
 
 mod acls;
 mod follow;
@@ -22,7 +23,7 @@ use crate::record::{MirrorRecord, PartitionChangeRecord, Record};
 
 /// Maximum size of a mirror's keys and values. They may contain a keystore and a truststore.
 const CONFIG_BYTES_MAX: usize = 1 << 20;
-/// Maximum size of a mirror's rules. It leaves room for one rule for each of 10,000 topics with the longest names.
+/// Maximum size of a mirror's rules. It allows one rule for each of 10,000 topics with the longest names.
 const RULES_BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn decide(context: &Context<'_>, request: ChangeMirror) -> Decision {
@@ -36,7 +37,7 @@ pub(super) fn decide(context: &Context<'_>, request: ChangeMirror) -> Decision {
     Decision { records, response: Response::ChangeMirror(outcome) }
 }
 
-/// Refuses a client's change of a topic that a mirror controls. `action` completes "before you".
+/// Refuses a client's change of a topic that a mirror controls. `action` follows the words "before you" in the message.
 pub(super) fn check_not_mirrored(image: &MetadataImage, topic: &TopicImage, action: &str) -> Result<(), ApiError> {
     let mirrored = image.mirrors.topic(topic.id).filter(|mirrored| mirrored.state != MirrorState::Stopped);
     let Some(mirror) = mirrored.and_then(|mirrored| mirrored.mirror.as_deref()) else { return Ok(()) };
@@ -68,7 +69,7 @@ impl Draft {
         }
     }
 
-    /// Begins a new leadership of the same leader. A partition without one gets a new epoch with its election.
+    /// Raises the leader epoch and keeps the leader. A partition without a leader gets a new epoch at its election.
     fn raise_leader_epoch(&mut self, topic: &TopicImage, partition_id: i32) {
         if let Some(partition) = topic.partitions.get(&partition_id).filter(|partition| partition.has_leader()) {
             let unchanged = PartitionChangeRecord::new(topic.id, partition_id);

@@ -1,7 +1,7 @@
 //! A broker changes what the metadata says about remote storage.
 //!
-//! The answer is empty: the broker reads the outcome from its image. A repeated change does nothing, and a refused one can never
-//! be accepted later.
+//! The response is empty: the broker reads the outcome from its image. A repeated change does nothing, and a refused
+//! change can never be accepted later.
 
 use uuid::Uuid;
 
@@ -29,7 +29,7 @@ pub struct ChangeTier {
     pub store_id: Option<Uuid>,
 }
 
-/// The kinds of change. Only the leader may ask for the first three.
+/// The kinds of change. Only the leader may request the first three.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TierChange {
     /// Raises the log start, and begins the tier if there is none. It needs no store.

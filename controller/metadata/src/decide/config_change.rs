@@ -1,7 +1,8 @@
-//! What both forms of AlterConfigs have in common: the checks of a resource and the records of its change.
+//! Shared by AlterConfigs and IncrementalAlterConfigs: the checks of a resource, and the records of its change.
 //!
-//! As `ConfigAdminManager.preprocess` (resource twice, key twice, null values, type) and then
-//! `ConfigurationControlManager.validateAlterConfig`: what eligible leader replicas forbid, the values, existence.
+//! Order of checks, as in `ConfigAdminManager.preprocess`: duplicate resource, duplicate key, null values, resource
+//! type. Then, as in `ConfigurationControlManager.validateAlterConfig`: the restrictions of eligible leader replicas,
+//! the values, existence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::response::ApiError;
 use super::topic_name::{is_internal, validate_topic_name};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-/// `Short.MAX_VALUE`: what fits the record's string.
+/// `Short.MAX_VALUE`: the maximum length of a string in the record.
 const MAX_VALUE_LENGTH: usize = 32_767;
 
 impl MetadataImage {
@@ -28,7 +29,8 @@ impl MetadataImage {
     }
 }
 
-/// Decides each resource for itself: the records of those that succeed, and of each its refusal, in the request's order.
+/// Decides each resource independently. Returns the records of those that succeed, and the error of each resource in
+/// the request's order.
 pub(super) fn decide_each<'a, R>(
     context: &Context<'_>,
     validate_only: bool,
@@ -55,13 +57,13 @@ pub(super) fn decide_each<'a, R>(
     (decided, errors)
 }
 
-/// Resources that come more than once.
+/// The resources that appear more than once.
 pub fn repeated_resources<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> BTreeSet<(i8, &'a str)> {
     let mut seen = BTreeSet::new();
     resources.filter(|resource| !seen.insert(*resource)).collect()
 }
 
-/// The checks before anything is looked up. `keys` are (name, whether its value is a null that is not allowed).
+/// The checks that need no metadata. Each of `keys` is a name, and whether its value is a null that is not allowed.
 ///
 /// # Errors
 /// The message of INVALID_REQUEST.
@@ -139,8 +141,8 @@ pub(super) fn check(
     }
 }
 
-/// Leaves out the stored entries that stay as they are and that would be refused today. An adopted topic may have keys
-/// of a vendor, or values below the limits of Kafka 4.
+/// Leaves out the stored entries that are unchanged and would be refused today. An adopted topic may have
+/// vendor-specific keys, or values below the limits of Kafka 4.
 fn without_outdated(all: ConfigMap, stored: &ConfigMap) -> ConfigMap {
     let is_outdated = |(key, value): &(Arc<str>, Arc<str>)| {
         stored.get(key) == Some(value)
@@ -193,7 +195,7 @@ fn check_broker(context: &Context<'_>, name: &str) -> Result<(), ApiError> {
     }
 }
 
-/// With eligible leader replicas `min.insync.replicas` is the topics' and the cluster's alone (KIP-966).
+/// With eligible leader replicas, only topics and the cluster default may set `min.insync.replicas` (KIP-966).
 fn check_min_isr(resource: &ConfigResource, key: &str, value: Option<&str>) -> Result<(), ApiError> {
     if resource.resource_type != ConfigResourceType::Broker || key != MIN_INSYNC_REPLICAS {
         return Ok(());
@@ -208,8 +210,8 @@ fn check_min_isr(resource: &ConfigResource, key: &str, value: Option<&str>) -> R
     }
 }
 
-/// The records of a checked change. A broker's key is written even when it stays as it is: that makes brokers read
-/// again what the key names (a key store, say).
+/// The records of a checked change. A broker's key is written even if its value is unchanged: that makes brokers reload
+/// the file that the key names, such as a keystore.
 pub(super) fn records(
     context: &Context<'_>,
     resource: &ConfigResource,
@@ -232,7 +234,7 @@ pub(super) fn records(
         .collect()
 }
 
-/// A new `min.insync.replicas` makes who was eligible under the old one meaningless.
+/// Clears the ELR where `min.insync.replicas` changes, because eligibility was decided under the old value.
 fn clear_elr(context: &Context<'_>, records: &mut Vec<Record>) {
     if !context.image.features.elr_enabled() {
         return;

@@ -1,4 +1,4 @@
-//! CreateAcls (key 30): new ACLs, each for itself. Creating an ACL that exists succeeds.
+//! CreateAcls (key 30): creates ACLs. Each succeeds or fails independently. Creating an ACL that exists succeeds.
 //!
 //! Order of checks, as in `AclApis` and `AclControlManager`. A value that only filters may have fails the whole request.
 
@@ -29,7 +29,8 @@ pub(super) fn decide(context: &Context<'_>, request: &CreateAclsRequest) -> Deci
     Decision { records, response: Response::CreateAcls(CreateAclsResponse::default().with_results(results)) }
 }
 
-/// The records of the valid ACLs that are new. One that a mirror has copied becomes the operator's, so that no mirror removes it.
+/// The records of the valid ACLs that are new. An ACL that a mirror has copied becomes the operator's, so that no
+/// mirror removes it.
 fn create_all(context: &Context<'_>, acls: &[Acl]) -> Result<Vec<Record>, ApiError> {
     if !acls.iter().all(is_specific) {
         return Err(ApiError::without_message(ResponseError::UnknownServerError));

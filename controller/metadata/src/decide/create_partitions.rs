@@ -1,7 +1,7 @@
-//! CreatePartitions (key 37): topics get more partitions, each for itself.
+//! CreatePartitions (key 37): adds partitions to topics. Each topic succeeds or fails independently.
 //!
-//! Versions 0-3. Order of checks, as in `ControllerApis.createPartitions` and `ReplicationControlManager`: twice in the
-//! request, timeout, the new partitions of all topics; then for each topic its existence, its mirror, the count, the
+//! Versions 0-3. Order of checks, as in `ControllerApis.createPartitions` and `ReplicationControlManager`: duplicate
+//! topics, timeout, the total number of new partitions; then for each topic its existence, its mirror, the count, the
 //! number of assignments, the assignments.
 
 use std::collections::BTreeSet;

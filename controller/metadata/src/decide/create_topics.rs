@@ -1,10 +1,10 @@
-//! CreateTopics (key 19): new topics, each for itself.
+//! CreateTopics (key 19): creates topics. Each topic succeeds or fails independently.
 //!
-//! Versions 0-7: v5 answers the configuration in force (KIP-525), v7 the topic's id (KIP-516).
+//! Versions 0-7: v5 returns the effective configuration (KIP-525), v7 the topic's id (KIP-516).
 //!
-//! Order of checks, as in `ControllerApis.createTopics` and `ReplicationControlManager`: twice in the request, the
-//! metadata topic's name, timeout, number of partitions in all; then for each topic its name, existence, collision,
-//! configuration, and the numbers or the assignment. Rows refused for the first two reasons stand at the end.
+//! Order of checks, as in `ControllerApis.createTopics` and `ReplicationControlManager`: duplicate names, the metadata
+//! topic's name, timeout, the total number of partitions; then for each topic its name, existence, collision,
+//! configuration, and the numbers or the assignment. Topics that fail the first two checks come last in the response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub(super) fn decide(
     Decision { records, response: Response::CreateTopics(response) }
 }
 
-/// The topics to look at, and one row for each name that came twice or is the metadata topic's.
+/// Returns the topics to create, and an error result for each duplicate name and for the name of the metadata topic.
 fn split_refused(topics: &[CreatableTopic]) -> (Vec<&CreatableTopic>, Vec<CreatableTopicResult>) {
     let mut seen = BTreeSet::new();
     let mut duplicates = BTreeSet::new();
@@ -166,7 +166,7 @@ pub(super) fn create_one(
     Ok((records, result))
 }
 
-/// The configuration asked for; of a key that comes twice the last value counts.
+/// The requested configuration. The last value of a duplicate key counts.
 fn topic_configs(topic: &CreatableTopic) -> Result<ConfigMap, ApiError> {
     let nulls: Vec<_> =
         topic.configs.iter().filter(|config| config.value.is_none()).map(|config| config.name.as_str()).collect();

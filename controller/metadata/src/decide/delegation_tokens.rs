@@ -1,6 +1,7 @@
 //! CreateDelegationToken, RenewDelegationToken and ExpireDelegationToken (keys 38 to 40), and the removal of expired tokens.
 //!
-//! The checks have the order of `DelegationTokenControlManager`. The handlers check whether a connection may ask for tokens.
+//! The checks have the order of `DelegationTokenControlManager`. The handlers check whether a connection may request
+//! tokens.
 
 use std::sync::Arc;
 
@@ -130,7 +131,7 @@ fn secret_key<'a>(context: &Context<'a>) -> Result<&'a str, ResponseError> {
     key.filter(|key| !key.is_empty()).ok_or(ResponseError::DelegationTokenAuthDisabled)
 }
 
-/// The end of a period that begins now. A client can only ask for a shorter period than the configured one.
+/// The end of a period that begins now. A client can only request a shorter period than the configured one.
 fn end_of(context: &Context<'_>, wanted_ms: i64, (key, default): (&str, i64)) -> i64 {
     let configured_ms = static_number(context, key, default);
     context.now.saturating_add(if wanted_ms > 0 { wanted_ms.min(configured_ms) } else { configured_ms })

@@ -11,7 +11,8 @@ use crate::acl::{Acl, AclFilter, AclOperation, PatternType, Permission, Resource
 use crate::image::AclsImage;
 use crate::record::Record;
 
-/// Maximum ACLs listed in one answer. Without it, a small request that repeats a filter could fill the memory.
+/// Maximum ACLs listed in one response. Without this limit, a small request that repeats a filter could fill the
+/// memory.
 const LISTED_MAX: usize = 10 * MAX_RECORDS_PER_USER_OP;
 
 pub(super) fn decide(context: &Context<'_>, request: &DeleteAclsRequest) -> Decision {

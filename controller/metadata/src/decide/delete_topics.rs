@@ -1,6 +1,6 @@
-//! DeleteTopics (key 20): topics end, by name or by id, each for itself.
+//! DeleteTopics (key 20): deletes topics by name or by id. Each topic succeeds or fails independently.
 //!
-//! Versions 0-6: v5 answers a text, v6 takes ids (KIP-516).
+//! Versions 0-6: v5 returns an error message, v6 accepts topic ids (KIP-516).
 //!
 //! Order of checks, as in `ControllerApis.deleteTopics`: whether topics can be deleted at all, timeout, neither or both
 //! of name and id, a name or id given twice, existence, a name and an id of the same topic, a mirror.
@@ -19,7 +19,7 @@ use super::change_mirror::check_not_mirrored;
 use super::response::ApiError;
 use super::{Allowance, Context, Decision, Response};
 
-/// What a row of the request names.
+/// The name and the id of a topic, as the request gives them.
 type TopicRef = (Option<TopicName>, Uuid);
 
 pub(super) fn decide(

@@ -1,7 +1,7 @@
 //! ElectLeaders (key 43): elects the preferred replica, or any available one.
 //!
-//! Versions 0-2: v1 adds the type of election (KIP-460). A null list means all partitions, and then those that need no
-//! election get no row, though their topics are listed.
+//! Versions 0-2: v1 adds the type of election (KIP-460). A null list means all partitions. The response then omits the
+//! partitions that need no election, but still lists their topics.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ fn requested_election(version: i16, request: &ElectLeadersRequest) -> Result<Ele
     Ok(election)
 }
 
-/// The regular election for partitions without a leader whose topics have `unclean.leader.election.enable`.
+/// The periodic election for partitions without a leader whose topics have `unclean.leader.election.enable`.
 pub(super) fn elect_unclean(context: &Context<'_>) -> Decision {
     let mut records = Vec::new();
     for topic in context.image.topics.iter().filter(|topic| unclean_leader_election_enabled(context, topic)) {

@@ -1,4 +1,5 @@
-//! Who leads after a broker came, went or changed (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
+//! Updates leaders and ISRs after a broker's state has changed
+//! (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
 
 use std::slice;
 
@@ -15,9 +16,9 @@ use super::best_log::{Candidates, all_can_report};
 pub(super) enum BrokerEvent<'a> {
     /// These brokers leave their ISRs together: they are fenced, or stop.
     Leave(&'a [i32]),
-    /// It comes back and may lead what has no leader.
+    /// This broker is unfenced, and may lead partitions that have no leader.
     Returns(i32),
-    /// It had stopped without saying so: what it had not synced may be gone.
+    /// This broker had an unclean shutdown, and may have lost the records that it had not synced.
     StoppedUncleanly(i32),
 }
 
@@ -44,7 +45,7 @@ pub(super) fn partition_changes(context: &Context<'_>, event: BrokerEvent<'_>) -
     partition_changes_where(context, event, |_| true)
 }
 
-/// The same for the partitions that also satisfy `also`.
+/// As [`partition_changes`], only for the partitions that satisfy `also`.
 pub(super) fn partition_changes_where(
     context: &Context<'_>,
     event: BrokerEvent<'_>,
@@ -57,7 +58,7 @@ pub(super) fn partition_changes_where(
 
     let mut records = Vec::new();
     for topic in image.topics.iter() {
-        // As in Kafka, the return of any broker is an occasion for unclean elections.
+        // As in Kafka, the return of any broker triggers unclean elections.
         let concerns_all_partitions = returns && unclean_leader_election_enabled(context, topic);
         let mut concerned: Vec<(i32, &PartitionRegistration)> = match event.brokers() {
             [id] if !concerns_all_partitions => topic.partitions_on(*id).collect(),
@@ -82,7 +83,7 @@ pub(super) fn partition_changes_where(
             if !returns {
                 change.target_isr.retain(|replica| !event.brokers().contains(replica));
             }
-            // Without eligible leader replicas, only the reports of logs end an empty ISR.
+            // Without eligible leader replicas, only log reports can give a leader to a partition with an empty ISR.
             if let BrokerEvent::StoppedUncleanly(id) = event
                 && (image.features.elr_enabled() || (partition.replicas.len() > 1 && all_can_report(image, partition)))
             {
@@ -95,7 +96,7 @@ pub(super) fn partition_changes_where(
     records
 }
 
-/// The change that an election makes while no broker comes or goes. `adjust` says what is wanted besides an online leader.
+/// Runs an election without a change of any broker's state. `adjust` can request more than an online leader.
 pub(super) fn elect(
     context: &Context<'_>,
     topic: &TopicImage,
@@ -114,25 +115,25 @@ pub(super) fn elect(
     change.build()
 }
 
-/// Whether the broker is there, not stopping, and has the partition's directory.
+/// Whether the broker is unfenced and not stopping, and the replica's directory is online.
 pub(super) fn may_lead(image: &MetadataImage, partition: &PartitionRegistration, replica: i32) -> bool {
     image.brokers.is_active(replica) && is_directory_online(image, partition, replica)
 }
 
-/// Whether the directory of a replica is online, as far as the broker has said where it lies.
+/// Whether the directory of a replica is online. A directory that the broker has not assigned yet counts as online.
 pub(super) fn is_directory_online(image: &MetadataImage, partition: &PartitionRegistration, replica: i32) -> bool {
     let broker = image.brokers.get(replica);
     partition.directory(replica).zip(broker).is_some_and(|(directory, broker)| broker.has_online_directory(directory))
 }
 
-/// The topic's `min.insync.replicas` as it is in force.
+/// The topic's effective `min.insync.replicas`.
 pub(super) fn min_isr(context: &Context<'_>, topic: &TopicImage) -> usize {
     let own = context.image.configs.topic(&topic.name);
     let value = topic_config::effective("min.insync.replicas", own, &context.layers());
     value.and_then(|value| value.as_i64()).and_then(|value| usize::try_from(value).ok()).unwrap_or(1)
 }
 
-/// The topic's `unclean.leader.election.enable` as it is in force.
+/// The topic's effective `unclean.leader.election.enable`.
 pub(super) fn unclean_leader_election_enabled(context: &Context<'_>, topic: &TopicImage) -> bool {
     let own = context.image.configs.topic(&topic.name);
     let value = topic_config::effective("unclean.leader.election.enable", own, &context.layers());

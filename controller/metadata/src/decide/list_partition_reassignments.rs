@@ -1,6 +1,6 @@
-//! ListPartitionReassignments (key 46): what is being moved. A read.
+//! ListPartitionReassignments (key 46): lists the ongoing reassignments. It writes no record.
 //!
-//! Version 0 (KIP-455). Unknown topics and partitions, and those that nobody moves, are left out.
+//! Version 0 (KIP-455). The response omits unknown topics and partitions, and partitions without a reassignment.
 
 use std::sync::Arc;
 

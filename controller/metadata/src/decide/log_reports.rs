@@ -1,5 +1,5 @@
-//! The active controller's memory of the brokers' reports about their logs. Reports are no metadata: brokers repeat them, so the
-//! next active controller gets them too.
+//! The log reports that the active controller has received from brokers. They are not stored in the metadata: brokers
+//! repeat them, so the next active controller gets them too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub struct LogReports {
     last_starting: BTreeMap<i32, Duration>,
     /// The monotonic clock at the last [`LogReports::observe`].
     now: Duration,
-    /// What has happened up to this time is a session ago.
+    /// `now` minus the session timeout; `None` if the clock has not run that long.
     session_ago: Option<Duration>,
 }
 
@@ -54,7 +54,7 @@ impl LogReports {
         }
     }
 
-    /// Remembers the reports in an operation. Call it with every operation, before that is decided on `image`.
+    /// Stores the reports in an operation. Call it for every operation, before the operation is decided on `image`.
     pub fn note(&mut self, image: &MetadataImage, operation: &Operation) {
         match operation {
             Operation::AssignReplicasToDirs { request, .. } => {
@@ -69,7 +69,8 @@ impl LogReports {
                     }
                 }
             }
-            // The first comes regularly. The second may give a broker a replica again whose log it has deleted.
+            // Drops outdated reports. The unclean election runs periodically. A reassignment may assign a replica again
+            // to a broker that has deleted its log.
             Operation::ElectUncleanLeaders | Operation::AlterPartitionReassignments { .. } => {
                 self.by_replica.retain(|(.., id), it| it.report.is_current(image, *id, it.broker_epoch));
             }
@@ -77,17 +78,18 @@ impl LogReports {
         }
     }
 
-    /// The report of a replica, if it still holds.
+    /// The report of a replica, if it is still current.
     pub(super) fn get(&self, image: &MetadataImage, topic_id: Uuid, index: i32, replica: i32) -> Option<&LogReport> {
         self.current(image, (topic_id, index, replica)).map(|received| &received.report)
     }
 
-    /// Whether a broker was starting within the last session, so that it may still report or lead.
+    /// Whether a broker was starting within the last session timeout, so that it may still report or lead.
     pub(super) fn is_starting(&self, broker: i32) -> bool {
         self.last_starting.get(&broker).copied() > self.session_ago
     }
 
-    /// Whether a replica has had its session: its report is that old, or it has none and its broker is not starting.
+    /// Whether the wait for a replica is over: its report is one session timeout old, or it has no report and its
+    /// broker is not starting.
     ///
     /// A broker reports before it is unfenced. So an unfenced broker that sends no report cannot read the log, and waiting for it is
     /// as useless as waiting for a dead broker.

@@ -1,11 +1,11 @@
-//! Decisions: (context, operation) -> records and an answer.
+//! Decisions: (context, operation) -> records and a response.
 //!
-//! A decision reads the image and writes nothing. Its records become true when the metadata log has committed them and
-//! the image has applied them; its answer may leave then, and not before. Whoever decides several operations in a row
-//! applies the records of each to a copy of the image for the next. An error in the answer comes with the records of
-//! what did succeed (Kafka's requests are not all or nothing), usually none.
+//! A decision reads the image and writes nothing. Its records take effect when the metadata log has committed them and
+//! the image has applied them. Only then may its response be sent. A caller that decides several operations in a row
+//! applies the records of each to a copy of the image for the next. Kafka's requests are not atomic, so a response with
+//! an error may come with the records of the parts that succeeded.
 //!
-//! Absent here: authorization (the handlers'), dynamic validation of broker keys (the broker's), waiting.
+//! Absent: authorization (in the handlers), validation of dynamic broker keys (in the broker), and waiting.
 
 mod allocate_producer_ids;
 mod alter_client_quotas;
@@ -90,31 +90,31 @@ pub const MAX_RECORDS_PER_USER_OP: usize = 10_000;
 /// How many producer ids a block has (`ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`).
 pub const PRODUCER_ID_BLOCK_SIZE: i32 = 1000;
 
-/// What a decision stands on.
+/// The inputs of a decision, besides the operation.
 #[derive(Debug, Clone, Copy)]
 pub struct Context<'a> {
-    /// The metadata, the records of decisions before this one included.
+    /// The metadata, including the records of earlier decisions.
     pub image: &'a MetadataImage,
     /// Milliseconds since the epoch.
     pub now: i64,
-    /// A number above `image.offset` that no decision before had: it becomes the epoch of a broker that registers.
-    /// The offset that the first record will get, where records have offsets of their own.
+    /// A number above `image.offset` that no earlier decision had. It becomes the epoch of a broker that registers.
+    /// Where records have offsets of their own, it is the offset of the first record.
     pub next_offset: i64,
-    /// Which node decides; its static and dynamic configuration are what a topic without its own inherits.
+    /// The id of the deciding node. Topics inherit its static and dynamic configuration.
     pub node_id: i32,
     /// The ids of the controllers that count as registered, this node's included.
     pub controllers: &'a [i32],
-    /// What was set in that node's `server.properties`.
+    /// The keys set in the deciding node's `server.properties`.
     pub static_config: &'a BTreeMap<String, String>,
-    /// Differs for every decision: topic ids and placements come from it.
+    /// The random seed for topic ids and replica placement. It differs for every decision.
     pub seed: u64,
     /// The level of `kraft.version`, which the quorum keeps in its own log.
     pub kraft_version: i16,
-    /// Why the quorum does not rise to a higher level.
+    /// Why the quorum cannot raise `kraft.version`.
     pub kraft_refusal: Option<&'a str>,
     /// The levels of `milena.version` that the other members of the quorum support.
     pub controller_versions: &'a [ControllerVersions],
-    /// What brokers have reported about the logs of partitions without a leader.
+    /// The brokers' reports about the logs of partitions without a leader.
     pub log_reports: &'a LogReports,
 }
 
@@ -129,31 +129,34 @@ impl<'a> Context<'a> {
     }
 }
 
-/// What comes of an operation.
+/// The result of an operation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision {
-    /// What must become true before the answer leaves; empty for a refusal or a read.
+    /// The records that must be committed before the response is sent. Empty for a refusal or a read.
     pub records: Vec<Record>,
-    /// The answer.
     pub response: Response,
 }
 
-/// Declares [`Operation`] and [`Response`]. Each row is one of Kafka's requests, and gives a variant of both enums and a [`Call`].
+/// Declares [`Operation`] and [`Response`]. Each entry is one of Kafka's requests, and gives a variant of both enums
+/// and a [`Call`].
 macro_rules! operations {
     ($($(#[$doc:meta])* $name:ident($request:ty $(, $field:ident: $field_type:ty)?) -> $response:ty;)*) => {
-        /// Something to decide. Requests are as they came; a broker sends its own by the same way.
+        /// An operation for the controller to decide. Kafka's requests are kept as they were received. A broker sends
+        /// its own requests the same way.
         #[derive(Debug, Clone, PartialEq)]
         pub enum Operation {
             $($(#[$doc])* $name { version: i16, request: $request $(, $field: $field_type)? },)*
-            /// Topics that a Metadata or FindCoordinator request wants to exist.
+            /// Creates topics automatically for a Metadata or FindCoordinator request.
             AutoCreateTopics(AutoCreateTopics),
             /// Elects leaders where `unclean.leader.election.enable` allows it; decided by the controller itself.
             ElectUncleanLeaders,
-            /// Which of its log directories a broker keeps free of new replicas (KIP-1066). Kafka's heartbeat of version 2 says it.
+            /// Sets the log directories of a broker that take no new replicas (KIP-1066). Kafka sends them in version 2
+            /// of the heartbeat.
             CordonLogDirs { broker_id: i32, broker_epoch: i64, cordoned: Vec<Uuid> },
-            /// A broker has not been heard of for its session timeout; decided by the controller itself.
+            /// Fences a broker whose session has expired; decided by the controller itself.
             FenceBroker { broker_id: i32, broker_epoch: i64 },
-            /// The same for several brokers with their epochs, which leave each ISR in one change. It is never forwarded.
+            /// Fences several brokers, each given with its epoch. They leave each ISR in one change. It is never
+            /// forwarded.
             FenceBrokers(Vec<(i32, i64)>),
             /// Removes expired delegation tokens; decided by the controller itself.
             RemoveExpiredTokens,
@@ -161,11 +164,12 @@ macro_rules! operations {
             ChangeTier(ChangeTier),
             /// An operator or a broker changes a mirror.
             ChangeMirror(ChangeMirror),
-            /// An operation that counts against a client's `controller_mutation_rate`; see [`MutationQuotas`]. It has the answer of the inner operation.
+            /// An operation that counts against a client's `controller_mutation_rate`; see [`MutationQuotas`]. Its
+            /// response is that of the inner operation.
             Charged { client: QuotaClient, operation: Box<Operation> },
         }
 
-        /// The answer to an [`Operation`] of the same name.
+        /// The response to the [`Operation`] of the same name.
         #[derive(Debug, Clone, PartialEq)]
         pub enum Response {
             $($name($response),)*
@@ -200,7 +204,7 @@ operations! {
     RegisterBroker(BrokerRegistrationRequest) -> BrokerRegistrationResponse;
     /// Unfences, fences, begins a controlled shutdown.
     BrokerHeartbeat(BrokerHeartbeatRequest) -> BrokerHeartbeatResponse;
-    /// In which of its log directories a broker has its replicas.
+    /// A broker reports which of its log directories hold its replicas.
     AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse;
     /// A leader changes its in-sync replicas, or reports that it has recovered from an unclean election.
     AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse;
@@ -242,20 +246,21 @@ pub struct Call<R> {
     pub operation: Operation,
     /// Takes the reply out of a response. Returns `None` for the response to another operation.
     pub reply: fn(Response) -> Option<R>,
-    /// Whose rights an operation of Kafka's admin API needs. A joined broker refuses to send one without a sender.
+    /// The identity with which an operation of Kafka's admin API is authorized. A joined broker refuses to send such an
+    /// operation without it.
     pub sender: Option<Sender>,
 }
 
-/// In whose name an operation reaches Kafka's controller.
+/// The identity on whose behalf an operation is sent to Kafka's controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Sender {
     /// This broker, for a purpose of its own.
     Broker,
     /// A client of this broker.
     Client {
-        /// As it has authenticated.
+        /// The client's authenticated principal.
         principal: Principal,
-        /// Whether it has used a delegation token for that.
+        /// Whether the client has authenticated with a delegation token.
         by_token: bool,
         /// Its address.
         host: IpAddr,
@@ -265,7 +270,7 @@ pub enum Sender {
 }
 
 impl<R> Call<R> {
-    /// The same call, in the name of `sender`.
+    /// The same call, on behalf of `sender`.
     #[must_use]
     pub fn sent_by(self, sender: Sender) -> Self {
         Self { sender: Some(sender), ..self }

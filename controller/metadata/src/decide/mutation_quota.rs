@@ -70,7 +70,7 @@ pub(super) struct Allowance {
     per_second: f64,
     /// Whether a client in debt is refused. Otherwise it is only throttled.
     is_strict: bool,
-    /// The throttle time for the answer.
+    /// The throttle time for the response.
     pub(super) throttle_time_ms: i32,
 }
 

@@ -1,4 +1,4 @@
-//! Records of new partitions, placed by us or as the request says.
+//! Builds the records of new partitions, with automatic placement or with the request's assignment.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
@@ -11,7 +11,7 @@ use crate::record::{LEADER_RECOVERED, PartitionRecord};
 
 use super::response::ApiError;
 
-/// The replicas of one partition as a request gives them, checked (`validateManualPartitionAssignment`).
+/// Validates the replicas that a request assigns to one partition (`validateManualPartitionAssignment`).
 ///
 /// Unlike in Kafka, a cordoned broker may keep one of the `present` replicas, if the list also has a broker that is not cordoned.
 /// So cordoned brokers can be emptied one by one.
@@ -74,7 +74,7 @@ pub(super) fn assigned_partition(
     })
 }
 
-/// `count` new partitions from `first` on, where we think best.
+/// Places `count` new partitions automatically. Their ids begin at `first`.
 pub(super) fn placed_partitions(
     image: &MetadataImage,
     topic_id: Uuid,
@@ -96,7 +96,7 @@ pub(super) fn placed_partitions(
     (first..).zip(placed).map(partition).collect()
 }
 
-/// None when no replica is active: somebody must lead from the start.
+/// Returns `None` if no replica is active, because a new partition needs a leader.
 fn new_partition(
     image: &MetadataImage,
     topic_id: Uuid,

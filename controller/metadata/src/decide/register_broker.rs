@@ -1,12 +1,14 @@
 //! BrokerRegistration (key 62): a broker has started.
 //!
-//! `ClusterControlManager.registerBroker`. A new incarnation gets a new epoch and begins fenced; the same one asking
-//! again keeps both. What an earlier incarnation led loses its leader first: cleanly, when the broker names that
-//! incarnation's epoch as the one it stopped under, else it is not eligible any more either.
+//! Source: `ClusterControlManager.registerBroker`. A new incarnation gets a new epoch and begins fenced. A repeated
+//! request of the same incarnation keeps its epoch and its state. The earlier incarnation first loses its leaderships.
+//! Its shutdown counts as clean if the request names its epoch as the previous broker epoch. Otherwise its replicas
+//! also stop being eligible.
 //!
-//! A broker that is not fenced counts as alive: another incarnation has to wait until its session is over. One on the same
-//! disk need not wait, because the controller refuses it before this while the earlier process runs. Nor does the successor
-//! of an Apache Kafka. Absent: the cluster id, which the caller knows.
+//! A broker that is not fenced counts as alive: another incarnation has to wait until its session has expired. An
+//! incarnation on the same disk need not wait, because the controller refuses it before this decision while the earlier
+//! process runs. Nor does the successor of an Apache Kafka. Absent: the check of the cluster id, which the caller
+//! knows.
 
 use std::sync::Arc;
 
@@ -85,7 +87,8 @@ fn register(context: &Context<'_>, request: &BrokerRegistrationRequest) -> Resul
     Ok((records, epoch))
 }
 
-/// Whether the controller `node_id` would accept this registration in the place of an earlier incarnation, which is then dead.
+/// Whether the controller `node_id` would accept this registration as the replacement of an earlier incarnation, which
+/// is then dead.
 pub fn replaces_incarnation(image: &MetadataImage, node_id: i32, request: &BrokerRegistrationRequest) -> bool {
     image.brokers.get(request.broker_id.0).is_some_and(|existing| existing.incarnation_id != request.incarnation_id)
         && check(image, node_id, request).is_ok()
@@ -102,14 +105,15 @@ fn check(image: &MetadataImage, node_id: i32, request: &BrokerRegistrationReques
     check_features(image, request)
 }
 
-/// Whether another broker with this id lives, on another disk.
+/// Whether another broker with this id is alive, on other disks.
 fn is_duplicate(existing: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
     existing.incarnation_id != request.incarnation_id
         && existing.is_active()
         && !existing.log_dirs.iter().any(|dir| request.log_dirs.contains(dir))
 }
 
-/// Directories are there, differ, are none of the reserved ids, and belong to no other broker.
+/// Checks that there is a directory, and that no directory is a duplicate, has a reserved id, or belongs to another
+/// broker.
 fn check_directories(image: &MetadataImage, request: &BrokerRegistrationRequest) -> Result<(), ResponseError> {
     let dirs = &request.log_dirs;
     let reserved = [UNASSIGNED_DIRECTORY, LOST_DIRECTORY, MIGRATING_DIRECTORY];
@@ -123,7 +127,7 @@ fn check_directories(image: &MetadataImage, request: &BrokerRegistrationRequest)
     if refused { Err(ResponseError::InvalidRegistration) } else { Ok(()) }
 }
 
-/// The broker can serve every finalized feature.
+/// Checks that the broker supports every finalized feature level.
 fn check_features(image: &MetadataImage, request: &BrokerRegistrationRequest) -> Result<(), ResponseError> {
     let serves = |name: &str, level: i16| {
         request.features.iter().any(|feature| {

@@ -1,4 +1,4 @@
-//! What the answers have in common: an error code with its text, and numbers out of the static configuration.
+//! Helpers for building responses: error codes with their messages, and numbers from the static configuration.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{Context, MAX_RECORDS_PER_USER_OP};
 
-/// A refusal: Kafka's code and the text that goes with it (`ApiError`).
+/// A Kafka error code with its message (Kafka's `ApiError`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ApiError {
     pub(super) code: i16,
@@ -27,7 +27,7 @@ impl ApiError {
         ApiError { code: error.code(), message: None }
     }
 
-    /// The text, cut to the longest string of the protocol: it may repeat a string of the request.
+    /// The message, truncated to the protocol's maximum string length, because it may quote a string of the request.
     pub(super) fn message(&self) -> Option<StrBytes> {
         self.message.as_deref().map(|message| text(&message[..message.floor_char_boundary(i16::MAX as usize)]))
     }
@@ -42,17 +42,17 @@ pub(super) fn check_record_count(records: usize) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// A copy of `text` for an answer.
+/// Copies `text` for a response.
 pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// A number of the static configuration; the default where it is not set or none.
+/// Reads a number from the static configuration. Returns `default` if the key is not set or is not a number.
 pub(super) fn static_number<T: std::str::FromStr>(context: &Context<'_>, key: &str, default: T) -> T {
     number_in(context.static_config, key, default)
 }
 
-/// The same for any keys of a file.
+/// As [`static_number`], for any map of keys.
 pub(super) fn number_in<T: std::str::FromStr>(keys: &BTreeMap<String, String>, key: &str, default: T) -> T {
     keys.get(key).and_then(|value| value.trim().parse().ok()).unwrap_or(default)
 }

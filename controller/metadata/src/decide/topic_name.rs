@@ -9,17 +9,18 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The topic of the share coordinators.
 pub const SHARE_GROUPS_TOPIC: &str = "__share_group_state";
 
-/// A name that no topic may have; displays as Kafka words it.
+/// An invalid topic name. The message is Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidTopicName(pub String);
 
 const MAX_NAME_LENGTH: usize = 249;
-/// Bytes of a name that a message repeats at most.
+/// Maximum bytes of a name that an error message quotes.
 const SHOWN_BYTES_MAX: usize = 2 * MAX_NAME_LENGTH;
 
-/// As much of a name as a message repeats: one that is a little too long as a whole, as Kafka shows it; but what no topic
-/// can be called may be 32 KiB long, and a request may ask for thousands of its partitions, each with a message of its own.
+/// Truncates a name for an error message. A name that is only a little too long stays whole, as in Kafka. But an
+/// invalid name may be 32 KiB long, and a request may list thousands of its partitions, each of which gets its own
+/// message.
 pub(super) fn abbreviated(name: &str) -> &str {
     &name[..name.floor_char_boundary(SHOWN_BYTES_MAX)]
 }
@@ -57,7 +58,7 @@ pub(super) fn colliding_topic<'a>(topics: &'a TopicsImage, name: &str) -> Option
     let mut parts = name.split(['.', '_']);
     let mut spellings = vec![parts.next()?.to_owned()];
     for part in parts {
-        // Only those go on with which a topic begins.
+        // Keeps only the spellings that are a prefix of an existing topic's name.
         let longer = spellings.iter().flat_map(|start| [format!("{start}."), format!("{start}_")]);
         let is_used = |start: &String| topics.iter_from(start).next().is_some_and(|it| it.name.starts_with(start));
         spellings = longer.map(|start| start + part).filter(is_used).collect();

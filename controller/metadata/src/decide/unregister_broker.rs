@@ -1,4 +1,4 @@
-//! UnregisterBroker (key 64): a broker is gone for good. Version 0.
+//! UnregisterBroker (key 64): removes the registration of a broker that is gone permanently. Version 0.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
@@ -14,7 +14,7 @@ pub(super) fn decide(context: &Context<'_>, request: &UnregisterBrokerRequest) -
     let mut response = UnregisterBrokerResponse::default().with_error_message(None);
     let mut records = Vec::new();
     if let Some(broker) = context.image.brokers.get(id) {
-        // What it held may be gone with it: it is neither in sync nor eligible any more.
+        // The broker's logs may be gone too, so its replicas are neither in sync nor eligible any more.
         records.extend(partition_changes(context, BrokerEvent::StoppedUncleanly(id)));
         records.push(Record::UnregisterBroker(UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch }));
     } else {

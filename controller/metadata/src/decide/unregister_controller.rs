@@ -1,4 +1,4 @@
-//! UnregisterController (key 94): a controller is gone for good. Version 0.
+//! UnregisterController (key 94): reports that a controller is gone permanently. Version 0.
 //!
 //! There is no record, because controllers do not register: the quorum knows its members. The active controller marks an observer
 //! there before this decision. A voter stays a controller until it is removed from the voters.
@@ -25,7 +25,7 @@ pub(super) fn decide(context: &Context<'_>, request: &UnregisterControllerReques
     Decision { records: Vec::new(), response: Response::UnregisterController(response) }
 }
 
-/// The answer for the active controller, and for any other id below `metadata.version` 33.
+/// The error response for the active controller's own id, and for any other id below `metadata.version` 33.
 pub fn refuse_unregistration(id: i32, active_controller: Option<i32>) -> UnregisterControllerResponse {
     if active_controller == Some(id) {
         return response_with(

@@ -1,12 +1,13 @@
-//! UpdateFeatures (key 57): feature levels rise or fall, all or none.
+//! UpdateFeatures (key 57): raises or lowers feature levels. All updates of a request succeed or fail together.
 //!
 //! Versions 0-2: v0 can only upgrade (Kafka ignores its `allow_downgrade`), v1 adds the type of the change and
-//! validate_only, v2 answers no rows. `FeatureControlManager`: one
-//! update that cannot be made refuses them all with one top-level error. The order of checks: the type, a negative
-//! level, what this controller, the brokers and the other controllers can serve, the direction, what
-//! `metadata.version` and `kraft.version` allow.
+//! validate_only, v2 returns no results per feature. As in `FeatureControlManager`, one invalid update fails all of
+//! them with one top-level error. Order of checks: the type, a negative level, the levels that this controller, the
+//! brokers and the other controllers support, the direction, the restrictions of `metadata.version` and
+//! `kraft.version`.
 //!
-//! `kraft.version` has no record here: the quorum keeps it, and rises before this decision if [`raises_kraft_version`].
+//! `kraft.version` has no record here: the quorum stores it, and raises it before this decision if
+//! [`raises_kraft_version`] is true.
 
 use std::sync::Arc;
 
@@ -50,7 +51,7 @@ pub struct ControllerVersions {
     pub lacks_kafka_4_4: bool,
 }
 
-/// Whether the request wants the quorum to be at another level.
+/// Whether the request upgrades `kraft.version` to 1.
 pub fn raises_kraft_version(version: i16, request: &UpdateFeaturesRequest) -> bool {
     request.feature_updates.iter().any(|update| {
         let is_upgrade = version == 0 || update.upgrade_type == UPGRADE;
@@ -112,7 +113,7 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         return refuse(reason);
     }
     let present = if name == KRAFT_VERSION { context.kraft_version } else { context.image.features.level(name) };
-    // This is how an operator asks for the guard, also at a higher level.
+    // An operator requests the guard with an upgrade to `GUARD_LEVEL`, even if the present level is higher.
     let level =
         if (name, level, upgrade_type) == (MILENA_VERSION, GUARD_LEVEL, UPGRADE) { level.max(present) } else { level };
     if level < present && upgrade_type == UPGRADE {
@@ -123,7 +124,7 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
     if level > present && upgrade_type != UPGRADE {
         return refuse("Can't downgrade to a newer version.".to_owned());
     }
-    // Only an operator's request brings the guard. A new cluster has the level without it.
+    // Only an operator's request enables the guard. A new cluster has the level without it.
     let guard = (name == MILENA_VERSION && level >= GUARD_LEVEL && !context.image.is_guarded).then_some(Record::Guard);
     if level == present {
         return Ok(Vec::from_iter(guard));
@@ -132,7 +133,7 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         return match context.kraft_refusal {
             _ if level < present => refuse("Can't downgrade the version of this feature.".to_owned()),
             Some(reason) => Err(ApiError::new(ResponseError::InvalidUpdateVersion, reason)),
-            // It can be; this request only asks.
+            // The level can be raised; this request only validates that.
             None => Ok(Vec::new()),
         };
     }
@@ -161,7 +162,7 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         return refuse(reason);
     }
     if name == METADATA_VERSION && METADATA_CHANGES.iter().any(|change| level < *change && *change <= present) {
-        // Records of the higher version may be in the log, and a lower one could not hold all they say.
+        // The log may have records of the higher version, and a lower version cannot represent all their fields.
         let reason = if upgrade_type == UNSAFE_DOWNGRADE {
             "Unsafe metadata downgrade is not supported in this version."
         } else {
@@ -200,12 +201,12 @@ fn check_dependencies(
 }
 
 impl ControllerVersions {
-    /// Why it may lack a level of `milena.version`.
+    /// Why this controller may not support a level of `milena.version`; `None` if it does.
     fn reason_lacking_level(&self, level: i16) -> Option<String> {
         self.outside(self.supported, level)
     }
 
-    /// Why it may lack a level that came with Kafka 4.4.
+    /// Why this controller may not support a level that Kafka 4.4 added; `None` if it does.
     fn reason_lacking_kafka_4_4(&self, name: &str, level: i16) -> Option<String> {
         let (_, min, max) = KAFKA_4_3_FEATURES.into_iter().find(|(known, _, max)| *known == name && level > *max)?;
         let max = if self.lacks_kafka_4_4 { max } else { level };
@@ -248,7 +249,8 @@ fn reason_not_supported(context: &Context<'_>, name: &str, level: i16) -> Option
     })
 }
 
-/// Under eligible leader replicas the cluster has a `min.insync.replicas` and no broker its own.
+/// The records that eligible leader replicas need: a cluster default for `min.insync.replicas`, and no value on any
+/// single broker.
 fn elr_safety_records(context: &Context<'_>) -> Vec<Record> {
     let configs = &context.image.configs;
     let record = |resource_name: &Arc<str>, value: Option<Arc<str>>| {

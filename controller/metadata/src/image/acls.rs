@@ -100,8 +100,9 @@ fn acls(entries: &Entries) -> impl Iterator<Item = &Acl> {
 
 /// The patterns that are prefixes of `name`, the longest first.
 ///
-/// Each step looks at the last pattern that does not sort after `name`. If that is no prefix, then no prefix is longer than
-/// the part that the two share. The search therefore skips unrelated patterns, however many there are.
+/// Each step looks at the last pattern that does not sort after `name`. If that pattern is not a prefix of `name`, then
+/// no prefix is longer than the part that the two share. The search therefore skips unrelated patterns, however many
+/// there are.
 fn prefixes_of<'a>(mut name: &str, patterns: &'a Patterns) -> impl Iterator<Item = &'a Entries> {
     std::iter::from_fn(move || {
         while !name.is_empty() {

@@ -1,4 +1,4 @@
-//! Records become the next image.
+//! Applies records to an image.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::{
 };
 
 impl MetadataImage {
-    /// The image after `records`, the last of which stands at `offset` in `epoch`, and what they changed.
+    /// Returns the image after `records`, and the delta. The last record has this `offset` and `epoch`.
     pub fn apply(&self, records: &[Record], offset: i64, epoch: i32) -> (MetadataImage, MetadataDelta) {
         let mut image = self.clone();
         for record in records {
@@ -26,13 +26,15 @@ impl MetadataImage {
         (image, delta)
     }
 
-    /// Applies one record of a foreign log, and leaves the offset as it is. Returns false if the record makes no sense.
+    /// Applies one record, such as one of Kafka's log, and leaves the offset unchanged. Returns false if the record
+    /// contradicts the image.
     #[must_use]
     pub fn try_replay(&mut self, record: &Record) -> bool {
         self.replay(record).is_some()
     }
 
-    /// None when the record refers to something that is not there; nothing has changed then.
+    /// Returns `None` if the record contradicts the image, for example by naming an unknown topic. The image is
+    /// unchanged then.
     fn replay(&mut self, record: &Record) -> Option<()> {
         match record {
             Record::Topic(record) => {
@@ -205,8 +207,8 @@ impl MetadataImage {
 }
 
 impl PartitionRegistration {
-    /// The state after a change; the rules are those of `PartitionRegistration.merge`: the leader epoch rises when the
-    /// record names a leader (the same one, too), the partition epoch with every record.
+    /// Returns the state after a change, as Kafka's `PartitionRegistration.merge` does. The leader epoch rises if the
+    /// record names a leader, even the same one. The partition epoch rises with every record.
     #[must_use]
     pub fn merge(&self, record: &PartitionChangeRecord) -> PartitionRegistration {
         let mut merged = self.clone();

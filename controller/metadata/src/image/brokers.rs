@@ -17,8 +17,8 @@ pub struct BrokersImage {
     fenced_at: FencedAt,
 }
 
-/// For each broker, an offset that is not before the record that last fenced it. No record holds it: a node that has loaded a snapshot
-/// knows only the snapshot's offset. So it is no part of what makes two images equal.
+/// For each broker, an offset at or after the record that last fenced it. No record stores it: a node that has loaded a
+/// snapshot knows only the snapshot's offset. So the comparison of images ignores it.
 #[derive(Debug, Clone, Default, Eq)]
 struct FencedAt(OrdMap<i32, i64>);
 
@@ -28,19 +28,19 @@ impl PartialEq for FencedAt {
     }
 }
 
-/// One broker as it registered and as the controller sees it since.
+/// The registration of one broker, with its current state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerRegistration {
     pub id: i32,
     /// The metadata offset of its registration.
     pub epoch: i64,
-    /// Which start of its process this is. Clients must not learn it: it proves to leaders who fetches.
+    /// Identifies one run of the broker's process. Clients must not learn it, because followers prove their identity to
+    /// leaders with it.
     pub incarnation_id: Uuid,
     /// Its advertised listeners.
     pub end_points: Vec<BrokerEndpoint>,
     /// The feature levels that it can serve.
     pub features: Vec<BrokerFeature>,
-    /// Where it stands.
     pub rack: Option<Arc<str>>,
     /// A fenced broker leads nothing and is in no ISR.
     pub fenced: bool,
@@ -48,7 +48,7 @@ pub struct BrokerRegistration {
     pub in_controlled_shutdown: bool,
     /// Its available log directories, sorted.
     pub log_dirs: Vec<Uuid>,
-    /// Those that take no new partitions; None until the broker has told.
+    /// The log directories that take no new partitions; `None` until the broker has reported them.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
@@ -79,7 +79,7 @@ impl BrokerRegistration {
         !self.log_dirs.is_empty() && self.cordoned_log_dirs.as_deref().is_some_and(covers_all)
     }
 
-    /// Whether a replica that is assigned to this directory of the broker may be there: the directory is online, or not told yet.
+    /// Whether this directory of the broker is online. A directory that is not assigned yet counts as online.
     pub fn has_online_directory(&self, directory: Uuid) -> bool {
         match directory {
             LOST_DIRECTORY => false,
@@ -125,7 +125,8 @@ impl From<&RegisterBrokerRecord> for BrokerRegistration {
 }
 
 impl BrokersImage {
-    /// Whether a replica cannot serve: its broker is away, or the directory it lies in (`KRaftMetadataCache.isReplicaOffline`).
+    /// Whether a replica is offline: its broker is unregistered or fenced, or its directory is offline
+    /// (`KRaftMetadataCache.isReplicaOffline`).
     pub fn is_replica_offline(&self, partition: &PartitionRegistration, replica: i32) -> bool {
         self.get(replica).is_none_or(|broker| {
             broker.fenced
@@ -150,7 +151,7 @@ impl BrokersImage {
         self.by_id.values()
     }
 
-    /// The brokers that are not fenced, sorted by id: those that clients are told of.
+    /// The brokers that are not fenced, sorted by id. Clients learn only of these.
     pub fn alive(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.iter().filter(|broker| !broker.fenced)
     }
@@ -170,7 +171,7 @@ impl BrokersImage {
         self.fenced_at.0.get(&broker.id).map_or(broker.epoch, |offset| broker.epoch.max(*offset))
     }
 
-    /// The registration of this broker has changed with the records up to `offset`.
+    /// Notes that the records up to `offset` have changed the registration of this broker.
     pub(super) fn note_change(&mut self, id: i32, offset: i64) {
         if self.get(id).is_some_and(|broker| broker.fenced) {
             self.fenced_at.0.insert(id, offset);
@@ -179,12 +180,10 @@ impl BrokersImage {
         }
     }
 
-    /// How many brokers there are.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }

@@ -1,4 +1,4 @@
-//! What was configured dynamically, per resource.
+//! The dynamic configuration of each resource.
 
 use std::sync::Arc;
 
@@ -9,12 +9,12 @@ use crate::record::{ConfigRecord, Record};
 /// The keys and values set on one resource.
 pub type ConfigMap = OrdMap<Arc<str>, Arc<str>>;
 
-/// What can be configured, with Kafka's numbers.
+/// The type of a configurable resource, with Kafka's numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum ConfigResourceType {
     Topic = 2,
-    /// A broker, or with an empty name the default of all.
+    /// A broker. An empty name means the default for all brokers.
     Broker = 4,
     /// The levels of a broker's loggers; never stored.
     BrokerLogger = 8,
@@ -42,7 +42,7 @@ impl ConfigResourceType {
     }
 }
 
-/// What a configuration belongs to.
+/// A resource that has a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
     pub resource_type: ConfigResourceType,
@@ -69,7 +69,7 @@ impl ConfigResource {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConfigsImage {
     by_resource: OrdMap<ConfigResource, ConfigMap>,
-    /// What `get` answers for a resource without a key.
+    /// The map that `get` returns for a resource without a key.
     empty: ConfigMap,
 }
 

@@ -1,7 +1,8 @@
-//! What a batch of records changed.
+//! The changes that a batch of records made to an image.
 //!
-//! The difference between two images, not the sequence that led there: a topic created and deleted in one batch is in
-//! neither list, a value set twice is changed once, and one set to what it was is not changed at all.
+//! A delta is the difference between two images, not the sequence of records between them. A topic that one batch
+//! creates and deletes is not listed. A value that is set twice is changed once, and a value that is set to its old
+//! value is not changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,11 +15,11 @@ use super::{ConfigResource, MetadataImage, TopicImage};
 /// What changed between two images. ACLs, credentials and tiers are not listed: their readers always use the newest image.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MetadataDelta {
-    /// Topics that came, changed or went.
+    /// Topics that were created, changed or deleted.
     pub topics: TopicsDelta,
     /// Resources whose dynamic configuration changed.
     pub configs: ConfigsDelta,
-    /// Brokers whose registration came, changed or went.
+    /// Brokers whose registration was added, changed or removed.
     pub brokers: BTreeSet<i32>,
     /// Features whose finalized level changed.
     pub features: BTreeSet<Arc<str>>,
@@ -26,27 +27,27 @@ pub struct MetadataDelta {
     pub producer_ids: bool,
     /// Whether a client quota changed.
     pub client_quotas: bool,
-    /// Whether a mirror came, went, or has other keys or rules.
+    /// Whether a mirror was created or deleted, or its keys or rules changed.
     pub mirrors: bool,
-    /// Mirrored topics that came or went, or whose state or stop offsets changed.
+    /// Mirrored topics that were added or removed, or whose state or stop offsets changed.
     pub mirrored_topics: BTreeSet<Uuid>,
 }
 
 /// Resources whose dynamic configuration changed.
 pub type ConfigsDelta = BTreeSet<ConfigResource>;
 
-/// Topics that came, changed or went.
+/// Topics that were created, changed or deleted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicsDelta {
     /// New topics as they are now, all their partitions included.
     pub created: BTreeMap<Uuid, Arc<TopicImage>>,
-    /// Topics that were there and have changed or new partitions.
+    /// Existing topics with changed or new partitions.
     pub changed: BTreeMap<Uuid, TopicChange>,
-    /// Topics that are gone, as they were.
+    /// Deleted topics, in their last state.
     pub deleted: BTreeMap<Uuid, Arc<TopicImage>>,
 }
 
-/// A topic that was there and still is.
+/// A changed topic that exists in both images.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicChange {
     /// The topic before.
@@ -65,7 +66,8 @@ impl TopicsDelta {
 }
 
 impl MetadataDelta {
-    /// What differs between two images; shared parts are not looked at, so it costs what changed.
+    /// Computes the difference between two images. It skips the parts that they share, so its cost depends only on the
+    /// changes.
     pub fn between(before: &MetadataImage, after: &MetadataImage) -> Self {
         let mut delta = MetadataDelta::default();
         for item in before.topics.by_id_map().diff(after.topics.by_id_map()) {

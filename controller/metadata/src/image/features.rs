@@ -31,7 +31,7 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | 2 | the records `Adopted` and `Guard`, and the guard in `meta.properties` |
 /// | 3 | tiered storage: the records `Tier` and `DeletedTier`, and the operation that writes them |
 /// | 4 | mirrors: the record `Mirror`, and the operation that writes it |
-/// | 5 | replicas compare their logs and heal each other: the request ReplicaCheck |
+/// | 5 | replicas compare their logs and repair each other: the request ReplicaCheck |
 /// | 6 | elections after an outage: dead brokers leave an ISR together, witnesses end a wait, and a partition records such an election |
 /// | 7 | a partition records its incomplete replicas, those that an election has passed over, and its lost offsets |
 pub const MILENA_VERSION: &str = "milena.version";
@@ -40,7 +40,7 @@ pub const MILENA_VERSION_MAX: i16 = 7;
 /// The lowest level of [`MILENA_VERSION`] at which every node can read the guard.
 pub(crate) const GUARD_LEVEL: i16 = 2;
 
-/// What this version can serve: (feature, lowest level, highest level).
+/// The features that this release supports: (feature, lowest level, highest level).
 pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
     (METADATA_VERSION, 7, 33),
     (KRAFT_VERSION, 0, 1),
@@ -58,7 +58,7 @@ pub const KAFKA_4_3_FEATURES: [(&str, i16, i16); 2] = [(METADATA_VERSION, 7, 30)
 /// Marks the registration of a broker that reads the records of ACLs, credentials and quotas. Clients never see it.
 pub const SECURITY_RECORDS: &str = "milena.security.records";
 
-/// Marks the registration of a broker that proves in each fetch who it is. Clients never see it.
+/// Marks the registration of a broker that proves its identity in each fetch. Clients never see it.
 pub const FETCH_PROOF: &str = "milena.fetch.proof";
 
 /// Marks the registration of a broker that reports its logs for elections. Clients never see it.
@@ -81,7 +81,7 @@ pub fn registered_features() -> impl Iterator<Item = &'static (&'static str, i16
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FeaturesImage {
     pub(super) finalized: OrdMap<Arc<str>, i16>,
-    /// No record holds it.
+    /// Whether the controllers are Apache Kafka's. No record stores this.
     pub(super) is_joined: bool,
 }
 
@@ -118,12 +118,13 @@ impl FeaturesImage {
         self.has(1, WhileJoined::Off)
     }
 
-    /// Whether every node waits for the leader of the quorum as long as Kafka's keys say. Release 0.1.0 waits 600 ms.
+    /// Whether every node waits for the quorum leader as long as Kafka's keys configure. Release 0.1.0 waits 600 ms.
     pub fn has_configured_voter_timeouts(&self) -> bool {
         self.has(1, WhileJoined::On)
     }
 
-    /// Whether every broker appends all markers of a request at once. Release 0.1.0 waits for each, so one could come too late.
+    /// Whether every broker appends all transaction markers of a request at once. Release 0.1.0 waits for each, so a
+    /// marker could come too late.
     pub fn takes_markers_together(&self) -> bool {
         self.has(1, WhileJoined::On)
     }
@@ -143,7 +144,7 @@ impl FeaturesImage {
         self.has(4, WhileJoined::Off)
     }
 
-    /// Whether every broker compares its replicas with others, and gives them batches for a repair.
+    /// Whether every broker compares its replicas with others, and serves batches for their repair.
     pub fn checks_replicas(&self) -> bool {
         self.has(5, WhileJoined::Off)
     }
@@ -223,7 +224,7 @@ impl FeaturesImage {
         self.finalized.iter().map(|(name, level)| (name, *level))
     }
 
-    /// `metadata.version` first: it says how to read the rest.
+    /// Writes `metadata.version` first, because it determines how the other records are read.
     pub(super) fn records(&self, records: &mut Vec<Record>) {
         let record = |name: &Arc<str>, level: i16| {
             Record::FeatureLevel(FeatureLevelRecord { name: Arc::clone(name), feature_level: level })

@@ -60,7 +60,7 @@ impl MirrorsImage {
         (state != MirrorState::Stopped && self.partition(topic_id, partition_id).stop_offset.is_none()).then_some(state)
     }
 
-    /// Whether any partition of the topic takes writes, or did.
+    /// Whether any partition of the topic accepts writes, or did at some time.
     pub(crate) fn has_stop_offset(&self, topic_id: Uuid) -> bool {
         self.partitions_of(topic_id).any(|(_, partition)| partition.stop_offset.is_some())
     }
@@ -129,7 +129,7 @@ impl MetadataImage {
         self.mirrors.acls_of(mirror).into_iter().filter_map(|id| self.acls.by_id(id)).collect()
     }
 
-    /// `None` if the record refers to something that is not there.
+    /// Returns `None` if the record refers to a mirror, topic, partition or ACL that does not exist.
     pub(super) fn replay_mirror(&mut self, record: &MirrorRecord) -> Option<()> {
         let image = &mut self.mirrors;
         match record {

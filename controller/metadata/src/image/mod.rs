@@ -1,12 +1,12 @@
 //! The metadata as of one offset: immutable, made of persistent maps, cheap to clone and to keep.
 //!
-//! The image changes only by records. [`MetadataImage::apply`] takes a batch of them and gives the next image and what
-//! it changed; it cannot fail, because a record is a fact. A record that makes no sense against the image (a partition
-//! of a topic that is not there, a change of a registration with another epoch) changes nothing but the offset: such a
-//! record can only come from a controller that is wrong, every node skips it alike, and debug builds stop at it.
+//! The image changes only by records. [`MetadataImage::apply`] takes a batch of records and returns the next image and
+//! the delta. It cannot fail, because the records are already decided. A record that contradicts the image, such as a
+//! partition of an unknown topic or a registration change with another epoch, changes only the offset. Only a faulty
+//! controller can write such a record. Every node skips it in the same way, and debug builds panic.
 //!
-//! [`MetadataImage::records`] is the inverse: records that rebuild the same image, which is what a snapshot holds.
-//! No IO, no clock, no hash order: the same records give the same image, byte for byte, on every node.
+//! [`MetadataImage::records`] is the inverse: it returns records that rebuild the same image, and a snapshot consists
+//! of them. No IO, no clock, no hash order: the same records give the same image, byte for byte, on every node.
 
 mod acls;
 mod apply;
@@ -45,7 +45,7 @@ pub use topics::{PartitionRegistration, TopicImage, TopicsImage};
 /// The metadata of a cluster as of one offset.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MetadataImage {
-    /// The offset of the last record that is in it; -1 before the first.
+    /// The offset of the last applied record; -1 before the first.
     pub offset: i64,
     /// The epoch (term) of that record.
     pub epoch: i32,
@@ -53,13 +53,13 @@ pub struct MetadataImage {
     pub topics: TopicsImage,
     /// The registered brokers.
     pub brokers: BrokersImage,
-    /// What was configured dynamically.
+    /// The dynamic configurations.
     pub configs: ConfigsImage,
     /// The finalized feature levels.
     pub features: FeaturesImage,
-    /// How far producer ids have been handed out.
+    /// The state of the allocation of producer ids.
     pub producer_ids: ProducerIdsImage,
-    /// Which cluster this is; None in metadata that was written before several controllers were possible.
+    /// The cluster's identity; `None` in metadata that was written before several controllers were possible.
     pub cluster: Option<ClusterRecord>,
     /// Set if the cluster began with the metadata of an Apache Kafka.
     pub adopted: Option<AdoptedRecord>,
@@ -72,18 +72,18 @@ pub struct MetadataImage {
     pub delegation_tokens: DelegationTokensImage,
     /// The quotas of users, client ids and addresses.
     pub client_quotas: ClientQuotasImage,
-    /// What is in remote storage.
+    /// The state of remote storage.
     pub tiers: TiersImage,
     /// The mirrors and their topics.
     pub mirrors: MirrorsImage,
 }
 
-/// How far producer ids have been handed out.
+/// The state of the allocation of producer ids.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProducerIdsImage {
     /// The first id of the next block.
     pub next_producer_id: i64,
-    /// Who got the last block; -1 while nobody has.
+    /// The broker that got the last block; -1 before the first block.
     pub last_broker_id: i32,
     pub last_broker_epoch: i64,
 }
@@ -109,12 +109,12 @@ impl MetadataImage {
         self.features.is_joined
     }
 
-    /// The image that `records`, a snapshot as of `offset` and `epoch`, describe.
+    /// Builds the image from the records of a snapshot at this `offset` and `epoch`.
     pub fn from_records(records: &[Record], offset: i64, epoch: i32) -> Self {
         MetadataImage::empty().apply(records, offset, epoch).0
     }
 
-    /// Records that rebuild this image, in an order in which each finds what it refers to.
+    /// Returns records that rebuild this image. Each record comes after the records that it refers to.
     pub fn records(&self) -> Vec<Record> {
         let mut records = Vec::new();
         self.features.records(&mut records);

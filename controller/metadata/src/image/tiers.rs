@@ -16,7 +16,7 @@ pub const REMOVAL_PAUSED: &str = "remote.log.orphan.removal.paused";
 /// every release reads its record.
 const STORE_ID: &str = "remote.log.store.id";
 
-/// What is in remote storage.
+/// The state of remote storage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TiersImage {
     pub(super) by_partition: OrdMap<(Uuid, i32), Tier>,
@@ -79,7 +79,7 @@ impl MetadataImage {
         kafka_uuid::decode(self.configs.default_broker().get(STORE_ID)?)
     }
 
-    /// Whether the removal of objects waits for the operator's consent. Only `false` or no value gives it.
+    /// Whether the removal of objects waits for the operator's consent. Only `false` or no value ends the pause.
     pub fn is_removal_paused(&self) -> bool {
         self.configs
             .default_broker()

@@ -25,13 +25,13 @@ pub struct TopicImage {
     by_broker: ByBroker,
 }
 
-/// The broker and the partition of each replica, sorted. It is built on first use, so only the active controller has it.
-/// Later images share it until the replicas change.
+/// The broker and the partition of each replica, sorted. This index is built on first use, so only the active
+/// controller has it. Later images share it until the replicas change.
 #[derive(Debug, Clone, Default, Eq)]
 struct ByBroker(Arc<OnceLock<Vec<(i32, i32)>>>);
 
 impl PartialEq for ByBroker {
-    /// It follows from the partitions.
+    /// Always true, because the index is derived from the partitions.
     fn eq(&self, _: &Self) -> bool {
         true
     }
@@ -50,7 +50,7 @@ pub struct PartitionRegistration {
     pub removing_replicas: Vec<i32>,
     /// Replicas that a reassignment adds.
     pub adding_replicas: Vec<i32>,
-    /// Eligible leader replicas (KIP-966): out of sync, yet with everything committed.
+    /// Eligible leader replicas (KIP-966): replicas that are out of sync, but have all committed records.
     pub elr: Vec<i32>,
     /// The last known leader, and then the replicas that an election must remember although they are neither in sync nor eligible:
     ///
@@ -62,7 +62,7 @@ pub struct PartitionRegistration {
     /// The leader epoch of the last unclean election that passed over a replica's log, or of the last recorded loss; -1 without
     /// either. A replica that is still in an earlier epoch may have acknowledged records that the leader lacks.
     pub partial_election_epoch: i32,
-    /// What is known against its replicas.
+    /// The known defects of its replicas.
     pub integrity: PartitionIntegrity,
     /// The leader, or [`NO_LEADER`].
     pub leader: i32,
@@ -75,7 +75,6 @@ pub struct PartitionRegistration {
 }
 
 impl PartitionRegistration {
-    /// Whether somebody leads the partition.
     pub fn has_leader(&self) -> bool {
         self.leader != NO_LEADER
     }
@@ -100,7 +99,7 @@ impl PartitionRegistration {
         if self.has_leader() { None } else { self.last_known_elr.first().copied() }
     }
 
-    /// Whether an election counts on the records of this replica: it is in sync, eligible, or remembered.
+    /// Whether an election must consider the records of this replica: it is in the ISR, the ELR or the last known ELR.
     pub fn counts_on(&self, replica: i32) -> bool {
         [&self.isr, &self.elr, &self.last_known_elr].into_iter().any(|replicas| replicas.contains(&replica))
     }
@@ -208,12 +207,11 @@ impl TopicImage {
         indexes.filter_map(|index| Some((index, &**self.partitions.get(&index)?)))
     }
 
-    /// How many partitions it has.
     pub fn partition_count(&self) -> i32 {
         self.partitions.len() as i32
     }
 
-    /// How many replicas its first partition has; Kafka answers the same for the topic.
+    /// The number of replicas of the first partition. Kafka reports the same number for the topic.
     pub fn replication_factor(&self) -> i16 {
         self.partitions.get(&0).map_or(0, |partition| partition.replicas.len() as i16)
     }
@@ -250,17 +248,15 @@ impl TopicsImage {
         self.by_name.range(Arc::<str>::from(name)..).map(|(_, topic)| topic)
     }
 
-    /// How many topics there are.
     pub fn len(&self) -> usize {
         self.by_name.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
-    /// Whether the broker is the last in-sync replica of no partition.
+    /// Whether no partition has this broker as its only in-sync replica.
     pub fn stay_available_without(&self, broker: i32) -> bool {
         self.iter().all(|topic| topic.partitions.values().all(|partition| partition.isr != [broker]))
     }

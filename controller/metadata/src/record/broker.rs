@@ -38,15 +38,14 @@ pub struct RegisterBrokerRecord {
     pub broker_id: i32,
     /// Always false: no broker migrates from `ZooKeeper` here.
     pub is_migrating_zk_broker: bool,
-    /// Which start of the broker's process this is.
+    /// Identifies one run of the broker's process.
     pub incarnation_id: Uuid,
-    /// The offset of this record: what fences an earlier registration.
+    /// The offset of this record. It fences any earlier registration.
     pub broker_epoch: i64,
     /// Its listeners.
     pub end_points: Vec<BrokerEndpoint>,
-    /// What it can serve.
+    /// The feature levels that it supports.
     pub features: Vec<BrokerFeature>,
-    /// Where it stands.
     pub rack: Option<Arc<str>>,
     /// A fenced broker leads nothing and is in no ISR.
     pub fenced: bool,
@@ -54,7 +53,7 @@ pub struct RegisterBrokerRecord {
     pub in_controlled_shutdown: bool,
     /// The ids of its available log directories.
     pub log_dirs: Vec<Uuid>,
-    /// The ids of those that take no new partitions; null until it has told.
+    /// The ids of the log directories that take no new partitions; null until the broker has reported them.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
@@ -134,20 +133,20 @@ impl RegisterBrokerRecord {
     }
 }
 
-/// What changes in a broker's registration.
+/// A change of a broker's registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerRegistrationChangeRecord {
     /// The broker's id.
     pub broker_id: i32,
-    /// Its epoch; a record with another one is about an earlier registration.
+    /// The broker's epoch. A record with another epoch refers to an earlier registration.
     pub broker_epoch: i64,
-    /// -1 unfenced, 0 as it was, 1 fenced.
+    /// -1 unfenced, 0 unchanged, 1 fenced.
     pub fenced: i8,
-    /// 0 as it was, 1 stopping.
+    /// 0 unchanged, 1 stopping.
     pub in_controlled_shutdown: i8,
-    /// The log directories that are available now; empty for as it was.
+    /// The log directories that are available now; empty means unchanged.
     pub log_dirs: Vec<Uuid>,
-    /// The cordoned ones now; null for as it was.
+    /// The log directories that are cordoned now; null means unchanged.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
@@ -164,7 +163,7 @@ impl BrokerRegistrationChangeRecord {
         }
     }
 
-    /// The lowest version that holds what is set, as `ReplicationControlManager` picks it.
+    /// The lowest version that has all fields that are set, as `ReplicationControlManager` chooses it.
     pub(super) fn version(&self) -> u32 {
         if self.cordoned_log_dirs.is_some() {
             3
@@ -203,7 +202,7 @@ impl BrokerRegistrationChangeRecord {
     }
 }
 
-/// A broker is forgotten.
+/// Removes a broker's registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnregisterBrokerRecord {
     /// The broker's id.

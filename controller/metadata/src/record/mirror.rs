@@ -1,4 +1,4 @@
-//! What the metadata knows of mirrors. A record of our own, whose first byte names its kind.
+//! The metadata record for mirrors. It is Milena's own, and its first byte names its kind.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const SHARED_CRC: u32 = 5;
 pub enum MirrorRecord {
     /// A new or changed mirror.
     Set(Arc<Mirror>),
-    /// The end of the mirror with this name. Its topics and ACLs stay, and belong to no mirror.
+    /// Removes the mirror with this name. Its topics and ACLs stay, and belong to no mirror.
     Removed(Arc<str>),
     /// The whole state of a topic.
     Topic { topic_id: Uuid, topic: MirroredTopic },

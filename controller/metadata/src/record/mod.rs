@@ -1,10 +1,10 @@
 //! Kafka's metadata records: names, fields and bytes.
 //!
-//! A record is `frame version (1) | api key | version | body`, the first three unsigned varints and the body in the
-//! flexible encoding (`org.apache.kafka.server.common.serialization.AbstractApiMessageSerde`). The fields are those of
-//! `common/metadata/*.json` in `kafka-metadata-4.4.0.jar`; what is written has the versions that metadata.version 33
-//! (4.4-IV2) writes, what is read may have any older one. A record of an unknown kind or a higher version is an error:
-//! metadata must not be half understood. Unknown tagged fields are skipped, as the protocol promises.
+//! A record is `frame version (1) | api key | version | body`. The first three are unsigned varints, and the body has
+//! the flexible encoding (`org.apache.kafka.server.common.serialization.AbstractApiMessageSerde`). The fields are those
+//! of `common/metadata/*.json` in `kafka-metadata-4.4.0.jar`. Records are written in the versions of metadata.version
+//! 33 (4.4-IV2), and read in any older version too. A record of an unknown kind or a higher version is an error,
+//! because metadata must not be understood only in part. Unknown tagged fields are skipped, as the protocol specifies.
 
 mod broker;
 mod mirror;
@@ -44,7 +44,7 @@ const TIER_RECORD: u32 = 20_003;
 const DELETED_TIER_RECORD: u32 = 20_004;
 const MIRROR_RECORD: u32 = 20_005;
 
-/// One configuration value of one resource, or its end.
+/// Sets or removes one configuration value of one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigRecord {
     /// Kafka's number of the resource's type: 2 topic, 4 broker, 16 client metrics, 32 group.
@@ -69,19 +69,19 @@ pub struct FeatureLevelRecord {
 /// A block of producer ids was given to a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerIdsRecord {
-    /// Who got the block.
+    /// The broker that got the block.
     pub broker_id: i32,
     pub broker_epoch: i64,
     /// The first id of the *next* block.
     pub next_producer_id: i64,
 }
 
-/// Which cluster this is. A record of our own: Kafka keeps the id outside of its metadata log.
+/// The cluster's identity. A record of our own: Kafka keeps the id outside of its metadata log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterRecord {
     /// `cluster.id`
     pub cluster_id: Arc<str>,
-    /// `directory.id` of the controller that wrote the first records: tells two clusters with one id apart.
+    /// `directory.id` of the controller that wrote the first records. It distinguishes two clusters with the same id.
     pub founder: Uuid,
 }
 
@@ -126,7 +126,7 @@ pub enum Record {
     FeatureLevel(FeatureLevelRecord),
     ProducerIds(ProducerIdsRecord),
     BrokerRegistrationChange(BrokerRegistrationChangeRecord),
-    /// Moves the offset on and nothing else.
+    /// Only advances the offset.
     NoOp,
     ClearElr(ClearElrRecord),
     Cluster(ClusterRecord),

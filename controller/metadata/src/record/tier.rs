@@ -1,4 +1,4 @@
-//! What the metadata knows of a partition's records in remote storage. A record of our own.
+//! The metadata record for a partition's state in remote storage. It is Milena's own.
 
 use milena_protocol::wire::{Reader, WireError, Writer};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
@@ -29,7 +29,7 @@ pub struct Tier {
     pub manifest: Option<ManifestSummary>,
 }
 
-/// Names a manifest, and has what retention and elections need without the store.
+/// Identifies a manifest, and has the values that retention and elections need without reading the store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ManifestSummary {
     /// The leader epoch in the manifest's name.

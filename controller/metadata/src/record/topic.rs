@@ -20,12 +20,12 @@ const TAG_OF_PARTIAL_ELECTION: u32 = 127;
 /// The tag of [`PartitionRecord::integrity`].
 const TAG_OF_INTEGRITY: u32 = 126;
 
-/// A topic begins to exist.
+/// Creates a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRecord {
     /// The topic's name.
     pub name: Arc<str>,
-    /// Its id, for ever; a topic created again under the same name has another one.
+    /// The topic's id, which never changes. A topic that is created again under the same name has another id.
     pub topic_id: Uuid,
 }
 
@@ -43,10 +43,9 @@ impl TopicRecord {
     }
 }
 
-/// A topic ends, and with it its partitions.
+/// Deletes a topic and its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoveTopicRecord {
-    /// The topic that ends.
     pub topic_id: Uuid,
 }
 
@@ -63,7 +62,7 @@ impl RemoveTopicRecord {
     }
 }
 
-/// The eligible leader replicas of one topic, or of all, are forgotten (KIP-966).
+/// Clears the eligible leader replicas of one topic, or of all topics (KIP-966).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClearElrRecord {
     /// The topic; empty for all topics.
@@ -88,7 +87,6 @@ impl ClearElrRecord {
 pub struct PartitionRecord {
     /// The partition's number within its topic.
     pub partition_id: i32,
-    /// The topic it belongs to.
     pub topic_id: Uuid,
     /// Its replicas, the preferred leader first.
     pub replicas: Vec<i32>,
@@ -110,11 +108,11 @@ pub struct PartitionRecord {
     pub directories: Vec<Uuid>,
     /// Replicas out of sync that still have everything committed (KIP-966); null when there are none.
     pub eligible_leader_replicas: Option<Vec<i32>>,
-    /// The last members of the above after they became unclean; null when there are none.
+    /// The [last known ELR](crate::PartitionRegistration::last_known_elr); null when it is empty.
     pub last_known_elr: Option<Vec<i32>>,
     /// See [`crate::PartitionRegistration::partial_election_epoch`].
     pub partial_election_epoch: i32,
-    /// What is known against its replicas.
+    /// The known defects of its replicas.
     pub integrity: PartitionIntegrity,
 }
 
@@ -181,16 +179,15 @@ impl PartitionRecord {
     }
 }
 
-/// What changes in a partition; every field that is not set stays.
+/// A change of a partition. A field that is not set is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionChangeRecord {
     /// The partition's number within its topic.
     pub partition_id: i32,
-    /// The topic it belongs to.
     pub topic_id: Uuid,
     /// The new in-sync replicas.
     pub isr: Option<Vec<i32>>,
-    /// The new leader, [`NO_LEADER`] for none from now on, [`NO_LEADER_CHANGE`] when it stays (its epoch, too).
+    /// The new leader, or [`NO_LEADER`]. With [`NO_LEADER_CHANGE`], the leader and the leader epoch are unchanged.
     pub leader: i32,
     /// The new replicas.
     pub replicas: Option<Vec<i32>>,
@@ -198,7 +195,7 @@ pub struct PartitionChangeRecord {
     pub removing_replicas: Option<Vec<i32>>,
     /// The new replicas being added.
     pub adding_replicas: Option<Vec<i32>>,
-    /// -1 when it stays, else [`LEADER_RECOVERED`] or [`LEADER_RECOVERING`].
+    /// -1 for unchanged, else [`LEADER_RECOVERED`] or [`LEADER_RECOVERING`].
     pub leader_recovery_state: i8,
     /// The new eligible leader replicas.
     pub eligible_leader_replicas: Option<Vec<i32>>,
@@ -208,7 +205,7 @@ pub struct PartitionChangeRecord {
     pub directories: Option<Vec<Uuid>>,
     /// Whether the new leader comes from a [partial election](crate::PartitionRegistration::partial_election_epoch).
     pub is_partial_election: bool,
-    /// The new findings against its replicas.
+    /// The known defects of its replicas after the change.
     pub integrity: Option<PartitionIntegrity>,
 }
 

@@ -2,7 +2,7 @@
 
 use crate::config_def::{ConfigDef, ConfigType, Validator, Value};
 
-/// A key of Kafka's own tests: accepted and in force, but shown only when it is set.
+/// A key of Kafka's own tests. It is accepted and takes effect, but is shown only when it is set.
 pub const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 
 /// The keys of a topic, sorted by name; [`INTERNAL_SEGMENT_BYTES`] is not among them.
@@ -147,7 +147,7 @@ pub fn definition(name: &str) -> Option<&'static ConfigDef> {
     TOPIC_CONFIGS.binary_search_by(|def| def.name.cmp(name)).ok().and_then(|index| TOPIC_CONFIGS.get(index))
 }
 
-/// How the value of a broker's key becomes that of a topic's.
+/// The conversion from the value of a broker's key to that of a topic's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     Same,
@@ -160,7 +160,7 @@ pub enum Unit {
 pub struct Synonym {
     /// The broker's key.
     pub name: &'static str,
-    /// What its value is counted in.
+    /// The unit of its value.
     pub unit: Unit,
 }
 
@@ -172,7 +172,7 @@ macro_rules! synonyms {
     (@unit $unit:ident) => { Unit::$unit };
 }
 
-/// The broker keys that a topic's key inherits from, the strongest first.
+/// The broker keys that a topic's key inherits from, in order of precedence.
 pub fn synonyms(topic_config: &str) -> &'static [Synonym] {
     match topic_config {
         "cleanup.policy" => synonyms!["log.cleanup.policy"],
@@ -212,7 +212,7 @@ pub fn synonyms(topic_config: &str) -> &'static [Synonym] {
     }
 }
 
-/// The removed key of a topic or a broker that gives `key` its value, unless `key` is set beside it (KIP-937).
+/// The removed topic or broker key from which `key` takes its value, unless `key` itself is set (KIP-937).
 pub fn predecessor(key: &str) -> Option<&'static str> {
     match key {
         "message.timestamp.before.max.ms" | "message.timestamp.after.max.ms" => {
@@ -250,7 +250,7 @@ fn gzip_level(_key: &str, value: &Value) -> Result<(), String> {
     }
 }
 
-/// `ThrottledReplicaListValidator`: the one element '*', or pairs of digits; a comma too many does no harm.
+/// As `ThrottledReplicaListValidator`: accepts the single element '*', or pairs of numbers. Empty elements are ignored.
 fn throttled_replicas(key: &str, value: &Value) -> Result<(), String> {
     let items = value.as_list().unwrap_or_default();
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -266,7 +266,7 @@ fn throttled_replicas(key: &str, value: &Value) -> Result<(), String> {
     ))
 }
 
-/// The order in which Kafka defines the keys, and so the order in which it finds fault with them.
+/// The order in which Kafka defines the keys, and therefore validates them.
 pub(super) const DEFINITION_ORDER: &[&str] = &[
     "segment.bytes",
     "segment.ms",

@@ -1,9 +1,10 @@
-//! What is in force for a topic, and where it comes from.
+//! The effective configuration of a topic, and the source of each value.
 //!
-//! Kafka answers this question twice and not quite alike. [`resolve`] is `KafkaConfigSchema` (CreateTopics v5+): the
-//! first synonym found in the strongest layer names the source, converted to the topic key's unit. [`describe`] is
-//! `ConfigHelper` (DescribeConfigs): the list of synonyms begins at the topic key's *first* broker key, so a retention
-//! that comes from `log.retention.hours` alone is answered as a default without synonyms.
+//! Kafka computes this in two slightly different ways. [`resolve`] follows `KafkaConfigSchema` (CreateTopics v5+): the
+//! first synonym in the layer with the highest precedence gives the source and the value, converted to the unit of the
+//! topic's key. [`describe`] follows `ConfigHelper` (DescribeConfigs): the list of synonyms begins at the topic key's
+//! *first* broker key. So a retention that comes only from `log.retention.hours` is reported as a default without
+//! synonyms.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use super::definitions::{
 };
 use super::{ConfigSource, Layers};
 
-/// A key of a topic as CreateTopics answers it.
+/// A key of a topic as CreateTopics returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResolvedConfig {
     /// The topic's key.
@@ -25,26 +26,26 @@ pub struct ResolvedConfig {
     pub source: ConfigSource,
 }
 
-/// A key of a topic, or of a group, as DescribeConfigs answers it. None of them is sensitive or read-only.
+/// A key of a topic or a group as DescribeConfigs returns it. None of these keys is sensitive or read-only.
 #[derive(Debug, Clone)]
 pub struct EffectiveConfig {
     /// The definition: name, type, documentation.
     pub definition: &'static ConfigDef,
-    /// The value in force.
+    /// The effective value.
     pub value: String,
     /// Where it comes from, as Kafka sees it (see the module's header).
     pub source: ConfigSource,
-    /// (key, value, source), the strongest first.
+    /// (key, value, source), in order of precedence.
     pub synonyms: Vec<(String, String, ConfigSource)>,
 }
 
-/// The value of one key in force; None for a key that is not a topic's. A stored value that does not parse (written before the
-/// key had its present type) gives way to the layer below.
+/// The effective value of a key; `None` if it is not a topic's key. A stored value that does not parse (written before
+/// the key had its present type) is skipped, and the next layer applies.
 pub fn effective(name: &str, topic: &ConfigMap, layers: &Layers<'_>) -> Option<Value> {
     definition(name).map(|def| effective_value(def, topic, layers))
 }
 
-/// The keys as CreateTopics answers them, sorted by name, for a topic with these keys of its own.
+/// The keys as CreateTopics returns them, sorted by name. `topic` has the keys that are set on the topic.
 pub fn resolve(topic: &ConfigMap, layers: &Layers<'_>) -> Vec<ResolvedConfig> {
     TOPIC_CONFIGS
         .iter()
@@ -69,7 +70,7 @@ fn resolve_one(def: &ConfigDef, topic: &ConfigMap, layers: &Layers<'_>) -> (Stri
     (def.default.unwrap_or_default().to_owned(), ConfigSource::DefaultConfig)
 }
 
-/// A broker's value in the unit of the topic's key; one that is no number stays as it is.
+/// Converts a broker's value to the unit of the topic's key. A value that is not a number is unchanged.
 fn convert(value: &str, unit: Unit) -> String {
     let scale = match unit {
         Unit::Same => return value.to_owned(),
@@ -79,7 +80,7 @@ fn convert(value: &str, unit: Unit) -> String {
     value.trim().parse::<i64>().map_or_else(|_| value.to_owned(), |number| number.saturating_mul(scale).to_string())
 }
 
-/// The keys as DescribeConfigs answers them, sorted by name, for a topic with these keys of its own.
+/// The keys as DescribeConfigs returns them, sorted by name. `topic` has the keys that are set on the topic.
 pub fn describe(topic: &ConfigMap, layers: &Layers<'_>) -> Vec<EffectiveConfig> {
     let internal = definition(INTERNAL_SEGMENT_BYTES).filter(|def| topic.contains_key(def.name));
     let mut configs: Vec<_> =
@@ -114,7 +115,7 @@ fn describe_one(definition: &'static ConfigDef, topic: &ConfigMap, layers: &Laye
     EffectiveConfig { definition, value, source, synonyms }
 }
 
-/// What a topic's own configuration says of a key; None if it says nothing that parses.
+/// The value of a key in the topic's own configuration; `None` if it is not set or does not parse.
 pub fn own_value(topic: &ConfigMap, name: &str) -> Option<Value> {
     definition(name)?.parse_type(stored(topic, name)?).ok()
 }
@@ -124,8 +125,8 @@ fn stored<'a>(configs: &'a ConfigMap, key: &str) -> Option<&'a str> {
     configs.get(key).or_else(|| configs.get(predecessor(key)?)).map(|value| &**value)
 }
 
-/// The value that acts: of two broker keys for one topic key the finer one wins (ms before minutes before hours), each
-/// as the strongest layer has it; -1 stays -1 in every unit.
+/// The effective value. Among several broker keys for one topic key, the finer unit wins (ms before minutes before
+/// hours). Each broker key has its value from the layer with the highest precedence. -1 stays -1 in every unit.
 fn effective_value(def: &ConfigDef, topic: &ConfigMap, layers: &Layers<'_>) -> Value {
     if let Some(value) = own_value(topic, def.name) {
         return value;
@@ -145,7 +146,7 @@ fn effective_value(def: &ConfigDef, topic: &ConfigMap, layers: &Layers<'_>) -> V
 }
 
 impl<'a> Layers<'a> {
-    /// The layers with their sources, the strongest first.
+    /// The layers with their sources, in order of precedence.
     pub(crate) fn by_strength(&self) -> [(ConfigSource, impl Fn(&str) -> Option<&'a str> + use<'a>); 3] {
         enum Layer<'a> {
             Dynamic(&'a ConfigMap),

@@ -5,7 +5,7 @@ use crate::image::{ConfigMap, FeaturesImage, REMOTE_STORAGE_ENABLE, is_true};
 
 use super::{Layers, effective};
 
-/// Checks the keys that a topic would have, against those that it has `before` and the broker's.
+/// Checks a topic's new keys against its keys `before` the change and the broker's keys.
 pub(crate) fn validate_tiering(
     before: &ConfigMap,
     topic: &ConfigMap,

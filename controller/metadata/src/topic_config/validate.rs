@@ -1,4 +1,4 @@
-//! Whether a topic may have a configuration (`LogConfig.validate`).
+//! Validates the configuration of a topic (`LogConfig.validate`).
 
 use crate::config_def::InvalidConfig;
 use crate::image::ConfigMap;
@@ -6,8 +6,8 @@ use crate::image::ConfigMap;
 use super::definitions::{DEFINITION_ORDER, definition};
 use super::removed_definition;
 
-/// Checks all keys that a topic would have: names first, then each value in the order of Kafka's definitions, then what
-/// they say together. Where one of a pair is not set, its default counts (not what the broker is configured to).
+/// Checks all keys that a topic would have: first the names, then each value in the order of Kafka's definitions, then
+/// the constraints between keys. If one key of a pair is not set, its default counts, not the broker's value.
 pub fn validate(topic: &ConfigMap) -> Result<(), InvalidConfig> {
     for (name, value) in topic.iter().filter(|(name, _)| definition(name).is_none()) {
         let unknown = || InvalidConfig(format!("Unknown topic config name: {name}"));

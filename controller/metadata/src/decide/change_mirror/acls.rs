@@ -1,6 +1,8 @@
-//! The ACLs of the source. A mirror removes only those that it has copied, and that no other mirror needs.
+//! Copies the ACLs of the source cluster. A mirror removes only the ACLs that it has copied, and that no other mirror
+//! needs.
 //!
-//! The changes may need several operations. A DENY is added first and removed last, so that no step between allows more.
+//! The changes may need several operations. A DENY is added first and removed last, so that no intermediate state
+//! allows more.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,7 +50,7 @@ pub(super) fn copy(context: &Context<'_>, draft: &mut Draft, mirror: &Arc<str>, 
     }
 }
 
-/// Treats ACLs of the operator as copies, so that they go when the source lacks them.
+/// Marks ACLs of the operator as copies, so that the mirror removes them when the source lacks them.
 pub(super) fn adopt(draft: &mut Draft, mirror: &Arc<str>, acls: &[Acl]) {
     for acl in acls {
         if let Some(id) = draft.image.acls.id_of(acl).filter(|id| draft.image.mirrors.copiers(*id).is_empty()) {
@@ -66,9 +68,9 @@ fn copied_by(id: Uuid, mirrors: Vec<Arc<str>>) -> Record {
     }
 }
 
-/// The ACLs that this cluster may have. It reports the others.
+/// Returns the ACLs that are valid in this cluster, and reports the others in `draft`.
 ///
-/// Without a DENY that is refused, an ALLOW for the same principal and type of resource could allow more than at the source.
+/// If a DENY is refused, an ALLOW for the same principal and resource type could allow more than at the source.
 fn accepted<'a>(context: &Context<'_>, draft: &mut Draft, source: &BTreeSet<&'a Acl>) -> Vec<&'a Acl> {
     let (mut valid, mut denied, mut denied_types) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for &acl in source {

@@ -1,4 +1,4 @@
-//! The topics of the source become mirrored topics here, each for itself.
+//! Creates or extends the mirrored topics for the source's topics. Each topic succeeds or fails independently.
 
 use std::sync::Arc;
 
@@ -202,7 +202,8 @@ fn join(
         let partition = MirroredPartition {
             joins_at: Some(offset),
             joined_at: Some(offset),
-            // This log lacks what the source has written since its cut-over, and tombstones there may have expired.
+            // This log lacks the records that the source has written since its cutover, and their tombstones may have
+            // expired.
             reached: Some(Reached { offset, at_ms: context.now.min(*stopped_at_ms) }),
             own_from: tail.map(|(offset, _)| offset),
             shared_crc: tail.and_then(|(_, crc)| crc),

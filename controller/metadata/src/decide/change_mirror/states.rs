@@ -42,7 +42,7 @@ pub(super) fn set(draft: &mut Draft, mirror: &str, topic_ids: &[Uuid], wanted: M
         }
     }
 
-    // Nobody knows where a failed copy has left the source's history.
+    // The offset at which a failed copy diverged from the source is unknown.
     for topic in failed {
         for &partition_id in topic.partitions.keys() {
             let present = draft.image.mirrors.partition(topic.id, partition_id);
@@ -61,7 +61,7 @@ pub(super) fn set(draft: &mut Draft, mirror: &str, topic_ids: &[Uuid], wanted: M
     Ok(())
 }
 
-/// The state after an operator's change. A step of a cut-over leaves a topic alone that is already past it.
+/// The state after an operator's change. A step of a cutover does not change a topic that is already past that step.
 fn next(present: MirrorState, wanted: MirrorState) -> Result<MirrorState, &'static str> {
     match (present, wanted) {
         (_, Stopped | Failed) => Err("can be marked as stopped or failed only by its partition leaders."),
@@ -84,7 +84,7 @@ pub(super) fn fail(draft: &mut Draft, mirror: &str, failures: &[(Uuid, Arc<str>)
         if matches!(mirrored.state, Forced | Stopped | Failed) {
             continue;
         }
-        // A leader may have closed its log for the cut-over. It needs a new leader epoch to copy again after `--resume`.
+        // A leader may have closed its log for the cutover. It needs a new leader epoch to copy again after `--resume`.
         if mirrored.state == Ending {
             for partition_id in topic.partitions.keys() {
                 if draft.image.mirrors.refuses_writes(topic.id, *partition_id).is_some() {
@@ -187,14 +187,15 @@ fn with_finding(
     }
 }
 
-/// The leader takes its whole log for a copy. That is wrong if the topic has failed, or has never joined.
+/// The leader assumes that its whole log is a copy of the source. That is wrong if the topic has failed, or has never
+/// joined.
 fn without_own_records(parting: Parting, partition: MirroredPartition) -> Parting {
     let copied_end = parting.copied_end.min(partition.own_from.or(partition.joins_at).unwrap_or(i64::MAX));
     let shared_end = parting.shared_end.min(copied_end).min(partition.joins_at.unwrap_or(i64::MAX));
     Parting { shared_end, copied_end, ..parting }
 }
 
-/// Whether all partitions of the topic do.
+/// Whether all partitions of the topic accept writes.
 fn takes_writes(image: &MetadataImage, topic_id: Uuid) -> bool {
     let count = image.topics.by_id(topic_id).map_or(0, |topic| topic.partition_count());
     (0..count).all(|partition_id| image.mirrors.refuses_writes(topic_id, partition_id).is_none())
