@@ -38,7 +38,8 @@ pub struct Limits {
     pub header_bytes: usize,
     /// Maximum size of a request's body.
     pub body_bytes: usize,
-    /// Maximum memory of all bodies that are being read or answered. Beyond it, a request that is not small gets status 503.
+    /// Maximum memory for the bodies of all requests that are being read or handled. Above it, a request that is not
+    /// small gets status 503.
     pub all_bodies_bytes: usize,
     /// Time limit for each of these steps: the TLS handshake, the headers including the idle time before them, and the
     /// body.
@@ -131,7 +132,7 @@ impl Connection {
     }
 }
 
-/// One body's part of the memory of all bodies.
+/// The memory that one request body has reserved, out of the total for all bodies.
 struct BodyReservation<'a> {
     bodies: &'a Cell<usize>,
     bytes: usize,
@@ -160,7 +161,8 @@ async fn read_body(
         return Err(too_large());
     }
 
-    // A body without room is still read to its end, because its client reads the refusal only then.
+    // A body that exceeds the memory limit is still read to its end, because its client reads the error response only
+    // then.
     let (mut whole, mut length) = (Some(Vec::new()), 0);
     while let Some(frame) = poll_fn(|task| Pin::new(&mut body).poll_frame(task)).await {
         let frame = frame.map_err(|_| Response::text(400, "The body of the request is malformed.\n"))?;
@@ -206,7 +208,7 @@ impl Body for Outgoing {
     fn poll_frame(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut self.content {
             Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
-            // hyper copies each frame, and asks for the next one only when it has room.
+            // hyper copies each frame, and polls for the next one only when its buffer has space.
             Content::Whole(bytes) => Poll::Ready(Some(Ok(Frame::data(bytes.split_to(bytes.len().min(64 * 1024)))))),
             Content::Streamed(chunks) => chunks.poll_recv(task).map_ok(Frame::data),
         }

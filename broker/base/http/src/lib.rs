@@ -1,7 +1,8 @@
 //! A small HTTP/1 server, for the metrics and the console.
 //!
-//! [`Bound::new`] binds the port, and [`Bound::serve`] answers on its own thread until the [`Server`] is dropped. A
-//! handler gets a complete [`Request`] and returns a [`Response`]. [`Limits`] bound the resources that a peer can use.
+//! [`Bound::new`] binds the port, and [`Bound::serve`] serves requests on its own thread until the [`Server`] is
+//! dropped. A handler gets a complete [`Request`] and returns a [`Response`]. [`Limits`] bound the resources that a
+//! peer can use.
 //!
 //! The server does not support routing, HTTP/2, upgrades or compression.
 

@@ -98,7 +98,7 @@ impl Bound {
         self.address
     }
 
-    /// Answers requests on a new thread with this name, which calls `make_handler` once.
+    /// Serves requests on a new thread with this name, which calls `make_handler` once.
     ///
     /// All requests share the thread. A handler may use `Rc`, `spawn_local` and `spawn_blocking`. Its future is dropped
     /// when the peer leaves.

@@ -27,7 +27,7 @@ const VARIABLES: [&str; 12] = [
     "_JAVA_OPTIONS",
 ];
 
-/// How the system properties begin that forbid something.
+/// The prefixes of the system properties that impose restrictions.
 const LIMITS: [&str; 8] = [
     "com.redhat.fips",
     "com.sun.net.ssl.checkRevocation",
@@ -105,7 +105,7 @@ impl JvmOptions {
         VARIABLES.into_iter().chain(["KAFKA_DEBUG"]).filter_map(value).collect()
     }
 
-    /// Only the options that forbid something. They name no credentials, no truststore and no proxy.
+    /// Returns only the options that impose restrictions. They name no credentials, no truststore and no proxy.
     #[must_use]
     pub fn only_limits(&self) -> Self {
         let mut system = self.system.clone();

@@ -1,8 +1,8 @@
 //! DescribeActivity: rates, connections and recent refusals of one broker, which Kafka's protocol does not have.
 //!
-//! Only Milena serves this request, and ApiVersions does not list it. It needs DESCRIBE on the cluster. The request has header
-//! version 1 and no body. The answer has header version 0, an error code of two bytes, and an [`Activity`] as JSON.
-//! A reader ignores fields that it does not know, and takes the default for those that are missing.
+//! Only Milena serves this request, and ApiVersions does not list it. It needs DESCRIBE on the cluster. The request has
+//! header version 1 and no body. The response has header version 0, an error code of two bytes, and an [`Activity`] as
+//! JSON. A reader ignores fields that it does not know, and takes the default for those that are missing.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::verification::Scrubbing;
 /// The API key of DescribeActivity.
 pub const KEY: i16 = 0x4D41;
 
-/// What one broker does. Times are milliseconds since 1970, rates are per second.
+/// The recent activity of one broker. Times are milliseconds since 1970, rates are per second.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Activity {
@@ -35,16 +35,17 @@ pub struct Activity {
     pub connections: Vec<Connection>,
     /// The last 256 different refusals, the newest first.
     pub refusals: Vec<RefusedClient>,
-    /// At most 1,000 groups that have lately committed or lost members here. The client may describe them.
+    /// At most 1,000 groups that have recently committed offsets or lost members on this broker, and that the client
+    /// may describe.
     pub groups: Vec<GroupPast>,
     /// The certificate of each listener with TLS.
     pub certificates: Vec<Certificate>,
     /// Tiered storage; `None` if the broker has no store.
     pub tiering: Option<Tiering>,
-    /// The log dirs in which records lie aside.
+    /// The log dirs that hold quarantined records.
     #[serde(rename = "aside")]
     pub quarantined: Vec<QuarantineUsage>,
-    /// The log dirs whose disk does not answer.
+    /// The log dirs whose disk does not respond.
     pub hanging: Vec<String>,
     /// At most 1,000 partitions without a leader that were in a log dir which this broker does not find, by topic. The client may
     /// describe the topics.
@@ -59,7 +60,7 @@ pub struct Activity {
     pub is_retention_paused: bool,
     /// At most 1,000 topics whose retention and compaction are paused on this broker. The client may describe them.
     pub paused_topics: Vec<String>,
-    /// Whether this broker has lately refused a read because nothing confirms that it still leads.
+    /// Whether this broker has recently refused a read because it could not confirm that it still leads.
     pub refuses_reads: bool,
     /// Why this broker cannot connect to a leader that it follows, by the leader's id.
     pub unreachable_leaders: BTreeMap<i32, String>,
@@ -69,7 +70,7 @@ pub struct Activity {
     pub blocked_letters: Vec<BlockedLetters>,
     /// The schema registry; `None` if the broker has none.
     pub schema_registry: Option<SchemaRegistry>,
-    /// Comparisons, damage and repairs, for the topics that the client may describe.
+    /// Replica comparisons, corruption and repairs, for the topics that the client may describe.
     pub scrubbing: Scrubbing,
 }
 
@@ -95,7 +96,7 @@ pub struct SchemaRegistry {
     pub bad_records: usize,
     /// The number of ids that name several schemas.
     pub conflicts: usize,
-    /// Why the registry gives out no new ids, and the cure.
+    /// Why the registry assigns no new ids, and how to fix that.
     pub lost_ids: Option<String>,
     /// A line for each GUID that names two schemas. It has at most 100.
     pub shared_guids: Vec<String>,
@@ -103,7 +104,7 @@ pub struct SchemaRegistry {
     pub unloadable: Vec<String>,
     /// The memory of its schemas and settings.
     pub stored_bytes: usize,
-    /// The memory at which it refuses to add more.
+    /// The memory limit at which it rejects new schemas and settings.
     pub stored_bytes_max: usize,
 }
 
@@ -139,13 +140,13 @@ pub enum Obstacle {
     NotEnabled,
     /// The principal of the brokers lacks Write on it.
     Denied,
-    /// The write fails, or the read of the records.
+    /// Writing the dead letters fails, or reading the original records does.
     #[default]
     #[serde(other)]
     Failing,
 }
 
-/// What lies aside in a log dir.
+/// The amount of quarantined data in a log dir.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QuarantineUsage {
@@ -161,7 +162,7 @@ pub struct QuarantineUsage {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Sample {
-    /// The end of these seconds.
+    /// The end of the sample's interval.
     pub time_ms: i64,
     /// Records from producers.
     pub messages_in: f64,
@@ -171,7 +172,7 @@ pub struct Sample {
     pub bytes_out: f64,
     /// Requests of clients.
     pub requests: f64,
-    /// Median time from a Produce request to its answer; `None` without one.
+    /// Median time from a Produce request to its response; `None` without a request.
     pub produce_p50_ms: Option<f64>,
     /// The 99th percentile of that time.
     pub produce_p99_ms: Option<f64>,
@@ -221,11 +222,11 @@ pub struct Connection {
     pub requests: f64,
     /// Bytes of these requests.
     pub bytes_in: f64,
-    /// Bytes of their answers.
+    /// Bytes of their responses.
     pub bytes_out: f64,
 }
 
-/// What a broker has refused.
+/// The reason for which a broker has refused a client.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RefusalKind {
@@ -237,13 +238,13 @@ pub enum RefusalKind {
     Limit,
     /// The broker closed the connection because of what it received.
     Protocol,
-    /// A request was answered with an error that a retry does not cure.
+    /// A request failed with an error that is not retriable.
     #[default]
     #[serde(other)]
     Request,
 }
 
-/// A refusal, and how often the same client has met it.
+/// A refusal, and how often the same client has received it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RefusedClient {
@@ -257,9 +258,9 @@ pub struct RefusedClient {
     pub kind: RefusalKind,
     /// The reason. It may contain the client's text.
     pub reason: String,
-    /// For a denial, what an ACL would have to allow.
+    /// For a denied operation, the permission that an ACL would have to grant.
     pub denied: Option<Denied>,
-    /// What a refused request was about; `None` if the asking client may not describe that.
+    /// The topic or group of a refused request; `None` if the requesting client may not describe it.
     pub subject: Option<Subject>,
     /// The numbers of the last refusal with this subject, such as a size and its limit.
     pub detail: String,
@@ -287,19 +288,20 @@ impl RefusedClient {
     }
 }
 
-/// What a coordinator remembers of a group. A time of 0 means never.
+/// A coordinator's statistics of a group. A time of 0 means never.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupPast {
     /// The group's id.
     pub group: String,
-    /// When a client last committed other offsets than before.
+    /// When a client last committed offsets that differ from the previous ones.
     pub moved_ms: i64,
     /// The time between that commit and the client's previous one.
     pub pace_ms: i64,
-    /// How often a member has lost its place because it was too slow. The count begins again after a quiet quarter of an hour.
+    /// How often a member was removed from the group because it was too slow. The count restarts after 15 minutes
+    /// without a removal.
     pub expulsions: u64,
-    /// When the last one did.
+    /// When the last such member was removed.
     pub expelled_ms: i64,
     /// That member's `client.id`.
     pub expelled_client: String,
@@ -313,7 +315,7 @@ pub struct Denied {
     pub operation: String,
     /// Such as `Topic`, `Group`, `Cluster` or `TransactionalId`.
     pub resource_type: String,
-    /// The resource's name; empty if the asking client may not describe that resource.
+    /// The resource's name; empty if the requesting client may not describe that resource.
     pub name: String,
 }
 
@@ -351,16 +353,16 @@ pub struct Tiering {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StoreState {
-    /// It answers.
+    /// The store responds.
     Ok,
-    /// It refuses the key, or the key lacks a permission.
+    /// The store rejects the credentials, or they lack a permission.
     Denied,
     /// The bucket or the directory does not exist.
     NoBucket,
-    /// It cannot be reached, or does not answer in time.
+    /// The store cannot be reached, or does not respond in time.
     #[serde(rename = "no_answer")]
     NoResponse,
-    /// It answers with another error.
+    /// The store responds with another error.
     Failed,
     /// No request has ended yet.
     #[default]

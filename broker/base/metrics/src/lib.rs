@@ -2,7 +2,7 @@
 //!
 //! [`table`] declares each metric once, with the MBean that Kafka has for it. A [`Scrape`] writes values under the
 //! names of a [`Dialect`]. [`Meter`] and [`Histogram`] count with relaxed atomic additions, and derive rates at each
-//! tick. [`activity`] has the values that the console and the doctor ask a broker for.
+//! tick. [`activity`] has the values that the console and the doctor request from a broker.
 //!
 //! This crate uses no files, sockets or clocks, and does not depend on the broker.
 

@@ -1,12 +1,12 @@
-//! Whether bytes still move on a connection: what `connections.max.idle.ms` is about.
+//! Detects idle connections, for `connections.max.idle.ms`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A connection's reads and writes are noticed this often within its idle time.
+/// How many times a connection is checked for traffic within its idle timeout.
 const CHECKS: u32 = 8;
-/// And at least this often, so that an idle connection soon gives its memory back.
+/// Maximum interval between two checks, so that an idle connection soon releases its memory.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(15);
 
 /// Counts the bytes of one connection; shared by its two directions and its watchers.
@@ -29,12 +29,12 @@ impl Activity {
         self.0.moved_bytes.load(Ordering::Relaxed)
     }
 
-    /// At how many checks in a row nothing had moved: a coarse age of the last byte.
+    /// The number of consecutive checks without traffic: a coarse measure of the idle time.
     pub fn quiet_checks(&self) -> u32 {
         self.0.quiet_checks.load(Ordering::Relaxed)
     }
 
-    /// Waits until nothing has moved in either direction for `max_idle`. Cancel-safe.
+    /// Waits until no byte was read or written for `max_idle`. Cancel-safe.
     pub async fn ceased(&self, max_idle: Duration) {
         let check_interval = (max_idle / CHECKS).clamp(Duration::from_millis(1), CHECK_INTERVAL_MAX);
         let (mut before, mut quiet) = (self.moved_bytes(), Duration::ZERO);

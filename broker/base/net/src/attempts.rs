@@ -8,7 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-/// After a refusal, the other IP family gets this time, plus twice the time that the refusal took.
+/// After a refused connection, an address of the other IP family gets this timeout, plus twice the time that the
+/// refusal took.
 ///
 /// The server is probably restarting, and a firewall may drop the other family's packets. Kafka never tries that family.
 const TIMEOUT_AFTER_REFUSAL: Duration = Duration::from_millis(500);

@@ -1,39 +1,40 @@
-//! How many bytes the requests and the answers of all connections may take together: the rules, without IO.
+//! The memory budget for the requests and responses of all connections: the rules, without IO.
 //!
-//! What counts is what was received, not what was announced. A request larger than [`FREE_BYTES`] takes room in steps,
-//! each about as large as what its peer has sent before, and holds it until it has been served. Who finds no room
-//! stands in a queue and reads nothing meanwhile; the queue is served in its order. Requests of more than
-//! [`LARGE_BYTES`] have room and a queue of their own, so that others do not wait for them.
+//! The budget counts received bytes, not announced sizes. A request larger than [`FREE_BYTES`] reserves memory in
+//! steps, each about as large as the bytes that its peer has sent so far, and holds it until it has been served. If no
+//! memory is available, the connection waits in a FIFO queue and reads nothing meanwhile. Requests of more than
+//! [`LARGE_BYTES`] have their own limits and queue, so that other requests do not wait for them.
 //!
-//! Half-received requests that wait for each other's room would stop everybody. So there are two kinds of room: the
-//! pool, which is taken in steps, and the reserve, from which the head of the queue gets all that it still needs at
-//! once. A request that is larger than the reserve gets it alone. Whoever holds reserve never waits for room again:
-//! it ends, and the next in the queue gets its turn.
+//! Partly received requests that wait for each other's memory would deadlock. So the memory has two parts. The pool is
+//! reserved in steps. The reserve gives the head of the queue all that its request still needs at once. A request that
+//! is larger than the reserve gets the reserve exclusively. A request that holds reserve never waits for memory again:
+//! it completes, and the next in the queue gets its turn.
 //!
-//! That leaves peers that do not go on. While somebody waits, whoever holds room must move so fast that it would be
-//! done within [`COMPLETION_SECONDS_MAX`], or lose its connection; so must a peer that does not read its answers while somebody
-//! waits to be answered. Time matters only while somebody waits: a slow peer of a broker that has room is left alone.
+//! Stalled peers could still block the others. So while a connection waits for memory, each peer that holds memory must
+//! send fast enough to finish within [`COMPLETION_SECONDS_MAX`], or its connection is closed. The same applies to a
+//! peer that reads its responses too slowly while another connection waits for response memory. While no connection
+//! waits, slow peers are left alone.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::Activity;
 
-/// What each connection may hold of a request without asking.
+/// Bytes of a request that each connection may hold without reserving memory.
 pub(crate) const FREE_BYTES: usize = 16 * 1024;
-/// The most that is taken in one step from the pool.
+/// Maximum bytes reserved from the pool in one step.
 const STEP_BYTES: usize = 1024 * 1024;
-/// Larger requests keep to themselves: a producer's, by its defaults, is not larger.
+/// Larger requests have their own limits. A producer with default settings sends no larger request.
 const LARGE_BYTES: usize = 1024 * 1024;
-/// For so long the pace of a peer is measured.
+/// Window for measuring a peer's transfer rate.
 const RATE_WINDOW: Duration = Duration::from_secs(5);
-/// At its pace, a peer that holds what others wait for must be done by then.
+/// While other connections wait for its memory, a peer must be able to finish within this time at its current rate.
 const COMPLETION_SECONDS_MAX: u64 = 10;
 
-/// One connection.
+/// Identifies the memory account of one connection.
 pub(crate) type AccountId = u64;
 
-/// The room there is, in bytes.
+/// The memory limits for requests and responses, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryLimits {
     /// For requests of up to 1 MiB, which must fit into its reserve.
@@ -42,16 +43,16 @@ pub struct MemoryLimits {
     pub large: RequestLimits,
     /// For the buffers that connections keep between two large requests.
     pub kept_buffers: usize,
-    /// For answers that their clients have not taken yet. One that is being made may exceed it.
+    /// For responses that their clients have not read yet. A response that is being built may exceed it.
     pub responses: usize,
 }
 
-/// Room for requests.
+/// The memory limits for one size class of requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestLimits {
-    /// Taken in steps.
+    /// Memory that requests reserve in steps.
     pub pool: usize,
-    /// Taken for all that a request still needs.
+    /// Memory from which a request gets all its remaining bytes at once.
     pub reserve: usize,
 }
 
@@ -78,7 +79,7 @@ impl MemoryLimits {
     }
 }
 
-/// Which room a request takes.
+/// The size class of a request, which selects its limits and its queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Lane {
     #[default]
@@ -86,7 +87,7 @@ enum Lane {
     Large,
 }
 
-/// Room for requests and who waits for it.
+/// The memory of one size class of requests, and the connections that wait for it.
 #[derive(Debug)]
 struct Requests {
     limits: RequestLimits,
@@ -115,7 +116,7 @@ impl Requests {
     }
 }
 
-/// What a connection holds and waits for.
+/// The memory that one connection holds and waits for.
 #[derive(Debug, Default)]
 struct MemoryAccount {
     activity: Activity,
@@ -124,19 +125,19 @@ struct MemoryAccount {
     reserve_held: usize,
     responses_held: usize,
     kept_buffer_bytes: usize,
-    /// Bytes that its request still needs, while it stands in the queue.
+    /// Bytes that its request still needs, while the connection waits in the queue.
     wanted: Option<usize>,
-    /// Given to it while it stood in the queue.
+    /// Bytes that were granted while the connection waited in the queue.
     granted: usize,
-    /// What its request needed when it last asked, and what had moved by then.
+    /// The remaining bytes of its request at the last reservation, and the connection's transferred bytes at that time.
     needed: (usize, u64),
-    /// Its request is at work, and time is not in its peer's hands.
+    /// The request is being processed, so its duration does not depend on the peer.
     is_processing: bool,
-    /// Since when it has not moved, as far as anybody looked.
+    /// The transferred bytes and the time at the start of the current [`RATE_WINDOW`].
     window_start: Option<(u64, Duration)>,
 }
 
-/// Who has which room.
+/// The memory in use, and the account of each connection.
 #[derive(Debug)]
 pub(crate) struct Budget {
     limits: MemoryLimits,
@@ -146,7 +147,7 @@ pub(crate) struct Budget {
     buffers_kept: usize,
     accounts: BTreeMap<AccountId, MemoryAccount>,
     next_account: AccountId,
-    /// How many wait until their request may be answered.
+    /// The number of connections that wait for response memory.
     response_waiters: usize,
 }
 
@@ -176,7 +177,7 @@ impl Budget {
         id
     }
 
-    /// Gives back all that a connection holds. Returns who got room by it, as do the others.
+    /// Releases all memory of a connection. Returns the waiting connections that were granted memory as a result.
     pub(crate) fn leave(&mut self, id: AccountId) -> Vec<AccountId> {
         let served = self.release(id);
         if let Some(account) = self.accounts.remove(&id) {
@@ -193,8 +194,8 @@ impl Budget {
         }
     }
 
-    /// Takes room for a request that still needs `remaining` bytes: how many of them may be received now, or `None` if
-    /// it must wait. Asked again, it answers what has become of the first question.
+    /// Reserves memory for a request that still needs `remaining` bytes. Returns how many of them may be received now,
+    /// or `None` if the request must wait. A repeated call returns the memory that was granted meanwhile.
     pub(crate) fn take(&mut self, id: AccountId, remaining: usize) -> Option<usize> {
         let account = self.accounts.get_mut(&id)?;
         if account.granted > 0 {
@@ -236,7 +237,8 @@ impl Budget {
         }
     }
 
-    /// The request was served, or its connection ends.
+    /// Releases the memory of a request that was served, or whose connection ends. Returns the connections that were
+    /// granted memory as a result.
     pub(crate) fn release(&mut self, id: AccountId) -> Vec<AccountId> {
         let Some(account) = self.accounts.get_mut(&id) else { return Vec::new() };
         let lane = account.lane;
@@ -271,7 +273,7 @@ impl Budget {
         served
     }
 
-    /// Its request is complete, and what it waits for from now on is not its peer.
+    /// Marks the connection's request as being processed. From now on, delays are not caused by the peer.
     pub(crate) fn mark_processing(&mut self, id: AccountId) {
         if let Some(account) = self.accounts.get_mut(&id) {
             account.is_processing = true;
@@ -297,7 +299,7 @@ impl Budget {
         self.responses_used >= self.limits.responses
     }
 
-    /// An answer of this connection is in memory; it leaves with [`release_response`](Self::answered).
+    /// Counts a response of this connection, until [`release_response`](Self::release_response) is called.
     pub(crate) fn reserve_response(&mut self, id: AccountId, bytes: usize) {
         if let Some(account) = self.accounts.get_mut(&id) {
             account.responses_held += bytes;
@@ -321,12 +323,12 @@ impl Budget {
         self.response_waiters -= 1;
     }
 
-    /// Whether somebody waits for room.
+    /// Whether any connection waits for memory.
     pub(crate) fn has_waiters(&self) -> bool {
         !self.usual.queue.is_empty() || !self.large.queue.is_empty() || self.response_waiters > 0
     }
 
-    /// Who is too slow while others wait: their connections end.
+    /// Returns the connections that are too slow while others wait for memory. The caller closes them.
     pub(crate) fn expire(&mut self, now: Duration) -> Vec<AccountId> {
         let (usual, large) = (!self.usual.queue.is_empty(), !self.large.queue.is_empty());
         let mut slow = Vec::new();
@@ -346,7 +348,8 @@ impl Budget {
             };
             match account.window_start {
                 Some((_, since)) if now.saturating_sub(since) < RATE_WINDOW => {}
-                // A request that is complete moves nothing: it waits, and may wait for long.
+                // At the rate of the last window, the peer would not finish in time. This also applies to a complete
+                // request that is not being processed: it transfers nothing, and may wait for a long time.
                 Some((before, _)) if left >= (moved - before) * COMPLETION_SECONDS_MAX / RATE_WINDOW.as_secs() => {
                     slow.push(*id);
                 }
@@ -373,7 +376,7 @@ mod tests {
         MemoryLimits { usual: requests, large: requests, kept_buffers: 2 * MIB, responses: MIB }
     }
 
-    /// Takes room for all of a request; false if it must wait.
+    /// Reserves memory for a whole request; false if it must wait.
     fn send(budget: &mut Budget, id: AccountId, mut remaining: usize) -> bool {
         while remaining > 0 {
             let Some(step) = budget.take(id, remaining) else { return false };
@@ -423,7 +426,8 @@ mod tests {
         assert!(send(&mut budget, honest, MIB));
     }
 
-    /// Many requests that together are far larger than the room, all half received: each ends, and nobody is closed.
+    /// Many half-received requests are together far larger than the limits. Each completes, and no connection is
+    /// closed.
     #[test]
     fn requests_that_wait_for_each_others_room_all_end() {
         let mut budget = Budget::new(MemoryLimits::of(128 * MIB, LARGEST));
@@ -494,7 +498,7 @@ mod tests {
             assert!(budget.expire(seconds(second)).is_empty());
             moving.note(MIB / 8);
         }
-        // It is complete, but whoever it waits for now does not come.
+        // The request is complete, but the event that it waits for does not come.
         assert!(budget.expire(seconds(11)).is_empty());
         assert_eq!(budget.expire(seconds(16)), [moving_id]);
     }

@@ -13,7 +13,7 @@ use crate::identity_provider::now_ms;
 use crate::tls::HANDSHAKE_TIMEOUT;
 use crate::{ConnectionSetup, PeerStream, ticket, token};
 
-/// Maximum size of an answer during SASL: the default of `sasl.server.max.receive.size`.
+/// Maximum size of a response during SASL: the default of `sasl.server.max.receive.size`.
 const SASL_RESPONSE_BYTES_MAX: usize = 512 * 1024;
 /// The part of a SASL session's lifetime in which a connection is used, as in Kafka's clients.
 const USABLE_LIFETIME: f64 = 0.85;
@@ -29,7 +29,7 @@ pub struct Connector {
     pub setup: ConnectionSetup,
 }
 
-/// As whom, and how, a connection authenticates.
+/// The credentials and settings with which a connection authenticates.
 #[derive(Debug, Clone)]
 pub struct SaslClient {
     /// The mechanism and the credentials.

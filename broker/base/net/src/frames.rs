@@ -1,8 +1,8 @@
 //! Frames: a 4-byte big-endian length, then that many bytes.
 //!
-//! A frame is received once into memory that is handed on without a copy. The promised length is checked before
-//! anything is reserved for it, and memory grows with what has arrived, never with what was announced: what is beyond
-//! the first 16 KiB of a frame takes room from the process's [`Memory`](crate::Memory) before it is received. A
+//! A frame is received once into memory that is passed on without a copy. The announced length is checked before any
+//! memory is reserved, and memory grows with the bytes that have arrived, never with the announced length. Bytes beyond
+//! the first 16 KiB of a frame are reserved in the process's [`Memory`](crate::Memory) before they are received. A
 //! connection without a byte to read has no buffer.
 //! Source: `org.apache.kafka.common.network.NetworkReceive`.
 
@@ -19,14 +19,15 @@ use crate::memory::{Held, MemoryAccount};
 use crate::socket::Reading;
 use crate::tls::{self, Session};
 
-/// Buffers of larger frames go with them; one of a smaller frame, a producer's by its defaults, may serve the next.
+/// The buffer of a frame up to this size may be reused for the next frame. A producer with default settings sends no
+/// larger frame.
 const KEPT_BYTES: usize = 1024 * 1024;
 const LENGTH_BYTES: usize = 4;
 
 /// Why no further frame can be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The length is negative, zero or over `socket.request.max.bytes`: the connection is closed without an answer.
+    /// The length is negative, zero or over `socket.request.max.bytes`. The connection is closed without a response.
     #[error("invalid receive (size = {size} larger than {max})")]
     Size {
         /// The announced length.
@@ -43,7 +44,7 @@ pub enum FrameError {
 #[derive(Debug)]
 pub struct Frame {
     pub bytes: BytesMut,
-    /// The room that a large one takes until this is dropped.
+    /// The memory reservation of a large frame. Dropping it releases the memory.
     pub held: Option<Held>,
 }
 
@@ -53,11 +54,11 @@ pub struct FrameReader {
     pub(crate) socket: Reading,
     pub(crate) tls: Option<Session>,
     buffer: BytesMut,
-    /// The frame under way, if it is larger than [`KEPT_BYTES`]: it gets memory of just its size.
+    /// The frame being received, if it is larger than [`KEPT_BYTES`]. It gets an allocation of exactly its size.
     large: Vec<u8>,
-    /// Bytes that may be received before room must be asked for again.
+    /// Bytes that may be received before more memory must be reserved.
     allowance: usize,
-    /// As how much `buffer` counts among those that are kept: its memory is that of its largest frame.
+    /// The size with which `buffer` counts against the limit for kept buffers: that of its largest frame.
     kept: usize,
     activity: Activity,
     account: Arc<MemoryAccount>,
@@ -108,7 +109,8 @@ impl FrameReader {
         (self.large.is_empty() && self.buffer.starts_with(&[0; LENGTH_BYTES])).then(|| self.split_frame(0))
     }
 
-    /// Waits for bytes, or for the end of the stream. Who has been quiet for a while waits without a buffer.
+    /// Waits for bytes, or for the end of the stream. A connection that has been idle for a while releases its buffer
+    /// first.
     async fn readable(&mut self) -> io::Result<()> {
         poll_fn(|task| {
             if self.buffer.is_empty() && self.buffer.capacity() > 0 && self.activity.quiet_checks() > 0 {
@@ -150,7 +152,7 @@ impl FrameReader {
                 .await?
         } else {
             self.buffer.reserve(step);
-            // The beginning of the next frame may come along.
+            // The read may include the beginning of the next frame.
             let most = if step == remaining { step + FREE_BYTES } else { step };
             tls::read(self.tls.as_ref(), &mut self.socket, &mut (&mut self.buffer).limit(most)).await?
         };
@@ -158,12 +160,12 @@ impl FrameReader {
         Ok(read)
     }
 
-    /// Bytes of the frame under way, its length included, and of what follows it.
+    /// The bytes received of the current frame, including its length, and of any following frames.
     fn received(&self) -> usize {
         self.buffer.len() + self.large.len()
     }
 
-    /// Hands a complete frame on.
+    /// Splits a complete frame off the buffer.
     fn split_frame(&mut self, size: usize) -> Frame {
         let held = (LENGTH_BYTES + size > FREE_BYTES).then(|| Held::new(&self.account));
         self.allowance = 0;
@@ -178,14 +180,14 @@ impl FrameReader {
         if held.is_some() {
             self.keep(if size <= KEPT_BYTES { size.max(self.kept) } else { 0 });
             if self.kept == 0 {
-                // What is after the frame must not keep its memory alive, however long this connection idles.
+                // The bytes after the frame must not keep the frame's memory alive, however long this connection idles.
                 self.buffer = BytesMut::from(&self.buffer[..]);
             }
         }
         Frame { bytes, held }
     }
 
-    /// Counts `buffer` among those that are kept, if there is room for it.
+    /// Counts `buffer` against the limit for kept buffers, if it fits.
     fn keep(&mut self, bytes: usize) {
         if bytes != self.kept {
             self.kept = if self.account.keep_buffer(bytes) { bytes } else { 0 };
@@ -302,7 +304,7 @@ mod tests {
         assert_eq!(others.kept, 0);
     }
 
-    /// Peers that hold all the room and stand still do not keep others from being served.
+    /// Stalled peers that hold all the memory do not keep other peers from being served.
     #[tokio::test]
     async fn a_frame_that_stands_still_loses_its_room_to_one_that_waits() {
         let requests = RequestLimits { pool: MIB, reserve: MIB };

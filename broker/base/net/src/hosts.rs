@@ -1,8 +1,8 @@
-//! Which addresses a host means. `decide` answers this for every port and every outgoing connection.
+//! Resolves a host to the addresses to use. `decide` chooses them for every port and every outgoing connection.
 //!
-//! A host in Kafka's configuration means what Java makes of it. Source: `InetAddress.getAllByName` and
-//! `ServerSocketChannel.bind`. Where Java uses fewer addresses than the host has, Milena keeps the others, because clients
-//! may use them. `compat addresses` compares the result with Kafka.
+//! A host in Kafka's configuration is interpreted as in Java. Source: `InetAddress.getAllByName` and
+//! `ServerSocketChannel.bind`. Where Java uses fewer addresses than the host has, Milena keeps the others, because
+//! clients may use them. `compat addresses` compares the result with Kafka.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -138,7 +138,7 @@ fn decide(
     // Java cannot use a host without an IPv4 address under this option. Milena uses it as it is written.
     let is_beyond_java = is_only_ipv4 && first.is_ipv6();
     let excludes_ipv6 = is_only_ipv4 && first.is_ipv4();
-    // Without a local address, all stay, so that binding reports the reason.
+    // If no address is local, all are kept, so that binding reports the reason.
     let local = |addresses: Vec<SocketAddr>| {
         let local: Vec<_> = addresses.iter().copied().filter(|address| is_local(*address)).collect();
         if local.is_empty() { addresses } else { local }

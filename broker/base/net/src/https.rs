@@ -1,4 +1,4 @@
-//! HTTPS for ureq with the TLS of `milena-tls`, so that an identity provider's certificate is judged like any other.
+//! HTTPS for ureq with the TLS of `milena-tls`, so that an identity provider's certificate is verified like any other.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub fn agent(config: Config, configs: Option<Configs>) -> Agent {
     Agent::with_parts(config, connector, Hosts)
 }
 
-/// Gives ureq the addresses of a host in the order of every other connection.
+/// Gives ureq the addresses of a host in the same order as all other connections use.
 #[derive(Debug)]
 struct Hosts;
 

@@ -27,7 +27,7 @@ const SERVICE_ACCOUNT_VARIABLE: &str = "MILENA_SERVICE_ACCOUNT_DIR";
 const RESPONSE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// Maximum characters of the server's text in an error.
 const MESSAGE_CHARS_MAX: usize = 1000;
-/// For a whole request, from the lookup of the host to the end of the answer.
+/// Timeout of a whole request, from the DNS lookup to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const JSON: &str = "application/json";
 
@@ -43,9 +43,9 @@ pub struct Api {
 /// Why a request failed. It contains neither the token nor a part of an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
-    /// The HTTP status; `None` without an answer.
+    /// The HTTP status; `None` without a response.
     pub status: Option<u16>,
-    /// The server's message, or why there is no usable answer.
+    /// The server's message, or why there is no usable response.
     pub message: String,
 }
 

@@ -1,10 +1,16 @@
-//! Sockets, and nothing but sockets: the only crate that names `TcpListener`, `TcpStream` and `sendfile`.
+//! Sockets: this is the only crate that uses `TcpListener`, `TcpStream` and `sendfile`.
 //!
-//! One idea each: [`listener`] accepts, [`frames`] cuts length-prefixed frames out of a byte stream, [`send`] writes an
-//! answer made of memory and file ranges, [`socket`] tells the machine's sockets from simulated ones, [`peer`] connects nodes,
-//! [`hosts`] decides which addresses a host means, `names` looks hosts up, `attempts` tries their addresses,
-//! `setup` limits the time to connect, `tls` encrypts, `token` renews tokens, [`activity`] tells when a connection is idle,
-//! [`memory`] bounds the bytes under way by the rules of `budget`, [`kafka`] carries a client's requests. Nothing here decides what a frame means.
+//! * [`listener`] accepts connections, and [`peer`] connects nodes.
+//! * [`frames`] splits a byte stream into length-prefixed frames, and [`send`] writes a response from memory and file
+//!   ranges.
+//! * [`socket`] abstracts over real and simulated sockets, and `tls` encrypts.
+//! * [`hosts`] chooses among the addresses of a host, `names` looks hosts up, `attempts` tries their addresses, and
+//!   `setup` limits the time to connect.
+//! * `token` renews tokens, and [`activity`] detects idle connections.
+//! * [`memory`] limits the memory of requests and responses by the rules of `budget`.
+//! * [`kafka`] sends a client's requests.
+//!
+//! Nothing here decides what a frame means.
 
 pub mod activity;
 pub mod address;

@@ -17,7 +17,7 @@ use crate::socket::{Listening, Socket as Connected, simulated};
 use crate::tls::{self, Session};
 use crate::{Activity, FrameReader, Sender};
 
-/// What a request begins with.
+/// The size of the length and the API key with which a request begins.
 const LENGTH_AND_KEY_BYTES: usize = 6;
 
 /// Options every accepted connection gets. A size of -1 leaves the operating system's default, as in Kafka.
@@ -34,20 +34,20 @@ pub struct SocketOptions {
 /// Why a listener could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenerError {
-    /// The host name means no address.
+    /// The host name cannot be resolved.
     #[error("the host '{host}' of a listener cannot be resolved: {source}")]
     Resolve {
         /// The configured host.
         host: String,
-        /// What the resolver said.
+        /// The resolver's error.
         source: io::Error,
     },
-    /// The address is taken or not ours.
+    /// The address is in use, or does not belong to this machine.
     #[error("cannot listen on {address}: {source}")]
     Bind {
-        /// The address asked for.
+        /// The requested address.
         address: SocketAddr,
-        /// What the kernel said.
+        /// The kernel's error.
         source: io::Error,
     },
 }
@@ -59,30 +59,30 @@ pub struct Listener {
     address: SocketAddr,
 }
 
-/// A connection that was accepted and not yet let in; dropping it closes it.
+/// A connection that was accepted, but not yet admitted. Dropping it closes the connection.
 #[derive(Debug)]
 pub struct Incoming {
     pub(crate) stream: Connected,
     pub(crate) tls: Option<Session>,
-    /// The beginning of the first request, if it was looked at.
+    /// The beginning of the first request, if [`Incoming::first_api_key`] has read it.
     pub(crate) received: BytesMut,
     pub peer: SocketAddr,
 }
 
-/// A connection that was let in, split into its two directions.
+/// An admitted connection, split into its two directions.
 #[derive(Debug)]
 pub struct Accepted {
-    /// Cuts requests out of what the peer sends.
+    /// Reads requests.
     pub frames: FrameReader,
-    /// Writes answers.
+    /// Writes responses.
     pub sender: Sender,
-    /// Tells when neither has moved a byte for long.
+    /// Detects when the connection is idle.
     pub activity: Activity,
-    /// Its part of the memory that all connections share.
+    /// The connection's account in the memory budget that all connections share.
     pub account: Arc<MemoryAccount>,
-    /// Tells when it must end for others.
+    /// Signals that the connection must close to free resources for other connections.
     pub ended: EndReceiver,
-    /// The address of ours that the peer reached: what an unset `advertised.listeners` answers with.
+    /// The local address that the peer has reached. It is advertised if `advertised.listeners` is not set.
     pub local: SocketAddr,
 }
 
@@ -90,7 +90,8 @@ impl Accepted {
     /// Runs the TLS handshake, unless that was done before a hand-over. Returns the peer's verified certificate if it showed one.
     ///
     /// # Errors
-    /// A [`TlsFailure`](crate::TlsFailure), or the peer has left, is too slow or must make room for others.
+    /// A [`TlsFailure`](crate::TlsFailure), or the peer has disconnected, is too slow, or was evicted for other
+    /// connections.
     pub async fn handshake(&mut self, tls: &Arc<Tls>) -> io::Result<Option<Vec<u8>>> {
         let session = match self.frames.tls.clone() {
             Some(session) => session,
@@ -123,10 +124,10 @@ enum DetachedStream {
 }
 
 impl HandedOver {
-    /// The connection, which joins the reactor of this runtime.
+    /// Registers the connection with the reactor of this runtime.
     ///
     /// # Errors
-    /// The reactor does not take it.
+    /// The registration with the reactor fails.
     pub fn accept(self) -> io::Result<Incoming> {
         let stream = match self.stream {
             DetachedStream::Machine(stream) => Connected::Machine(TcpStream::from_std(stream)?),
@@ -144,10 +145,10 @@ impl Incoming {
         self.tls.insert(session).accept(&mut self.stream).await
     }
 
-    /// The API key of the first request, which stays to be read. Cancel-safe.
+    /// Returns the API key of the first request, without consuming the request. Cancel-safe.
     ///
     /// # Errors
-    /// The peer has left without one.
+    /// The peer has disconnected without sending a request.
     pub async fn first_api_key(&mut self) -> io::Result<i16> {
         while self.received.len() < LENGTH_AND_KEY_BYTES {
             if tls::read(self.tls.as_ref(), &mut self.stream, &mut self.received).await? == 0 {
@@ -160,7 +161,7 @@ impl Incoming {
     /// Takes the connection out of this runtime.
     ///
     /// # Errors
-    /// The reactor does not let it go.
+    /// The deregistration from the reactor fails.
     pub fn hand_over(self) -> io::Result<HandedOver> {
         let stream = match self.stream {
             Connected::Machine(stream) => DetachedStream::Machine(stream.into_std()?),
@@ -193,7 +194,7 @@ impl Listener {
         Self::bind_for(Purpose::Listener, hosts, port, options)
     }
 
-    /// Binds every address that `hosts` mean.
+    /// Binds every address that `hosts` resolve to.
     ///
     /// Must be called within a tokio runtime, whose reactor the sockets join.
     pub fn bind_for(
@@ -214,7 +215,8 @@ impl Listener {
         listen(purpose, hosts, port, options)?.into_iter().map(register).collect()
     }
 
-    /// The bound address, with the port the kernel chose if 0 was asked for. A wildcard may also serve the other IP family.
+    /// The bound address. If port 0 was requested, it has the port that the kernel chose. A wildcard may also serve the
+    /// other IP family.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -227,7 +229,7 @@ impl Listener {
     /// Waits for the next connection. Cancel-safe.
     ///
     /// # Errors
-    /// What `accept` says, such as that no descriptor is left; see [`is_out_of_descriptors`].
+    /// The error of `accept`, for example when no descriptor is left; see [`is_out_of_descriptors`].
     pub async fn accept(&self) -> io::Result<Incoming> {
         let (stream, peer) = self.socket.accept().await?;
         Ok(Incoming { stream, tls: None, received: BytesMut::new(), peer: unmap(peer) })

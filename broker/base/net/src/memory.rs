@@ -1,6 +1,7 @@
-//! The bytes of requests and answers under way on all connections, bounded: `budget` with tasks that wait.
+//! Limits the memory of the requests and responses of all connections. It applies the rules of `budget`, and lets tasks
+//! wait for memory.
 //!
-//! Requests of up to 16 KiB and answers as small never come here, so they pay no lock.
+//! Requests and responses of up to 16 KiB are not counted, so they take no lock.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -16,10 +17,10 @@ use tokio::time::Instant;
 use crate::Activity;
 use crate::budget::{AccountId, Budget, FREE_BYTES, MemoryLimits};
 
-/// How often it is looked for peers that stand still, while somebody waits.
+/// How often to check for stalled peers while a connection waits for memory.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What all connections of a process share.
+/// The memory budget that all connections of a process share.
 #[derive(Debug)]
 pub struct Memory {
     shared: Mutex<Shared>,
@@ -38,13 +39,13 @@ struct Shared {
 /// Why a connection is ended from outside of its task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// It held memory that others waited for, and its peer stood still.
+    /// Its peer stalled while it held memory that other connections waited for.
     Stalled,
-    /// It makes room for a connection of a more important listener.
+    /// It was closed to admit a connection of a more important listener.
     Evicted,
 }
 
-/// One connection's part of the memory. Gives everything back when it is dropped.
+/// One connection's share of the memory budget. Dropping it releases all of that memory.
 #[derive(Debug)]
 pub struct MemoryAccount {
     id: AccountId,
@@ -55,7 +56,7 @@ pub struct MemoryAccount {
 pub type EndReceiver = oneshot::Receiver<Ended>;
 
 impl Memory {
-    /// Memory with this much room.
+    /// Creates a memory budget with these limits.
     pub fn new(limits: MemoryLimits) -> Arc<Self> {
         let shared = Shared { budget: Budget::new(limits), waiting: BTreeMap::new(), ends: BTreeMap::new() };
         Arc::new(Self {
@@ -66,7 +67,7 @@ impl Memory {
         })
     }
 
-    /// A seat for a new connection, and how it learns that it must end.
+    /// Opens an account for a new connection. The receiver signals when the connection must end.
     pub(crate) fn enter(self: &Arc<Self>, activity: Activity) -> (Arc<MemoryAccount>, EndReceiver) {
         let (end, ended) = oneshot::channel();
         let mut shared = self.shared.lock();
@@ -76,7 +77,7 @@ impl Memory {
         (Arc::new(MemoryAccount { id, memory: Arc::clone(self) }), ended)
     }
 
-    /// The bytes that large requests and unsent answers hold now.
+    /// The bytes that large requests and unsent responses hold now.
     pub fn used(&self) -> usize {
         self.shared.lock().budget.used()
     }
@@ -85,12 +86,12 @@ impl Memory {
     pub fn end(&self, id: u64, why: Ended) {
         let end = self.shared.lock().ends.remove(&id);
         if let Some(end) = end {
-            // It may be ending by itself already.
+            // The connection may already be closing.
             let _ = end.send(why);
         }
     }
 
-    /// Ends connections whose peers stand still while others wait for the memory they hold. Never returns.
+    /// Ends connections whose peers stall while other connections wait for their memory. Never returns.
     pub async fn watch(&self) {
         let started = Instant::now();
         loop {
@@ -112,7 +113,7 @@ impl Memory {
         }
     }
 
-    /// Whether somebody waits for room.
+    /// Whether any connection waits for memory.
     pub(crate) fn has_waiters(&self) -> bool {
         self.shared.lock().budget.has_waiters()
     }
@@ -132,14 +133,15 @@ impl Memory {
 }
 
 impl MemoryAccount {
-    /// What [`Memory::end`] calls this connection.
+    /// The id of this connection for [`Memory::end`].
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// Waits for room for a request that still needs `remaining` bytes; returns how many of them may be received now.
+    /// Waits for memory for a request that still needs `remaining` bytes. Returns how many of them may be received now.
     ///
-    /// Cancel-safe: the place in the queue stays, and room that came meanwhile is handed out by the next call.
+    /// Cancel-safe: the connection keeps its position in the queue, and the next call returns the memory that was
+    /// granted meanwhile.
     pub(crate) async fn take(&self, remaining: usize) -> usize {
         poll_fn(|task| self.poll_take(task, remaining)).await
     }
@@ -160,7 +162,8 @@ impl MemoryAccount {
         self.memory.shared.lock().budget.keep_buffer(self.id, bytes)
     }
 
-    /// Counts an answer of `bytes` until the value is dropped; small ones are free.
+    /// Reserves memory for a response of `bytes` until the returned value is dropped. A small response needs no
+    /// reservation.
     pub fn reserve_response(self: &Arc<Self>, bytes: usize) -> Option<ResponseReservation> {
         if bytes <= FREE_BYTES {
             return None;
@@ -172,12 +175,12 @@ impl MemoryAccount {
         Some(ResponseReservation { account: Arc::clone(self), bytes })
     }
 
-    /// Whether the answers that clients have not taken leave room for another.
+    /// Whether the unsent responses leave memory for another response.
     pub fn has_response_memory(&self) -> bool {
         !self.memory.response_memory_full.load(Ordering::Relaxed)
     }
 
-    /// Waits until the answers that clients have not taken leave room for another. Cancel-safe.
+    /// Waits until the unsent responses leave memory for another response. Cancel-safe.
     pub async fn wait_for_response_memory(&self) {
         if self.has_response_memory() {
             return;
@@ -204,7 +207,7 @@ impl Drop for MemoryAccount {
     }
 }
 
-/// The room of one received request.
+/// The memory reservation of one received request.
 #[derive(Debug)]
 pub struct Held {
     account: Arc<MemoryAccount>,
@@ -215,7 +218,8 @@ impl Held {
         Self { account: Arc::clone(account) }
     }
 
-    /// The request is at work: that it takes long is not its peer's doing, so it is never ended for standing still.
+    /// Marks the request as being processed. Its duration no longer depends on the peer, so it does not count as
+    /// stalled.
     pub fn mark_processing(&self) {
         self.account.memory.shared.lock().budget.mark_processing(self.account.id);
     }
@@ -227,7 +231,7 @@ impl Drop for Held {
     }
 }
 
-/// An answer that its client has not taken yet.
+/// The memory reservation of a response that its client has not read yet.
 #[derive(Debug)]
 pub struct ResponseReservation {
     account: Arc<MemoryAccount>,

@@ -1,7 +1,8 @@
 //! Host names and their addresses.
 //!
-//! A look-up has no time limit of ours: the resolver has its own. Every new connection looks its host up, because a node may
-//! come back at another address. If the name server is slow or down, the addresses of its last answer are used.
+//! This module sets no timeout for a look-up: the resolver has its own. Every new connection looks its host up, because
+//! a node may come back at another address. If the name server is slow or down, the addresses of the last successful
+//! look-up are used.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -35,7 +36,7 @@ pub(crate) struct Names(Arc<Mutex<BTreeMap<String, watch::Sender<Name>>>>);
 
 #[derive(Debug, Default)]
 struct Name {
-    /// The last answer.
+    /// The result of the last successful look-up.
     addresses: Vec<IpAddr>,
     /// Why the last look-up failed.
     failure: String,
@@ -43,7 +44,8 @@ struct Name {
 }
 
 impl Names {
-    /// The addresses of `host`. Only one `look_up` runs for a host at a time, and it goes on when this is dropped.
+    /// The addresses of `host`. Only one `look_up` runs for a host at a time, and it continues if this future is
+    /// dropped.
     pub(crate) async fn addresses(
         &self,
         host: &str,
@@ -63,7 +65,7 @@ impl Names {
     }
 }
 
-/// A look-up that is under way. It also ends if its runtime stops.
+/// A look-up in progress. It also ends if its runtime stops.
 struct RunningLookup(watch::Sender<Name>);
 
 impl RunningLookup {
@@ -92,7 +94,7 @@ mod tests {
     const OLD: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
     const NEW: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
 
-    /// Asks for a host whose name server answers, or fails, after `seconds`.
+    /// Resolves a host whose name server responds, or fails, after `seconds`.
     async fn resolve(names: &Names, seconds: u64, result: Option<IpAddr>) -> Result<Vec<IpAddr>, String> {
         let server = async move {
             sleep(Duration::from_secs(seconds)).await;

@@ -1,9 +1,9 @@
 //! Connections between nodes: one message at a time in each direction, framed as Kafka frames requests.
 //!
-//! Memory grows with what has arrived, never with what was announced.
+//! Memory grows with the bytes that have arrived, never with the announced length.
 //!
-//! A sender cannot see its bytes move once the buffers of the system or of a proxy hold them. So the receiver of a slow
-//! request may report its progress with empty frames, which [`PeerStream::call`] takes for signs of life.
+//! A sender cannot observe progress once its bytes are in the buffers of the system or of a proxy. So the receiver of a
+//! slow request may report its progress with empty frames, which [`PeerStream::call`] counts as activity.
 
 use std::io;
 use std::net::IpAddr;
@@ -22,12 +22,12 @@ use crate::socket::Socket;
 use crate::tls::{self, SEND_STEP_BYTES, Session};
 
 const LENGTH_BYTES: usize = 4;
-/// How much room a frame under way is given at once.
+/// Bytes of buffer space that an incomplete frame gets in one step.
 const STEP_BYTES: usize = 256 * 1024;
-/// Room for the reports of progress that are read at once.
+/// Buffer space for the progress reports that are read at once.
 const REPORTS_BYTES: usize = 4096;
 
-/// What [`PeerStream::receive_or_part`] has seen.
+/// The result of [`PeerStream::receive_or_part`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Arrival {
     /// A whole frame, or `None` when the peer ended the stream between frames.
@@ -46,11 +46,11 @@ pub struct PeerStream {
 }
 
 impl PeerStream {
-    /// Connects to the first address of `host` that accepts within `timeout`. The look-up does not count as time.
+    /// Connects to the first address of `host` that accepts within `timeout`. The timeout does not include the look-up.
     /// [`Connector`](crate::Connector) adds TLS and SASL.
     ///
     /// # Errors
-    /// What the resolver or the first address said; [`io::ErrorKind::TimedOut`] when the time is over.
+    /// The error of the resolver or of the first address; [`io::ErrorKind::TimedOut`] after the timeout.
     pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Self> {
         Self::connect_to((host, port), look_up(host).await?, timeout, None).await
     }
@@ -77,7 +77,7 @@ impl PeerStream {
         self.tls.insert(session).handshake(&mut self.socket).await
     }
 
-    /// Whether the peer has neither closed the connection nor sent what nobody asked for.
+    /// Whether the peer has neither closed the connection nor sent unexpected bytes.
     pub fn is_idle(&mut self) -> bool {
         self.received.is_empty() && !self.tls.as_ref().is_some_and(Session::has_input) && self.socket.is_quiet()
     }
@@ -90,15 +90,17 @@ impl PeerStream {
     /// Sends one frame.
     ///
     /// # Errors
-    /// The peer is gone. After an error, or when this is dropped before its end, the connection is of no use.
+    /// The peer is gone. After an error, or if this future is dropped before it completes, the connection is unusable.
     pub async fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         self.send_unless_silent(frame, None).await
     }
 
-    /// Sends a request and returns its answer of at most `max_bytes`. That may take any time while bytes move.
+    /// Sends a request and returns its response of at most `max_bytes`. There is no time limit while bytes are being
+    /// transferred.
     ///
     /// # Errors
-    /// As [`PeerStream::send`] and [`PeerStream::receive`]; [`io::ErrorKind::TimedOut`] when nothing has moved for `silence`.
+    /// As [`PeerStream::send`] and [`PeerStream::receive`]; [`io::ErrorKind::TimedOut`] if no byte was transferred for
+    /// `silence`.
     pub async fn call(&mut self, request: &[u8], max_bytes: usize, silence: Duration) -> io::Result<Bytes> {
         self.send_unless_silent(request, Some(silence)).await?;
 
@@ -117,7 +119,7 @@ impl PeerStream {
 
     async fn send_unless_silent(&mut self, frame: &[u8], silence: Option<Duration>) -> io::Result<()> {
         let length = i32::try_from(frame.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-        // One piece for a small frame: a second packet would wait for the first one's acknowledgement.
+        // A small frame takes one write: a second packet would wait for the acknowledgement of the first.
         if frame.len() < STEP_BYTES {
             let whole = [&length.to_be_bytes(), frame].concat();
             return self.write_all(&whole, silence).await;
@@ -137,7 +139,7 @@ impl PeerStream {
                 continue;
             };
             while timeout(silence, self.write_step(&mut step)).await.ok().transpose()?.is_none() {
-                // Reports of progress stay in the buffer until the answer is read.
+                // Progress reports stay in the buffer until the response is read.
                 self.received.reserve(REPORTS_BYTES);
                 let reports = tls::read(self.tls.as_ref(), &mut self.socket, &mut self.received);
                 if timeout(Duration::ZERO, reports).await?? == 0 {
@@ -273,7 +275,7 @@ mod tests {
         assert!(there.receive(3).await.unwrap().is_none(), "the end of the stream");
     }
 
-    /// A follower gave up an answer that took longer than its timeout, and asked for the same one again.
+    /// A follower gave up on a response that took longer than its timeout, and requested the same response again.
     #[tokio::test]
     async fn a_slow_frame_arrives_and_a_silent_peer_times_out() {
         const SILENCE: Duration = Duration::from_secs(30);

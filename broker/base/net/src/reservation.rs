@@ -7,7 +7,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::platform::SHARES_BOUND_PORTS;
 
-/// A port that the system gives to no other socket that asks for a free one. It does not listen, so connections are refused.
+/// A port that the system assigns to no other socket that binds port 0. It does not listen, so connections are refused.
 #[derive(Debug)]
 pub struct Reservation {
     port: u16,
@@ -20,7 +20,7 @@ impl Reservation {
     /// # Errors
     /// The port is in use, or none is free.
     pub fn new(port: u16) -> io::Result<Self> {
-        // They stay bound, so that the next attempt gets another port.
+        // Unsuitable sockets stay bound, so that the next attempt gets another port.
         let mut unfit = Vec::new();
         loop {
             let first = bind(Ipv4Addr::LOCALHOST.into(), port)?;

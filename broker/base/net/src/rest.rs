@@ -67,10 +67,10 @@ impl Rest {
         Self { time, ..self.clone() }
     }
 
-    /// Returns the answer with its whole body.
+    /// Sends a request, and returns the response with its whole body.
     ///
     /// # Errors
-    /// There is no complete answer, or its body reaches `response_bytes_max`.
+    /// There is no complete response, or its body reaches `response_bytes_max`.
     pub fn send(
         &self,
         method: &str,

@@ -1,9 +1,9 @@
-//! Which of this machine's addresses others see.
+//! Finds the local address that other machines see.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
-/// The address from which this machine would send to `target`. The routing table answers; no packet is sent.
+/// The address from which this machine would send to `target`. It comes from the routing table; no packet is sent.
 ///
 /// # Errors
 /// There is no route.

@@ -1,9 +1,9 @@
-//! Writing an answer: pieces of memory gathered into one `writev`, file ranges handed to the kernel by `sendfile`.
+//! Writes a response. Chunks in memory are gathered into one `writev`, and file ranges are sent with `sendfile`.
 //!
-//! A file range below `COPY_BELOW_BYTES` is read and sent with its neighbours: one system call either way, and no
-//! second packet. A range whose source has no descriptor (a simulated disk), or that `sendfile` refuses, is read in bounded steps.
-//! With TLS, everything is gathered and encrypted in bounded steps.
-//! A range that turns out shorter than promised after its header left is an error: the connection must be closed.
+//! A file range below `COPY_BELOW_BYTES` is read and sent with its neighbours: that takes one system call too, and
+//! saves a second packet. A range whose source has no descriptor (a simulated disk), or that `sendfile` refuses, is
+//! read in bounded steps. With TLS, everything is gathered and encrypted in bounded steps. If a range turns out shorter
+//! than the header that was already sent says, that is an error, and the connection must be closed.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -27,7 +27,7 @@ const COPY_STEP_BYTES: usize = 256 * 1024;
 const MAX_SLICES: usize = 64;
 
 thread_local! {
-    /// One step of an answer before it is encrypted. No connection keeps it while it waits for its peer.
+    /// One step of a response before it is encrypted. No connection keeps it while it waits for its peer.
     static PLAIN: RefCell<Vec<u8>> = RefCell::new(vec![0; SEND_STEP_BYTES]);
 }
 
@@ -46,7 +46,8 @@ impl Sender {
         Self { socket, tls, activity, bytes_copied: 0, bytes_sent_by_kernel: 0 }
     }
 
-    /// Bytes that went out from our memory, and bytes that the kernel took from the page cache itself.
+    /// Returns the bytes that were sent from this process's memory, and the bytes that the kernel sent directly from
+    /// the page cache.
     pub fn bytes_by_method(&self) -> (u64, u64) {
         (self.bytes_copied, self.bytes_sent_by_kernel)
     }
@@ -58,7 +59,7 @@ impl Sender {
         }
     }
 
-    /// Writes the chunks in order. Not cancel-safe: a dropped call leaves half an answer on the wire.
+    /// Writes the chunks in order. Not cancel-safe: a dropped call leaves a partial response on the wire.
     pub async fn send(&mut self, mut chunks: Vec<Chunk>) -> io::Result<()> {
         if let Some(tls) = self.tls.clone() {
             return self.send_encrypted(&tls, chunks.into()).await;
@@ -208,7 +209,7 @@ fn take_into(chunks: &mut VecDeque<Chunk>, buffer: &mut [u8]) -> io::Result<usiz
     Ok(filled)
 }
 
-/// Tries at once, and waits for room only when the kernel asks for it.
+/// Tries to write at once, and waits for the socket only if the write would block.
 async fn when_writable(
     socket: &OwnedWriteHalf,
     activity: &Activity,

@@ -12,7 +12,7 @@ use crate::names::{Names, look_up};
 
 /// The first step of a connection: the look-up of the host, and TCP. Clones share what they learn about servers.
 ///
-/// The time for a server doubles whenever it was too short, up to a maximum, and starts anew after a success.
+/// The timeout for a server doubles after each attempt that timed out, up to a maximum, and is reset after a success.
 #[derive(Debug, Clone)]
 pub struct ConnectionSetup {
     /// `socket.connection.setup.timeout.ms`
@@ -21,7 +21,7 @@ pub struct ConnectionSetup {
     pub timeout_max: Duration,
     /// The socket's receive buffer; `None` lets the system choose.
     pub receive_buffer_bytes: Option<u32>,
-    /// The time for the next attempt, for servers that were too slow.
+    /// The timeout of the next attempt, for each server whose last attempt timed out.
     longer: Arc<Mutex<BTreeMap<(String, u16), Duration>>>,
     names: Names,
 }
@@ -34,7 +34,7 @@ impl Default for ConnectionSetup {
 }
 
 impl ConnectionSetup {
-    /// With the values of the two keys. As in Kafka, the maximum also limits the first attempt.
+    /// Takes the values of the two keys. As in Kafka, the maximum also limits the first attempt.
     pub fn new(timeout: Duration, timeout_max: Duration) -> Self {
         Self {
             timeout: timeout.min(timeout_max),
@@ -45,7 +45,7 @@ impl ConnectionSetup {
         }
     }
 
-    /// Connects to the first address of `host` that accepts. The look-up does not count as time.
+    /// Connects to the first address of `host` that accepts. The timeout does not include the look-up.
     pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<PeerStream> {
         let addresses = self.names.addresses(host, look_up).await?;
         self.attempt((host.to_owned(), port), |time| {

@@ -1,6 +1,6 @@
-//! What connections are made of: sockets of the machine, or those of a simulated network that takes its place.
+//! Sockets: either those of the machine, or those of a simulated network that replaces them.
 //!
-//! A simulation names its network once, with [`replace`]. Nothing else in the broker knows the difference.
+//! A simulation installs its network once, with [`replace`]. Nothing else in the broker knows the difference.
 
 use std::fmt::Debug;
 use std::io;
@@ -16,12 +16,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// How long the machine of another node may acknowledge nothing.
+/// How long another node's machine may leave packets unacknowledged before the connection ends.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Between two questions to one that is silent.
+/// Interval between TCP keep-alive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A future that a simulated network answers with.
+/// The future that the calls of a simulated network return.
 pub type Later<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
 /// A simulated network.
@@ -40,7 +40,7 @@ pub trait Network: Debug + Send + Sync {
 pub trait Accept: Debug + Send + Sync {
     /// The bound address.
     fn local_address(&self) -> io::Result<SocketAddr>;
-    /// Waits for the next connection, and says from where it comes. Cancel-safe.
+    /// Waits for the next connection, and returns it with the peer's address. Cancel-safe.
     fn accept(&self) -> Later<'_, (Box<dyn Connection>, SocketAddr)>;
 }
 
@@ -48,13 +48,13 @@ pub trait Accept: Debug + Send + Sync {
 pub trait Connection: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {
     /// The address of this end.
     fn local_address(&self) -> io::Result<SocketAddr>;
-    /// Looks at what has arrived, and leaves it there.
+    /// Reads the bytes that have arrived without consuming them.
     fn poll_peek(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<usize>>;
 }
 
 static SIMULATED: OnceLock<Box<dyn Network>> = OnceLock::new();
 
-/// Has this process use a simulated network from now on; the first one stays.
+/// Makes this process use a simulated network from now on. Only the first call has an effect.
 pub fn replace(network: Box<dyn Network>) {
     SIMULATED.get_or_init(|| network);
 }
@@ -102,14 +102,14 @@ impl Socket {
         }
 
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        // Before the handshake, which limits the window for good.
+        // This must be set before the TCP handshake, which fixes the limit of the window.
         if let Some(bytes) = receive_buffer_bytes {
             socket.set_recv_buffer_size(bytes)?;
         }
         socket.connect((address, port).into()).await.map(Self::Machine)
     }
 
-    /// Sends small packets at once, and notices in the long run when the peer's machine has gone.
+    /// Sets `TCP_NODELAY`, and enables keep-alive, which eventually detects that the peer's machine is gone.
     pub(crate) fn set_options(&self) {
         if let Self::Machine(socket) = self {
             // A peer that has gone already is noticed by the first read.
@@ -118,11 +118,11 @@ impl Socket {
         }
     }
 
-    /// Lets the connection end soon after the peer's machine has lost its power or its network. A process that stands still
-    /// keeps it.
+    /// Makes the connection end soon after the peer's machine has lost its power or its network. A peer process that
+    /// merely stalls keeps the connection.
     pub(crate) fn end_with_lost_machine(&self) {
         if let Self::Machine(socket) = self {
-            // As above.
+            // Errors are ignored: the first read notices a peer that is already gone.
             let _ = sockopt::set_tcp_keepidle(socket, SILENCE_MAX / 2);
             let _ = sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL);
             crate::platform::limit_silence(socket.as_fd(), SILENCE_MAX);

@@ -1,4 +1,4 @@
-//! Gets Kerberos tickets on a thread of their own, because the library blocks while it asks the KDC.
+//! Gets Kerberos tickets on a separate thread, because the library blocks while it contacts the KDC.
 
 use std::sync::Arc;
 use std::{io, thread};
@@ -9,8 +9,8 @@ use tokio::sync::{Semaphore, oneshot};
 /// One call at a time: connections share a login, and a silent KDC holds only one thread.
 static TURN: Semaphore = Semaphore::const_new(1);
 
-/// Returns the proof for a connection to `host`, or the reason of Kerberos. A call that is cancelled goes on, and leaves its
-/// ticket in the cache for the next one.
+/// Returns the ticket for a connection to `host`, or the Kerberos error. A cancelled call continues in the background,
+/// and leaves its ticket in the cache for the next call.
 pub(crate) async fn get(initiator: &Arc<Initiator>, host: &str) -> io::Result<Result<Ticket, String>> {
     let turn = TURN.acquire().await.map_err(io::Error::other)?;
     let (initiator, host) = (Arc::clone(initiator), host.to_owned());

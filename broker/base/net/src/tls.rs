@@ -1,6 +1,6 @@
 //! The TLS of one connection: moves bytes between rustls and a socket, or the two halves of one.
 //!
-//! rustls asks for 4 KiB at a time, so the socket is read in larger steps into a buffer that an idle connection does not
+//! rustls reads 4 KiB at a time, so the socket is read in larger steps into a buffer that an idle connection does not
 //! keep. A connection holds at most one step in each direction, one record, and 64 KiB of a handshake message.
 //!
 //! The end of the stream needs no `close_notify`: many clients send none, and every frame says how long it is.
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 /// Bytes that are encrypted before the socket must take them.
 pub(crate) const SEND_STEP_BYTES: usize = 128 * 1024;
-/// Least and most bytes that one read asks the socket for.
+/// Minimum and maximum size of one read from the socket.
 const RECEIVE_STEP_BYTES: (usize, usize) = (4 * 1024, 96 * 1024);
 /// Time that a peer has for its handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -113,7 +113,8 @@ impl Session {
     /// Sends `close_notify` if the socket takes it at once. OpenSSL reports an error for an end without it.
     pub(crate) fn close(&self, socket: &mut (impl AsyncWrite + Unpin)) {
         let mut state = self.0.lock();
-        // Java gives up for good if it comes during a handshake. After a bare end, a slow client tries again.
+        // Java fails permanently if `close_notify` arrives during a handshake. After a plain disconnect, a slow client
+        // tries again.
         if state.connection.is_handshaking() {
             return;
         }

@@ -30,7 +30,7 @@ pub(crate) async fn renew(provider: &Arc<Provider>) -> Result<(), Failure> {
     }
 }
 
-/// Asks with growing pauses until `sasl.login.retry.backoff.max.ms` is over. A file is read only once.
+/// Retries with growing pauses until `sasl.login.retry.backoff.max.ms` has passed. A file is read only once.
 async fn fetch_token(provider: Arc<Provider>) -> Result<(), Failure> {
     let (began, mut pause) = (Instant::now(), provider.backoff);
     loop {

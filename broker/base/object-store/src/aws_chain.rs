@@ -10,7 +10,8 @@ use super::StoreError;
 use super::bucket::run;
 use super::s3::{S3, S3Config};
 
-/// Finds credentials as a store does that may use a role. It renews those of a role before they expire.
+/// Finds credentials in the same way as an S3 store that may use a role. It renews the credentials of a role before
+/// they expire.
 #[derive(Debug)]
 pub struct AwsChain(S3);
 
@@ -25,10 +26,10 @@ impl AwsChain {
         S3::open(&S3Config { bucket, may_use_role: true, environment, jvm, ..S3Config::default() }).map(Self)
     }
 
-    /// Credentials that are valid now. It blocks while it asks for them.
+    /// Returns credentials that are valid now. It blocks while it fetches them.
     ///
     /// # Errors
-    /// The process has none, or their service does not answer.
+    /// The process has no credentials, or their service does not respond.
     pub fn current(&self) -> Result<Arc<AwsCredential>, StoreError> {
         run(self.0.client.credentials().get_credential())
     }

@@ -120,7 +120,8 @@ impl AzureConfig {
         }))
     }
 
-    /// Asks Microsoft Entra for the tokens of an application. `proof` gives the part of the form that authenticates it.
+    /// Gets the tokens of an application from Microsoft Entra. `proof` gives the part of the form that authenticates
+    /// the application.
     fn application(&self, proof: Form) -> Result<AzureCredentialProvider, StoreError> {
         let tenant = self.variable("AZURE_TENANT_ID").filter(|tenant| is_plain(tenant));
         let Some((tenant, client)) = tenant.zip(self.variable("AZURE_CLIENT_ID")) else {
@@ -140,7 +141,7 @@ impl AzureConfig {
         self.tokens(request, Box::new(move || Ok(format!("{form}&{}", proof()?))))
     }
 
-    /// Asks the metadata service for the tokens of the machine.
+    /// Gets the tokens of the machine from the metadata service.
     fn managed_identity(&self) -> Result<AzureCredentialProvider, StoreError> {
         let mut query = vec![("api-version", "2018-02-01"), ("resource", RESOURCE)];
         query.extend(self.variable("AZURE_CLIENT_ID").map(|client| ("client_id", client)));
@@ -200,7 +201,8 @@ impl Azure {
         Ok(Self { client, http, account, container: container.map_err(|error| Failure::Other.because(error))? })
     }
 
-    /// The library removes only in batches. There it takes a missing container for missing objects, and a wrong answer makes it panic.
+    /// Deletes one object. The library deletes only in batches, where it mistakes a missing container for missing
+    /// objects, and panics at an invalid response.
     fn remove_one(&self, name: &str) -> Result<(), StoreError> {
         let mut url = self.container.clone();
         url.path_segments_mut().map_err(|()| Failure::Other.because("the URL has no path"))?.extend(name.split('/'));

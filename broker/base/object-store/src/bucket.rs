@@ -1,4 +1,4 @@
-//! What the stores of S3, Google and Azure share. They write an object with one PUT, and read it with one GET.
+//! Code that the stores of S3, Google and Azure share. They write an object with one PUT, and read it with one GET.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -39,7 +39,7 @@ impl<T: Bucket> Backend for T {
 
     fn size(&self, name: &str, bytes_max: u64) -> Result<u64, StoreError> {
         match run(async { Ok(self.client().head(&Path::parse(name)?).await?.size) }) {
-            // The answer to HEAD has no body, so it does not tell a missing object from a missing bucket.
+            // The response to HEAD has no body, so it does not distinguish a missing object from a missing bucket.
             Err(error) if error.kind != Failure::NoResponse => Ok(Backend::get(self, name, bytes_max)?.len() as u64),
             size => size,
         }
@@ -72,7 +72,8 @@ pub(super) fn checked<T: Bucket>(error: StoreError) -> StoreError {
     if is_unproven { Failure::Other.because(error) } else { error }
 }
 
-/// Removes each object with its own request. Continues after a missing or refused one, and returns the first refusal.
+/// Removes each object with its own request. Continues after an object that is missing or fails, and returns the first
+/// failure.
 pub(super) fn remove_each(names: &[String], remove: impl Fn(&str) -> Result<(), StoreError>) -> Result<(), StoreError> {
     let errors = names.iter().filter_map(|name| remove(name).err()).filter(|error| error.kind != Failure::NotFound);
     errors.take(DELETE_FAILURES_MAX).reduce(|first, _| first).map_or(Ok(()), Err)

@@ -1,7 +1,7 @@
 //! A store in a bucket of Google Cloud Storage, through its XML API.
 //!
-//! The credentials are chosen here, so `object_store` reads no file in the home directory and asks no metadata service. The key
-//! of a service account signs its own tokens, and needs no token service.
+//! The credentials are chosen here, so `object_store` reads no file in the home directory and contacts no metadata
+//! service. The key of a service account signs its own tokens, and needs no token service.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -21,16 +21,16 @@ use super::{Failure, StoreError};
 /// How long one request to the store may take.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Callers retry, too, and a reader must hear of a failure soon.
+/// Callers retry too, and a reader must learn of a failure soon.
 const RETRIES: usize = 2;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const IDLE_CONNECTIONS_MAX: usize = 16;
-/// Maximum size of a listing, or of another answer that is no object.
+/// Maximum size of a listing, or of another response that is not an object.
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 const ERROR_BYTES_MAX: u64 = 64 << 10;
 
-/// An extension of a request: its answer is cut at this size.
+/// An extension of a request: its response is truncated to this size.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct BytesMax(pub(super) u64);
 
@@ -72,7 +72,7 @@ impl Http {
         Self { plain: agent(None, None), encrypted: agent(tls, proxy) }
     }
 
-    /// Sends a request that `object_store` lacks, with the same retries. Returns the body of a successful answer.
+    /// Sends a request that `object_store` lacks, with the same retries. Returns the body of a successful response.
     pub(super) fn send(&self, request: &Request<()>, body: &[u8]) -> Result<Vec<u8>, StoreError> {
         let (start, mut outcome) = (Instant::now(), self.exchange(request.clone(), body));
         for _ in 0..RETRIES {
@@ -138,7 +138,8 @@ fn error_code(text: &str) -> &str {
     of_store.or_else(of_microsoft).filter(|code| code.len() < 64).unwrap_or_default()
 }
 
-/// Classifies an error by the text that [`Http`] puts in the place of its body. The query of a URL may contain a token.
+/// Classifies an error by the text with which [`Http`] replaces its body. The query of a URL is dropped, because it may
+/// contain a token.
 pub(super) fn classified(text: &str, is_not_found: bool) -> StoreError {
     let kind = if text.contains(" NoSuchBucket]") || text.contains(" ContainerNotFound]") {
         Failure::NoBucket

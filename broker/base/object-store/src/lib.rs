@@ -29,7 +29,7 @@ pub use gcs::{GcsConfig, GcsCredentials};
 pub use http::REQUEST_TIMEOUT;
 pub use s3::S3Config;
 
-/// Maximum requests under way, including those that hang.
+/// Maximum concurrent requests, including those that hang.
 const THREADS_MAX: usize = 64;
 /// The most names that S3 removes with one request.
 const DELETES_MAX: usize = 1_000;
@@ -45,16 +45,17 @@ pub type Filter = Box<dyn Fn(&str, u64) -> bool + Send>;
 pub trait Store: Send + Sync + Debug {
     /// Writes an object to stable storage.
     fn put(&self, name: String, bytes: Bytes) -> StoreFuture<()>;
-    /// Reads an object. A longer one is cut at `bytes_max`.
+    /// Reads an object, truncated to `bytes_max`.
     fn get(&self, name: String, bytes_max: u64) -> StoreFuture<Bytes>;
-    /// The size of an object. A larger one than `bytes_max` may seem to have that size.
+    /// The size of an object. For an object larger than `bytes_max`, the result may be `bytes_max`.
     fn size(&self, name: String, bytes_max: u64) -> StoreFuture<u64> {
         let bytes = self.get(name, bytes_max);
         Box::pin(async move { Ok(bytes.await?.len() as u64) })
     }
     /// At most `most` of the `wanted` names below `prefix`, which ends with a slash. They come without the prefix.
     fn list(&self, prefix: String, wanted: Filter, most: usize) -> StoreFuture<Vec<String>>;
-    /// Removes objects. A missing one is no error, and a refused one does not keep the others.
+    /// Removes objects. A missing object is not an error, and a failure for one object does not stop the removal of the
+    /// others.
     fn delete(&self, names: Vec<String>) -> StoreFuture<()>;
     /// How many objects one call of [`Self::delete`] can remove within [`REQUEST_TIMEOUT`].
     fn deletes_max(&self) -> usize {
@@ -81,7 +82,7 @@ pub enum Failure {
     Denied,
     /// The bucket or the directory does not exist.
     NoBucket,
-    /// The store cannot be reached, or does not answer in time.
+    /// The store cannot be reached, or does not respond in time.
     NoResponse,
     /// Anything else.
     Other,

@@ -1,7 +1,7 @@
 //! A store in a bucket of S3.
 //!
-//! Without a key, `object_store` would ask the cloud's metadata address. So the credentials are chosen here: the configured key,
-//! then that of the environment, and a role only if the operator has allowed it.
+//! Without a key, `object_store` would contact the cloud's metadata address. So the credentials are chosen here: the
+//! configured key, then that of the environment, and a role only if the operator has allowed it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -45,7 +45,7 @@ pub struct S3Config {
     pub may_use_role: bool,
     /// The `AWS_*` variables of the process.
     pub environment: BTreeMap<String, String>,
-    /// They name the truststore and the proxy.
+    /// The options that name the truststore and the proxy.
     pub jvm: JvmOptions,
 }
 
@@ -88,7 +88,7 @@ impl S3Config {
         let of_environment = self.variable("AWS_ACCESS_KEY_ID").zip(self.variable("AWS_SECRET_ACCESS_KEY"));
         let of_environment = of_environment.map(|key| (key, self.variable("AWS_SESSION_TOKEN")));
         if let Some(((id, secret), token)) = configured.or(of_environment) {
-            // They become headers.
+            // These values are sent in HTTP headers.
             if !id.bytes().chain(token.unwrap_or_default().bytes()).all(|byte| byte.is_ascii_graphic()) {
                 return Err(
                     Failure::Denied.because("the id of the access key or the session token has an invalid character")
@@ -167,7 +167,7 @@ impl Bucket for S3 {
     }
 }
 
-/// Goes on after an object that is refused, such as one under a legal hold.
+/// Continues after an object that cannot be deleted, such as one under a legal hold.
 fn delete(client: &AmazonS3, names: &[String], may_be_missing: bool) -> Result<(), StoreError> {
     let paths: Vec<_> = names.iter().map(|name| Ok(Path::parse(name)?)).collect();
     let mut outcomes = client.delete_stream(stream::iter(paths).boxed());
@@ -214,7 +214,7 @@ mod tests {
         send_request(config, responses, |store| store.get("a/b", 8))
     }
 
-    /// Sends a request to a server on loopback that gives these answers. Returns the outcome and the requests.
+    /// Sends a request to a server on loopback that gives these responses. Returns the outcome and the requests.
     fn send_request<T>(
         config: impl FnOnce(u16) -> S3Config,
         responses: &[(u16, &str)],
@@ -248,7 +248,7 @@ mod tests {
         assert!(heads[0].contains("Credential=id-of-file/") && !heads[0].contains("hidden"), "{heads:?}");
     }
 
-    /// It opens no socket, so no mistake in a test can reach a real server. Its error says what was asked.
+    /// It opens no socket, so no mistake in a test can reach a real server. Its error describes the request.
     #[derive(Debug)]
     struct Nowhere;
 

@@ -1,7 +1,8 @@
 //! Access tokens from a metadata service or from Microsoft's token service.
 //!
-//! The providers of `object_store` are not used. They read the process's environment and home directory, fall back to other
-//! addresses, and panic at some answers. This one asks exactly one address, and no error repeats a token.
+//! The providers of `object_store` are not used. They read the process's environment and home directory, fall back to
+//! other addresses, and panic at some responses. This provider contacts exactly one address, and its errors contain no
+//! token.
 
 use std::fmt;
 use std::fs::File;
@@ -20,7 +21,7 @@ use super::bucket::of_credentials;
 use super::http::Http;
 use super::{Failure, StoreError};
 
-/// A longer lifetime of a token counts as this one. A token is renewed after half of its lifetime.
+/// A token's lifetime is capped at this value. A token is renewed after half of its lifetime.
 const LIFETIME_MAX: Duration = Duration::from_hours(1);
 /// Pause after a failed renewal. It is longer than a request that hangs.
 const RENEWAL_PAUSE: Duration = Duration::from_mins(1);
@@ -49,7 +50,8 @@ impl<T> Tokens<T> {
         Self { http, request, form, credential_of, last: Mutex::new(None) }
     }
 
-    /// Renews `last` when it is due. A token that is still valid outlasts an outage of the service, but not a refusal.
+    /// Renews `last` when it is due. A token that is still valid is kept during an outage of the service, but not if
+    /// the service denies the renewal.
     fn current(&self, last: &mut Option<Token<T>>, now: Instant) -> Result<Arc<T>, StoreError> {
         let token = match last.take() {
             Some(token) if now < token.renew_at => token,
@@ -63,7 +65,7 @@ impl<T> Tokens<T> {
 
     fn fetch(&self, now: Instant) -> Result<Token<T>, StoreError> {
         let body = self.http.send(&self.request, (self.form)()?.as_bytes()).map_err(|error| {
-            // A 404 means an unknown identity here, and must not pass for a missing object.
+            // A 404 means an unknown identity here, and must not be mistaken for a missing object.
             let is_denied = error.kind == Failure::NotFound || error.message.contains("[400 ");
             let kind = if is_denied { Failure::Denied } else { error.kind };
             kind.because(format_args!("cannot get a token: {error}"))
@@ -120,7 +122,7 @@ mod tests {
 
     const TOKEN: (u16, &str) = (200, r#"{"access_token": "a", "expires_in": 3600}"#);
 
-    /// Asks for a token at each of these minutes, and checks that the service has given all of its answers.
+    /// Requests a token at each of these minutes, and checks that the service has sent all of its responses.
     fn failures(responses: &[(u16, &str)], minutes: &[u64]) -> Vec<Option<Failure>> {
         let service = Mock::start(responses);
         let request = Request::get(service.url()).body(()).unwrap();

@@ -65,7 +65,7 @@ enum Key {
     OfNode(Arc<dyn NodeKey>),
 }
 
-/// Whether a client's keys ask for IAM. MSK takes the token on the port of `AWS_MSK_IAM`, too.
+/// Whether a client's keys select IAM. MSK accepts the token on the port of `AWS_MSK_IAM`, too.
 pub fn is_chosen(keys: &BTreeMap<String, String>) -> bool {
     let settings = Settings { keys, mechanism: None };
     let has_handler =
@@ -83,7 +83,7 @@ impl Signer {
         check_mechanism(OAuthBearer, jvm)?;
         let settings = Settings { keys, mechanism: None };
         let options = jaas::option_names(settings, jvm)?;
-        // Without them the client would be another user than the configuration says.
+        // Ignoring these options would authenticate the client as another user than the configuration says.
         let is_set = |name: &&str| options.iter().any(|option| option == name);
         if let Some(name) = ["awsRoleArn", "awsProfileName"].into_iter().find(is_set) {
             return Err(ConfigError(format!(
@@ -107,7 +107,8 @@ impl Signer {
 
     /// Makes the token for a connection to `host`. It blocks while the node renews its credentials.
     ///
-    /// A token is valid at every cluster of its region, so only MSK's own hosts get one of the node.
+    /// A token is valid at every cluster of its region, so only MSK's own hosts get a token that is signed with the
+    /// node's credentials.
     pub fn token(&self, host: &str, now_ms: i64) -> Result<String, String> {
         let host = host.trim_end_matches('.').to_lowercase();
         let key = match (&self.key, region_of(&host)) {

@@ -26,7 +26,7 @@ const AUTHENTICATE_VERSION: i16 = 1;
 /// The first request of an exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opening {
-    /// For a server of any age.
+    /// For a server of any version.
     ApiVersions,
     /// For a server of Kafka 2.2 or newer, and to authenticate again.
     Handshake,
@@ -34,7 +34,7 @@ pub enum Opening {
 
 /// What the caller does next. It has no `Debug`: a frame may contain a password.
 pub enum ClientStep {
-    /// Send this frame and pass the answer to [`ClientExchange::receive`].
+    /// Send this frame and pass the response to [`ClientExchange::receive`].
     Send(Bytes),
     /// The connection can be used.
     Done {
@@ -49,7 +49,7 @@ pub enum ClientError {
     /// The listener has other mechanisms.
     #[error("{0}")]
     UnsupportedMechanism(String),
-    /// The listener does not use SASL, or its answer cannot be read.
+    /// The listener does not use SASL, or its response cannot be read.
     #[error("{0}")]
     IllegalState(String),
     /// One side did not accept the other's proof.
@@ -126,17 +126,17 @@ impl ClientExchange {
         (exchange, frame)
     }
 
-    /// Gives the exchange of a [Kerberos login](Login::kerberos) its ticket, before the first answer.
+    /// Sets the ticket of a [Kerberos login](Login::kerberos). Call it before the first response.
     pub fn show(&mut self, ticket: Ticket) {
         self.awaited = Awaited::KerberosOffer(Some(ticket));
     }
 
-    /// Gives the exchange of a [login for MSK](Login::aws) its token, before the first answer.
+    /// Sets the token of a [login for MSK](Login::aws). Call it before the first response.
     pub fn show_token(&mut self, token: &str) {
         self.first_message = Secret::new(&oauth::message(token));
     }
 
-    /// Takes the answer to the last frame.
+    /// Handles the response to the last frame.
     pub fn receive(&mut self, frame: Bytes) -> Result<ClientStep, ClientError> {
         match self.sent.api_key {
             API_VERSIONS => {
@@ -148,7 +148,7 @@ impl ClientExchange {
             HANDSHAKE => {
                 self.check_handshake(&self.read(frame)?)?;
                 match &self.awaited {
-                    // With bare frames, the server would not answer the last message.
+                    // With bare frames, the server would not respond to the last message.
                     Awaited::KerberosOffer(_) if self.authenticate_version.is_none() => {
                         Err(ClientError::UnsupportedMechanism("GSSAPI needs a server of Kafka 1.0 or newer".to_owned()))
                     }

@@ -1,4 +1,5 @@
-//! The requests and answers of an exchange as bytes. Each one is checked against its schema before it is decoded.
+//! Encodes and decodes the requests and responses of an exchange. Each one is checked against its schema before it is
+//! decoded.
 
 use bytes::{Bytes, BytesMut};
 use milena_protocol::frame::{parse_response_header, put_response_header};
@@ -32,7 +33,7 @@ pub(crate) fn read_request<T: Decodable>(head: &RequestHead, mut body: Bytes) ->
     T::decode(&mut body, head.api_version).ok()
 }
 
-/// The answer to a request of a known version.
+/// Encodes the response to a request of a known version.
 pub(crate) fn response(head: &RequestHead, body: &impl Encodable) -> Bytes {
     let mut frame = BytesMut::new();
     put_response_header(&mut frame, api::response_header_version(head.api_key, head.api_version), head.correlation_id);

@@ -121,7 +121,8 @@ impl Module {
 pub(crate) struct Modules(Vec<Module>, pub(crate) JvmOptions);
 
 impl Modules {
-    /// Those of a listener: its key for the mechanism, else its section of the file, else the section of all listeners.
+    /// The modules of a listener: from its key for the mechanism, else from its section of the file, else from the
+    /// section for all listeners.
     pub(crate) fn of_listener(
         listener: &str,
         settings: Settings<'_>,

@@ -19,7 +19,7 @@ pub(crate) fn check_module(class: &str, jvm: &JvmOptions) -> Result<(), ConfigEr
     }
 }
 
-/// Without the option Kafka allows no address. Here all are allowed then, because only a file sets them.
+/// Without the option, Kafka allows no URL. Milena then allows all, because only a configuration file can set them.
 pub(crate) fn check_url(url: &str, jvm: &JvmOptions) -> Result<(), ConfigError> {
     match is_listed(url, ALLOWED_URLS, jvm) {
         Some(false) => Err(not_allowed(url, ALLOWED_URLS)),

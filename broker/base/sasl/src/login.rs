@@ -49,8 +49,8 @@ impl Login {
         Self::new(keys, "sasl.mechanism", |settings| Modules::of_client(settings, file, jvm))
     }
 
-    /// Reads the [resolved](crate::mirror::resolved) keys of a mirror, within what the node grants. `limits` are the
-    /// [limits](JvmOptions::only_limits) among the node's options.
+    /// Reads the [resolved](crate::mirror::resolved) keys of a mirror, which may use only the resources that the node
+    /// grants. `limits` are the [limits](JvmOptions::only_limits) among the node's options.
     pub fn of_mirror(
         keys: &BTreeMap<String, String>,
         limits: &JvmOptions,

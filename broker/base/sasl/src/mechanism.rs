@@ -11,7 +11,7 @@ pub(crate) enum Mechanism {
 }
 
 impl Mechanism {
-    /// In the order of Kafka's SaslHandshake answer, which clients print.
+    /// In the order of Kafka's SaslHandshake response, which clients print.
     pub(crate) const ALL: [Self; 5] = [
         Self::Plain,
         Self::Scram(ScramMechanism::Sha512),
@@ -63,7 +63,7 @@ pub(crate) enum MechanismError {
     Told(String),
     /// Only the log gets this text. The client is told that its credentials are invalid.
     Hidden(&'static str),
-    /// The same with a text of Kerberos, which may name the client.
+    /// As `Hidden`, with a text from Kerberos, which may name the client.
     Kerberos(String),
     /// A text for the client, and one for the log.
     Both(String, &'static str),

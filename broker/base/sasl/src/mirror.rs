@@ -14,7 +14,7 @@ use crate::mechanism::Mechanism;
 use crate::oauth::TOKEN_URL;
 use crate::settings::{ConfigError, Settings};
 
-/// The JAAS options that may be references. No error repeats their values.
+/// The JAAS options that may be references. Their values never appear in errors.
 const CREDENTIALS: [&str; 7] = [
     "username",
     "password",
@@ -25,17 +25,18 @@ const CREDENTIALS: [&str; 7] = [
     "ssl.truststore.password",
 ];
 
-/// What a node grants to mirrors.
+/// The secrets, files and credentials that a node lets mirrors use.
 pub trait Grants {
-    /// The value to which `value` refers; `None` if it is no reference. An error repeats neither.
+    /// Resolves a reference to a secret; `None` if `value` is not a reference. An error contains neither the reference
+    /// nor the secret.
     fn resolve(&self, value: &str) -> Result<Option<String>, String>;
     /// Fails unless mirrors may use this file.
     fn check_file(&self, path: &str) -> Result<(), String>;
-    /// The node's credentials for MSK. An error tells what would grant them, to follow "set this key, or".
+    /// The node's credentials for MSK. An error says how to grant them, and continues the sentence "set this key, or".
     fn aws_key(&self) -> Result<Arc<dyn NodeKey>, String>;
 }
 
-/// The keys, with the references replaced in those whose values no error repeats.
+/// Returns the keys with their references resolved. Only keys whose values never appear in errors may have references.
 pub fn resolved(keys: &BTreeMap<String, String>, grants: &dyn Grants) -> Result<BTreeMap<String, String>, ConfigError> {
     const SECRETS: [&str; 12] = [
         "sasl.aws.access.key.id",

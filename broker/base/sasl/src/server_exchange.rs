@@ -44,9 +44,9 @@ pub struct Session {
 /// What the caller does next.
 #[derive(Debug)]
 pub enum ServerStep {
-    /// Send this frame and go on.
+    /// Send this frame and continue.
     Send(Bytes),
-    /// The frame is an ApiVersions request. Answer it and go on.
+    /// The frame is an ApiVersions request. Respond to it and continue.
     ApiVersions,
     /// The token names an unknown key. Wait for [`crate::oauth::Jwks::wanted_fetch`], and pass the same frame again. This happens at most once.
     AwaitKeys,
@@ -54,12 +54,12 @@ pub enum ServerStep {
     Done {
         /// The last frame to send. GSSAPI has none if the frames are bare.
         answer: Option<Bytes>,
-        /// Who it is.
+        /// The authenticated session.
         session: Session,
     },
-    /// Wait for [`Server::failure_delay`], send the answer and close the connection.
+    /// Wait for [`Server::failure_delay`], send the response and close the connection.
     Failed {
-        /// The error, if the protocol has a way to tell it.
+        /// The error response, if the protocol has one for this case.
         answer: Option<Bytes>,
         /// For the log. It may contain text of the peer, but no secret.
         reason: String,
@@ -126,7 +126,7 @@ impl ServerExchange {
         let Ok(head) = RequestHead::parse(&mut frame) else { return malformed() };
         match (state, head.api_key) {
             (State::VersionsOrHandshake, API_VERSIONS) => {
-                // A client may ask again after an error, for example in a lower version.
+                // A client may repeat the request after an error, for example in a lower version.
                 let is_valid_request = is_valid_api_versions(&head, &frame);
                 self.state = if is_valid_request { State::Handshake } else { State::VersionsOrHandshake };
                 ServerStep::ApiVersions
@@ -164,7 +164,7 @@ impl ServerExchange {
         ServerStep::Send(frames::response(head, &response))
     }
 
-    /// Gives a message to its mechanism, and returns that mechanism's answer.
+    /// Passes a message to its mechanism, and returns that mechanism's reply.
     fn evaluate(
         &self,
         enabled: &Enabled,
@@ -213,7 +213,7 @@ impl ServerExchange {
         Ok(Session { principal, by_token: identity.by_token, lifetime, mechanism: enabled.mechanism })
     }
 
-    /// Frames the mechanism's answer. `head` is absent if the frames are bare.
+    /// Frames the mechanism's reply. `head` is absent if the frames are bare.
     fn respond(
         &mut self,
         head: Option<&RequestHead>,
@@ -274,7 +274,7 @@ fn is_valid_api_versions(head: &RequestHead, body: &Bytes) -> bool {
             .is_ok_and(|request| is_valid(&request, head.api_version))
 }
 
-/// The answer to a request that belongs before the mechanism's messages.
+/// The error response to a request that is allowed only before the mechanism's messages.
 fn illegal_state(head: &RequestHead) -> Option<Bytes> {
     let code = ResponseError::IllegalSaslState.code();
     match head.api_key {

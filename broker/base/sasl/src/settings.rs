@@ -41,7 +41,7 @@ const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authen
 #[error("{0}")]
 pub struct ConfigError(pub String);
 
-/// The keys of a listener or a client. `<mechanism>.<key>` takes the place of `<key>`.
+/// The keys of a listener or a client. `<mechanism>.<key>` overrides `<key>`.
 #[derive(Clone, Copy)]
 pub(crate) struct Settings<'a> {
     pub(crate) keys: &'a BTreeMap<String, String>,

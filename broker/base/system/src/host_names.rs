@@ -1,4 +1,4 @@
-//! Reverse lookups. They block while the resolver asks a name server.
+//! Reverse DNS lookups. They block while the resolver queries a name server.
 
 use std::ffi::CStr;
 use std::net::{IpAddr, SocketAddr};

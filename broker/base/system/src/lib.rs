@@ -17,7 +17,7 @@ pub use platform::{
 };
 use rustix::process::{Resource, getrlimit};
 
-/// What this process uses. A value is `None` if the system does not tell it.
+/// The resource usage of this process. A value is `None` if the system does not report it.
 #[derive(Debug, Default)]
 pub struct Usage {
     /// User and system time.
@@ -53,7 +53,8 @@ pub struct Process {
     pub environment: Vec<String>,
 }
 
-/// The machine's memory in bytes, or what a cgroup, `ulimit -v` or `ulimit -d` leaves of it. Default limits are parts of it.
+/// The machine's memory in bytes, or the lower limit of a cgroup, `ulimit -v` or `ulimit -d`. Default limits are
+/// fractions of it.
 pub fn memory_of_this_process() -> u64 {
     let ulimits = [Resource::As, Resource::Data].into_iter().filter_map(|resource| getrlimit(resource).current);
     ulimits.fold(platform::memory_bytes(), u64::min)

@@ -52,12 +52,12 @@ pub fn release_freed_memory() {
     glibc::malloc_trim(0);
 }
 
-/// Lets other threads go before the calling one. If the system refuses, the thread keeps its priority.
+/// Lowers the scheduling priority of the calling thread. If the system refuses, the thread keeps its priority.
 pub fn lower_priority_of_thread() {
     _ = rustix::process::nice(BACKGROUND_NICENESS);
 }
 
-/// Has this process killed when the thread that started it ends, even while it is stopped.
+/// Makes the kernel kill this process when the thread that started it ends, even while this process is stopped.
 pub fn end_with_parent() {
     // It fails only for an invalid signal.
     _ = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
@@ -92,7 +92,7 @@ pub fn socket_address(name: &str) -> io::Result<SocketAddr> {
     name.strip_prefix('@').map_or_else(|| SocketAddr::from_pathname(name), SocketAddr::from_abstract_name)
 }
 
-/// What this process uses.
+/// The resource usage of this process.
 pub fn usage() -> Usage {
     let (stat, status, io) = (read("/proc/self/stat"), read("/proc/self/status"), read("/proc/self/io"));
     // Fields are numbered as in proc(5). The second field is the process name, which may contain any character.
@@ -162,7 +162,7 @@ mod glibc {
     }
 }
 
-/// A cgroup's limit; none is `max`, or in version 1 a number no machine has.
+/// Parses a cgroup's limit. "No limit" is written as `max`, or in version 1 as a number above any machine's memory.
 fn limit(text: &str) -> Option<u64> {
     text.trim().parse().ok()
 }

@@ -1,4 +1,4 @@
-//! The functions of `linux.rs` for other systems. Most of them do without.
+//! The functions of `linux.rs` for other systems. Most of them do nothing, or return a default.
 
 #![expect(unsafe_code, reason = "neither the standard library nor rustix has these calls")]
 

@@ -1,4 +1,4 @@
-//! What tokio does not tell about signals.
+//! Signal handling that tokio does not offer.
 
 #![expect(unsafe_code, reason = "neither the standard library nor rustix has these calls")]
 
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 static IS_FROM_TERMINAL: AtomicBool = AtomicBool::new(false);
 
-/// Whether this process ignores the signal, as it does SIGHUP under `nohup`. Ask before a handler is installed.
+/// Whether this process ignores the signal, as it does SIGHUP under `nohup`. Call it before a handler is installed.
 pub fn is_ignored(signal: c_int) -> bool {
     let mut action = MaybeUninit::<libc::sigaction>::zeroed();
     // SAFETY: without a new action the call changes nothing. Zeroes are a valid value of that structure.

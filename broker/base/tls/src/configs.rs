@@ -1,4 +1,4 @@
-//! The configurations of rustls that settings and the content of their stores make.
+//! Builds the rustls configurations from the settings and the content of their stores.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::trust::Side;
 use crate::verifier::Verifier;
 use crate::{Error, names, stores};
 
-/// Both ends: a broker connects to the listeners of others with the stores of its own listener.
+/// The server and the client configuration. A broker connects to other brokers with the stores of its own listener.
 #[derive(Debug)]
 pub struct Configs {
     /// For connections that are accepted.
@@ -87,7 +87,7 @@ impl Configs {
     }
 
     /// Checks that another node with the same settings accepts each certificate of the keystore: as a server
-    /// certificate (for `host`, if given), and as a client certificate if the listener asks for one.
+    /// certificate (for `host`, if given), and as a client certificate if the listener requests one.
     ///
     /// # Errors
     /// That node would refuse a certificate.
@@ -120,7 +120,7 @@ impl Configs {
     /// Checks that a node with these stores accepts the certificate of a node with the `other` ones, whatever its host.
     ///
     /// # Errors
-    /// Why it does not.
+    /// The reason why that node refuses the certificate.
     pub fn check_trusts(&self, other: &Self) -> Result<(), Error> {
         let Some((certificate, issuers)) = other.identity.chains().next() else { return Ok(()) };
         let check = |side| self.verifier.trust().check(certificate, issuers, side, UnixTime::now());

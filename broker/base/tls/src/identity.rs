@@ -47,7 +47,7 @@ impl ResolvesServerCert for Identity {
 }
 
 impl ResolvesClientCert for Identity {
-    /// As in Java, a client shows no certificate of an issuer that the server does not ask for.
+    /// As in Java, a client presents only a certificate whose issuer the server has requested.
     fn resolve(&self, issuers: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let parsed = issuers.iter().filter_map(|issuer| X509Name::from_der(issuer).ok());
         let wanted: Vec<_> = parsed.map(|(_, issuer)| names::canonical(&issuer)).collect();

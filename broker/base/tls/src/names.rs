@@ -213,7 +213,7 @@ pub(crate) fn text(value: &Any<'_>) -> Option<String> {
     }
 }
 
-/// No value can pose as several attributes.
+/// Escapes special characters, so that no value can pose as several attributes.
 fn escaped(text: &str) -> String {
     let blanks = [' ', '\r'];
     let inner = text.len() - text.trim_start_matches(blanks).len()..text.trim_end_matches(blanks).len();

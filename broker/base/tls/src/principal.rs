@@ -61,7 +61,7 @@ impl PrincipalRules {
     }
 
     fn name(&self, subject: &str) -> Result<String, Error> {
-        // A pattern that gives up must not pass the decision to a later rule.
+        // A pattern that exceeds its limits must not pass the decision to a later rule.
         let failed = |error| Error::from(format!("A principal mapping rule cannot be applied to {subject}: {error}"));
         for rule in &self.0 {
             let Rule::Replace(rule) = rule else { return Ok(subject.to_owned()) };
@@ -128,7 +128,7 @@ mod tests {
         }
     }
 
-    /// Kafka 4.3.1 gives these answers.
+    /// Kafka 4.3.1 gives these results.
     #[test]
     fn a_rule_has_the_meaning_that_it_has_in_java() {
         for (rule, subject, expected) in [

@@ -1,6 +1,7 @@
-//! Keeps [`Configs`] in step with their settings and files. Each new connection looks at the files' times and sizes.
+//! Reloads [`Configs`] when their settings or files change. Each new connection checks the files' times and sizes.
 //!
-//! The volume of the files may hang. So a connection looks at them on another thread, and only one thread looks at a time.
+//! The volume of the files may hang. So a connection checks them on another thread, and only one thread checks at a
+//! time.
 
 use std::fmt::Debug;
 use std::os::unix::fs::MetadataExt;
@@ -19,15 +20,15 @@ use crate::{Configs, Error, Settings};
 const LOGGER: &str = "org.apache.kafka.common.security.ssl.SslFactory";
 /// How long a connection waits for the files before it uses the stores that were last loaded.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it waits if no stores were loaded for the settings in force. It is refused after that.
+/// How long a connection waits if no stores were loaded for the current settings. It is refused after that.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The TLS of one listener or client.
 #[derive(Debug)]
 pub struct Tls {
-    /// Never held while the file system works.
+    /// Never held during a file system call.
     state: Mutex<State>,
-    /// Held while the file system works. Locked before `state`.
+    /// Held during file system calls. Locked before `state`.
     reading: Mutex<()>,
     /// Admits one thread that checks the files for connections.
     checking: Arc<Semaphore>,
@@ -48,7 +49,7 @@ pub trait Files: Debug + Send + Sync {
 #[derive(Debug, Clone)]
 struct State {
     settings: Settings,
-    /// The files before they were last read; `None` if the settings have changed since.
+    /// The stamps of the files just before they were last read; `None` if the settings have changed since.
     read_at: Option<Vec<Stamp>>,
     configs: Option<Arc<Configs>>,
 }
@@ -68,7 +69,7 @@ impl Tls {
         }
     }
 
-    /// Asks `files` from now on whether the stores have changed. Only the first call counts.
+    /// Uses `files` from now on to check whether the stores have changed. Only the first call has an effect.
     pub fn use_files(&self, files: impl Files + 'static) {
         self.files.get_or_init(|| Box::new(files));
     }
@@ -78,7 +79,7 @@ impl Tls {
         self.state.lock().settings.clone()
     }
 
-    /// Takes other settings for the next connections.
+    /// Replaces the settings for new connections.
     pub fn reconfigure(&self, settings: Settings) {
         let mut state = self.state.lock();
         if state.settings != settings {

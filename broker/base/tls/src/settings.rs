@@ -88,7 +88,7 @@ impl<T> fmt::Debug for Secret<T> {
 }
 
 impl Settings {
-    /// Reads the `ssl.*` keys and passes over all others.
+    /// Reads the `ssl.*` keys and ignores all others.
     ///
     /// # Errors
     /// A value is not known, or keys contradict each other.
@@ -244,7 +244,7 @@ impl Keys<'_> {
         Ok(versions)
     }
 
-    /// The list allows suites, so leaving out those that rustls lacks allows nothing more.
+    /// The key is an allowlist, so it is safe to skip the suites that rustls lacks.
     fn cipher_suites(&self, versions: &[&SupportedProtocolVersion]) -> Result<Vec<SupportedCipherSuite>, Error> {
         let key = "ssl.cipher.suites";
         let usable = || CIPHER_SUITES.iter().filter(|(_, suite)| versions.contains(&suite.version()));

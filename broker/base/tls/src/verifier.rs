@@ -1,4 +1,5 @@
-//! Answers rustls's questions about the other side of a handshake. Its own verifiers cannot read certificates of version 1.
+//! Verifies the peer's certificate and signatures for rustls, whose own verifiers cannot read certificates of version
+//! 1.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,8 +1,8 @@
-//! Why a meeting fails, or the reading of a Kafka's znodes.
+//! Errors of finding a cluster's nodes through ZooKeeper, and of reading Kafka's znodes.
 
 use std::io;
 
-/// Why the ensemble was of no use.
+/// An error of an operation on the ensemble.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The connect string cannot be read.
@@ -14,13 +14,13 @@ pub enum Error {
     /// The configuration forbids a plain connection.
     #[error("zookeeper.ssl.client.enable is set, but Milena does not support TLS to ZooKeeper")]
     NeedsTls,
-    /// A request has no answer. It may have been carried out.
+    /// A request got no response. It may have been executed.
     #[error("the connection to ZooKeeper was lost: {0}")]
     Broken(#[from] io::Error),
     /// A file of the local roster cannot be written.
     #[error("cannot write the local file that lists the nodes in place of ZooKeeper: {0}")]
     Local(io::Error),
-    /// The ensemble answered with an error.
+    /// The ensemble responded with an error.
     #[error("ZooKeeper rejected a request for {path}: {reason}")]
     Refused {
         /// The znode.

@@ -1,7 +1,7 @@
 //! The znodes in which an Apache Kafka 2 or 3 keeps its metadata. Source: `ZkData`.
 //!
-//! Nothing is written, and a Kafka may run meanwhile. A znode that cannot be read is an error. The answers are not stale: opening
-//! a session is a transaction, so the server has applied all earlier ones.
+//! Nothing is written, and a Kafka may run meanwhile. A znode that cannot be read is an error. The responses are not
+//! stale: opening a session is a transaction, so the server has applied all earlier transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, time::Duration};
@@ -18,7 +18,7 @@ use crate::{
 };
 
 const CLUSTER_ID: &str = "/cluster/id";
-/// These znodes are read with all below them. Other programs may use the rest of `/admin` and `/config`.
+/// These znodes are read with all their descendants. Other programs may use the rest of `/admin` and `/config`.
 const ROOTS: [&str; 14] = [
     CLUSTER_ID,
     "/admin/delete_topics",
@@ -37,7 +37,7 @@ const ROOTS: [&str; 14] = [
 ];
 /// Limit for all paths and data. A million partitions need less than half of it.
 const BYTES_MAX: usize = 1 << 30;
-/// What a znode costs in memory besides its path and its data.
+/// The memory of a znode, besides its path and its data.
 const OVERHEAD_BYTES: usize = 128;
 
 /// The metadata of a Kafka cluster, as ZooKeeper has it.

@@ -35,13 +35,13 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 pub struct LocalRosters {
     /// Only the user may enter it.
     home: PathBuf,
-    /// Begins the name of each folder. Containers may share a temporary directory, and each has its own `localhost`.
+    /// The prefix of each folder's name. Containers may share a temporary directory, and each has its own `localhost`.
     prefix: String,
     boot_id: Vec<u8>,
 }
 
 impl LocalRosters {
-    /// Those below `$TMPDIR`, or below `/tmp`.
+    /// The local rosters below `$TMPDIR`, or below `/tmp`.
     pub fn of_user() -> Self {
         Self::below(&std::env::temp_dir())
     }
@@ -54,7 +54,7 @@ impl LocalRosters {
         }
     }
 
-    /// Offers a roster in the place of a ZooKeeper on this port until [`Self::stop`] or a reboot. Returns its folder.
+    /// Offers a roster instead of a ZooKeeper on this port, until [`Self::stop`] or a reboot. Returns its folder.
     ///
     /// As in ZooKeeper, the znodes of an earlier start stay unless `data_dir` is another one or was deleted.
     ///
@@ -218,7 +218,7 @@ fn file_name(path: &str) -> String {
 fn read(file: &Path) -> io::Result<Option<Znode>> {
     let Some(opened) = if_found(File::open(file))? else { return Ok(None) };
     let text = io::read_to_string(&opened).unwrap_or_default();
-    // The meeting reports a damaged file as a roster that cannot be read.
+    // The caller reports a corrupt file as a roster that cannot be read.
     let znode = parse(&text).unwrap_or(Znode { data: Bytes::new(), version: 0, owner: None });
 
     match znode.owner.map(|_| opened.try_lock()) {
@@ -244,7 +244,8 @@ fn replace(path: &Path, content: &[u8]) -> io::Result<File> {
     Ok(file)
 }
 
-/// A running node would restore its roster, but a new node could found a cluster first.
+/// Removes all znodes, unless a session owns one. A running node would restore its roster, but a new node could found a
+/// cluster first.
 fn remove_znodes_unless_used(folder: &Path) -> io::Result<()> {
     let files: Vec<PathBuf> = names_after(folder, "%")?.iter().map(|name| folder.join(format!("%{name}"))).collect();
     for file in &files {

@@ -1,4 +1,4 @@
-//! The znodes of a meeting, below the chroot.
+//! The znodes through which the nodes of a cluster find each other, below the chroot.
 //!
 //! | znode | lifetime | content |
 //! |---|---|---|
@@ -7,7 +7,8 @@
 //! | `/milena/generated/<node id>` | ephemeral | nothing: a new node without a `broker.id` has taken this one |
 //! | `/milena/new/<session id>` | ephemeral | nothing: a new node has found no roster |
 //!
-//! A node changes the roster only while it holds its ephemeral znode. So a second node with the same id never passes for a replaced disk.
+//! A node changes the roster only while it holds its ephemeral znode. So a second node with the same id is never
+//! mistaken for a replaced disk.
 
 use std::{ops::RangeFrom, path::Path, time::Duration};
 
@@ -39,7 +40,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a request keeps the session alive while connections to members are pending.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-/// A session at the place where the nodes of one cluster meet. After [`Error::Broken`] every call may be repeated on a new one.
+/// A session with the ensemble through which the nodes of one cluster find each other. After [`Error::Broken`], every
+/// call may be repeated on a new session.
 #[derive(Debug)]
 pub struct MeetingPoint {
     store: Store,
@@ -67,7 +69,7 @@ pub async fn brokers(connect_string: &str, timeout: Duration) -> Result<Vec<Stri
 }
 
 impl MeetingPoint {
-    /// Waits for the ensemble or for a local roster in its place. Writes nothing.
+    /// Waits for the ensemble, or for a local roster that replaces it. Writes nothing.
     pub async fn open(ensemble: &Ensemble, deadlines: Deadlines) -> Result<Self, Error> {
         Ok(Self {
             store: Store::open(ensemble, deadlines).await?,
@@ -77,7 +79,7 @@ impl MeetingPoint {
         })
     }
 
-    /// The server that answered.
+    /// The server that responded.
     pub fn server(&self) -> Address {
         self.store.server()
     }
@@ -87,8 +89,8 @@ impl MeetingPoint {
         self.store.describe(&self.roster_path)
     }
 
-    /// Creates the chroot and Milena's znode, unless an Apache Kafka runs there. The registration of a killed Kafka stays until its
-    /// session expires, so it is given `wait_max` to go.
+    /// Creates the chroot and Milena's znode, unless an Apache Kafka runs there. The registration of a killed Kafka
+    /// stays until its session expires, so this waits up to `wait_max` for it to disappear.
     pub async fn prepare(&mut self, wait_max: Duration) -> Result<(), Error> {
         let (deadline, mut has_logged) = (Instant::now() + wait_max, false);
         loop {
@@ -109,8 +111,9 @@ impl MeetingPoint {
 
     /// Waits for running members to restore a roster that ZooKeeper has lost. Call it before a new node enters.
     ///
-    /// The file of this node implies a cluster of so many `brokers`. While fewer new nodes wait, the missing ones may be
-    /// members that are about to start, and get `wait_max` to do so. The first node of a local roster does not wait.
+    /// `brokers` is the cluster size that this node's configuration implies. While fewer new nodes wait, the missing
+    /// nodes may be members that are about to start, so this waits up to `wait_max` for them. The first node of a local
+    /// roster does not wait.
     pub async fn await_roster(&mut self, brokers: usize, wait_max: Duration) -> Result<(), Error> {
         if self.store.is_local() || self.read().await?.0.is_some() {
             return Ok(());
@@ -199,7 +202,8 @@ impl MeetingPoint {
         Ok(self.read().await?.0.map(|roster| roster.members).unwrap_or_default())
     }
 
-    /// Enters a new node into the roster, as the founder or beside a member that runs. Waits for such a member without a limit.
+    /// Adds a new node to the roster, as the founder or once a member is running. Waits for such a member without a
+    /// timeout.
     pub async fn enter(&mut self, newcomer: &Newcomer) -> Result<Roster, Error> {
         let (me, mut logged_at) = (&newcomer.member, None::<Instant>);
         loop {
@@ -234,7 +238,8 @@ impl MeetingPoint {
         }
     }
 
-    /// Publishes the addresses of a member that has `copy`, and returns the present roster. Also keeps the session alive.
+    /// Publishes the addresses of a member whose copy of the roster is `copy`, and returns the present roster. Also
+    /// keeps the session alive.
     pub async fn refresh(&mut self, copy: &Roster, me: &Member) -> Result<Roster, Error> {
         // New nodes prefer a ZooKeeper that has started meanwhile, so the roster must move there.
         if self.store.is_local() {
@@ -277,7 +282,8 @@ impl MeetingPoint {
         self.store.close().await;
     }
 
-    /// Takes the ephemeral znode of this node's id. If another disk has it, its process may have been killed a moment ago.
+    /// Takes the ephemeral znode of this node's id. If a node with another disk holds it, this waits: that process may
+    /// have been killed a moment ago.
     async fn claim_id(&mut self, me: &Member) -> Result<(), Error> {
         let path = format!("{}/{}", self.running_path, me.node_id);
         let deadline = Instant::now() + 2 * self.store.session_timeout();
@@ -293,7 +299,7 @@ impl MeetingPoint {
         }
     }
 
-    /// Why each of these members is not reached; `None` if one is.
+    /// Returns the connection error of each of these members; `None` if any member is reachable.
     async fn silent(&mut self, members: &[Member]) -> Result<Option<Vec<String>>, Error> {
         let mut probes = JoinSet::new();
         for Member { node_id, controller, .. } in members.iter().cloned() {

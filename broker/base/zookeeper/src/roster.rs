@@ -1,7 +1,8 @@
-//! The roster of a cluster, and what a node makes of it. No IO.
+//! The roster of a cluster, and the rules by which a node changes it. No IO.
 //!
-//! The roster lists every disk that may hold the cluster's metadata: a node is entered before it starts its controller. An entry goes
-//! only when its node comes back with another disk. A cluster is founded only where no entry is left, never because a founder is silent.
+//! The roster lists every disk that may hold the cluster's metadata: a node is added before it starts its controller.
+//! An entry is removed only when its node comes back with another disk. A cluster is founded only if no entry is left,
+//! never because a founder is unreachable.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,9 +13,10 @@ use crate::{ensemble::Address, error::Error};
 pub struct Roster {
     /// `cluster.id`
     pub cluster_id: String,
-    /// `directory.id` of the node that writes the first entry of the metadata log. It tells clusters with one id apart.
+    /// `directory.id` of the node that writes the first entry of the metadata log. It distinguishes clusters with the
+    /// same id.
     pub founder: String,
-    /// The ids of the nodes that ask for a vote in the metadata quorum.
+    /// The ids of the nodes that want to be voters of the metadata quorum.
     pub voters: Vec<i32>,
     /// One for each node id.
     pub members: Vec<Member>,
@@ -43,7 +45,7 @@ pub struct Newcomer {
     pub member: Member,
     /// The cluster id that its environment or its log dirs prescribe.
     pub cluster_id: Option<String>,
-    /// The id of a cluster that it founds if none is prescribed.
+    /// The id for a cluster that this node founds, if no id is prescribed.
     pub random_cluster_id: String,
 }
 
@@ -55,10 +57,10 @@ pub(crate) enum Others {
 }
 
 impl Newcomer {
-    /// The roster that this node wants in the place of `found`. If that does not list the node, the node has to wait.
+    /// Returns the roster that should replace `found`. If the result does not list this node, the node has to wait.
     ///
-    /// It stays out while the others are silent: they may have lost their disks, too, and its entry would keep the last of them from
-    /// founding a new cluster.
+    /// The node is not added while the others are unreachable. They may have lost their disks too, and its entry would
+    /// keep the last of them from founding a new cluster.
     pub(crate) fn decide(&self, found: Option<&Roster>, others: Others, voters_max: usize) -> Result<Roster, Error> {
         let me = &self.member;
         let Some(found) = found.filter(|roster| roster.lists(me) || roster.others(me.node_id).next().is_some()) else {
@@ -84,18 +86,18 @@ impl Newcomer {
 }
 
 impl Roster {
-    /// The members beside this node.
+    /// The members other than this node.
     pub fn others(&self, node_id: i32) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(move |member| member.node_id != node_id)
     }
 
-    /// Whether the node is entered with this disk.
+    /// Whether the roster lists the node with this disk.
     pub(crate) fn lists(&self, node: &Member) -> bool {
         self.members.iter().any(|member| member.directory_id == node.directory_id)
     }
 
-    /// The roster that a member with this copy wants in the place of `found`. It restores one that ZooKeeper has lost.
-    /// `None` if `found` is the roster of another cluster.
+    /// Returns the roster that should replace `found`, for a member whose copy is `self`. It restores a roster that
+    /// ZooKeeper has lost. Returns `None` if `found` is the roster of another cluster.
     pub(crate) fn refreshed(&self, found: Option<&Self>, me: &Member) -> Option<Self> {
         let found = found.unwrap_or(self);
         (found.founder == self.founder).then(|| found.with(me))

@@ -1,4 +1,4 @@
-//! One session with one server of an ensemble. Only [`Session::read_each`] has several requests under way.
+//! One session with one server of an ensemble. Only [`Session::read_each`] has several requests in flight.
 //!
 //! Requests keep the session alive. A session whose connection broke is not resumed; the caller opens a new one.
 
@@ -14,11 +14,11 @@ use crate::{
     wire::{self, Lifetime, Request, Znode},
 };
 
-/// Asked of the server. The id of a node that was killed stays taken for so long.
+/// The session timeout that is requested from the server. The id of a killed node stays taken for this time.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a server or a controller may take to accept a connection: Kafka's `socket.connection.setup.timeout.ms`.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Twice the `jute.maxbuffer` of Kafka's client. The list of all topics is one answer.
+/// Twice the `jute.maxbuffer` of Kafka's client. The list of all topics is one response.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// Half of the `globalOutstandingLimit` at which a server throttles all its clients.
 const IN_FLIGHT_REQUESTS_MAX: usize = 500;
@@ -32,16 +32,16 @@ const NODE_EXISTS: i32 = -110;
 const SESSION_EXPIRED: i32 = -112;
 const AUTH_REQUIRED: i32 = -124;
 
-/// An open session. No call is cancel-safe: after a dropped one, the next fails.
+/// An open session. No call is cancel-safe: after a call is dropped, the next call fails.
 #[derive(Debug)]
 pub(crate) struct Session {
     stream: PeerStream,
     xid: i32,
     pub(crate) id: i64,
     pub(crate) server: Address,
-    /// The server ends the session after such a silence.
+    /// The server ends the session after this time without a request.
     pub(crate) timeout: Duration,
-    /// The shortest time that an answer has taken.
+    /// The shortest round-trip time so far.
     pub(crate) round_trip: Duration,
 }
 
@@ -68,8 +68,8 @@ impl Session {
         Ok(names)
     }
 
-    /// Sends `request` for each path below `chroot`, without waiting for answers in between. `take` gets the path and the body for
-    /// each znode that exists.
+    /// Sends `request` for each path below `chroot`, without waiting for responses in between. `take` gets the path and
+    /// the body for each znode that exists.
     pub(crate) async fn read_each(
         &mut self,
         request: Request<'_>,
@@ -95,7 +95,7 @@ impl Session {
         }
     }
 
-    /// Creates a znode and those above it. Returns false if it exists.
+    /// Creates a znode and its missing parents. Returns false if the znode exists.
     pub(crate) async fn create(&mut self, path: &str, data: &[u8], lifetime: Lifetime) -> Result<bool, Error> {
         for (end, _) in path.match_indices('/').skip(1) {
             // An ACL may forbid to create a znode above the chroot, even one that exists.
@@ -143,7 +143,7 @@ impl Session {
     }
 }
 
-/// The body of an answer; `None` if the znode is absent, present or changed against the request's expectation.
+/// The body of a response; `None` if the znode unexpectedly is missing, exists, or has another version.
 fn body_of(frame: Bytes, xid: i32, path: &str) -> Result<Option<Bytes>, Error> {
     let (code, body) = require_valid(wire::reply(frame, xid))?;
     let reason = match code {

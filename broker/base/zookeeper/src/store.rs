@@ -18,12 +18,12 @@ const LOCAL_EXPIRY: Duration = Duration::from_secs(1);
 /// Upper bound of the requests with which a member restores its roster.
 const RESTORE_REQUESTS: u32 = 20;
 
-/// Until when the servers of an ensemble are tried. Each is tried at least once.
+/// The deadlines for connecting to an ensemble. Each server is tried at least once.
 #[derive(Debug, Clone, Copy)]
 pub struct Deadlines {
-    /// The last moment.
+    /// The final deadline.
     pub silent: Instant,
-    /// An earlier one that holds while all servers are loopback addresses that refuse.
+    /// An earlier deadline, which applies while all servers are loopback addresses that refuse connections.
     pub refusing: Instant,
 }
 
@@ -32,7 +32,7 @@ pub struct Deadlines {
 pub(crate) enum Store {
     ZooKeeper {
         session: Session,
-        /// How long the pass over the servers took that opened the session, with its name look-ups.
+        /// The duration of the pass over the servers that opened the session, including its name look-ups.
         opening: Duration,
     },
     Local(LocalSession),
@@ -77,7 +77,7 @@ impl Store {
         matches!(self, Self::Local(_))
     }
 
-    /// The server that answered, or the one that the local roster stands for.
+    /// The server that responded, or the server that the local roster replaces.
     pub(crate) fn server(&self) -> Address {
         match self {
             Self::ZooKeeper { session, .. } => session.server.clone(),
@@ -166,7 +166,7 @@ impl Store {
     }
 }
 
-/// A stopped or busy roster is tried again like a broken connection. A full disk is not.
+/// A stopped or locked roster is retried like a broken connection. A full disk is not.
 fn failed_write(error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::WouldBlock => Error::Broken(error),

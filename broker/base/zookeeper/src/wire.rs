@@ -71,7 +71,7 @@ impl Request<'_> {
     }
 }
 
-/// What a meeting needs of a znode.
+/// The fields of a znode that Milena needs.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Znode {
     pub(crate) data: Bytes,
@@ -80,7 +80,7 @@ pub(crate) struct Znode {
     pub(crate) owner: Option<i64>,
 }
 
-/// The answer to [`Request::GetData`].
+/// The response to [`Request::GetData`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct GetDataResponse {
     pub(crate) znode: Znode,
@@ -89,7 +89,7 @@ pub(crate) struct GetDataResponse {
     pub(crate) has_children: bool,
 }
 
-/// Asks for a new session.
+/// Encodes the request for a new session.
 pub(crate) fn connect_request(timeout: Duration) -> Vec<u8> {
     let mut out = Vec::new();
     out.put_i32(0); // protocolVersion
@@ -108,7 +108,7 @@ pub(crate) fn connect_response(mut body: Bytes) -> Option<(i64, Duration)> {
     Some((body.try_get_i64().ok()?, Duration::from_millis(timeout_ms)))
 }
 
-/// The error code and the body of the answer to request `xid`.
+/// The error code and the body of the response to request `xid`.
 pub(crate) fn reply(mut frame: Bytes, xid: i32) -> Option<(i32, Bytes)> {
     frame.try_get_i32().ok().filter(|response_xid| *response_xid == xid)?;
     take(&mut frame, 8)?; // zxid

@@ -1,7 +1,8 @@
 //! Whether a follower's compacted log has *diverged*: it cannot become equal to its leader's log by a truncation and by fetching.
 //!
-//! A truncation removes the newest value of a key, and the cleaner may have removed the older values. A declared loss may remove a
-//! tombstone that the follower has not copied yet. In both cases the log is rebuilt. A log that is a beginning of its leader's fetches.
+//! A truncation removes the newest value of a key, and the cleaner may have removed the older values. A declared loss
+//! may remove a tombstone that the follower has not copied yet. In both cases the log is rebuilt. A log that is a
+//! prefix of its leader's log only needs to fetch.
 
 use std::ops::Range;
 
@@ -11,30 +12,31 @@ use milena_protocol::{LeaderEpoch, Offset};
 /// A replica's own log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalLog {
-    /// Its broker.
+    /// The broker id.
     pub id: i32,
-    /// Whether a cleaner works on it, or did at some time.
+    /// Whether the log is compacted, or was at some time.
     pub is_compacted: bool,
-    /// From its start to its end.
+    /// From the log start offset to the log end offset.
     pub offsets: Range<Offset>,
     /// The records below this offset are known to be committed.
     pub committed_end: Offset,
-    /// Its newest leader epoch.
+    /// The newest leader epoch of the log.
     pub last_epoch: LeaderEpoch,
 }
 
-/// What new metadata means for a log.
+/// The effect of new metadata on a log's divergence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Judgement {
-    /// It has diverged, whatever its leader's log contains.
+    /// The log has diverged, whatever the leader's log contains.
     Diverged,
-    /// The partition has another leader, or its leader another state. An earlier divergence ends, and the next fetch decides again.
+    /// The leader epoch has changed, or whether the leader is incomplete. An earlier divergence ends, and the next
+    /// fetch decides again.
     Undecided,
     /// Nothing has changed.
     Unchanged,
 }
 
-/// What a replica remembers for these decisions. A restart forgets it, which costs at most one more rebuild.
+/// A replica's state for detecting divergence. It is lost at a restart, which costs at most one more rebuild.
 #[derive(Debug, Default)]
 pub struct DivergenceCheck {
     /// The leader epoch at the previous check, and whether that leader was marked as missing records.
@@ -81,7 +83,8 @@ impl LocalLog {
         offset < self.offsets.end && self.has_missed(partition.partial_election_epoch, partition)
     }
 
-    /// Whether this is a compacted log that the election or loss of `leader_epoch` has passed over, and that can be rebuilt for it.
+    /// Whether this log is compacted, was passed over by the election or loss of `leader_epoch`, and can be rebuilt
+    /// from the leader.
     fn has_missed(&self, leader_epoch: LeaderEpoch, partition: &PartitionRegistration) -> bool {
         // An incomplete leader cannot be the source of a rebuild, and may need this replica's records for its own repair.
         if has_incomplete_leader(partition) {

@@ -1,15 +1,17 @@
-//! What is known against a replica's log, and all decisions on it. `docs/decisions/0016-scrubbing.md` has the rules in one table.
+//! The known defects of a replica's log, and all decisions that depend on them. `docs/decisions/0016-scrubbing.md` has
+//! the rules in one table.
 //!
 //! ```text
-//! state     the one value, and what a replica in that state may do
+//! state       the known defects, and what a replica with them may do
 //! divergence  whether a compacted log must be rebuilt to follow its leader
-//! peer      what the other replicas say of their logs
-//! repair    which repair runs, from which source, and with how much disk space
-//! recovery  the way out for a partition that waits for an operator
-//! old_log   whether a log that a reassignment has taken from its broker may be deleted
+//! peer        how the other replicas describe their logs
+//! repair      which repair runs, from which source, and with how much disk space
+//! recovery    the plan for a partition that waits for an operator
+//! old_log     whether the log of a replica that a reassignment has removed may be deleted
 //! ```
 //!
-//! The controller elects by what brokers report from here (`milena_metadata::integrity`). Absent: files, requests and clocks.
+//! Brokers report this state to the controller, which uses it in elections (`milena_metadata::integrity`). Absent:
+//! files, requests and clocks.
 
 mod divergence;
 mod old_log;

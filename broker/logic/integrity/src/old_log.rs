@@ -1,4 +1,4 @@
-//! Whether a log that a reassignment has taken from its broker may be deleted.
+//! Decides whether a broker may delete the log of a replica that a reassignment has removed.
 
 use std::ops::Range;
 
@@ -8,10 +8,10 @@ use milena_protocol::{LeaderEpoch, Offset};
 
 use crate::peer::Peer;
 
-/// A log that has left its broker.
+/// The log of a replica that is no longer assigned to this broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OldLog {
-    /// From its start to its end.
+    /// From the log start offset to the log end offset.
     pub offsets: Range<Offset>,
     /// Its records below this offset may have been acknowledged.
     pub committed_end: Offset,
@@ -24,23 +24,25 @@ pub struct OldLog {
 /// The next step for an old log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Check {
-    /// It is deleted if this replica has the same committed records.
+    /// Compare the log with the replica on this broker, and delete it if both have the same committed records.
     Compare(i32),
-    /// It is quarantined, because the partition has lost these offsets.
+    /// Quarantine the log, because the partition has lost these offsets.
     HasLost(Range<Offset>),
-    /// The replicas that could tell do not respond now.
+    /// The replicas that are needed for the decision do not respond now.
     Wait,
 }
 
-/// Whether a replica that has left must be checked before its log is deleted. `added_in` is the leader epoch in which its log was
-/// created, if it was being added then and has never been in sync. It copied that log from leaders, so it has nothing of its own unless
-/// they have lost something since.
+/// Whether the log of a removed replica must be checked before it is deleted.
+///
+/// `added_in` is the leader epoch in which the log was created, if the replica was being added then and has never been
+/// in sync. Such a log is a copy of the leaders' logs, so it has no unique records unless a leader has lost records
+/// since.
 pub fn needs_check(added_in: Option<LeaderEpoch>, partition: &PartitionRegistration) -> bool {
     !(partition.has_complete_leader() && added_in.is_some_and(|epoch| partition.partial_election_epoch <= epoch))
 }
 
 impl OldLog {
-    /// `peers` are the assigned replicas. After the comparison, the caller must also ask [`OldLog::has_lost_records`].
+    /// `peers` are the assigned replicas. After the comparison, the caller must also call [`OldLog::has_lost_records`].
     pub fn next_step(&self, partition: &PartitionRegistration, peers: &[Peer]) -> Check {
         let logs =
             || peers.iter().filter(|peer| peer.is_in_sync).filter_map(|peer| Some((peer.id, peer.log.as_ref()?)));
@@ -64,10 +66,12 @@ impl OldLog {
         common(&lost, &self.offsets)
     }
 
-    /// Whether the log may have the last copy of a record in `lost`. A replica has shown the same records at the offsets `equal`.
+    /// Whether the log may have the last copy of a record in `lost`. A comparison has found that another replica has
+    /// the same records at the offsets `equal`.
     ///
-    /// The lost range covers all losses, so it also contains batches that have survived. Only the comparison can tell them from lost
-    /// ones. It begins at the higher log start, and takes all earlier records for expired ones.
+    /// The lost range covers all losses, so it also contains batches that have survived. Only the comparison can
+    /// distinguish these from lost batches. The comparison begins at the higher log start offset, and assumes that all
+    /// earlier records have expired.
     pub fn has_lost_records(
         lost: &Range<Offset>,
         equal: &Range<Offset>,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A replica on another broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Its broker.
+    /// The broker id.
     pub id: i32,
     /// Whether it is in the ISR.
     pub is_in_sync: bool,
@@ -18,14 +18,15 @@ pub struct Peer {
     pub log: Option<PeerLog>,
 }
 
-/// What a replica says of its log.
+/// A replica's description of its own log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerLog {
-    /// From its first record to its end.
+    /// From the first record to the log end offset.
     pub offsets: Range<Offset>,
     /// Its last leader epochs. An older broker sends none.
     pub epochs: Epochs,
-    /// The records below were deleted or given up. It is below the first record if the oldest segments are lost.
+    /// The records below this offset were deleted or declared lost. It is below the first record if the oldest segments
+    /// are lost.
     pub deleted_end: Offset,
     /// The offsets that its broker knows to be lost.
     pub lost: Range<Offset>,

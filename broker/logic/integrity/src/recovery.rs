@@ -1,13 +1,14 @@
-//! The way out for a partition that waits: the plan of `milena recover-partitions`.
+//! Plans the recovery of a partition that needs an operator, for `milena recover-partitions`.
 //!
 //! ```text
 //! replicas   a partition and its replicas, as their brokers describe them
-//! plan       which way out gives up the fewest records
-//! loss       what it costs to keep one log
+//! plan       which recovery option gives up the fewest records
+//! loss       the offsets that are lost if one log is kept
 //! api        the request RecoverPartitions
 //! ```
 //!
-//! No plan gives up a committed record if another way out loses nothing. A replica that cannot be read counts as absent, never as empty.
+//! No plan gives up a committed record if another recovery option loses nothing. A replica that cannot be read counts
+//! as absent, never as empty.
 
 pub mod api;
 mod loss;

@@ -1,8 +1,8 @@
 //! Which repair a replica needs, and from which source.
 //!
-//! A log that was never compacted *copies a range*: it keeps its sound batches, and takes the others from any replica with the same
-//! history. A compacted log is *rebuilt* from the whole log of one replica. Its batches depend on what its cleaner has seen, so those
-//! of two replicas must not be mixed.
+//! A log that was never compacted *copies a range*: it keeps its intact batches, and copies the others from any replica
+//! with the same history. A compacted log is *rebuilt* from the whole log of one replica. Its batches depend on what
+//! its cleaner has seen, so the batches of two replicas must not be mixed.
 
 use std::ops::Range;
 
@@ -18,12 +18,12 @@ const SIZE_CLASSES: usize = 6;
 /// A repair leaves a twentieth of the disk free, but need not leave more than this.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
-/// A replica and its partition.
+/// The state of a replica and its partition, from which a repair is chosen.
 #[derive(Debug, Clone)]
 pub struct Situation<'a> {
-    /// Its broker.
+    /// The broker id of this replica.
     pub id: i32,
-    /// What is known against its log.
+    /// The known defects of its log.
     pub integrity: &'a Integrity,
     /// Whether its log is compacted, or was at some time.
     pub is_compacted: bool,
@@ -42,13 +42,15 @@ pub struct Situation<'a> {
 pub enum Repair {
     /// The leader has deleted the lost oldest records below this offset, or has given them up.
     Forget(Offset),
-    /// No assigned replica can restore these lost oldest records. They are recorded as lost, and readers go on.
+    /// No assigned replica can restore these lost oldest records. They are recorded as lost, and consumers continue
+    /// after them.
     GiveUp(Range<Offset>),
-    /// The same for the vanished segments of a compacted log.
+    /// As `GiveUp`, for the missing segments of a compacted log.
     GiveUpVanished,
-    /// The corrupt segments take their lost batches from these brokers, and so do the lost oldest segments from `head_from` on.
+    /// Copy the lost batches of the corrupt segments from other brokers, and also the lost oldest records from
+    /// `head_from` on.
     CopyRange {
-        /// The first one that has a batch gives it.
+        /// Each batch is copied from the first of these brokers that has it.
         sources: Vec<i32>,
         /// `None` if no source has any of the oldest records.
         head_from: Option<Offset>,
@@ -57,13 +59,13 @@ pub enum Repair {
     Rebuild(i32),
 }
 
-/// Why a repair must wait. Each text continues "because".
+/// Why a repair must wait. Each message completes a sentence after "because".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// There is one replica.
+    /// The partition has only one replica.
     #[error("the partition has no other replica")]
     NoOtherReplica,
-    /// All others are down, stale or different.
+    /// All other replicas are down, stale or different.
     #[error("no other replica can be read")]
     NoSource,
     /// The operator can start that broker, or give the records up.
@@ -90,7 +92,7 @@ pub enum Obstacle {
          out that loses least, run milena recover-partitions"
     )]
     DivergedFromIncomplete(i32),
-    /// The operator has asked to give up corrupt records without need.
+    /// The operator wants to give up corrupt records, but another recovery option loses less.
     #[error("another way out loses less: {0}. Run milena recover-partitions")]
     BetterWay(Way),
     /// The partition has no leader, and this log may still be elected.
@@ -108,9 +110,9 @@ pub enum Obstacle {
          partition"
     )]
     NoSpace {
-        /// With the reserve.
+        /// The bytes needed, including the reserve.
         needed: u64,
-        /// What the disk has.
+        /// The free bytes of the disk.
         usable: u64,
     },
 }
@@ -119,7 +121,7 @@ impl Situation<'_> {
     /// The next step for a replica that [needs a repair](Integrity::needs_repair).
     ///
     /// # Errors
-    /// Why it must wait.
+    /// The reason why the repair must wait.
     pub fn next_repair(&self) -> Result<Repair, Obstacle> {
         let lost = &self.integrity.lost_head;
         if !lost.is_empty()
@@ -150,7 +152,8 @@ impl Situation<'_> {
         }
     }
 
-    /// The brokers whose batches a log that was never compacted may take. The leader is busy, so it comes after the other in-sync replicas.
+    /// The brokers from which a log that was never compacted may copy batches. The leader is busy, so it comes after
+    /// the other in-sync replicas.
     pub fn sources_of_range(&self) -> Vec<i32> {
         let mut sources: Vec<&Peer> =
             self.logs().filter(|(_, log)| log.may_give_range && !log.is_compacted).map(|(peer, _)| peer).collect();
@@ -158,10 +161,10 @@ impl Situation<'_> {
         sources.iter().map(|peer| peer.id).collect()
     }
 
-    /// The broker whose log may replace this one. It has all that this replica has acknowledged.
+    /// The broker whose log may replace this replica's log. It has all records that this replica has acknowledged.
     ///
     /// # Errors
-    /// Why there is none.
+    /// The reason why no broker can be the source.
     pub fn source_of_rebuild(&self) -> Result<i32, Obstacle> {
         let mut complete = self.logs().filter(|(_, log)| log.may_give_log);
         let source = match (self.leader, self.offline_end) {
@@ -196,7 +199,10 @@ impl Situation<'_> {
     /// [`PartitionState::better_than_giving_up`](crate::recovery::PartitionState::better_than_giving_up).
     ///
     /// # Errors
-    /// A complete replica can repair it, it lacks only oldest records, which are the leader's to give up, or another way loses less.
+    /// Fails in each of these cases:
+    /// * a complete replica can repair this one;
+    /// * this follower lacks only oldest records, which only the leader may give up;
+    /// * another recovery option loses less.
     pub fn may_give_up(&self, better: Option<Way>) -> Result<(), Obstacle> {
         if let Some(leader) = self.leader {
             let is_leader = leader == self.id;
@@ -217,13 +223,15 @@ impl Situation<'_> {
     /// The lowest offset from which `sources` can restore the lost oldest records; `None` if they can restore none.
     fn copyable_head_start(&self, sources: &[i32]) -> Option<Offset> {
         let lost = &self.integrity.lost_head;
-        // A copy is checked against the leader epochs at its end, so the oldest records come back from the newest down.
+        // A copy is checked against the leader epochs at its end, so the oldest records are restored from the newest to
+        // the oldest.
         let holders = self.logs().filter(|(peer, log)| sources.contains(&peer.id) && log.offsets.end >= lost.end);
         let start = holders.map(|(_, log)| log.offsets.start.max(lost.start)).min()?;
         lost.contains(&start).then_some(start)
     }
 
-    /// Only the leader gives records up. The others follow its log start.
+    /// Decides whether lost oldest records are accepted as lost. Only the leader gives records up. Followers adopt its
+    /// log start offset.
     fn resolve_lost_head(&self, lost: &Range<Offset>) -> Option<Repair> {
         if self.leader != Some(self.id) {
             let (_, leader) = self.leader_log()?;
@@ -296,10 +304,10 @@ fn may_contain(log: &PeerLog, end: Offset, epoch: Option<LeaderEpoch>) -> bool {
     log.offsets.end >= end && !has_other_history
 }
 
-/// Whether a repair may write so many more bytes to a disk.
+/// Checks that a repair may write `bytes` more bytes to a disk.
 ///
 /// # Errors
-/// They would leave too little for producers.
+/// Too little disk space would be left for producers.
 pub fn check_space(bytes: u64, total: u64, usable: u64) -> Result<(), Obstacle> {
     let needed = bytes.saturating_add(RESERVE_BYTES_MAX.min(total / 20));
     if usable < needed {
@@ -308,7 +316,8 @@ pub fn check_space(bytes: u64, total: u64, usable: u64) -> Result<(), Obstacle> 
     Ok(())
 }
 
-/// The queue for work on so many bytes. Work waits only for other work of about its size, and an internal topic only for its like.
+/// Returns the queue for a repair or check of this size. Work waits only for other work of about the same size, and
+/// internal topics have queues of their own.
 pub fn lane(bytes: u64, is_internal: bool) -> usize {
     // Below 16 MiB, 128 MiB, 1 GiB, 8 GiB, 64 GiB, and the rest.
     let class = ((bytes >> 21).max(1).ilog2() / 3) as usize;

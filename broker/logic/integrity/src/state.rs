@@ -7,11 +7,11 @@ use milena_metadata::log_report::{Loss, Trust};
 use milena_protocol::Offset;
 use serde::{Deserialize, Serialize};
 
-/// All that is known against a replica's log. The default is a sound log.
+/// The known defects of a replica's log. The default has none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Integrity {
-    /// Why the log may be older than what this replica has acknowledged. It ends when the replica is in sync.
+    /// Why the log may lack records that this replica has acknowledged. It is cleared when the replica is in sync.
     pub stale: Option<Stale>,
     /// The offsets of its lost oldest segments. The log's own files keep the evidence, so it is not stored again.
     #[serde(skip)]
@@ -27,17 +27,17 @@ pub struct Integrity {
 /// Why a log may be stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stale {
-    /// Recovery has cut it at corrupt bytes, or an earlier startup has found another reason.
+    /// Recovery has truncated the log at corrupt bytes, or an earlier startup has found another reason.
     Unconfirmed,
     /// The log was missing, or shorter than its recovery point.
     LostLog,
     /// Its log dir was missing.
     LostLogDir,
-    /// The log was missing, and its records may lie under another name.
+    /// The log was missing, and its records may be stored under another name.
     Renamed,
-    /// Its disk was away while the broker ran.
+    /// Its disk was unavailable for a time while the broker ran.
     ReturnedDisk,
-    /// The broker has taken metadata that may be older than the log.
+    /// The broker has accepted metadata that may be older than the log.
     OlderMetadata,
     /// A joined broker has quarantined its diverged log, or is about to, and copies the leader's from its start.
     CopiedAgain,
@@ -46,7 +46,7 @@ pub enum Stale {
 /// How a log differs from those of its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Difference {
-    /// A scrub has found other records than those of its peers. Only the operator can tell which are right.
+    /// A scrub has found that its records differ from those of its peers. Only the operator can decide which are right.
     Undecided,
     /// It is compacted, and cannot follow its leader without a rebuild: see [`DivergenceCheck`](crate::DivergenceCheck).
     Diverged,
@@ -83,7 +83,7 @@ impl Integrity {
         self.stale.is_none() && self.is_complete()
     }
 
-    /// Whether an empty log may take the place of one that is not open.
+    /// Whether an empty log may be created in place of a log that is not open.
     pub fn has_no_log(&self) -> bool {
         matches!(self.stale, Some(Stale::LostLog | Stale::LostLogDir | Stale::Renamed))
     }
@@ -93,7 +93,7 @@ impl Integrity {
         self.stale == Some(Stale::ReturnedDisk)
     }
 
-    /// What it reports for an election.
+    /// The loss that the replica reports to the controller for an election.
     pub fn loss(&self) -> Option<Loss> {
         match self.stale? {
             // With `Loss::LogDir`, a partition that is empty on all replicas would wait for the disk that has returned.
@@ -104,7 +104,7 @@ impl Integrity {
         }
     }
 
-    /// How far the log can stand in for those of absent replicas.
+    /// How far an election can trust this log in place of the logs of absent replicas.
     pub fn trust(&self, has_synced_each_record: bool) -> Trust {
         match (self.may_give_log(), has_synced_each_record) {
             (false, _) => Trust::Doubtful,
@@ -113,7 +113,8 @@ impl Integrity {
         }
     }
 
-    /// Adds what an earlier run has stored. This startup looks for missing logs and log dirs by itself.
+    /// Adds the state that an earlier run of the broker has stored. Each startup detects missing logs and log dirs by
+    /// itself.
     pub fn restore(&mut self, stored: Integrity) {
         let is_kept = |stale| matches!(stale, Stale::ReturnedDisk | Stale::CopiedAgain);
         let stale = stored.stale.map(|stale| if is_kept(stale) { stale } else { Stale::Unconfirmed });
@@ -123,7 +124,7 @@ impl Integrity {
         self.given_up = milena_metadata::integrity::cover(&self.given_up, &stored.given_up);
     }
 
-    /// A comparison has found that the log differs from the leader's, or that it does not.
+    /// Records whether a comparison has found that the log differs from the leader's.
     pub fn on_comparison(&mut self, differs: bool) {
         if self.may_replicate() {
             self.difference = differs.then_some(Difference::Undecided);

@@ -18,7 +18,7 @@ const PAGE_BYTES: usize = 28;
 /// A segment in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Segment {
-    /// Names its index and its chunks.
+    /// The id in the object names of its index and its chunks.
     pub id: ObjectId,
     /// The first offset that it serves.
     pub base: Offset,
@@ -45,13 +45,13 @@ struct Page {
 pub struct Catalog {
     /// The id of its manifest.
     pub id: Option<ObjectId>,
-    /// The log start when it was written.
+    /// The log start offset when the manifest was written.
     pub start: Offset,
     /// The end of the last batch that was ever uploaded, exclusive.
     pub end: Offset,
     end_epoch: LeaderEpoch,
     pages: Vec<Page>,
-    /// Those that end after `start`, the oldest first.
+    /// The segments that end after `start`, the oldest first.
     pub segments: Vec<Segment>,
 }
 
@@ -62,11 +62,11 @@ pub struct Manifest(ObjectId, Catalog);
 /// The next version of a catalog.
 #[derive(Debug)]
 pub struct Successor {
-    /// What it lists.
+    /// The catalog of the new version.
     pub catalog: Catalog,
-    /// What must be in the store before the commit, in this order.
+    /// The objects that must be written before the commit, in this order.
     pub writes: Vec<(Object, Bytes)>,
-    /// What is garbage after the commit.
+    /// The objects that are no longer needed after the commit.
     pub dropped: Vec<Object>,
 }
 
@@ -115,12 +115,12 @@ impl Manifest {
         Ok(Self(id, catalog))
     }
 
-    /// The pages that it names.
+    /// The pages that the manifest refers to.
     pub fn pages(&self) -> Vec<Object> {
         self.1.pages.iter().map(|page| page.id.object(Kind::Page)).collect()
     }
 
-    /// Completes it with the bytes of [`Manifest::pages`].
+    /// Builds the catalog from the manifest and the bytes of its [pages](Manifest::pages).
     pub fn with_pages(self, pages: &[Bytes]) -> Result<Catalog, CorruptObject> {
         let mut segments = Vec::new();
         for (page, bytes) in self.pages().into_iter().zip(pages) {
@@ -161,7 +161,8 @@ impl Catalog {
         }
     }
 
-    /// The version `id`: without the segments below `start`, and with an added segment and the epoch of its last batch.
+    /// Returns the next version, named `id`. It drops the segments below `start`. `added` is a new segment with the
+    /// leader epoch of its last batch.
     pub fn next(&self, id: ObjectId, start: Offset, added: Option<(Segment, LeaderEpoch)>) -> Successor {
         let (expired_pages, pages) = self.pages.split_at(self.pages.partition_point(|page| page.end <= start));
         let dropped = self.objects_below(start).chain(expired_pages.iter().map(|page| page.id.object(Kind::Page)));
@@ -182,13 +183,15 @@ impl Catalog {
         Successor { catalog, writes, dropped }
     }
 
-    /// Whether this version comes after `earlier` in one history. The others were written after a restore that was undone.
+    /// Whether this version continues the history of `earlier`. A version that does not was written after a restore
+    /// that was later undone.
     pub fn continues(&self, earlier: &Catalog) -> bool {
         let has = |last: &Segment| self.start >= last.extent.end || self.reaches(&last.id.object(Kind::Index));
         self.end >= earlier.end && earlier.segments.last().is_none_or(has)
     }
 
-    /// Without the segments after `end`, which is at or past the end of `tier`. `tier` is an earlier state of the same tier.
+    /// Returns this catalog without the segments after `end`. `tier` is an earlier state of the same tier, and `end` is
+    /// at or past its end.
     #[must_use]
     pub fn back_to(&self, tier: &Tier, end: Offset) -> Catalog {
         let segments = self.segments[..self.segments.len() - self.from(end).len()].to_vec();
@@ -199,12 +202,14 @@ impl Catalog {
         Catalog { id: self.id, start, end, end_epoch, pages, segments }
     }
 
-    /// The log start if this version replaces `tier`. Before its first upload, a tier starts where the leader's disk does.
+    /// The log start offset if this version replaces `tier`. Before its first upload, a tier starts where the leader's
+    /// local log does.
     pub fn start_after(&self, tier: &Tier) -> Offset {
         if tier.manifest.is_some() { self.start.max(tier.start) } else { self.start }
     }
 
-    /// The catalog of `tier`, from the segments that its store has. `None` unless they leave no gap and no choice.
+    /// Rebuilds the catalog of `tier` from the segments found in the store. Returns `None` if they have a gap or are
+    /// ambiguous.
     pub fn rebuilt(tier: &Tier, mut found: Vec<FoundSegment>) -> Option<Catalog> {
         let summary = tier.manifest?;
         found.sort_unstable_by_key(|it| (it.segment.extent.end, it.segment.id));
@@ -214,7 +219,7 @@ impl Catalog {
             let ends_there = |it: &&FoundSegment| it.segment.extent.end == end;
             let mut candidates =
                 found[..found.partition_point(|it| it.segment.extent.end <= end)].iter().rev().take_while(ends_there);
-            // A repeated upload has the same chunks. Other ones are of another history.
+            // A repeated upload has the same chunks. Different chunks belong to another history.
             let newest = candidates.next().filter(|newest| candidates.all(|other| other.chunks == newest.chunks))?;
             if newest.segment.base >= end || segments.last().is_some_and(|next| next.id <= newest.segment.id) {
                 return None;
@@ -227,7 +232,7 @@ impl Catalog {
         Some(Catalog { id: None, start, end, end_epoch, pages: Vec::new(), segments })
     }
 
-    /// What the metadata says about it.
+    /// The summary of this version that the metadata stores.
     pub fn summary(&self) -> Option<ManifestSummary> {
         let ObjectId { leader_epoch, nonce, .. } = self.id?;
         let others = self.segments.iter().skip(1).map(|segment| segment.extent);

@@ -12,7 +12,7 @@ use crate::object::{CorruptObject, Kind, Object, ObjectId};
 /// The most bytes in a chunk, unless its only batch is larger.
 pub const CHUNK_BYTES: usize = 4 << 20;
 
-/// What the index knows of a chunk.
+/// The index entry of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChunkEntry {
     /// The end of its last batch, exclusive.
@@ -21,7 +21,7 @@ pub struct ChunkEntry {
     pub max_timestamp: Timestamp,
     /// Its size.
     pub bytes: u32,
-    /// Covers all its bytes, so also the offsets and epochs that the checksums of batches leave out.
+    /// Covers all bytes of the chunk, including the offsets and epochs that the batches' checksums leave out.
     checksum: u32,
 }
 
@@ -32,7 +32,7 @@ pub struct SegmentIndex {
     pub chunks: Vec<ChunkEntry>,
     /// Every aborted transaction that overlaps it, wherever its marker is.
     pub aborted: Vec<AbortedTransaction>,
-    /// The `.snapshot` at its end.
+    /// The producer state snapshot at the end of the segment.
     pub producers: Bytes,
 }
 
@@ -44,7 +44,8 @@ pub struct FoundSegment {
 }
 
 impl FoundSegment {
-    /// Reads the bytes of an index, and the first ones of chunk 0. Without timestamps, retention counts from `now`.
+    /// Decodes a segment from its `index` and the first bytes of chunk 0. Without timestamps, retention counts from
+    /// `now`.
     pub fn decode(id: ObjectId, index: &[u8], head: &[u8], now: Timestamp) -> Result<Self, CorruptObject> {
         let chunks = SegmentIndex::decode(id, index)?.chunks;
         let first = BatchHeader::parse(head)
@@ -139,7 +140,7 @@ pub struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// Begins a segment at the end of the tier. Retention will judge it by `timestamp`.
+    /// Begins a segment at the end of the tier. Retention uses `timestamp` as its age.
     pub fn new(id: ObjectId, base: Offset, timestamp: Timestamp) -> Self {
         let extent = Extent { end: base, bytes: 0, timestamp };
         let segment = Segment { id, base, first_epoch: -1, chunks: 0, index_bytes: 0, max_timestamp: -1, extent };
@@ -170,15 +171,16 @@ impl SegmentWriter {
         segment.id.object(Kind::Chunk(segment.chunks - 1))
     }
 
-    /// Returns the bytes of the index, and what [`Catalog::next`](crate::Catalog::next) adds.
+    /// Returns the bytes of the index, and the segment to pass to [`Catalog::next`](crate::Catalog::next).
     pub fn finish(self, aborted: Vec<AbortedTransaction>, producers: Bytes) -> (Bytes, (Segment, LeaderEpoch)) {
         let index = SegmentIndex { chunks: self.chunks, aborted, producers }.encode(self.segment.id, 0);
         let segment = Segment { index_bytes: index.len() as u64, ..self.segment };
         (index, (segment, self.last_epoch))
     }
 
-    /// The bytes that replace the lost index of `segment`. `None` if the chunks are not those of that segment, or if the index
-    /// would be larger than the catalog says. Another leader may have forgotten producers, so a smaller one is padded.
+    /// Returns the bytes that replace the lost index of `segment`, or `None` if the chunks are not those of that
+    /// segment, or if the index would be larger than the catalog says. Another leader may have forgotten producers, so
+    /// a smaller index is padded.
     pub fn replace_index(self, segment: &Segment, aborted: Vec<AbortedTransaction>, producers: Bytes) -> Option<Bytes> {
         let is_same = (self.segment.chunks, self.segment.extent) == (segment.chunks, segment.extent);
         let index = SegmentIndex { chunks: self.chunks, aborted, producers };

@@ -4,7 +4,8 @@
 //! metadata record ──> manifest ──> pages ──> segments: an index, and chunks of whole batches
 //! ```
 //!
-//! Only a lost or damaged object is ever written again. `docs/tiering-inside.md` has the reasons. Absent: the store, clocks, randomness.
+//! Only a lost or corrupt object is ever written again. `docs/tiering-inside.md` has the reasons. Absent: the store,
+//! clocks, randomness.
 
 mod catalog;
 mod checksum;

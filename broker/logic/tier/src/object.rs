@@ -1,6 +1,7 @@
-//! The names of objects, and the frame around those in our own formats.
+//! The names of objects, and the framing of the objects that have Milena's own formats.
 //!
-//! A frame is `format i16 | body | crc32c u32`. The checksum also covers the name, so an object is valid only under its own.
+//! A frame is `format i16 | body | crc32c u32`. The checksum also covers the name, so an object is valid only under its
+//! own name.
 
 use std::fmt;
 
@@ -11,11 +12,11 @@ use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
 
 /// The folder of a partition's manifests. It is small, so a new leader can list it at once.
 pub const MANIFESTS: &str = "manifests/";
-/// The folder of its indexes and chunks.
+/// The folder of a partition's indexes and chunks.
 pub const SEGMENTS: &str = "segments/";
 const FORMAT: i16 = 0;
 
-/// An object is not what was written.
+/// The bytes of an object differ from those that were written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the object {object} is corrupt: {reason}")]
 pub struct CorruptObject {
@@ -24,7 +25,7 @@ pub struct CorruptObject {
     pub reason: &'static str,
 }
 
-/// Names all objects of one attempt to commit a version.
+/// The id that all objects of one attempt to commit a version share.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectId {
     /// The only version that can add these objects to the tier.
@@ -38,13 +39,13 @@ pub struct ObjectId {
 /// What an object contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// The pages, and the segments after them.
+    /// The list of pages, and the segments that are newer than the last page.
     Manifest,
     /// A fixed number of segments.
     Page,
     /// The chunks, aborted transactions and producers of a segment.
     Index,
-    /// Whole batches of a segment, in Kafka's bytes.
+    /// Whole batches of a segment, in Kafka's format.
     Chunk(u32),
 }
 
@@ -53,7 +54,6 @@ pub enum Kind {
 pub struct Object {
     /// The attempt that wrote it.
     pub id: ObjectId,
-    /// What it contains.
     pub kind: Kind,
 }
 
@@ -63,7 +63,7 @@ impl ObjectId {
         tier.manifest.map(|it| Self { version: tier.version, leader_epoch: it.leader_epoch, nonce: it.nonce })
     }
 
-    /// Its object of this kind.
+    /// The object of this kind that has this id.
     pub fn object(self, kind: Kind) -> Object {
         Object { id: self, kind }
     }
@@ -94,7 +94,7 @@ impl fmt::Display for Object {
 }
 
 impl Object {
-    /// The object of a name; `None` if no broker writes such a name.
+    /// Parses the name of an object. Returns `None` if no broker writes such a name.
     pub fn parse(name: &str) -> Option<Self> {
         let (id, kind) = name.split_once('/')?.1.split_once('.')?;
         let mut parts = id.split('-');
@@ -112,7 +112,7 @@ impl Object {
         Some(id.object(kind)).filter(|object| object.to_string() == name)
     }
 
-    /// The error for this object.
+    /// Returns the error that reports this object as corrupt.
     pub fn corrupt(self, reason: &'static str) -> CorruptObject {
         CorruptObject { object: self, reason }
     }

@@ -1,4 +1,5 @@
-//! How a tier and a local log fit together, when a segment is uploaded, and where total retention lets both start.
+//! Rules for tiered partitions: whether a local log agrees with its tier, when a segment is uploaded, and where
+//! retention moves the log start offset.
 
 use std::convert::Infallible;
 
@@ -9,10 +10,11 @@ use milena_storage::{LogConfig, LogReader, ReadError};
 
 use crate::Catalog;
 
-/// Whether a log ends below the tier or has other records there. Tiered records are final, so it must not lead.
+/// Whether a log ends before the tier's end, or has different records there. Tiered records are final, so such a log
+/// must not lead.
 ///
 /// # Errors
-/// Those of the disk. It is read only if the epochs differ.
+/// Reading the log failed. It is read only if the epochs differ.
 pub fn conflicts(tier: &Tier, log: &LogReader) -> Result<bool, ReadError> {
     if log.log_end_offset() < tier.end() {
         return Ok(true);
@@ -32,7 +34,7 @@ pub fn conflicts(tier: &Tier, log: &LogReader) -> Result<bool, ReadError> {
     }))
 }
 
-/// Whether a log that begins anew at `offset` skips tiered records, and so needs their producers from the tier.
+/// Whether a log that restarts at `offset` skips tiered records, and so needs their producer state from the tier.
 pub fn needs_restart(tier: &Tier, offset: Offset) -> bool {
     tier.is_on() && offset > tier.start
 }
@@ -53,7 +55,7 @@ pub fn is_upload_due(config: &LogConfig, timestamp: Timestamp, newer_bytes: u64,
 /// Checks the catalog that is to follow `tier`, before a leader commits it.
 ///
 /// # Errors
-/// If it would lose tiered records, or has records that a truncation or an abort may still take back.
+/// The catalog would lose tiered records, or has records that a truncation or an abort may still undo.
 pub fn check_successor(tier: &Tier, next: &Catalog, last_stable_offset: Offset) -> Result<(), BrokenInvariant> {
     let (before, end) = (tier.end(), next.end.max(next.start));
     invariant!(next.start == tier.start, "an upload moves the log start offset from {} to {}", tier.start, next.start);
@@ -70,7 +72,8 @@ pub fn check_successor(tier: &Tier, next: &Catalog, last_stable_offset: Offset) 
     Ok(())
 }
 
-/// The log start after `retention.*`. `local` are the segments after the end of the tier, so no byte counts twice.
+/// The log start offset after applying `retention.*`. `local` are the segments after the end of the tier, so no byte
+/// counts twice.
 ///
 /// `tiered` may be the two extents of the manifest's summary. The result is then never higher than with all segments.
 pub fn retained_start(

@@ -1,4 +1,4 @@
-//! What stays in memory of a chunk in the cache: enough to find a batch and to check the bytes that come back from the file.
+//! The in-memory index of a cached chunk. It locates batches, and verifies the bytes that are read from the cache file.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ const SPAN_BYTES: usize = 16 << 10;
 /// One batch, or several small ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Span {
-    /// Its place in the chunk.
+    /// Its position in the chunk.
     pub bytes: Range<usize>,
     /// The end of its last batch, exclusive.
     pub end: Offset,
@@ -25,12 +25,12 @@ pub struct Span {
 pub struct Spans(Vec<Span>);
 
 impl Span {
-    /// Whether these are its bytes.
+    /// Whether `bytes` match the span's checksum.
     pub fn is_intact(&self, bytes: &[u8]) -> bool {
         milena_protocol::checksum::crc32c(bytes) == self.checksum
     }
 
-    /// The place in the chunk of the first batch that ends after `offset`. `bytes` are those of the span.
+    /// The position in the chunk of the first batch that ends after `offset`. `bytes` are those of the span.
     pub fn find(&self, bytes: &[u8], offset: Offset) -> Option<Range<usize>> {
         let mut position = self.bytes.start;
         batch_headers(bytes).find_map(|header| {
@@ -41,7 +41,7 @@ impl Span {
 }
 
 impl Spans {
-    /// Divides a chunk whose checksum was right.
+    /// Divides a chunk into spans. The caller has verified the chunk's checksum.
     pub fn of(chunk: &[u8]) -> Self {
         let (mut spans, mut position) = (Vec::<Span>::new(), 0);
         for header in batch_headers(chunk) {

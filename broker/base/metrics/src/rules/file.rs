@@ -11,7 +11,7 @@ impl Rules {
     /// Parses a file of the JMX exporter.
     ///
     /// # Errors
-    /// Fails if the file is malformed, or asks for a login or TLS. The port must then stay closed.
+    /// Fails if the file is malformed, or requires a login or TLS. The port must then stay closed.
     pub fn parse(text: &str) -> Result<Self, String> {
         let documents =
             YamlLoader::load_from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;

@@ -28,7 +28,7 @@ pub(crate) fn send_file(
     rustix::fs::sendfile(socket, file, Some(&mut position), len)
 }
 
-/// Ends the connection if sent bytes stay unacknowledged for so long.
+/// Ends the connection if sent bytes stay unacknowledged for `limit`.
 pub(crate) fn limit_silence(socket: BorrowedFd<'_>, limit: Duration) {
     // A peer that has gone already is noticed by the first read.
     _ = sockopt::set_tcp_user_timeout(socket, limit.as_millis() as u32);
@@ -52,7 +52,7 @@ fn unlock(socket: BorrowedFd<'_>) -> io::Result<()> {
 #[expect(unsafe_code, reason = "neither rustix nor socket2 has this option")]
 fn locks(socket: BorrowedFd<'_>) -> io::Result<c_int> {
     let (mut locks, mut length): (c_int, _) = (0, LENGTH);
-    // SAFETY: the socket is open, and the value has room for the length that is named.
+    // SAFETY: the socket is open, and the value is large enough for the length that is passed.
     let result = unsafe {
         libc::getsockopt(socket.as_raw_fd(), SOL_SOCKET, SO_BUF_LOCK, (&raw mut locks).cast(), &raw mut length)
     };

@@ -13,7 +13,7 @@ pub(crate) struct Mock {
 }
 
 impl Mock {
-    /// Answers one request with each status and body, and then stops.
+    /// Responds to one request with each status and body, and then stops.
     pub(crate) fn start(responses: &[(u16, &str)]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (port, (sender, requests)) = (listener.local_addr().unwrap().port(), mpsc::channel());

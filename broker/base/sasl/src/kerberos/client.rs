@@ -29,7 +29,7 @@ pub struct Ticket {
 }
 
 impl Initiator {
-    /// Loads the library and reads the keytab. It does not ask the KDC.
+    /// Loads the library and reads the keytab. It does not contact the KDC.
     pub(crate) fn configure(settings: Settings<'_>, modules: &Modules) -> Result<Self, String> {
         let options = Options::read(modules)?;
         let service = match (options.text("serviceName"), settings.text(SERVICE_NAME)) {
@@ -58,7 +58,7 @@ impl Initiator {
         Ok(Self { service, cache, keytab })
     }
 
-    /// Makes the proof for a connection to `host`. It blocks while it asks the KDC.
+    /// Gets the ticket for a connection to `host`. It blocks while it contacts the KDC.
     pub fn ticket(&self, host: &str) -> Result<Ticket, String> {
         let ticket = |principal: Option<&str>, store: &[_]| {
             let own = Credentials::acquire(principal, Usage::Initiate, store)?;
@@ -93,7 +93,8 @@ impl Initiator {
 }
 
 impl Ticket {
-    /// Answers the server's offer. Its signature proves that the server has the key of the service.
+    /// Responds to the server's offer of security layers. The offer's signature proves that the server has the key of
+    /// the service.
     pub(crate) fn choose(&mut self, offer: &[u8]) -> Result<Vec<u8>, String> {
         if !has_no_layer(&self.context.verify(offer)?) {
             return Err("the server requires a GSSAPI security layer, which is not supported".to_owned());

@@ -106,7 +106,7 @@ fn found(address: Handle) -> Result<Handle, String> {
     Err(reason.unwrap_or_default())
 }
 
-/// Calls a function. Any status but `GSS_S_COMPLETE` is an error, also one that asks for another round.
+/// Calls a function. Any status but `GSS_S_COMPLETE` is an error, even one that requests another round.
 fn call(function: impl FnOnce(&Functions, *mut u32) -> u32) -> Result<(), String> {
     let (gss, mut minor) = (functions()?, 0);
     let major = function(gss, &raw mut minor);
@@ -182,7 +182,7 @@ impl Name {
         let (mut full, mut text) = (Self::empty()?, Output::new());
         // SAFETY: all pointers are to live values.
         call(|gss, minor| unsafe { (gss.gss_canonicalize_name)(minor, self.0.0, &oid(KERBEROS), &raw mut full.0.0) })?;
-        // SAFETY: the name is live, and its type need not be asked for.
+        // SAFETY: the name is live, and the output for its type may be null.
         call(|gss, minor| unsafe { (gss.gss_display_name)(minor, full.0.0, &mut text, null_mut()) })?;
         String::from_utf8(text.bytes().to_vec()).map_err(|_| "the principal is not in UTF-8".to_owned())
     }
@@ -199,7 +199,8 @@ pub(super) enum Usage {
 pub(super) struct Credentials(Owned);
 
 impl Credentials {
-    /// Finds those of a principal, or the default ones, in the places that `store` names. To initiate, it may ask the KDC.
+    /// Finds the credentials of a principal, or the default ones, in the locations that `store` names. To initiate, it
+    /// may contact the KDC.
     pub(super) fn acquire(principal: Option<&str>, usage: Usage, store: &[(&CStr, &str)]) -> Result<Self, String> {
         let name = principal.map_or_else(Name::empty, |principal| Name::new(principal, PRINCIPAL))?;
         let values = store.iter().map(|(_, value)| CString::new(*value).map_err(|error| error.to_string()));
@@ -238,12 +239,12 @@ pub(super) struct Accepted {
     pub(super) context: Context,
     pub(super) client: String,
     pub(super) is_anonymous: bool,
-    /// Empty unless the client asks for mutual authentication.
+    /// Empty unless the client requests mutual authentication.
     pub(super) response: Vec<u8>,
 }
 
 impl Context {
-    /// Returns a client's context and its only token. It may ask the KDC.
+    /// Returns a client's context and its only token. It may contact the KDC.
     pub(super) fn initiate(own: &Credentials, service: &Name) -> Result<(Self, Vec<u8>), String> {
         let (mut context, mut token, none) = (Self(null_mut()), Output::new(), null_mut());
         let (own, new, service, mechanism) = (own.0.0, &raw mut context.0, service.0.0, &oid(KERBEROS));
@@ -255,7 +256,7 @@ impl Context {
         Ok((context, token.bytes().to_vec()))
     }
 
-    /// Checks a client's token against the keytab, the clock and the replay cache. It never asks the KDC.
+    /// Checks a client's token against the keytab, the clock and the replay cache. It never contacts the KDC.
     pub(super) fn accept(own: &Credentials, token: &[u8]) -> Result<Accepted, String> {
         let (mut context, mut client, mut response, mut flags) = (Self(null_mut()), Name::empty()?, Output::new(), 0);
         let (new, name, none) = (&raw mut context.0, &raw mut client.0.0, null_mut());
@@ -281,7 +282,7 @@ impl Context {
     /// Signs a message.
     pub(super) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
         let mut token = Output::new();
-        // SAFETY: the context is live, and whether the token is encrypted need not be asked for.
+        // SAFETY: the context is live, and the output that tells whether the token is encrypted may be null.
         call(|gss, minor| unsafe { (gss.gss_wrap)(minor, self.0, 0, 0, &input(message), null_mut(), &mut token) })?;
         Ok(token.bytes().to_vec())
     }

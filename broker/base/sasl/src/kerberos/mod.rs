@@ -121,7 +121,7 @@ fn check_jvm(jvm: &JvmOptions) -> Result<(), String> {
         }
     }
 
-    // The library would go on with its defaults.
+    // If it cannot read the file, the library would silently use its defaults.
     let Some(path) = jvm.path(CONFIG_PROPERTY) else { return Ok(()) };
     std::fs::File::open(path).map_err(|error| format!("cannot read {path}: {error}"))?;
     if std::env::var_os(CONFIG_VARIABLE).is_none_or(|exported| exported != path) {

@@ -145,7 +145,7 @@ mod tests {
         Rules::parse(rules, Some("SHOP")).unwrap().short_name(principal).ok()
     }
 
-    /// Kafka 4.3.1 gives these answers.
+    /// Kafka 4.3.1 gives these results.
     #[test]
     fn rules_give_the_users_that_kafka_gives() {
         for (rules, principal, expected) in [

@@ -14,7 +14,7 @@ const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 /// Kafka's offer: no security layer, and a buffer of 64 KiB.
 const OFFER: [u8; 4] = [NO_LAYER, 1, 0, 0];
 
-/// The service that a listener is.
+/// The Kerberos service identity of a listener.
 #[derive(Debug)]
 pub(crate) struct Acceptor {
     keytab: Keytab,
@@ -53,7 +53,7 @@ impl Acceptor {
         Ok(Self { keytab, rules: rules.map_err(|reason| format!("{RULES}: {reason}"))? })
     }
 
-    /// Takes a client's first message. It reads the keytab anew, so a new key counts at once.
+    /// Handles a client's first message. It reads the keytab again, so a new key takes effect at once.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<Step, String> {
         let ciphers = token::ciphers(token).ok_or("the message is not a Kerberos ticket")?;
         if !ciphers.into_iter().all(token::is_strong) && !site::allows_weak_crypto() {
@@ -70,7 +70,7 @@ impl Acceptor {
         if response.is_empty() { candidate.receive(&[]) } else { Ok(Step::Challenge(response, candidate)) }
     }
 
-    /// Java takes a key whatever its version. The library does that only if it may try the keys of all principals.
+    /// Java accepts a key of any version. The library does that only if it may try the keys of all principals.
     fn accept_any_version(&self, token: &[u8]) -> Option<Accepted> {
         let all = Credentials::acquire(None, Usage::Accept, &[(c"keytab", &self.keytab.file)]).ok()?;
         let mut accepted = Context::accept(&all, token).ok()?;
@@ -91,7 +91,7 @@ fn warn_of_replay_cache() {
 }
 
 impl Candidate {
-    /// Takes a later message.
+    /// Handles a message after the first one.
     pub(crate) fn receive(mut self, message: &[u8]) -> Result<Step, String> {
         if !self.has_offer {
             if !message.is_empty() {

@@ -13,7 +13,7 @@ use crate::secret::Secret;
 pub struct Endpoint {
     /// With the scheme `https`, `http` or `file`.
     pub url: String,
-    /// They may name a proxy and a truststore.
+    /// The JVM options, which may name a proxy and a truststore.
     pub jvm: JvmOptions,
     ssl_options: BTreeMap<String, Secret>,
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// The HTTP statuses after which Kafka's clients do not ask again.
+/// The HTTP statuses after which Kafka's clients do not retry.
 const FINAL_STATUSES: [u16; 17] = [400, 401, 402, 403, 404, 405, 406, 407, 409, 410, 411, 412, 413, 414, 415, 501, 505];
 /// Maximum characters of a provider's text in a message.
 const TEXT_CHARS_MAX: usize = 500;
@@ -18,7 +18,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Reads an answer with an error status. Its body has no secret (RFC 6749, section 5.2).
+    /// Reads a response with an error status. Its body has no secret (RFC 6749, section 5.2).
     pub fn from_response(status: u16, body: &[u8]) -> Self {
         let json: Value = serde_json::from_slice(body).unwrap_or_default();
         // The last two are Okta's.

@@ -32,7 +32,7 @@ impl Bearer {
 pub struct Expected<'a> {
     /// The provider.
     pub issuer: &'a str,
-    /// The client that has asked for it.
+    /// The client that has requested the token.
     pub client_id: &'a str,
     /// The nonce of the request. A refreshed token needs none.
     pub nonce: Option<&'a str>,

@@ -53,15 +53,15 @@ struct State {
 /// Whether a new token must be fetched for an authentication.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Need {
-    /// The current one is good.
+    /// The current token is valid.
     Nothing,
-    /// The current one is still good, but four fifths of its time are over.
+    /// The current token is still valid, but four fifths of its lifetime are over.
     Soon,
-    /// There is no valid one.
+    /// There is no valid token.
     Now,
-    /// There is no valid one, and a fetch is under way.
+    /// There is no valid token, and a fetch is in progress.
     Wait,
-    /// There is no valid one, and the last fetch has failed for this reason.
+    /// There is no valid token, and the last fetch has failed for this reason.
     Failed(Failure),
 }
 
@@ -114,8 +114,8 @@ impl Provider {
         }
     }
 
-    /// Takes the outcome of a fetch. After an error the old token stays. A login that never had a token fails for good,
-    /// as Kafka's client does at its start.
+    /// Stores the outcome of a fetch. After an error the old token stays. For a login that never had a token the error
+    /// is not retriable, as in Kafka's client at its startup.
     pub fn take(&self, fetched: Result<Vec<u8>, Failure>, now_ms: i64) -> Result<(), Failure> {
         // A token file may be empty while it is replaced.
         let unreadable = |reason: &str| Failure { reason: reason.to_owned(), is_retriable: true };
@@ -142,7 +142,7 @@ impl Provider {
         super::message(&parts.join("\x01"))
     }
 
-    /// The token in an answer or a file, and its expiry.
+    /// The token in a response or a file, and its expiry.
     fn read(&self, response: &[u8]) -> Result<(Secret, i64), &'static str> {
         let json: Value = serde_json::from_slice(response).unwrap_or_default();
         let token = match self.request {

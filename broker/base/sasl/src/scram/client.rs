@@ -25,7 +25,8 @@ impl Account {
         format!("n={},r={nonce}{extension}", self.user.replace('=', "=3D").replace(',', "=2C"))
     }
 
-    /// The final message, and the answer by which the server proves that it knows the credential.
+    /// Returns the client's final message, and the expected response with which the server proves that it knows the
+    /// credential.
     pub(crate) fn prove(&self, own_nonce: &str, challenge: &[u8]) -> Result<(String, Secret), &'static str> {
         const MALFORMED: &str = "Invalid SCRAM server first message format";
         let challenge = str::from_utf8(challenge).map_err(|_| MALFORMED)?;

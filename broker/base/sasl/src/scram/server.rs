@@ -57,7 +57,7 @@ pub(crate) struct Challenge {
 }
 
 impl Challenge {
-    /// Answers the client's first message.
+    /// Handles the client's first message, and returns the server's first message.
     pub(crate) fn new(
         message: &[u8],
         lookup: &Lookup<'_>,
@@ -79,7 +79,7 @@ impl Challenge {
         Ok((Self { hash: lookup.hash, claimed, credential, client_nonce, nonce, transcript }, server_first))
     }
 
-    /// Checks the client's final message and answers it.
+    /// Checks the client's final message, and returns the server's final message.
     pub(crate) fn verify(self, message: &[u8]) -> Result<(Identity, String), MechanismError> {
         let Self { hash, credential, .. } = self;
         let (covered, proof) =

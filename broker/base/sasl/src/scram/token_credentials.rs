@@ -1,6 +1,7 @@
 //! The SCRAM credentials of delegation tokens.
 //!
-//! Each is derived once: that takes milliseconds, and a peer can ask for it with the token's id alone.
+//! Each credential is derived only once: the derivation takes milliseconds, and a peer can trigger it with only the
+//! token's id.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +14,7 @@ use milena_metadata::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 use super::random_text;
 use crate::secret::Secret;
 
-/// Those of one mechanism, by token id.
+/// The token credentials for one mechanism, by token id.
 #[derive(Debug)]
 pub(crate) struct TokenCredentials {
     hash: ScramMechanism,

@@ -63,7 +63,7 @@ pub(crate) fn trusted(source: &Source) -> Result<Certificates, Error> {
     })
 }
 
-/// The authorities that the operating system trusts, in the place of Java's `cacerts`.
+/// The authorities that the operating system trusts. They replace Java's `cacerts`.
 pub(crate) fn trusted_by_system() -> Certificates {
     SYSTEM_BUNDLES.iter().find_map(|path| trusted(&Source::PemFile(path.into())).ok()).unwrap_or_default()
 }
@@ -102,7 +102,8 @@ fn binary<'a>(bytes: &'a [u8], password: Option<&'a Secret>) -> Result<Content<'
     }
 }
 
-/// An administrator can name any path at run time: a device or a pipe would never end.
+/// Reads only a regular file of limited size. An administrator can name any path at run time, and a device or a pipe
+/// would never end.
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let metadata = fs::metadata(path).map_err(|error| error.to_string())?;
     if !metadata.is_file() || !(1..=FILE_BYTES_MAX).contains(&metadata.len()) {

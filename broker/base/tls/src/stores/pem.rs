@@ -24,7 +24,7 @@ pub(super) fn keys(text: &str, password: Option<&str>) -> Result<Vec<KeyEntry>, 
     Ok(vec![KeyEntry { key, chain: certificates(text)? }])
 }
 
-/// At least one.
+/// Returns the certificates in the text. Fails if there is none.
 pub(super) fn certificates(text: &str) -> Result<Certificates, Error> {
     let bodies = blocks(text).filter(|(label, _)| label.ends_with("CERTIFICATE"));
     let found = bodies.map(|(_, body)| Ok(decode(body)?.into())).collect::<Result<Certificates, Error>>()?;

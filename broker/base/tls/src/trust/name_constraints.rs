@@ -18,7 +18,7 @@ use crate::names;
 /// Maximum comparisons with subtrees for one certificate. It bounds the work that an intermediate can cause.
 const COMPARISONS_MAX: usize = 1 << 16;
 
-/// The place of an authority in a path.
+/// Whether an authority is the root of a path or an intermediate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AuthorityKind {
     /// Java ignores the constraints of a root. We apply them, but not to the common name and the email address of the

@@ -1,4 +1,5 @@
-//! Certificate policies (RFC 5280, section 6.1). Any policy will do, so they matter only where an issuer requires one.
+//! Certificate policies (RFC 5280, section 6.1). Any policy is acceptable, so they matter only where an issuer requires
+//! one.
 //!
 //! The RFC keeps a tree of policies. The verdict needs only its lowest level.
 

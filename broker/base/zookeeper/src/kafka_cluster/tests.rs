@@ -14,7 +14,7 @@ struct Server {
     forbidden: &'static str,
     /// The first session breaks at this path.
     breaks_at: &'static str,
-    /// States of partitions are answered only when so many requests for them have arrived.
+    /// The server responds to requests for partition states only when this many of them have arrived.
     states_at_once: usize,
 }
 

@@ -10,14 +10,14 @@ use super::{PartitionState, Plan};
 /// The API key of RecoverPartitions.
 pub const KEY: i16 = 0x4D47;
 
-/// What a client asks for.
+/// A RecoverPartitions request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// The partitions that have no leader, or an incomplete replica.
     List,
     /// The replicas and the plan of one partition.
     Partition {
-        /// Random. It names the work in the requests that wait for it.
+        /// A random id. Repeated requests that wait for the same work have the same id.
         id: u64,
         /// The topic's name.
         topic: String,
@@ -28,12 +28,12 @@ pub enum Request {
     },
 }
 
-/// What the broker responds.
+/// A RecoverPartitions response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Response {
     /// The topics with the indexes of their waiting partitions.
     Waiting(Vec<(String, Vec<i32>)>),
-    /// The work goes on. The client sends the same request again.
+    /// The work is still in progress. The client sends the same request again.
     Running,
     /// Nothing was changed.
     Planned(PartitionState, Plan),

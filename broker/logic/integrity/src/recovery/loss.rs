@@ -1,6 +1,7 @@
-//! What it costs to keep one log.
+//! Computes the offsets that are lost if a partition continues with one replica's log.
 //!
-//! The committed records are a beginning of one history. So the higher a way's first lost offset, the more likely it loses nothing.
+//! The committed records are a prefix of one history. So the higher the first lost offset of a recovery option, the
+//! more likely it loses no committed record.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -14,7 +15,7 @@ use super::replicas::{PartitionState, ReplicaLog};
 /// Maximum ranges of offsets in a message.
 const RANGES_MAX: usize = 10;
 
-/// The offsets that a way out gives up. Their records are quarantined.
+/// The offsets that a recovery option gives up. Their records are quarantined.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
     /// Offsets below a known high watermark.
@@ -44,7 +45,7 @@ impl Loss {
     }
 }
 
-/// Continues "The plan".
+/// The text completes a sentence that begins with "The plan".
 impl fmt::Display for Loss {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
@@ -89,9 +90,9 @@ pub(super) struct Cost {
 /// The history that the committed records belong to.
 pub(super) struct History<'a> {
     state: &'a PartitionState,
-    /// The log that goes furthest in it. It may be corrupt.
+    /// The log that reaches furthest in this history. It may be corrupt.
     longest: &'a ReplicaLog,
-    /// The records below are known to be committed.
+    /// The records below this offset are known to be committed.
     committed_end: Offset,
     /// A log that provably has all committed records.
     witness: Option<&'a ReplicaLog>,
@@ -129,7 +130,7 @@ impl<'a> History<'a> {
         if state.logs().any(|(_, log)| disproves(log)) { None } else { Some(of_leader) }
     }
 
-    /// What is lost if the partition continues with `kept`, without its offsets `given_up`.
+    /// Returns the loss if the partition continues with the log `kept`, without its offsets `given_up`.
     pub(super) fn loss(&self, kept: &ReplicaLog, given_up: &[Range<Offset>]) -> (Loss, Cost) {
         let tail = |log: &ReplicaLog| kept.shared_end(log).max(log.offsets.start)..log.offsets.end;
         let mut of_history = given_up.to_vec();

@@ -1,6 +1,6 @@
-//! Chooses the way out that gives up the fewest records.
+//! Chooses the recovery option that gives up the fewest records.
 //!
-//! Each readable log offers one way: the partition continues with that log. A repair that needs no operator is such a way, too.
+//! Each readable log offers one option: the partition continues with that log. An automatic repair is an option, too.
 
 use std::fmt;
 use std::ops::Range;
@@ -12,20 +12,20 @@ use super::loss::{Cost, History, Loss};
 use super::replicas::{Condition, PartitionState, ReplicaLog};
 use crate::state::Difference;
 
-/// What to do about a partition.
+/// The recovery plan for a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The way out that loses least.
+    /// The recovery option with the smallest loss.
     pub way: Way,
-    /// What it gives up.
+    /// The offsets that this option gives up.
     pub loss: Loss,
-    /// Brokers that may have the records of `loss`. It loses nothing to start them with all their disks first.
+    /// Brokers that may have the records of `loss`. Starting them first, with all their disks, loses nothing.
     pub start_first: Vec<i32>,
     /// The plan holds only in this leader epoch.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A way out. Only [`Way::Elect`] and [`Way::DeclareLost`] can be [executed](Way::is_executable).
+/// A recovery option. Only [`Way::Elect`] and [`Way::DeclareLost`] can be [executed](Way::is_executable).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Way {
     /// An election or a repair follows without an operator, or none is needed.
@@ -55,7 +55,7 @@ pub enum Way {
 }
 
 impl Way {
-    /// Whether a broker can take this way for the operator.
+    /// Whether a broker can execute this option on behalf of the operator.
     pub fn is_executable(self) -> bool {
         matches!(self, Way::Elect(_) | Way::DeclareLost(_))
     }
@@ -81,7 +81,7 @@ impl fmt::Display for Way {
     }
 }
 
-/// A way with its price.
+/// A recovery option with its loss.
 struct Candidate {
     way: Way,
     loss: Loss,
@@ -96,7 +96,7 @@ impl Candidate {
         Self { way, loss, cost, is_complete: kept.is_complete() }
     }
 
-    /// The best is the smallest. If the first lost offsets are equal, an intact log and then an election win.
+    /// The sort key; the smallest is the best. Among equal losses, a complete log comes first, and then an election.
     fn order(&self) -> impl Ord + use<> {
         let offsets: Offset = self.loss.offsets().map(|it| it.end - it.start).sum();
         (self.cost, offsets, !self.is_complete, !matches!(self.way, Way::Elect(_)))
@@ -104,7 +104,7 @@ impl Candidate {
 }
 
 impl PartitionState {
-    /// The way out that loses least.
+    /// Returns the plan with the smallest loss.
     pub fn plan(&self) -> Plan {
         if let Some(silent) = self.replicas.iter().find(|replica| replica.condition == Condition::Silent) {
             return self.without_loss(Way::RequestAgain(silent.id));
@@ -129,7 +129,8 @@ impl PartitionState {
         Plan { way, loss, start_first, leader_epoch: self.leader_epoch }
     }
 
-    /// Another way that is not known to lose a committed record, and loses less than if broker `id` gave up its corrupt records.
+    /// Returns another option that is not known to lose a committed record, and loses less than if broker `id` gave up
+    /// its corrupt records.
     pub fn better_than_giving_up(&self, id: i32) -> Option<Way> {
         let own = self.log_of(id).filter(|log| !log.corrupt.is_empty())?;
         let history = History::of(self)?;
@@ -165,14 +166,15 @@ impl PartitionState {
                 (giving_up(replica.id, log), &log.corrupt[..])
             };
 
-            // Oldest records without a copy are named, but do not decide: another log may lack them without knowing it.
+            // The loss lists oldest records that have no copy, but the cost ignores them: another log may lack them
+            // without knowing it.
             let (loss, _) = history.loss(log, &[corrupt, &[self.unrestorable_head(log)]].concat());
             candidates.push(Candidate { loss, ..Candidate::new(history, way, log, corrupt) });
         }
         candidates
     }
 
-    /// The lost oldest records of `log` that no other replica can give back.
+    /// The lost oldest records of `log` that no other replica can restore.
     fn unrestorable_head(&self, log: &ReplicaLog) -> Range<Offset> {
         let lost = &log.lost_head;
         let overlapping = self.logs().filter(|(_, other)| other.offsets.contains(&lost.end));
@@ -203,7 +205,7 @@ impl PartitionState {
         candidates
     }
 
-    /// Whether the leader's defects end without an operator.
+    /// Whether the leader's defects are resolved without an operator.
     fn is_repaired_by_followers(&self, of_leader: &ReplicaLog) -> bool {
         if !of_leader.corrupt.is_empty() {
             let has_all = |log: &ReplicaLog| of_leader.corrupt.iter().all(|it| log.has_intact(it, of_leader));
@@ -222,11 +224,11 @@ impl PartitionState {
             return true;
         }
 
-        // The leader gives up by itself what no replica can have.
+        // The leader automatically gives up the records that no replica can have.
         holders.is_empty() && self.absent().is_empty()
     }
 
-    /// Whether a log that was never compacted can take all its corrupt batches from other replicas.
+    /// Whether a log that was never compacted can replace all its corrupt batches with copies from other replicas.
     fn can_copy_corrupt_batches(&self, log: &ReplicaLog) -> bool {
         let is_source = |other: &ReplicaLog| !other.is_compacted && other.stale.is_none() && other.difference.is_none();
         let has_source = |offsets: &Range<Offset>| {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::peer::Epochs;
 use crate::state::{Difference, Stale};
 
-/// All that a plan depends on.
+/// The state of a partition from which a recovery plan is made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionState {
     /// The leader's broker.
@@ -26,13 +26,13 @@ pub struct PartitionState {
 /// One replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// Its broker.
+    /// The broker id.
     pub id: i32,
     /// Whether a clean election may choose it.
     pub is_electable: bool,
     /// Whether it was in sync or eligible when the last record was committed.
     pub had_all_committed: bool,
-    /// What its broker says.
+    /// The state of its log, as its broker reports it.
     pub condition: Condition,
 }
 
@@ -45,7 +45,7 @@ pub enum Condition {
     Silent,
     /// Its broker runs, and cannot read the log for this reason.
     Unreadable(String),
-    /// Its broker misses the log dir, which may only be unmounted.
+    /// Its broker does not find the log dir, which may only be unmounted.
     WithoutLogDir,
     /// The log dir is there, and the log is not.
     WithoutLog,
@@ -57,7 +57,7 @@ pub enum Condition {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReplicaLog {
-    /// From its first record to its end.
+    /// From the first record to the log end offset.
     pub offsets: Range<Offset>,
     /// Its last known high watermark.
     pub high_watermark: Offset,
@@ -77,7 +77,7 @@ pub struct ReplicaLog {
     pub is_synced: bool,
     /// How it differs from the logs of its peers.
     pub difference: Option<Difference>,
-    /// Why its last repair has failed. `None` until one has.
+    /// Why its last repair failed. `None` if no repair has failed.
     pub obstacle: Option<String>,
 }
 
