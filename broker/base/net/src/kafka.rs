@@ -23,16 +23,16 @@ pub const FEATURES_VERSION: i16 = 4;
 /// The client software name in our ApiVersions requests.
 pub const SOFTWARE_NAME: &str = "milena";
 
-/// Why a request has no answer.
+/// Why a request has no response.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
     /// The connection has ended, or was silent for too long.
     #[error(transparent)]
     Broken(#[from] io::Error),
-    /// The answer has another correlation id.
+    /// The response has a different correlation id.
     #[error("The node responded to a different request than the one that was sent")]
     UnexpectedResponse,
-    /// The answer is malformed, or would take too much memory.
+    /// The response is malformed, or would take too much memory.
     #[error("The response cannot be read: {0}")]
     Unreadable(String),
     /// The two sides have no version in common that can express the request. Nothing was sent.
@@ -84,12 +84,13 @@ impl Connection {
         !self.stream.is_expiring()
     }
 
-    /// Whether it is usable, and the server has neither closed it nor sent anything since the last answer.
+    /// Whether the connection is usable, and the server has neither closed it nor sent anything since the last
+    /// response.
     pub fn is_ready(&mut self) -> bool {
         self.is_usable() && self.stream.is_idle()
     }
 
-    /// The highest `milena.version` that the server supports; 0 for a Kafka.
+    /// The highest `milena.version` that the server supports; 0 for Kafka.
     pub fn milena_version(&self) -> i16 {
         self.versions.milena_version.unwrap_or(0)
     }
@@ -104,13 +105,13 @@ impl Connection {
         &self.versions.apis
     }
 
-    /// What the server says about itself.
+    /// Requests the server's API versions and features.
     pub async fn api_versions(&mut self, silence: Duration) -> Result<ApiVersionsResponse, RequestError> {
         let request = api_versions_request();
         let id = self.send(&request, FEATURES_VERSION, silence).await?;
         let body = self.receive_body(id, 0, silence).await?;
 
-        // A server that does not know the version answers in version 0, and says which ones it knows.
+        // A server that does not support the version responds in version 0, and lists the versions that it supports.
         let refused = decode::<ApiVersionsRequest>(body.clone(), 0).ok();
         let Some(refused) = refused.filter(|it| it.error_code == ResponseError::UnsupportedVersion.code()) else {
             return decode::<ApiVersionsRequest>(body, FEATURES_VERSION);
@@ -138,7 +139,7 @@ impl Connection {
         Ok(version)
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub async fn call<R: Request>(
         &mut self,
         request: &R,
@@ -149,7 +150,7 @@ impl Connection {
         self.receive::<R>(id, version, silence).await
     }
 
-    /// Sends a request whose body is encoded already, and returns the body of its answer without a check.
+    /// Sends a request with an encoded body, and returns the unchecked body of its response.
     pub async fn call_encoded(
         &mut self,
         key: i16,
@@ -163,7 +164,7 @@ impl Connection {
         self.receive_body(id, api::response_header_version(key, version), silence).await
     }
 
-    /// The same for a flexible version of any API, also of one that only controllers serve.
+    /// As [`Connection::call_encoded`], for a flexible version of any API, including those that only controllers serve.
     pub async fn call_flexible(
         &mut self,
         key: i16,
@@ -177,14 +178,14 @@ impl Connection {
         self.receive_body(id, 1, silence).await
     }
 
-    /// Sends a request without waiting for its answer, and returns its correlation id.
+    /// Sends a request without waiting for its response, and returns its correlation id.
     pub async fn send<R: Request>(&mut self, request: &R, version: i16, time: Duration) -> Result<i32, RequestError> {
         let mut frame = self.next_header(R::KEY, version, R::header_version(version))?;
         request.encode(&mut frame, version).map_err(|error| RequestError::Unsupported(error.to_string()))?;
         self.send_frame(&frame, time).await
     }
 
-    /// Reads the next answer, which must have this correlation id.
+    /// Reads the next response, which must have the correlation id `id`.
     pub async fn receive<R: Request>(
         &mut self,
         id: i32,
@@ -266,7 +267,7 @@ fn encode_header(
     Ok(frame)
 }
 
-/// Checks and reads the body of an answer.
+/// Checks and decodes the body of a response.
 pub fn decode<R: Request>(mut body: Bytes, version: i16) -> Result<R::Response, RequestError> {
     // The decoder trusts the counts in a message.
     guard::check_response(R::KEY, version, &body).map_err(unreadable)?;

@@ -1,4 +1,4 @@
-//! Questions to other brokers, in Kafka's protocol, on the listener that `inter.broker.listener.name` names.
+//! Requests to other brokers, in Kafka's protocol, on the listener `inter.broker.listener.name`.
 
 mod list_offsets;
 
@@ -21,14 +21,14 @@ use uuid::Uuid;
 use crate::replica::Replicas;
 pub(crate) use list_offsets::log_bounds;
 
-/// How long an answer may take. Markers wait for the disks of the other broker.
+/// Timeout for a response. It is long because transaction markers wait for the disks of the other broker.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The API key of HighWatermarks, a request of our own (`handlers/support/own.rs`).
 pub const HIGH_WATERMARKS: i16 = 0x4D42;
 /// The API key of SchemaLog, another request of our own.
 pub const SCHEMA_LOG: i16 = 0x4D44;
-/// The API key of ReplicaCheck, with which replicas are compared and healed.
+/// The API key of ReplicaCheck, which compares and repairs replicas.
 pub const REPLICA_CHECK: i16 = 0x4D45;
 const OWN_REQUESTS: [i16; 3] = [HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK];
 /// The version of ApiVersions that names the expected cluster and node (KIP-1242).
@@ -51,7 +51,7 @@ impl Program {
         matches!(self, Self::Kafka(_))
     }
 
-    /// The version to send: `highest`, unless a Kafka is too old for it.
+    /// The version to send: `highest`, or a lower one for an older Kafka broker.
     pub(crate) fn version(&self, key: ApiKey, highest: i16) -> i16 {
         match self {
             Self::Milena => highest,
@@ -78,14 +78,14 @@ pub struct Brokers {
     listener: String,
     connector: Connector,
     replicas: Arc<Replicas>,
-    /// Connections that wait for their next request, by broker and its epoch: a broker that restarted is another one.
+    /// Idle connections by broker id and broker epoch, so that none is reused after that broker has restarted.
     idle: Mutex<BTreeMap<(i32, i64), Vec<Peer>>>,
     /// Why the last connection of a fetcher failed, by the id of its leader.
     pub unreachable_leaders: Mutex<BTreeMap<i32, String>>,
 }
 
 impl Brokers {
-    /// No connections yet. `listener` is the name that all brokers give the listener for each other.
+    /// Creates an empty pool. `listener` is the name of the inter-broker listener.
     pub fn new(id: i32, cluster_id: &str, listener: &str, connector: Connector, replicas: &Arc<Replicas>) -> Arc<Self> {
         Arc::new(Self {
             id,
@@ -98,16 +98,17 @@ impl Brokers {
         })
     }
 
-    /// The same brokers, with connections of its own. It is for requests that a quota throttles: the other broker then reads
-    /// nothing from their connection for a while.
+    /// Creates a separate pool for requests that a quota may throttle. While the other broker throttles a connection,
+    /// it reads nothing from it.
     pub fn with_own_connections(&self) -> Arc<Self> {
         Self::new(self.id, &self.cluster_id, &self.listener, self.connector.clone(), &self.replicas)
     }
 
-    /// Sends a request and returns the body of its answer, which holds a message of this API and version.
+    /// Sends a request and returns the body of its response, which holds a message of this API and version.
     ///
     /// # Errors
-    /// The broker is not alive or did not answer. It may have acted on the request, and the request may still arrive after any later one.
+    /// The broker is not alive or did not respond. It may have processed the request, and the request may still arrive
+    /// after any later one.
     pub async fn call(&self, broker: i32, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
         self.call_before(None, broker, key, version, body).await
     }
@@ -137,7 +138,7 @@ impl Brokers {
         Ok(response)
     }
 
-    /// The version in which `broker` gets a request: `highest`, unless it is a Kafka that is too old for it.
+    /// The version of a request to `broker`: `highest`, or a lower one for an older Kafka broker.
     ///
     /// # Errors
     /// The broker cannot be reached.
@@ -163,7 +164,7 @@ impl Brokers {
     /// The high watermark of each partition that `broker` leads, by topic id and index.
     ///
     /// # Errors
-    /// It does not answer, refuses, or is of a release without this request.
+    /// The broker does not respond, rejects the request, or runs a release that does not support it.
     pub async fn high_watermarks(&self, broker: i32, partitions: &[(Uuid, i32)]) -> io::Result<Vec<Option<Offset>>> {
         let image = self.replicas.image();
         if image.runs_kafka(broker) {
@@ -183,16 +184,18 @@ impl Brokers {
         Ok(partitions.iter().map(|_| response.try_get_i64().ok().filter(|offset| *offset >= 0)).collect())
     }
 
-    /// A connection of its own to another broker. Without `receive_buffer_bytes` the system chooses.
+    /// Opens a connection outside the pool. Without `receive_buffer_bytes`, the operating system chooses the buffer
+    /// size.
     ///
     /// # Errors
-    /// The broker is not alive, does not accept it in time, or its address leads to another broker.
+    /// The broker is not alive, does not accept the connection in time, or its address leads to another broker.
     pub(crate) async fn connect(&self, broker: i32, receive_buffer_bytes: Option<u32>) -> io::Result<Peer> {
         let mut connector = self.connector.clone();
         connector.setup.receive_buffer_bytes = receive_buffer_bytes;
         let mut changes = self.replicas.changes();
         let (epoch, host, port) = self.address(broker)?;
-        // A lost machine refuses nothing. Its broker may be back at another address long before the attempt ends.
+        // A machine that is down does not refuse connections. Its broker may be back at another address long before the
+        // attempt times out.
         let has_gone = |_: &i64| !self.address(broker).is_ok_and(|(now, ..)| now == epoch);
         let open = async {
             let mut stream = connector.open(&host, port).await?;
@@ -206,8 +209,8 @@ impl Brokers {
         }
     }
 
-    /// Fails if another broker answers. A cache of DNS may name an address that has passed to another broker, and the
-    /// connection would outlive that mistake. An earlier release answers UNSUPPORTED_VERSION, and passes.
+    /// Fails if a different broker responds. A DNS cache may return an address that now belongs to another broker, and
+    /// the connection would outlive that stale entry. An earlier release responds with UNSUPPORTED_VERSION, and passes.
     async fn check_identity(&self, stream: &mut PeerStream, broker: i32) -> io::Result<Program> {
         let anonymous = kafka::api_versions_request();
         let cluster_id = StrBytes::from_string(self.cluster_id.clone());
@@ -255,7 +258,7 @@ impl Brokers {
         }
     }
 
-    /// The epoch of a living broker, and where it listens.
+    /// The epoch, host and port of an unfenced broker.
     fn address(&self, broker: i32) -> io::Result<(i64, String, u16)> {
         let image = self.replicas.image();
         let registration = image.brokers.get(broker).filter(|broker| !broker.fenced);

@@ -1,11 +1,11 @@
-//! How Metadata helps clients over the loss of a broker. Kafka has none of these workarounds.
+//! Workarounds in Metadata responses that help clients after the loss of a broker. Kafka has none of them.
 //!
 //! | workaround | needed by | without it |
 //! |---|---|---|
-//! | The answer waits until another broker leads, but never long. | Java | it sees no change, and asks again after up to a second |
-//! | The broker delays a producer's answer by `DETECTION_DELAY`. | Java, librdkafka | the client notices the death before this broker does |
-//! | The answer goes on naming the departed broker for a moment. | librdkafka | it forgets a new leader if the same answer drops the old one |
-//! | The last broker that stops names itself. | librdkafka | it drops all brokers that are not named, and has none left to ask |
+//! | The response waits briefly until another broker leads. | Java | it sees no change, and retries after up to a second |
+//! | The broker delays a producer's response by `DETECTION_DELAY`. | Java, librdkafka | the client notices the failure before this broker does |
+//! | The response still lists the departed broker for a moment. | librdkafka | it forgets a new leader if the same response drops the old one |
+//! | The last broker that stops lists itself. | librdkafka | it drops all brokers that are not listed, and has none left to query |
 //!
 //! The tests run with Java's client 4.3 and librdkafka 2.12. A broker has departed if its connection to a follower here broke.
 
@@ -15,20 +15,21 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long after a departure answers wait. A proven death and its elections take a tenth of this.
+/// How long after a departure Metadata responses may wait. Confirming that a broker is down and electing new leaders
+/// takes a tenth of this.
 const FAILOVER_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// How long after [`FAILOVER_WAIT_MAX`] Metadata still lists the broker. librdkafka asks once a second while it lacks a leader.
+/// How long after [`FAILOVER_WAIT_MAX`] Metadata still lists the broker. librdkafka retries every second while it lacks a leader.
 const STILL_LISTED: Duration = Duration::from_secs(1);
 
-/// A dying process closes one socket after the other, so a producer may notice it this much earlier than a follower. A producer
-/// that is at work asks for metadata only every few minutes, unless it has lost a leader.
+/// A dying process closes its sockets one by one, so a producer may notice the failure this much earlier than a
+/// follower. An active producer requests metadata only every few minutes, unless it has lost a leader.
 const DETECTION_DELAY: Duration = Duration::from_millis(10);
 
-/// See the module.
+/// The brokers that have departed recently.
 #[derive(Debug)]
 pub struct Departed {
-    /// Until when answers wait for a broker to be replaced.
+    /// For each broker, the time until which responses wait for its partitions to get new leaders.
     until: watch::Sender<BTreeMap<i32, Instant>>,
 }
 
@@ -39,12 +40,12 @@ impl Default for Departed {
 }
 
 impl Departed {
-    /// The connection to this broker broke.
+    /// Records that the connection to `broker` broke.
     pub(crate) fn add(&self, broker: i32) {
         self.until.send_modify(|until| _ = until.insert(broker, Instant::now() + FAILOVER_WAIT_MAX));
     }
 
-    /// The broker is there.
+    /// Records that `broker` is reachable again.
     pub(crate) fn remove(&self, broker: i32) {
         self.until.send_if_modified(|until| until.remove(&broker).is_some());
     }
@@ -55,7 +56,7 @@ impl Departed {
         recent.into_iter().chain(last).collect()
     }
 
-    /// Delays the answer to a Metadata request. See `Departed::replaced` for `metadata` and `leads`. Cancel-safe.
+    /// Delays the response to a Metadata request. See `Departed::replaced` for `metadata` and `leads`. Cancel-safe.
     pub async fn before_metadata(
         &self,
         may_have_lost_leader: bool,
@@ -77,7 +78,8 @@ impl Departed {
             .collect()
     }
 
-    /// Waits as long as a broker that has just departed `leads` something by the metadata, which changes with `metadata`. Cancel-safe.
+    /// Waits while `leads` is true for a broker that has just departed. `metadata` signals each change of the metadata.
+    /// Cancel-safe.
     async fn replaced(&self, mut metadata: watch::Receiver<i64>, leads: impl Fn(i32) -> bool) {
         let mut departed = self.until.subscribe();
         loop {
@@ -95,7 +97,7 @@ impl Departed {
                     _ = metadata.changed() => {}
                 }
             };
-            // When the time is over, there is nobody left to wait for.
+            // After the timeout, the next iteration finds no broker to wait for.
             _ = timeout_at(waits_until, changed).await;
         }
     }

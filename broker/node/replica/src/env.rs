@@ -1,4 +1,5 @@
-//! The process's clocks, threads and seed: the one place where the broker reads a clock and the one door to threads.
+//! The process's clocks, threads and random seed. The broker reads clocks and hands work to other threads through this
+//! module.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -32,31 +33,30 @@ pub struct BlockingThreads {
 
 impl DiskThreads for BlockingThreads {
     fn run(&self, _log_dir: usize, job: DiskJob) {
-        // Nobody waits for the handle: a job reports by its own callback.
+        // The handle is not needed: a job reports its result through its own callback.
         drop(self.runtime.spawn_blocking(job));
     }
 }
 
-/// Whether this runtime has one thread only, as that of a simulated node. Whatever another thread would do is then done where it is asked for.
+/// Whether this runtime has only one thread, as in a simulated node. Work for another thread then runs inline.
 pub(crate) fn has_one_thread() -> bool {
     Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::CurrentThread)
 }
 
-/// Does work that may take long on this thread, whose other tasks move to another one.
+/// Runs blocking work on this thread. The thread's other tasks move to another thread.
 pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
     if has_one_thread() { work() } else { tokio::task::block_in_place(work) }
 }
 
-/// Does work that may take long on a thread that serves nobody. It goes on when this is dropped.
+/// Runs blocking work on the runtime's blocking pool. The work continues if this future is dropped.
 ///
 /// # Errors
-/// It panicked.
+/// The work panicked.
 pub async fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     if has_one_thread() { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
 }
 
-/// Does work that takes long on a thread of its own, which lets those that serve clients go first. `None` if the system has no
-/// thread for it, or if it panics.
+/// Runs long work on a new thread of low priority. Returns `None` if the thread cannot be started, or if it panics.
 pub(crate) async fn in_background<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -67,14 +67,14 @@ pub(crate) async fn in_background<T: Send + 'static>(
     let (done, result) = tokio::sync::oneshot::channel();
     let run = move || {
         milena_system::lower_priority_of_thread();
-        // Whoever waited may have gone.
+        // The caller may have stopped waiting.
         _ = done.send(work());
     };
     std::thread::Builder::new().name(name.to_owned()).spawn(run).ok()?;
     result.await.ok()
 }
 
-/// The environment of a real process; must be called within the runtime that lends its threads.
+/// The environment of a real process. Must be called inside the runtime whose blocking threads will run the disk jobs.
 pub fn system() -> Env {
     Env {
         clock: Arc::new(SystemClock { started: Instant::now() }),

@@ -1,4 +1,4 @@
-//! The partitions of a broker, and the tasks that look after them.
+//! The partitions of a broker, and their background tasks.
 //!
 //! [`replica`] holds the partitions, and [`fetch`] reads them for clients. [`replication`], [`tiering`], [`scrubbing`] and
 //! [`maintenance`] are tasks that work on a [`node::ReplicaNode`]. This crate knows no listener, no handler and no

@@ -1,4 +1,4 @@
-//! What partitions and the log cleaner count.
+//! Metrics of the partitions and the log cleaner.
 
 mod cleaner;
 pub mod traffic;

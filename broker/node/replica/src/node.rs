@@ -18,7 +18,7 @@ use crate::fetch::replication_quota::ReplicationQuotas;
 use crate::metrics::LogCleanerMetrics;
 use crate::replica::Replicas;
 
-/// Pause before another controller is asked.
+/// Backoff before a request is sent to another controller.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A node without its listeners, coordinators and client quotas.
@@ -27,25 +27,22 @@ pub struct ReplicaNode {
     pub id: i32,
     /// The epoch of this broker's registration.
     pub broker_epoch: i64,
-    /// The cluster's id.
     pub cluster_id: String,
-    /// The keys about the nodes of the cluster.
+    /// The quorum configuration.
     pub quorum: QuorumConfig,
     /// The store of tiered storage.
     pub remote: Option<RemoteConfig>,
-    /// The configuration as it is now.
+    /// The current configuration.
     pub live: Arc<LiveConfig>,
-    /// The way to the metadata log.
+    /// Handle for requests to the controller.
     pub controller: Controller,
     /// This broker's partitions.
     pub replicas: Arc<Replicas>,
-    /// Leaders that have just gone.
+    /// Leaders whose connections have just broken.
     pub departed: Departed,
-    /// Limits for single replicas.
+    /// The leader and follower replication throttles.
     pub replication_quotas: ReplicationQuotas,
-    /// What log compaction tells about itself.
     pub log_cleaner_metrics: LogCleanerMetrics,
-    /// The clocks.
     pub clock: Arc<dyn Clock>,
 }
 
@@ -55,7 +52,7 @@ impl ReplicaNode {
         self.replicas.image()
     }
 
-    /// The settings of this moment; not to be kept across an await.
+    /// The current settings. Do not hold the guard across an await.
     pub fn settings(&self) -> Guard<Arc<BrokerSettings>> {
         self.live.settings()
     }
@@ -65,7 +62,8 @@ impl ReplicaNode {
         self.clock.now()
     }
 
-    /// The part of a session that this broker counts on. The controller's sessions may be shorter than those configured here.
+    /// The part of the session timeout that this broker relies on. The controller's timeout may be shorter than the one
+    /// configured here.
     pub fn certain_session(&self) -> Duration {
         self.quorum.session_timeout / 2
     }
@@ -79,11 +77,11 @@ impl ReplicaNode {
         !self.controller.has_company() || tokio::time::timeout(self.quorum.session_timeout, leased).await.is_ok()
     }
 
-    /// Has the controller decide, and waits until this broker acts on the outcome: after the answer the next request
-    /// on any connection sees it.
+    /// Sends a request to the controller, and waits until this broker has applied the result. After the response, the
+    /// next request on any connection sees the change.
     ///
-    /// A client is not told that the active controller changed: the next one is asked. As with Kafka, that decides a second
-    /// time what the first one may have decided already.
+    /// If the active controller changes, the request is sent to the next one, and the client sees no error. As with
+    /// Kafka, a request that the first controller has already processed is then processed twice.
     pub async fn submit<R: Clone>(&self, call: impl Into<Call<R>>, timeout: Duration) -> Result<R, ResponseError> {
         let call: Call<R> = call.into();
         let deadline = Instant::now() + timeout;
@@ -103,7 +101,8 @@ impl ReplicaNode {
         }
     }
 
-    /// Tells the controller which log dirs take no new partitions, unless it knows. Returns whether it knows now.
+    /// Reports the cordoned log dirs to the controller, unless the metadata already has them. Returns false if the
+    /// report fails.
     pub async fn report_cordoned(&self, timeout: Duration) -> bool {
         let (cordoned, image) = (self.replicas.directories().cordoned(), self.image());
         let known = image.brokers.get(self.id).and_then(|broker| broker.cordoned_log_dirs.as_deref());
@@ -115,7 +114,7 @@ impl ReplicaNode {
     }
 }
 
-/// What clients are told if the controller does not answer.
+/// The error code that clients get when a request to the controller fails.
 pub fn code_of(error: &SubmitError) -> ResponseError {
     match error {
         SubmitError::NotController { .. } | SubmitError::OutcomeUnknown | SubmitError::Stopped => {

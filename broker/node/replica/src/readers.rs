@@ -1,6 +1,7 @@
 //! Limits the threads that read from one volume, which may hang.
 //!
-//! A read waits for its turn as a task. Once a caller has given up, further reads fail at once, until a blocked one ends.
+//! A read waits asynchronously for a permit. Once a caller has given up, further reads fail at once, until a blocked
+//! read ends.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -19,7 +20,7 @@ const THREADS_MAX: usize = 32;
 /// How long a read waits for a thread: the default `request.timeout.ms` of clients.
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a read has no result. A thread that panics has none either.
+/// A read timed out, the volume hangs, or the reading thread panicked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the disk is not responding")]
 pub struct Unresponsive;
@@ -64,7 +65,7 @@ impl Readers {
         Ok(Turn(Arc::clone(self)))
     }
 
-    /// Runs `read` on another thread, which keeps its turn if this is dropped.
+    /// Runs `read` on another thread. The thread keeps its permit even if this future is dropped.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         read: impl FnOnce() -> T + Send + 'static,
@@ -83,8 +84,8 @@ impl Readers {
         Unresponsive
     }
 
-    /// The same range, which fails with `WouldBlock` while reads are stuck. A response may hold it since before the volume hung,
-    /// and on a network volume even bytes in the page cache may block the thread that sends them.
+    /// Wraps a range so that it fails with `WouldBlock` while reads are stuck. A response may have got the range before
+    /// the volume hung, and on a network volume even bytes in the page cache may block the thread that sends them.
     pub(crate) fn unless_stuck(self: &Arc<Self>, range: FileRange) -> FileRange {
         FileRange { source: Arc::new(UnlessStuck { file: range.source, readers: Arc::clone(self) }), ..range }
     }

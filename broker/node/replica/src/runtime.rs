@@ -1,7 +1,8 @@
 //! Builds the broker's tokio runtime, with a watchdog that keeps its sockets and timers served.
 //!
-//! The thread that waits for sockets and timers also runs the task that they wake. If that task blocks or computes, the idle
-//! threads sleep on, and nothing polls. So the watchdog wakes an idle thread at short intervals, as long as any thread is awake.
+//! The thread that waits for sockets and timers also runs the task that they wake. If that task blocks or computes, the
+//! idle threads keep sleeping, and no thread polls. So the watchdog wakes an idle thread at short intervals, as long as
+//! any thread is awake.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// Maximum time for which a busy thread keeps the runtime from its sockets and timers.
+/// Maximum time for which a busy thread delays the polling of sockets and timers.
 const TICK: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Default)]

@@ -1,14 +1,14 @@
-//! Replicas prove that they are equal, and repair each other. `docs/decisions/0016-scrubbing.md` has the rules.
+//! Replicas compare their logs, and repair each other. `docs/decisions/0016-scrubbing.md` has the rules.
 //!
 //! ```text
-//! schedule   when a leader has a partition verified, and the note that outlives a restart
-//! verify     a leader's pass over a partition: compare, have replicas repaired, check the tier
+//! schedule   when a leader verifies each partition, and the file that stores its progress
+//! verify     a leader's pass over a partition: compare, request repairs, check the tier
 //! old_logs   an old replica compares its log with a new one before it is deleted
-//! compare    one range on several replicas, until they are equal or surely different
-//! serve      what a replica does for those who ask        api, jobs, reading
-//! repair     a replica copies a range, is rebuilt, or gives records up
+//! compare    compares one range on several replicas, until they are equal or certainly different
+//! serve      serves ReplicaCheck requests, with api, jobs and reading
+//! repair     a replica copies a range, is rebuilt, or declares records lost
 //! recovery   the plan for a partition that waits for an operator, and its steps; kafka_commands in a joined broker
-//! condition  what a replica says of its log for such a plan
+//! condition  describes a replica's log for such a plan
 //! ```
 //!
 //! Reads happen on threads of low priority, without the append lock. Below `milena.version` 5 only the rebuild of a

@@ -1,6 +1,7 @@
 //! This broker's access to the remote store: requests with their limits and counts, and caches of what was read.
 //!
-//! It knows objects and tiers, and no partition. `tiering` has the duties of a leader; `read` serves consumers and followers.
+//! This module works with objects and tiers, not with partitions. `tiering` has the leader's tasks; `read` serves
+//! consumers and followers.
 
 mod cache;
 mod chunk;
@@ -45,28 +46,28 @@ pub(crate) use read::Wake;
 /// The memory for cached catalogs, and again for cached indexes.
 const LISTS_BYTES_MAX: u64 = 16 << 20;
 const LISTS_MAX: usize = 4_096;
-/// A longer manifest or page is damaged. This is enough for 100 million segments.
+/// A larger manifest or page counts as corrupt. This is enough for 100 million segments.
 const MANIFEST_BYTES_MAX: u64 = 4 << 20;
 /// The cache may hold at least this many small chunks.
 const CHUNKS_MIN: usize = 16;
 /// Pages of a manifest that are read at once.
 const PAGES_AT_ONCE: usize = 8;
-/// A listing takes many requests.
+/// This timeout is long, because a listing takes many requests.
 const LIST_TIMEOUT: Duration = Duration::from_mins(10);
 /// The pauses before a write that the store has refused is repeated. They outlast a short burst of 503 SlowDown.
 const WRITE_PAUSES_MS: [u64; 5] = [250, 500, 1_000, 2_000, 4_000];
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Why something cannot be read from the tier, or written to it.
+/// Why a read from the tier, or a write to it, has failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TierError {
-    /// It is not in the cache, and the caller does not wait.
+    /// The data is not in the cache, and the caller does not wait for the download.
     #[error("the broker is still downloading these records from remote storage")]
     NotYet,
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The store has other bytes than were written.
+    /// The store returned different bytes than were written.
     #[error(transparent)]
     Corrupt(#[from] CorruptObject),
     /// This broker failed.
@@ -88,7 +89,7 @@ impl TierError {
 /// A partition, by its topic's id and its index.
 pub(crate) type Place = (Uuid, i32);
 
-/// One kind of request to the store.
+/// Metrics for one kind of request to the store.
 #[derive(Debug, Default)]
 pub struct Counts {
     pub requests: Meter,
@@ -109,14 +110,15 @@ pub struct Remote {
     catalogs: Cache<(Place, ObjectId), Catalog>,
     /// The newest manifest of each partition that was found lost.
     lost: Mutex<BTreeMap<Place, ObjectId>>,
-    /// Where a follower restarts that has asked for an offset, and with which producers. By the tier's `first_version`.
+    /// The offset at which a follower restarts its log, and the producer snapshot there. The key has the tier's
+    /// `first_version` and the offset that the follower has fetched.
     restarts: Cache<(Place, i64, Offset), (Offset, Bytes)>,
     indexes: Cache<(Place, ObjectId), SegmentIndex>,
     chunks: Cache<(Place, Object), CachedChunk>,
     files: Arc<ChunkFiles>,
     /// The threads that read the files of cached chunks.
     pub(crate) cache_readers: Arc<crate::readers::Readers>,
-    /// The downloads that nobody awaits.
+    /// The downloads that run in background tasks.
     pending: Mutex<BTreeSet<(Place, read::Download)>>,
     readers: Gate,
     copy_limiter: RateLimiter,
@@ -169,12 +171,12 @@ impl Remote {
         })
     }
 
-    /// The beginning of the names of a topic's objects.
+    /// The name prefix of a topic's objects.
     pub(crate) fn topic_prefix(&self, topic_id: Uuid) -> String {
         format!("{}{}/", self.root, kafka_uuid::encode(topic_id))
     }
 
-    /// The beginning of the names of a partition's objects.
+    /// The name prefix of a partition's objects.
     pub(crate) fn prefix(&self, (topic_id, index): Place) -> String {
         format!("{}{index}/", self.topic_prefix(topic_id))
     }
@@ -198,7 +200,8 @@ impl Remote {
         self.copy_limiter.admit(bytes, || self.live.settings().remote_log_manager_copy_max_bytes_per_second).await;
     }
 
-    /// Writes an object. One without an answer is not written again: the first request may still change it.
+    /// Writes an object. A write without a response is not retried, because the first request may still change the
+    /// object.
     pub(crate) async fn put(&self, place: Place, object: Object, bytes: Bytes) -> Result<(), StoreError> {
         let mut pauses = WRITE_PAUSES_MS.into_iter();
         while let Err(error) = self.call(Request::Write, self.store.put(self.name(place, object), bytes.clone())).await
@@ -211,7 +214,7 @@ impl Remote {
     }
 
     async fn get(&self, place: Place, object: Object, bytes_max: u64) -> Result<Bytes, StoreError> {
-        // With one byte more, the end of the answer is read, and its connection is used again.
+        // With one extra byte, the response is read to its end, so its connection can be reused.
         let request = self.store.get(self.name(place, object), bytes_max.saturating_add(1));
         let bytes = self.call(Request::Read, request).await?;
         self.fetches.bytes.add(bytes.len() as u64);
@@ -234,7 +237,8 @@ impl Remote {
         self.call(Request::List, self.store.list(prefix, wanted, most)).await
     }
 
-    /// Removes objects, and calls `on_removed` with the positions of some that are gone. A refused one does not keep the others.
+    /// Removes objects, and calls `on_removed` with each range of indexes in `names` that was removed. A rejected
+    /// request does not stop the remaining ones.
     pub(crate) async fn delete(
         &self,
         names: &[String],
@@ -281,7 +285,7 @@ impl Remote {
         self.health.lock().report(self.clock.now())
     }
 
-    /// A leader cannot go on, because the store has lost an object.
+    /// Records that a leader cannot continue, because the store has lost an object.
     pub(crate) fn note_loss(&self, message: String) {
         self.health.lock().note_loss(message, self.clock.now());
     }
@@ -295,7 +299,7 @@ impl Remote {
         }
     }
 
-    /// Reads a manifest and its pages, past the cache.
+    /// Reads a manifest and its pages, bypassing the cache.
     pub(crate) async fn load_catalog(&self, place: Place, id: ObjectId) -> Result<Catalog, TierError> {
         let manifest = Manifest::decode(id, &self.get(place, id.object(Kind::Manifest), MANIFEST_BYTES_MAX).await?)?;
         let mut pages = Vec::new();
@@ -339,14 +343,15 @@ impl Remote {
         self.health.lock().state == StoreState::NoBucket || self.has_lost(place, tier)
     }
 
-    /// Keeps a catalog that this broker has just committed or read, in the place of the older ones.
+    /// Caches a catalog that this broker has just committed or read, and removes the older ones.
     pub(crate) fn keep_catalog(&self, place: Place, id: ObjectId, catalog: Catalog) {
         self.catalogs.remove((place, ObjectId::default())..(place, id));
         self.catalogs.insert((place, id), catalog);
         self.lost.lock().remove(&place);
     }
 
-    /// Forgets what was not used for some minutes. Catalogs stay: a search by time needs one, also for a record on the disk.
+    /// Evicts cache entries that were not used for some minutes. Catalogs stay: a search by time needs one, even for a
+    /// record on the local disk.
     pub(crate) fn forget_idle(&self) {
         self.catalogs.forget_failures();
         self.restarts.forget_idle();
@@ -354,12 +359,12 @@ impl Remote {
         self.chunks.forget_idle();
     }
 
-    /// Where the cached chunks take room.
+    /// The directory of the cached chunks.
     pub(crate) fn cache_dir(&self) -> &Path {
         self.files.dir()
     }
 
-    /// Gives the room of the cached chunks back to a full disk.
+    /// Evicts the chunks that are cached on disk, to free space on a full disk.
     pub(crate) fn free_disk_space(&self) {
         self.chunks.forget_if(CachedChunk::is_on_disk);
     }

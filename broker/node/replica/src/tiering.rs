@@ -1,8 +1,8 @@
-//! The duties of tiered storage: uploads, total retention and the removal of objects.
+//! The background tasks of tiered storage: uploads, total retention and the removal of objects.
 //!
-//! Each tiered partition that this broker leads has a task, which ends with the leader epoch. A task holds the append lock only to
-//! move the local start, and may be aborted at any step: only a commit in the metadata makes anything true.
-//! `docs/tiering-inside.md` has the rules. A broker without a store runs none of this.
+//! Each tiered partition that this broker leads has a task, which ends with the leader epoch. A task holds the append
+//! lock only to move the local log start. It may be aborted at any step, because a change takes effect only when it is
+//! committed in the metadata. `docs/tiering-inside.md` has the rules. A broker without a store runs none of this.
 
 mod buffers;
 mod deleted;
@@ -32,14 +32,15 @@ pub(crate) use led::commit_start;
 pub use led::raise_start;
 use led::{Backoff, LedPartition, TieringContext};
 
-/// The shortest and the longest time between two looks at the partitions.
+/// The shortest and the longest time between two checks of the partitions.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How often the store is probed while it fails, and while it works.
 const PROBE_FAILING: Duration = Duration::from_secs(10);
 const PROBE_WORKING: Duration = Duration::from_mins(1);
 
-/// Runs until `stop` turns true. Owned by `Broker`. `is_replaced`: this start has replaced the broker's metadata.
+/// Runs until `stop` turns true. Owned by `Broker`. `is_replaced` is true if this startup has replaced the broker's
+/// metadata.
 pub async fn run(scrubber: Arc<Scrubber>, remote: Arc<Remote>, is_replaced: bool, mut stop: watch::Receiver<bool>) {
     let context = Arc::new(TieringContext::new(scrubber, remote));
     let work = async {
@@ -60,9 +61,9 @@ pub async fn run(scrubber: Arc<Scrubber>, remote: Arc<Remote>, is_replaced: bool
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Task {
     Lead(i32),
-    /// The partition is elected, and awaits the tier.
+    /// This replica is elected, but must first restart its log from the tier.
     Restart,
-    /// A follower's retention waits for the store.
+    /// A follower's local retention waits until the objects in the store are verified.
     VerifyObjects,
 }
 
@@ -116,7 +117,7 @@ async fn lead(led: LedPartition) {
     tokio::join!(biased; Box::pin(manifests::keep(&led)), Box::pin(led.keep_retention()), Box::pin(verify));
 }
 
-/// Shows local retention the objects of the segments that it is about to remove. Runs for ever.
+/// Verifies that the store has the objects of the segments that local retention is about to remove. Runs for ever.
 async fn verify_objects_for_retention(context: Arc<TieringContext>, partition: Arc<Partition>) {
     let mut backoff = Backoff::new(&context);
     loop {

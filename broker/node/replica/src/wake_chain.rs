@@ -1,8 +1,9 @@
 //! Lets one event wake a few connections without waking a thread.
 //!
-//! Tokio runs the task that was woken last on the waker's thread. For any other task it wakes an idle thread, which costs more
-//! than a small answer. Inside `gather` only the last connection is woken, and each wakes the one before it when its poll begins.
-//! A connection that then waits for its peer, or ends, has passed the wake on already.
+//! Tokio runs the task that was woken last on the waker's thread. For any other task it wakes an idle thread, which
+//! costs more than a small response. Inside `gather` only the last connection is woken, and each connection wakes the
+//! previous one when its poll begins. So a connection that then waits for its peer, or ends, has already passed the
+//! wake on.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -14,9 +15,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Tokio runs so many woken tasks in a row before it wakes a thread.
+/// Number of woken tasks that Tokio runs consecutively before it wakes another thread.
 const CHAIN_MAX: usize = 3;
-/// No connection waits for one whose last poll took longer.
+/// A connection whose last poll took longer than this is not put in front of others in a chain.
 const BRIEF_POLL: Duration = Duration::from_micros(200);
 
 thread_local! {
@@ -46,11 +47,11 @@ struct Link {
 }
 
 enum State {
-    /// It is being polled, and nothing has woken it since.
+    /// The task is being polled, and has not been woken since the poll began.
     Polled,
-    /// It waits. `is_brief` tells of its last poll.
+    /// The task waits. `is_brief` says whether its last poll was shorter than [`BRIEF_POLL`].
     Idle { is_brief: bool },
-    /// It is woken or has ended. Dropping the rest of its chain passes the wake on.
+    /// The task is woken or has ended. Dropping the rest of its chain passes the wake on.
     Woken { _rest: Chain },
 }
 

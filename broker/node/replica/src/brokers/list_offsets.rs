@@ -1,4 +1,4 @@
-//! Asks a Kafka broker with ListOffsets for the offsets that a Milena broker gives in other responses.
+//! Gets offsets from a Kafka broker with ListOffsets. A Milena broker includes these offsets in other responses.
 
 use std::collections::BTreeMap;
 use std::io;

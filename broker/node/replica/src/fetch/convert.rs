@@ -1,9 +1,10 @@
-//! What consumers from before Kafka 0.11 are sent: stored batches made message sets of magic 0 or 1.
+//! Down-conversion for consumers older than Kafka 0.11: stored batches become message sets of magic 0 or 1.
 //!
-//! Few conversions run at once, on other threads than those of connections: each may hold a large batch three times,
-//! as stored, decompressed and converted. Batches that the old formats have no words for (control batches, what is left
-//! of compacted ones) are stepped over here, up to the high watermark: a consumer that is sent nothing would ask for the
-//! same offset for ever. Source: `LazyDownConversionRecords` of Kafka 3.9, which sends half a batch instead then.
+//! Few conversions run at once, and not on the threads that serve connections: each may hold a large batch three times,
+//! as stored, decompressed and converted. Batches that the old formats cannot express (control batches, and those that
+//! compaction has emptied) are skipped here, up to the high watermark. Otherwise the consumer would get nothing, and
+//! fetch the same offset for ever. Source: `LazyDownConversionRecords` of Kafka 3.9, which sends a partial batch in
+//! that case.
 
 use std::io;
 use std::sync::Arc;
@@ -22,14 +23,15 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::read::checked;
 use crate::replica::partition::{AccessError, FetchSpec, LocalRange, Partition, PartitionError};
 
-/// What one answer holds of converted records, unless the first batch alone is larger. Kafka 3.9 converts while it
-/// sends; here an answer is made before it is sent.
+/// Maximum bytes of converted records in one response, unless the first batch alone is larger. Kafka 3.9 converts while
+/// it sends; here the whole response is built first.
 pub const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Conversions that run at once in the whole process.
+/// Maximum concurrent conversions in the process.
 const CONVERSIONS_MAX: usize = 2;
-/// Answers of converted records that are made at once: what was made counts as an answer only when it is whole.
+/// Maximum responses with converted records that are built concurrently. A response counts against the memory limit
+/// only when it is complete.
 const RESPONSES_MAX: usize = 4;
-/// Offset and size of a message, which its size does not count.
+/// Bytes of a message's offset and size fields, which its size does not include.
 const OVERHEAD_BYTES: usize = 12;
 
 /// Why a partition's records are not sent to an old consumer.
@@ -60,8 +62,10 @@ impl Default for Conversions {
 }
 
 impl Conversions {
-    /// Waits until an answer may be made; to be held until it is. There was room when the request came, but many may
-    /// have waited for records or for their turn since, and all that they are answered at once must not fill the memory.
+    /// Waits for a permit to build a response. Hold it until the response is built.
+    ///
+    /// Memory was available when the request arrived. But many requests may have waited for records or for a permit
+    /// since then, and their responses together must not exceed the memory limit.
     pub async fn response_permit(&self, account: Option<&MemoryAccount>) -> Result<SemaphorePermit<'_>, ConvertError> {
         loop {
             if let Some(account) = account {
@@ -74,8 +78,9 @@ impl Conversions {
         }
     }
 
-    /// The records of `local` from `spec.fetch_offset` on, whole messages; if the format cannot express them,
-    /// the first later ones that it can express; empty if there is none below the high watermark.
+    /// Converts the records of `local` from `spec.fetch_offset` on into whole messages. If the format cannot express
+    /// them, returns the first later records that it can express. The result is empty if there are none below the high
+    /// watermark.
     ///
     /// # Errors
     /// [`ConvertError`] about the first batch that would be sent.
@@ -98,7 +103,7 @@ impl Conversions {
             }
             offset = converted.next_offset;
             next = match partition.fetch(FetchSpec { fetch_offset: offset, min_one_batch: true, ..spec }).await {
-                // Deleted since, or cut off: the next fetch begins anew.
+                // The offset was deleted or truncated meanwhile. The next fetch starts again.
                 Err(PartitionError::Refused(AccessError::OffsetOutOfRange)) => break,
                 fetched => fetched?.found.take_local(),
             };
@@ -114,7 +119,7 @@ impl Conversions {
     ) -> Result<io::Result<Result<DownConverted, DownConvertError>>, ConvertError> {
         let permit = Arc::clone(&self.running).acquire_owned().await.map_err(|_| ConvertError::Ended)?;
         let work = move || {
-            // Kept to the end of the work, also if the connection has ended before.
+            // The permit is held until the work ends, even if the connection closes first.
             let _permit = permit;
             let bytes = match chunk {
                 Chunk::Bytes(bytes) => bytes,
@@ -130,7 +135,7 @@ impl Conversions {
     }
 }
 
-/// As many of the messages as fit into `bytes_max`, but the first one in any case.
+/// Returns as many messages as fit into `bytes_max`, but at least the first one.
 pub fn first_messages(message_set: Bytes, bytes_max: usize) -> Bytes {
     let mut end = 0;
     while let Some(size) = message_set.get(end + 8..end + OVERHEAD_BYTES).and_then(|size| size.first_chunk()) {

@@ -1,9 +1,9 @@
-//! The one way to read records: partitions, offsets, byte limits and a deadline go in, checked chunks come out.
+//! Reads records for a consumer: takes partitions, offsets, byte limits and a deadline, and returns verified chunks.
 //!
-//! A read returns at once if there is nothing to wait for, if enough bytes are there, or if a partition has something to tell.
-//! Otherwise it waits, without polling, for bytes or its deadline. It plans only the partitions that are due in its
-//! [`Slots`]; test builds check the others against a full plan.
-//! It knows no request, permission or error code.
+//! A read returns at once if there is nothing to wait for, if enough bytes are available, or if a partition has an
+//! error, a diverging epoch or a preferred read replica. Otherwise it waits, without polling, for bytes or its
+//! deadline. It plans only the partitions that are due in its [`Slots`]; test builds check the others against a full
+//! plan. This module knows no request, permission or error code.
 //! Source: `ReplicaManager.fetchMessages`, `DelayedFetch`.
 
 use std::sync::Arc;
@@ -29,19 +29,18 @@ pub type Readable = Result<Arc<Partition>, Failure>;
 
 /// A consumer's read of many partitions.
 pub struct Read<'a> {
-    /// Finds each of the partitions, before each of its plans.
+    /// Looks up the partitions. It is called before each plan.
     pub find: &'a (dyn Fn(&[&Wanted]) -> Vec<Readable> + Sync),
-    /// Whose records.
     pub isolation: Isolation,
-    /// Which replicas may serve it.
+    /// Which replicas may serve the read.
     pub source: Source<'a>,
     /// The read waits for this many bytes.
     pub min_bytes: i32,
     /// The limit of all partitions together. The first batch may exceed it.
     pub max_bytes: i32,
-    /// If set, each partition has a row, at least one batch, and this further limit. The caller then keeps to `max_bytes` itself.
+    /// If set, each partition gets a result, at least one batch, and this additional limit. The caller then enforces
+    /// `max_bytes` itself.
     pub each_bytes_max: Option<i32>,
-    /// How long it may wait.
     pub wait: Wait,
     /// This broker.
     pub host: &'a Host,
@@ -59,35 +58,36 @@ pub enum Source<'a> {
 /// How long a read may wait.
 #[derive(Clone, Copy, Debug)]
 pub struct Wait {
-    /// What the reader has asked for.
+    /// The maximum wait in the request.
     pub max_ms: i32,
-    /// When the wait ends; `None` for at once.
+    /// When the wait ends; `None` if the read must not wait.
     pub deadline: Option<Instant>,
 }
 
 /// The result for one partition.
 #[derive(Debug)]
 pub struct PartitionRead {
-    /// Its index in the [`Slots`].
+    /// The partition's index in the [`Slots`].
     pub slot: usize,
-    /// What the reader has asked for.
+    /// The requested partition and position.
     pub wanted: Wanted,
     /// The partition, if this broker has it.
     pub partition: Option<Arc<Partition>>,
-    /// Its offsets, and what it has for the reader.
+    /// The partition's offsets and planned records, or the error.
     pub outcome: Result<Fetched, Failure>,
     /// The records, checked and in the page cache.
     pub records: Option<Chunk>,
 }
 
-/// What the partitions so far have left of an answer.
+/// The part of a response's byte limit that earlier partitions have left.
 struct ResponseBudget {
     now: Timestamp,
     bytes: i32,
     is_empty: bool,
 }
 
-/// When a fetch plans. A partition that was known before the wait, and is not after it, was deleted.
+/// Whether a plan is made before or after the wait. A partition that was known before the wait, and is unknown after
+/// it, was deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
     First,
@@ -103,13 +103,13 @@ pub enum Failure {
     UnknownTopicId,
     /// No topic has this name, or it has no such partition.
     UnknownPartition,
-    /// The reader names a replica id, and is no follower.
+    /// The request has a replica id, but that broker is not a follower.
     NoFollower,
     /// The limit is negative. As in Kafka, that matters only if there is a batch to read.
     NegativeLimit,
-    /// The partition refuses, or its storage failed.
+    /// The partition rejects the read, or its storage failed.
     Partition(PartitionError),
-    /// An old consumer cannot be sent the records.
+    /// The records cannot be down-converted for an old consumer.
     Conversion(super::convert::ConvertError),
 }
 
@@ -131,17 +131,17 @@ impl PartitionRead {
         !matches!(self.outcome, Err(Failure::Denied | Failure::UnknownTopicId | Failure::UnknownPartition))
     }
 
-    /// Whether the reader must hear of this now. An error ends the wait, unless the partition is unknown.
+    /// Whether this result ends the wait. An error does, unless the partition is unknown.
     pub fn has_news(&self) -> bool {
         self.outcome.as_ref().map_or(self.is_known(), |fetched| fetched.found.is_news())
     }
 
-    /// Whether its records are on their way from the tier.
+    /// Whether the records are being downloaded from remote storage.
     fn is_downloading(&self) -> bool {
         matches!(self.outcome, Ok(Fetched { found: Found::Downloading, .. }))
     }
 
-    /// What it has for the reader.
+    /// Summarizes the result for [`Slots::send`].
     pub fn sent(&self) -> Sent {
         let has_news = self.outcome.as_ref().map_or(true, |fetched| fetched.found.is_news());
         Sent { offsets: self.offsets(), has_records: self.records.is_some(), has_news }
@@ -152,7 +152,8 @@ impl PartitionRead {
         Some(Offsets { high_watermark, last_stable: last_stable_offset, log_start: log_start_offset })
     }
 
-    /// Whether the consumer is at the end. An offset above the high watermark does not count: a truncation there wakes nobody.
+    /// Whether the consumer is at the end. An offset above the high watermark does not count, because a truncation
+    /// there wakes no fetch.
     fn is_at_end(&self, isolation: Isolation) -> bool {
         self.outcome.as_ref().is_ok_and(|fetched| {
             matches!(fetched.found, Found::Nothing)
@@ -172,7 +173,7 @@ impl ResponseBudget {
 }
 
 impl Read<'_> {
-    /// Waits for records. Returns a row for each slot that is not quiet, in the order of reading.
+    /// Waits for records. Returns a result for each slot that is not quiet, in the order of reading.
     pub async fn records(&self, slots: &mut Slots, cold: warm::ColdReads) -> Vec<PartitionRead> {
         let mut reads = self.planned(slots).await;
         for read in &mut reads {
@@ -187,17 +188,17 @@ impl Read<'_> {
         reads
     }
 
-    /// The same with plans instead of records, for a caller that may shorten them.
+    /// As [`Read::records`], but returns plans instead of records, for a caller that may shorten them.
     pub async fn planned(&self, slots: &mut Slots) -> Vec<PartitionRead> {
         let mut reads = self.plan_due(slots, Pass::First).await;
 
-        // As in Kafka, a read of the tier has a wait of its own, whatever the reader has asked for.
+        // As in Kafka, a read from remote storage has its own timeout, regardless of the wait in the request.
         let mut deadline = self.download_wait(&reads).map(|wait| Instant::now() + wait).or(self.wait.deadline);
         while let Some(until) = deadline
             && let Some(missing) = self.bytes_to_wait_for(&reads, slots.len()).await
         {
             slots.waiter.expect(self.enough_bytes(), missing);
-            // Busy partitions may wake it before each wait. It must still yield, and end in time.
+            // Busy partitions may wake the read before each wait. It must still yield, and end in time.
             tokio::task::consume_budget().await;
             if timeout_at(until, slots.waiter.woken()).await.is_err() || Instant::now() >= until {
                 deadline = None;
@@ -221,15 +222,15 @@ impl Read<'_> {
         self.bytes_to_wait_for(&reads, reads.len()).await.unwrap_or(0)
     }
 
-    /// Waits for records after those of the last plan, or whatever else the reader must hear of.
+    /// Waits for records after those of the last plan, or for another change that the reader must get.
     pub async fn more(&self, slots: &Slots) {
         let Some(deadline) = self.wait.deadline else { return };
         slots.waiter.expect(self.enough_bytes(), 1);
-        // Whether woken or late: the caller reads again.
+        // After a wake or a timeout, the caller reads again.
         let _ = timeout_at(deadline, slots.waiter.woken()).await;
     }
 
-    /// The plan of one partition, without regard to the others.
+    /// The parameters for reading one partition, without the limit for all partitions together.
     pub fn spec(&self, position: Position, now: i64) -> FetchSpec {
         FetchSpec {
             current_leader_epoch: position.current_leader_epoch,
@@ -242,7 +243,8 @@ impl Read<'_> {
         }
     }
 
-    /// Plans the due slots, and returns the rows of those that stay due. Whatever happens from here on reaches the waiter.
+    /// Plans the due slots, and returns the results of those that stay due. The waiter is notified of every later
+    /// change.
     async fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<PartitionRead> {
         let mut budget = self.full_budget();
         slots.waiter.set_count(self.enough_bytes());
@@ -295,7 +297,7 @@ impl Read<'_> {
         for ((slot, offsets), found) in quiet.into_iter().zip(found) {
             let read = self.plan_slot(slot, slots.wanted(slot), found, &mut budget).await;
             let diverges = matches!(read.outcome, Ok(Fetched { found: Found::Diverging(_), .. }));
-            // Wait for the partition's locks first: by then it has reported any change.
+            // Wait for the partition's locks first: by then the partition has reported any change.
             let holds = (read.offsets() == Some(offsets) && !diverges)
                 || read.partition.as_ref().is_some_and(|partition| partition.may_report_later())
                 || slots.waiter.has_changed(slot)
@@ -361,9 +363,10 @@ impl Read<'_> {
         reads.iter().any(PartitionRead::is_downloading).then(|| remote.fetch_wait())
     }
 
-    /// The bytes to wait for; `None` if the read is to return. Those of its `partitions` that have no row are quiet.
+    /// The bytes to wait for; `None` if the read must return now. `partitions` also counts the quiet ones, which are
+    /// not in `reads`.
     async fn bytes_to_wait_for(&self, reads: &[PartitionRead], partitions: usize) -> Option<i64> {
-        // No record of another partition waits for a download.
+        // Records of other partitions do not wait for a download.
         let awaits_download = self.download_wait(reads).is_some();
         let min_bytes = if awaits_download { 1 } else { self.enough_bytes() };
 
@@ -407,13 +410,15 @@ impl Read<'_> {
 /// Turns a plan into records that can be sent without waiting for the device.
 ///
 /// # Errors
-/// The device refused or a batch is damaged, which takes the log dir or the partition offline; or a truncation took the range;
-/// or the cached copy of a tiered chunk is damaged; or the disk does not respond.
+/// * The device failed or a batch is corrupt. That takes the log dir or the partition offline.
+/// * A truncation removed the range.
+/// * The cached copy of a tiered chunk is corrupt.
+/// * The disk does not respond.
 pub async fn checked(partition: &Partition, local: LocalRange) -> Result<Chunk, PartitionError> {
     ready(partition, local, warm::ColdReads::Verified).await
 }
 
-/// As [`checked`], but ends with a whole batch, and returns the header of that one.
+/// As [`checked`], but the chunk ends with a whole batch. Also returns the header of that batch.
 pub async fn checked_whole(
     partition: &Partition,
     local: LocalRange,

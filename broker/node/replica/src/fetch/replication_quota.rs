@@ -1,7 +1,8 @@
-//! Limits for the replication of single replicas, such as those that a reassignment moves (KIP-73).
+//! Replication throttles for selected replicas, such as those that a reassignment moves (KIP-73).
 //!
-//! A broker counts the bytes that it sends or fetches for throttled replicas. While these are more than the rate allows, replicas that
-//! are not in sync have to wait. `now` is the steady clock. Source: `ReplicationQuotaManager`, `SimpleRate`.
+//! A broker counts the bytes that it sends or fetches for throttled replicas. While their rate is above the limit,
+//! replicas that are not in sync have to wait. `now` is the monotonic clock. Source: `ReplicationQuotaManager`,
+//! `SimpleRate`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,14 +18,15 @@ use tokio::sync::watch;
 /// The limits of one broker.
 #[derive(Debug)]
 pub struct ReplicationQuotas {
-    /// For what it sends to its followers.
+    /// Limits the bytes that the broker sends to its followers.
     pub leader: ReplicationQuota,
-    /// For what it fetches from leaders.
+    /// Limits the bytes that the broker fetches from leaders.
     pub follower: ReplicationQuota,
 }
 
 impl ReplicationQuotas {
-    /// The limits of the broker `id`, as the metadata has them. The rate is that of the last `windows`, each of which lasts for `window`.
+    /// Reads the limits of the broker `id` from the metadata. The rate is measured over `windows` windows of length
+    /// `window`.
     pub fn new(id: i32, windows: usize, window: Duration, image: &MetadataImage) -> Self {
         let quota = |rate, replicas| {
             let bytes = Mutex::new(SimpleRate { windows: windows.max(1), window, samples: VecDeque::new() });
@@ -38,7 +40,7 @@ impl ReplicationQuotas {
         quotas
     }
 
-    /// The configuration of these resources is another one.
+    /// Applies the changed configs of these resources.
     pub fn configure(&self, changed: &ConfigsDelta, image: &MetadataImage) {
         self.leader.configure(changed, image);
         self.follower.configure(changed, image);
@@ -92,15 +94,15 @@ impl Limits {
 #[derive(Debug)]
 pub struct ReplicationQuota {
     broker: i32,
-    /// The broker's config that has the limit.
+    /// Name of the broker config that sets the rate.
     rate: &'static str,
-    /// The topic's config that lists the throttled replicas.
+    /// Name of the topic config that lists the throttled replicas.
     replicas: &'static str,
     limits: watch::Sender<Limits>,
     bytes: Mutex<SimpleRate>,
 }
 
-/// Tells of other limits.
+/// A subscription to changes of the limits.
 #[derive(Debug)]
 pub struct LimitChanges(watch::Receiver<Limits>);
 
@@ -134,14 +136,14 @@ impl ReplicationQuota {
         limit.is_some_and(|limit| self.bytes.lock().measure(now) > limit as f64)
     }
 
-    /// So many bytes of a partition were sent or fetched.
+    /// Counts bytes that were sent or fetched for a partition.
     pub fn record(&self, partition: &TopicPartition, bytes: usize, now: Duration) {
         if bytes > 0 && self.limits.borrow().of(partition).is_some() {
             self.bytes.lock().record(bytes, now);
         }
     }
 
-    /// Tells of limits that change from now on.
+    /// Subscribes to later changes of the limits.
     pub fn changes(&self) -> LimitChanges {
         LimitChanges(self.limits.subscribe())
     }
@@ -161,9 +163,9 @@ impl ReplicationQuota {
 }
 
 impl LimitChanges {
-    /// Waits until the limits are other ones than at the last call. Cancel-safe.
+    /// Waits until the limits have changed since the last call. Cancel-safe.
     pub async fn next(&mut self) {
-        // The sender is the quota's own.
+        // The quota owns the sender.
         _ = self.0.changed().await;
     }
 }
@@ -191,7 +193,7 @@ impl SimpleRate {
             }
             _ => self.samples.push_back(Sample { start: now, last: now, bytes }),
         }
-        // One more than the windows, which overlaps the oldest of them.
+        // One extra sample is kept, because it overlaps the oldest window.
         if self.samples.len() > self.windows + 1 {
             self.samples.pop_front();
         }
@@ -210,15 +212,15 @@ impl SimpleRate {
         self.samples.iter().map(|sample| sample.bytes as f64).sum::<f64>() / elapsed.as_secs_f64()
     }
 
-    /// How long it takes until the rate is no longer above this one, if nothing more comes.
+    /// Time until the measured rate falls to `rate`, if no more bytes are recorded.
     fn until_below(&self, rate: f64, now: Duration) -> Duration {
-        // Rounded up: a moment earlier it would be looked at for nothing.
+        // Rounded up, so that the caller does not wake just too early.
         const ROUNDING: Duration = Duration::from_millis(1);
         let monitored = self.monitored();
         let mut bytes: f64 = self.samples.iter().map(|sample| sample.bytes as f64).sum();
         let mut below = now + ROUNDING;
         for sample in &self.samples {
-            // The rate sinks with time, and is another one when the oldest sample no longer counts.
+            // The rate falls with time, and jumps when the oldest sample expires.
             let elapsed = Duration::try_from_secs_f64(bytes / rate).unwrap_or(Duration::MAX);
             let sunk = if elapsed <= self.window { now } else { sample.start.saturating_add(elapsed) };
             let (sunk, gone) = (sunk.saturating_add(ROUNDING), sample.last + monitored);

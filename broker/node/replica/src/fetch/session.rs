@@ -1,8 +1,9 @@
 //! Fetch sessions (KIP-227): a consumer names its partitions once and afterwards only what changes.
 //!
-//! Pure: time is an argument, randomness a seeded field. Source: `FetchManager`, `FetchSession`, `FetchContext`.
-//! A session is found by id and epoch, and belongs to no connection. A fetch borrows its [`Slots`] until it is answered.
-//! A consumer without sessions, such as librdkafka, gets a [`HiddenSession`] on its connection.
+//! Pure: time is an argument, and the random generator is seeded. Source: `FetchManager`, `FetchSession`,
+//! `FetchContext`.
+//! A session is found by id and epoch, and belongs to no connection. A fetch borrows its [`Slots`] until its response
+//! is built. A consumer without sessions, such as librdkafka, gets a [`HiddenSession`] on its connection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,41 +20,40 @@ use super::slots::Slots;
 pub const NO_SESSION: i32 = 0;
 /// Epoch of a request that starts a session.
 pub const INITIAL_EPOCH: i32 = 0;
-/// Epoch of a request that wants none, or ends the one it names.
+/// Epoch of a request that wants no session, or ends the one it names.
 pub const FINAL_EPOCH: i32 = -1;
-/// Partitions of one session and of all of them. Each costs memory for as long as its session lives, whether it exists or not.
-/// Beyond that clients fetch without a session. Hidden sessions have the same limits again.
+/// Maximum partitions in one session, and in all sessions. Each partition costs memory while its session lives, whether
+/// the partition exists or not. Beyond the limits, clients fetch without a session. Hidden sessions have separate
+/// limits of the same size.
 const PARTITIONS_MAX: usize = 1 << 16;
 const PARTITIONS_OF_ALL_MAX: usize = 1 << 18;
-/// A slot may be taken from a session that was idle for this long.
+/// A session may be evicted after it was idle for this long.
 const EVICTION_MS: Timestamp = 120_000;
 
 /// How a request relates to its session; handed back to [`FetchSessions::finish`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Every row is answered, and the client gets no session.
+    /// A full response, and the client gets no session.
     Sessionless,
-    /// Every row is answered and a session is made if there is room.
+    /// A full response, and a session is created if the cache has capacity.
     New {
         /// Partitions are named by id.
         by_id: bool,
         /// Followers may evict consumers, never the other way round.
         privileged: bool,
     },
-    /// Only what changed is answered.
+    /// The response has only the partitions that have changed.
     Incremental { session_id: i32 },
 }
 
-/// The numbers of a fetch request's session fields, and who asks.
+/// The session fields of a fetch request, and the kind of its sender.
 #[derive(Debug, Clone, Copy)]
 pub struct SessionRequest {
-    /// `session_id`
     pub session_id: i32,
-    /// `session_epoch`
     pub session_epoch: i32,
     /// Whether the version names topics by id.
     pub by_id: bool,
-    /// Whether a follower asks.
+    /// Whether the sender is a follower.
     pub privileged: bool,
 }
 
@@ -66,7 +66,7 @@ struct Session {
     last_used_ms: Timestamp,
     /// The memory that the session's partitions take, in units of 256 bytes.
     weight: usize,
-    /// `None` while a fetch has them.
+    /// `None` while a fetch has borrowed the slots.
     slots: Option<Box<Slots>>,
 }
 
@@ -109,7 +109,7 @@ impl FetchSessions {
         }
 
         let Some(slots) = session.slots.take() else {
-            // The client has given up the fetch before this one. It begins anew, as after an eviction.
+            // The client has abandoned its previous fetch. It must start a new session, as after an eviction.
             self.end(session_id);
             return Err(ResponseError::FetchSessionIdNotFound);
         };
@@ -123,13 +123,14 @@ impl FetchSessions {
         self.sessions.remove(&session_id);
     }
 
-    /// Keeps the slots of an answered fetch, and returns the session id for the answer.
+    /// Stores the slots of a completed fetch, and returns the session id for the response.
     pub fn finish(&mut self, kind: Kind, slots: Box<Slots>, now: Timestamp) -> i32 {
         match kind {
             Kind::Sessionless => NO_SESSION,
             Kind::New { by_id, privileged } => self.create(by_id, privileged, slots, now),
             Kind::Incremental { session_id } => {
-                // If the session has ended or ends now, the answer is still true. Only the next one needs a new session.
+                // If the session has ended or ends now, this response is still correct. Only the next fetch needs a new
+                // session.
                 self.return_slots(session_id, slots);
                 session_id
             }
@@ -176,8 +177,9 @@ impl FetchSessions {
         id
     }
 
-    /// Kafka's eviction: an idle session goes first; else a larger one takes the place of a smaller one that had its
-    /// time; followers are never displaced by consumers.
+    /// Evicts sessions until a new one fits, and returns whether it does. Kafka's rules apply: an idle session goes
+    /// first. Otherwise a larger session replaces a smaller one that is older than [`EVICTION_MS`]. A consumer never
+    /// replaces an active follower.
     fn evict_until_fits(&mut self, privileged: bool, weight: usize, now: Timestamp) -> bool {
         while self.sessions.len() >= self.sessions_max || self.weight() + weight > PARTITIONS_OF_ALL_MAX {
             let victim = self.longest_idle(now).or_else(|| self.lower_ranked(privileged, weight, now));
@@ -187,7 +189,7 @@ impl FetchSessions {
         true
     }
 
-    /// That of all sessions.
+    /// The total weight of all sessions.
     fn weight(&self) -> usize {
         self.sessions.values().map(|session| session.weight).sum()
     }
@@ -238,7 +240,7 @@ impl HiddenSession {
         self.slots.take().unwrap_or_default()
     }
 
-    /// Keeps the slots of an answered fetch, if there is room.
+    /// Stores the slots of a completed fetch, if the shared memory limit allows it.
     pub fn keep(&mut self, mut slots: Box<Slots>, shared_memory: &HiddenSessionMemory) {
         slots.shrink(PARTITIONS_MAX);
         let weight = slots.weight();
@@ -263,7 +265,7 @@ mod tests {
         SessionRequest { session_id, session_epoch, by_id: false, privileged: false }
     }
 
-    /// Runs a fetch that names these partitions, and returns the session id of its answer.
+    /// Runs a fetch that names these partitions, and returns the session id of its response.
     fn fetch(
         sessions: &mut FetchSessions,
         request: SessionRequest,
@@ -295,7 +297,7 @@ mod tests {
         assert_eq!(fetch(&mut sessions, request(id, 2), MANY..MANY + 1, 1), Ok(id));
         assert_eq!(fetch(&mut sessions, request(id, 3), 0..0, 1), Err(ResponseError::FetchSessionIdNotFound));
         assert_ne!(open(&mut sessions, 1, 1), NO_SESSION);
-        // Those that nobody uses make room.
+        // Idle sessions are evicted.
         assert_ne!(open(&mut sessions, MANY, EVICTION_MS + 2), NO_SESSION);
         assert!(sessions.weight() <= PARTITIONS_OF_ALL_MAX);
     }

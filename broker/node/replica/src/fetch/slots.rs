@@ -1,8 +1,8 @@
 //! The partitions of one consumer, kept from one Fetch to the next, so that a Fetch plans only those that have changed.
 //!
-//! A slot is *quiet* if its last plan found the consumer at the end. It becomes *due* again when the consumer asks for another
-//! offset or the partition reports a change. All slots become due with new metadata, which includes ACLs, and every few seconds.
-//! No IO, and time is an argument.
+//! A slot is *quiet* if its last plan found the consumer at the end. It becomes *due* again when the consumer fetches
+//! another offset or the partition reports a change. All slots become due when the metadata changes, which includes
+//! ACLs, and every few seconds. This module does no IO, and time is an argument.
 
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
@@ -18,13 +18,13 @@ use uuid::Uuid;
 use crate::replica::partition::Isolation;
 use crate::replica::waiters::FetchWaiter;
 
-/// No topic's name is longer.
+/// Maximum length of a topic name.
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The memory of a slot.
 const SLOT_BYTES: usize = 256;
 /// How often quiet slots are planned. A follower then learns that it still has readers, and a leader may name a nearer replica.
 const PLAN_ALL_EVERY_MS: u64 = 5_000;
-/// How many more slots may be unlisted than listed. Consumers leave partitions out while they process their records.
+/// Maximum excess of unlisted slots over listed ones. Consumers leave partitions out while they process their records.
 const SPARE_SLOTS: usize = 64;
 
 /// A topic as the client named it: by name below v13, by id from then on.
@@ -49,7 +49,7 @@ impl Hash for TopicKey {
     }
 }
 
-/// What one partition of a fetch asks for.
+/// One partition of a fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wanted {
     pub topic: TopicKey,
@@ -72,44 +72,42 @@ pub struct Position {
     pub max_bytes: i32,
 }
 
-/// The offsets in a row of an answer.
+/// The offsets in a partition response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offsets {
     pub high_watermark: Offset,
-    /// The last stable offset.
     pub last_stable: Offset,
-    /// The log start offset.
     pub log_start: Offset,
 }
 
 impl Offsets {
-    /// The offsets whose change gets a row in a session. As in Kafka, the last stable offset is not among them.
+    /// The offsets whose change puts a partition into an incremental response. As in Kafka, the last stable offset is
+    /// not among them.
     fn tracked(self) -> (Offset, Offset) {
         (self.high_watermark, self.log_start)
     }
 }
 
-/// What a row of an answer has for the consumer.
+/// Summary of a partition response.
 #[derive(Debug, Clone, Copy)]
 pub struct Sent {
     /// `None` with an error.
     pub offsets: Option<Offsets>,
-    /// Whether records go with it.
+    /// Whether the response has records.
     pub has_records: bool,
-    /// Whether an error, a diverging epoch or a preferred replica goes with it.
+    /// Whether the response has an error, a diverging epoch or a preferred read replica.
     pub has_news: bool,
 }
 
-/// Who reads, and how. A plan holds only for the same viewer: any connection may go on with a session.
+/// The client and the options of a fetch. A plan is valid only for the same viewer, and any connection may continue a
+/// session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Viewer {
-    /// The user.
     pub principal: Principal,
     /// The client's address.
     pub host: IpAddr,
     /// The replica id of the request; negative for a consumer.
     pub replica_id: i32,
-    /// Whose records.
     pub isolation: Isolation,
     /// The version of the request. Another version may name topics differently, so all partitions are planned again.
     pub version: i16,
@@ -119,21 +117,21 @@ pub struct Viewer {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Its index is in `Slots::due`.
+    /// The slot's index is in `Slots::due`.
     Due,
-    /// Its partition reports the next change.
+    /// The consumer is at the end, and the partition will report its next change.
     Quiet(Offsets),
-    /// It has no plan, and is not listed.
+    /// The slot has no plan, and is not listed.
     Unplanned,
 }
 
 #[derive(Debug)]
 struct Slot {
     wanted: Wanted,
-    /// Its place in the order of reading.
+    /// Slots are read in ascending order of rank.
     rank: u64,
     state: State,
-    /// What the session has last told the client; `None` after an error.
+    /// The high watermark and log start offset that were last sent to the client; `None` after an error.
     last_sent: Option<(Offset, Offset)>,
     /// Whether its last plan found the partition in the metadata.
     is_known: bool,
@@ -141,7 +139,7 @@ struct Slot {
     counted: i64,
 }
 
-/// The partitions that a consumer reads, and the plans that still hold.
+/// The partitions that a consumer reads, and the plans that are still valid.
 #[derive(Debug)]
 pub struct Slots {
     all: Vec<Slot>,
@@ -150,7 +148,7 @@ pub struct Slots {
     due: Vec<usize>,
     /// The slots of a full fetch, in its order. `None` in an incremental fetch.
     order: Option<Vec<usize>>,
-    /// A slot is listed, which means that the fetch reads it, if its place is at least this.
+    /// A slot is *listed*, which means that the fetch reads it, if its rank is at least this.
     first_rank: u64,
     next_rank: u64,
     listed: usize,
@@ -183,19 +181,20 @@ impl Default for Slots {
 }
 
 impl Slots {
-    /// Begins a fetch that names all its partitions, and gets a row for each.
+    /// Begins a full fetch: the request lists all partitions, and so does the response.
     pub fn begin_full(&mut self) {
         (self.first_rank, self.listed) = (self.next_rank, 0);
         self.order.get_or_insert_default().clear();
     }
 
-    /// Begins a fetch that names only changes, and gets only the rows that have changed.
+    /// Begins an incremental fetch: request and response list only the partitions that have changed.
     pub fn begin_incremental(&mut self) {
         self.order = None;
         self.fetches += 1;
     }
 
-    /// The fetch names partitions of a topic. One that is named twice keeps its first place, and gets its last position.
+    /// Adds the requested partitions of a topic. A partition that is listed twice keeps its first rank, and gets its
+    /// last position.
     pub fn name(&mut self, topic: &TopicKey, partitions: &[FetchPartition]) {
         // Consumers without a session keep their order, and only start at another partition.
         let mut guess = self.order.as_ref().and_then(|order| order.last()).map_or(0, |last| last + 1);
@@ -240,13 +239,13 @@ impl Slots {
             }
         }
         let has_moved = std::mem::replace(&mut slot.wanted.position, position) != position;
-        // If the consumer adds a partition to its session again, the next answer includes it.
+        // If the consumer adds a partition to its session again, the next response includes it.
         if has_moved || slot.state == State::Unplanned || slot.last_sent.is_none() {
             self.mark(index);
         }
     }
 
-    /// The partitions leave the session.
+    /// Removes partitions from the session.
     pub fn forget(&mut self, topic: &TopicKey, partitions: &[i32]) {
         for partition in partitions {
             let Some(&index) = self.indexes.get(&(topic.clone(), *partition)) else { continue };
@@ -256,7 +255,7 @@ impl Slots {
         }
     }
 
-    /// Says who reads from now on.
+    /// Sets the viewer. A different one makes all slots due.
     pub fn set_viewer(&mut self, viewer: Viewer) {
         if self.viewer.as_ref() != Some(&viewer) {
             (self.viewer, self.planned_at) = (Some(viewer), None);
@@ -284,7 +283,7 @@ impl Slots {
         }
     }
 
-    /// The slots to plan now, in the order of reading. Each of them must come back through [`Slots::planned`].
+    /// Takes the slots to plan now, in the order of reading. The caller must pass each of them to [`Slots::planned`].
     pub(super) fn take_due(&mut self, metadata_offset: i64, now: Timestamp) -> Vec<usize> {
         for index in self.waiter.take_changed() {
             self.mark(index);
@@ -347,7 +346,7 @@ impl Slots {
         (quiet.collect(), self.planned_at.map(|(metadata_offset, _)| metadata_offset))
     }
 
-    /// Returns whether the row of a due slot goes into the answer, and remembers it as sent.
+    /// Returns whether the response includes a due slot, and remembers its offsets as sent.
     ///
     /// In a session, a partition with records moves to the tail, so that a small `max.bytes` reaches all partitions in turn.
     pub fn send(&mut self, index: usize, sent: Sent) -> bool {

@@ -25,7 +25,7 @@ use milena_storage::{Cuts, RangeCheck, ReadError, disk};
 
 use crate::replica::partition::{Partition, PartitionError};
 
-/// Below this a copy through memory is cheaper than `sendfile`.
+/// Below this size, a copy through memory is cheaper than `sendfile`.
 const READ_BELOW_BYTES: usize = 8 * 1024;
 /// Bytes read at once. They are still in the processor's cache when their checksum is computed.
 const STEP_BYTES: usize = 128 * 1024;
@@ -33,14 +33,15 @@ const STEP_BYTES: usize = 128 * 1024;
 const LARGE_BATCH_BYTES: usize = 32 * 1024;
 
 thread_local! {
-    /// A new buffer for each read would cost as much as the checksums. It goes with its thread, which ends when it is idle.
+    /// A new buffer for each read would cost as much as the checksums. The buffer is freed with its thread, which ends
+    /// when it is idle.
     static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
 /// Whether bytes from the device are verified before they are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ColdReads {
-    /// A damaged batch is never sent.
+    /// A corrupt batch is never sent.
     Verified,
     /// `unverified.device.reads.enable`
     Unverified,
@@ -49,17 +50,17 @@ pub enum ColdReads {
 /// Why a cold range is not served.
 #[derive(Debug, thiserror::Error)]
 enum ColdReadError {
-    /// The device refused.
+    /// The device returned an error.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// A batch is not what was written, or not where it was written.
+    /// A batch is corrupt, or has unexpected offsets.
     #[error("{0}")]
     Corrupt(CorruptFile),
 }
 
 impl ColdReadError {
-    /// A device that refuses takes its log dir offline, a damaged batch its partition; nothing of it is sent.
-    /// Neither happens if the log was truncated since the range was planned, at `cuts`.
+    /// A device error takes the log dir offline, and a corrupt batch takes its partition offline. Nothing of the range
+    /// is sent. Both stay online if the log was truncated since the range was planned, at `cuts`.
     fn take_offline(self, partition: &Partition, cuts: Cuts) -> PartitionError {
         let error = match self {
             Self::Disk(error) => ReadError::Disk(error),
@@ -69,7 +70,7 @@ impl ColdReadError {
     }
 }
 
-/// Makes a range into something that can be sent without waiting for the device.
+/// Turns a range into a chunk that can be sent without waiting for the device.
 pub(super) async fn ready(
     partition: &Partition,
     range: FileRange,
@@ -83,7 +84,7 @@ pub(super) async fn ready(
     }
     let read = move || {
         let unverified = if cold == ColdReads::Unverified { unverified(range.len, &check) } else { None };
-        // A read that has failed is repeated by the one that can say why.
+        // If the unverified read fails, the verified read repeats it and reports the cause.
         unverified.map_or_else(|| verified(range.len, check), Ok)
     };
     let progress = partition.progress();
@@ -91,7 +92,8 @@ pub(super) async fn ready(
     Ok(Chunk::File(progress.readers.unless_stuck(range)))
 }
 
-/// The range as it is sent, if it needs no check. `just_written`: it ends at the log's end and was appended moments ago.
+/// Returns the chunk at once if the range needs no check. `just_written` means that the range ends at the log end and
+/// was appended moments ago.
 fn at_once(range: &FileRange, just_written: bool, check: &RangeCheck) -> Option<Chunk> {
     if just_written
         && range.len < READ_BELOW_BYTES
@@ -130,12 +132,12 @@ fn verified(len: usize, check: RangeCheck) -> Result<FileRange, ColdReadError> {
         BUFFER.set(reading.buffer);
     }
 
-    // The batch that the range ends in is left to the next fetch, which would read and check it again.
+    // A partial batch at the end is not sent, because the next fetch would read and check it again.
     let whole = (end - range.position) as usize;
     Ok(FileRange { len: if whole > 0 { whole } else { len }, ..range })
 }
 
-/// A cold range as it is read.
+/// A read of a cold range in progress.
 struct Reading<'a> {
     range: &'a FileRange,
     check: RangeCheck,
@@ -145,7 +147,7 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    /// Verifies the first batch of the range and all that are whole. Answers where the last whole one ends.
+    /// Verifies the first batch of the range, and all whole batches. Returns the end position of the last whole batch.
     fn read_and_check(&mut self) -> Result<u64, ColdReadError> {
         let (start, end) = (self.range.position, self.range.position + self.range.len as u64);
         let mut position = start;
@@ -155,7 +157,7 @@ impl Reading<'_> {
                 Err(BatchError::OldMagic { size_in_bytes, .. }) => (size_in_bytes, true),
                 Err(_) => return Err(self.corrupt(position, "the data at this position is not a valid batch")),
             };
-            // A range may end within its first batch. A damaged length only looks like that.
+            // A range may end within its first batch. But a corrupt length looks the same, so that batch is checked.
             let is_cut = position + size as u64 > end;
             if is_cut && position > start {
                 break;
@@ -180,7 +182,8 @@ impl Reading<'_> {
         Ok(position)
     }
 
-    /// Whether a batch matches its checksum, and whether its offsets belong here. It is read in steps.
+    /// Returns whether a batch matches its checksum, and whether it has the expected offsets. The batch is read in
+    /// steps.
     fn check_batch(&mut self, position: u64, range_end: u64) -> Result<(bool, bool), ColdReadError> {
         let Ok(header) = BatchHeader::parse(self.bytes(position, BATCH_HEADER_BYTES, range_end)?) else {
             return Ok((false, true));
@@ -192,7 +195,7 @@ impl Reading<'_> {
         let (mut crc, mut next) = (0, position + BYTES_BEFORE_CHECKSUMMED as u64);
         while next < end {
             let bytes = match self.bytes(next, 1, limit.max(end)) {
-                // The report names the batch, not the step.
+                // The error has the position of the batch, not that of the step.
                 Err(ColdReadError::Corrupt(corruption)) => {
                     return Err(ColdReadError::Corrupt(CorruptFile { position, ..corruption }));
                 }
@@ -205,7 +208,7 @@ impl Reading<'_> {
         Ok((crc == header.crc, self.check.follows(&header)))
     }
 
-    /// The same for a message of magic 0 or 1. It is read whole.
+    /// As [`Reading::check_batch`], for a message of magic 0 or 1. The message is read whole.
     fn check_message(&mut self, position: u64, size: usize, range_end: u64) -> Result<(bool, bool), ColdReadError> {
         let Ok(message) = MessageView::parse(self.bytes(position, size, range_end)?) else { return Ok((false, true)) };
         let (crc_is_valid, offset) = (message.crc_is_valid(), message.offset());
@@ -406,7 +409,7 @@ mod tests {
     }
 
     /// A fetch's size is the consumer's choice. One that ended between the size of a batch and its magic was taken for
-    /// damage, and the partition went offline.
+    /// corruption, and the partition went offline.
     #[test]
     fn a_range_may_end_anywhere_in_a_batch() {
         let disk = SimDisk::new(1);
@@ -430,7 +433,7 @@ mod tests {
         }
     }
 
-    /// A follower had copied the gaps of a topic that was no longer compacted. After a restart it called them damage.
+    /// A follower had copied the gaps of a topic that was no longer compacted. After a restart it called them corrupt.
     #[test]
     fn a_gap_is_served_and_a_changed_offset_is_not() {
         let batch = |offset| batch(offset, 5);

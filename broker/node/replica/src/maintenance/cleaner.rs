@@ -1,9 +1,10 @@
 //! Log compaction, on threads of its own. In each pass a thread rates all logs, compacts the dirtiest ones for a few seconds, applies
 //! retention and writes the checkpoints. After a pass without progress it waits `log.cleaner.backoff.ms`.
 //!
-//! A log is cleaned by one thread at a time. Its append lock is held only while a cleaned segment takes the place of the old ones. What cannot be decoded makes a
-//! log uncleanable until the next start, which is said once; a full disk is tried again, a broken one takes the log dir offline. Every `log.cleaner.*` key that is
-//! dynamic in Kafka is dynamic here: a change starts the threads anew. Source: `LogCleaner`, `LogCleanerManager`.
+//! A log is cleaned by one thread at a time. Its append lock is held only while a cleaned segment replaces the old
+//! ones. Undecodable records make a log uncleanable until the next startup, which is logged once. After a full disk the
+//! cleaner retries; a disk failure takes the log dir offline. Every `log.cleaner.*` key that is dynamic in Kafka is
+//! dynamic here: a change restarts the threads. Source: `LogCleaner`, `LogCleanerManager`.
 
 mod throttle;
 
@@ -107,7 +108,7 @@ struct Shared {
     config: CleanerConfig,
     throttle: Mutex<Throttle>,
     stopping: AtomicBool,
-    /// Held by a thread between its look at `stopping` and its sleep.
+    /// Held by a thread from its check of `stopping` until it sleeps.
     sleeping: Mutex<()>,
     wake: Condvar,
 }
@@ -140,7 +141,7 @@ impl Threads {
         }
     }
 
-    /// Ends what is being cleaned, and waits for it.
+    /// Aborts the running compactions, and waits for the threads.
     fn stop(self) {
         self.shared.stopping.store(true, Ordering::Release);
         drop(self.shared.sleeping.lock());
@@ -158,12 +159,13 @@ fn key(partition: &Partition) -> Key {
     (partition.topic_id, partition.topic_partition.partition)
 }
 
-/// What is known of logs beyond one configuration of the threads.
+/// The state of logs that survives a restart of the threads.
 #[derive(Default)]
 struct Logs {
-    /// Their records cannot be decoded; with their log dir, and the `max.decompressed.message.bytes` of that attempt.
+    /// Logs whose records cannot be decoded, with their log dir and the `max.decompressed.message.bytes` of that
+    /// attempt.
     uncleanable: Mutex<BTreeMap<Key, (usize, usize)>>,
-    /// There was no room to clean them; said once.
+    /// Logs that could not be cleaned because the disk was full. The warning is logged once for each.
     disk_full: Mutex<BTreeSet<Key>>,
 }
 
@@ -179,7 +181,7 @@ struct Candidate {
 /// How the cleaning of a log ended.
 enum Outcome {
     Cleaned(CleaningStats),
-    /// The log has changed, or somebody asked to stop.
+    /// The log has changed or must not be cleaned now, or the cleaner is stopping.
     Aborted,
 }
 
@@ -210,7 +212,7 @@ impl Shared {
         }
     }
 
-    /// The same for a simulated node, whose runtime has one thread.
+    /// Runs passes in a simulated node, whose runtime has one thread.
     async fn run_without_thread(&self) -> Infallible {
         let mut cleaner = self.cleaner();
         loop {
@@ -231,13 +233,15 @@ impl Shared {
         has_progressed
     }
 
-    /// The log belongs to this thread until the result is dropped.
+    /// Locks the log for this thread until the guard is dropped. Returns `None` if the log is locked or must not be
+    /// cleaned.
     fn take(&self, partition: &Partition) -> Option<RewriteGuard<'_>> {
         let turn = self.node.replicas.host().rewriting.take(key(partition))?;
         self.may_clean(partition).then_some(turn)
     }
 
-    /// A log stays as it is while it is offline or corrupt, while its log dir hangs, and while it is copied or compared.
+    /// A log is not cleaned while it is offline or corrupt, while its log dir hangs, and while it is copied or
+    /// compared.
     fn may_clean(&self, partition: &Partition) -> bool {
         let host = self.node.replicas.host();
         let is_usable = !partition.is_retired() && !partition.is_offline() && !partition.progress().hangs();
@@ -278,7 +282,8 @@ impl Shared {
         candidates
     }
 
-    /// Returns the log as it is now, its log dir, and what there is to clean below `end`. `None` if it cannot be compacted.
+    /// Returns a snapshot of the log, its log dir, and its dirtiness below `end`. `None` if the log cannot be
+    /// compacted.
     fn rate(&self, partition: &Partition, end: Offset) -> Option<(Cleanable, usize, Dirtiness)> {
         if self.logs.uncleanable.lock().contains_key(&key(partition)) {
             return None;
@@ -311,16 +316,17 @@ impl Shared {
                 break;
             }
 
-            // The checkpoints of this pass cover a log only as it was rated: not what it has gained, and not after a truncation.
+            // The checkpoints of this pass cover a log only as it was rated: not the records appended since, and not
+            // after a truncation.
             let Some(_turn) = self.take(partition) else { continue };
             let Some((log, _, dirtiness)) = self.rate(partition, rated.first_uncleanable_offset) else { continue };
             if log.truncations() != *truncations || !dirtiness.is_due(log.config()) {
                 continue;
             }
 
-            // This lists all candidates of the log dir as compacted. Their holes also lie below their recovery points then, even
-            // if an operator removes the cleaner's checkpoint. A failure is reported where it happens, and a full disk must not
-            // stop the round that makes room.
+            // This lists all candidates of the log dir as compacted. Their holes then also lie below their recovery
+            // points, even if an operator removes the cleaner's checkpoint. A failure is reported where it happens, and
+            // a full disk must not stop the compaction that frees disk space.
             if !checkpointed_dirs.contains(log_dir) && replicas.directories().write_bounds(*log_dir, &replicas.all()) {
                 checkpointed_dirs.insert(*log_dir);
             }
@@ -430,7 +436,8 @@ impl Shared {
         Ok(Outcome::Cleaned(round.stats()))
     }
 
-    /// A disk or a log that fails here fails as where it is read; what only a cleaner looks into is left alone from now on.
+    /// Handles disk errors and corruption as any other read does. Undecodable records, which only the cleaner notices,
+    /// make the log uncleanable.
     fn on_failure(&self, partition: &Partition, log: &Cleanable, error: CleaningError) {
         let name = &partition.topic_partition;
         match error {
@@ -453,7 +460,8 @@ impl Shared {
         }
     }
 
-    /// Retention of compacted logs is their cleaner's, as in Kafka: segments below the log start, and with `compact,delete` old ones.
+    /// The cleaner applies retention to compacted logs, as in Kafka: it deletes segments below the log start, and with
+    /// `compact,delete` also old segments.
     fn retain_compacted(&self) {
         let partitions = self.node.replicas.all();
         {
@@ -476,7 +484,7 @@ impl Shared {
     fn write_checkpoints(&self) {
         let directories = self.node.replicas.directories();
         for log_dir in (0..directories.len()).filter(|log_dir| !self.hangs(*log_dir)) {
-            // The list is taken anew, because the previous log dir may have blocked for long.
+            // The partitions are listed again, because the previous log dir may have blocked for a long time.
             directories.write_checkpoint(log_dir, OffsetCheckpoint::Cleaner, &self.node.replicas.all(), |partition| {
                 partition.reader().first_dirty_offset()
             });

@@ -1,7 +1,8 @@
-//! What has to be done from time to time: apply retention, delete what is due, write checkpoints, sync what is old,
-//! forget producers. One task, one second's step; the work runs on a disk thread for each log dir. When an append finds no room
-//! retention does not wait for its time, and deleted files go at once. `cleaner` compacts logs on threads of its own, and
-//! `moves` lets partitions move to other log dirs.
+//! Periodic work on the logs: retention, due deletions, checkpoints, syncs by `flush.ms`, and the expiry of producers.
+//!
+//! One task checks every second what is due, and the work runs on a blocking thread for each log dir. When an append
+//! finds the disk full, retention runs at once, and deleted files are removed without their delay. `cleaner` compacts
+//! logs on its own threads, and `moves` moves partitions to other log dirs.
 
 pub(crate) mod cleaner;
 mod moves;
@@ -29,7 +30,7 @@ const CLOCK_ERROR_MS_MAX: i64 = 60_000;
 /// How often freed memory is given back to the system.
 const RELEASE_MEMORY_MS: i64 = 30_000;
 
-/// A duty that comes again: pure, so that its times can be tested.
+/// The schedule of a periodic task. Pure, so that its times can be tested.
 #[derive(Debug, Clone, Copy)]
 struct PeriodicTask {
     interval_ms: i64,
@@ -41,7 +42,7 @@ impl PeriodicTask {
         Self { interval_ms, due_at: now_ms.saturating_add(delay_ms) }
     }
 
-    /// Whether it is time; if so the next time is set.
+    /// Returns whether the task is due. If so, also schedules its next run.
     fn take(&mut self, now_ms: i64) -> bool {
         let due = now_ms >= self.due_at;
         if due {
@@ -72,7 +73,7 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
         frees_space = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => break,
             () = tokio::time::sleep(STEP) => false,
-            // A producer that is refused asks at once; one round a step is enough.
+            // A producer retries at once after a full disk. One extra round per step is enough.
             () = node.replicas.directories().room_wanted(), if !frees_space => true,
         };
         let now_ms = node.clock.monotonic().as_millis() as i64;
@@ -108,11 +109,11 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
     let _ = moves.await;
 }
 
-/// The steps of one log dir, one at a time. A disk that hangs delays only its own.
+/// Runs the steps of one log dir, one at a time. A disk that hangs delays only its own steps.
 #[derive(Debug, Default)]
 struct Steps {
     running: Option<JoinHandle<()>>,
-    /// What became due while a step was running.
+    /// The work that became due while a step was running.
     owed: Due,
 }
 
@@ -215,13 +216,13 @@ impl Due {
     }
 }
 
-/// Reads without the append lock what retention needs of a log's files.
+/// Reads the segment timestamps that retention needs, without the append lock.
 fn read_ages(partition: &Partition, now: Timestamp) {
     let config = partition.config();
     if !config.cleanup_policy.delete || config.retention_ms < 0 {
         return;
     }
-    // Retention meets an error again, and reports it.
+    // After an error here, retention gets the same error and reports it.
     let kept = partition.reader().first_unexpired_timestamp(now.saturating_sub(config.retention_ms));
     if kept.is_ok_and(|kept| kept > Some(now.saturating_add(CLOCK_ERROR_MS_MAX))) {
         tracing::warn!(

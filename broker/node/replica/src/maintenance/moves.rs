@@ -1,8 +1,10 @@
-//! Moves partitions to other log dirs while they serve (KIP-113): as many at once as `num.replica.alter.log.dirs.threads` says.
+//! Moves partitions to other log dirs while they serve clients (KIP-113). `num.replica.alter.log.dirs.threads` limits
+//! the concurrent moves.
 //!
-//! A copy is made by a thread of low priority, which never holds the append lock, at `replica.alter.log.dirs.io.max.bytes.per.second`. Producers wait only
-//! while the last piece is copied and the directories change their names. A copy that cannot be written ends the move; a stop leaves it to the next start.
-//! Who moves where is in `replica::moves`. Source: `ReplicaAlterLogDirsThread`.
+//! A thread of low priority copies the log at `replica.alter.log.dirs.io.max.bytes.per.second`, and never holds the
+//! append lock. Producers wait only while the last piece is copied and the directories are renamed. A write error ends
+//! the move; after a shutdown, the next startup continues it. `replica::log_dirs::moves` tracks the requested moves.
+//! Source: `ReplicaAlterLogDirsThread`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +21,11 @@ use crate::replica::log_dirs::moves::Move;
 const TARGET: &str = "kafka.server.ReplicaAlterLogDirsManager";
 /// The dynamic broker config that limits all moves together; no limit if it is not set.
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
-/// What producers wait for at first. It doubles with each try, so that a move ends under any load.
+/// Initial limit of the last piece, for which producers wait. It doubles with each attempt, so that a move ends under
+/// any load.
 const LAST_PIECE_BYTES: u64 = 1 << 20;
 const LAST_PIECE_BYTES_MAX: u64 = 64 << 20;
-/// How long a copier that has to wait does not look whether it is still wanted.
+/// How often a throttled copier checks whether its move was cancelled.
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs until `stop` turns true. Owned by maintenance.
@@ -56,14 +59,14 @@ struct Copiers {
 }
 
 impl Copiers {
-    /// Copies a log until the copy has taken its place, or the move is given up.
+    /// Copies a log until the copy has replaced it, or the move is given up.
     async fn finish(self: Arc<Self>, wanted: Arc<Move>, future: FutureLog) {
         let replicas = &self.node.replicas;
         let name = &wanted.partition.topic_partition;
         let to = replicas.directories().path(wanted.target).display();
         match self.copy(&wanted, future).await {
             Ok(()) => tracing::info!(target: TARGET, "{name} has moved to {to}"),
-            // The next start goes on with it.
+            // The next startup continues the move.
             Err(_) if *self.stop.borrow() || (wanted.partition.is_offline() && !wanted.partition.is_retired()) => {}
             Err(error) => {
                 if !matches!(error, MoveError::Stopped | MoveError::Offline) {
@@ -96,7 +99,7 @@ impl Copiers {
             let Some((returned, copied)) = copied else { return Err(MoveError::Stopped) };
             future = returned;
             match copied {
-                // Its files went while they were read.
+                // The log's files were removed during the read.
                 Err(MoveError::Source(error))
                     if !is_device_failure(&error) && partition.with_log(|now| now.has_changed_since(&log)).await =>
                 {
@@ -114,7 +117,7 @@ impl Copiers {
         }
     }
 
-    /// Lets a copier wait where it is too fast, and tells it when to end.
+    /// Returns a callback that throttles a copier. The callback returns false when the copier must stop.
     fn pace(self: &Arc<Self>, wanted: &Arc<Move>) -> impl FnMut(usize) -> bool + Send + 'static {
         let (copiers, wanted) = (Arc::clone(self), Arc::clone(wanted));
         move |bytes| {
@@ -136,7 +139,7 @@ impl Copiers {
         configs.iter().find_map(|configs| configs.get(RATE))?.parse().ok()
     }
 
-    /// Where the error belongs: to the disk that failed, or to the partition that is damaged.
+    /// Reports the error to the log dir that failed, or to the partition that is corrupt.
     fn report_error(&self, wanted: &Move, error: MoveError) {
         match error {
             MoveError::Target(error) if error.is_device_failure() => {
@@ -161,7 +164,7 @@ struct Limit {
 }
 
 impl Limit {
-    /// So many bytes were copied. Answers for how long to wait at this rate, in bytes a second.
+    /// Counts copied bytes. Returns how long to wait at `rate` bytes per second.
     fn wait_after(&mut self, bytes: usize, rate: u64, now: Duration) -> Duration {
         if self.rate != rate {
             *self = Self { rate, next: now };

@@ -1,10 +1,12 @@
-//! Reports to the controller about this broker's log dirs: which partitions they hold, which have failed (KIP-858), which take
-//! no new partitions (KIP-1066); about logs that failed alone; about leaders that have recovered from an unclean election or need a later epoch; about
-//! incomplete replicas; and about the logs of partitions without a leader.
+//! This broker's reports to the controller:
+//! * which log dir holds each partition, which log dirs have failed (KIP-858), and which are cordoned (KIP-1066)
+//! * logs that have failed while their log dir works
+//! * leaders that have recovered from an unclean election, or need a later epoch
+//! * incomplete replicas, and the logs of partitions without a leader
 //!
-//! A failed log dir takes the partitions in it offline at once; the heartbeat that names it lets the controller give their
-//! leadership to others, or to nobody, which is what clients see in the metadata. Source: `AssignmentsManager`,
-//! `BrokerLifecycleManager.propagateDirectoryFailure`.
+//! A failed log dir takes its partitions offline at once. After the heartbeat that reports it, the controller elects
+//! other leaders or leaves the partitions without one, which clients then see in the metadata. Source:
+//! `AssignmentsManager`, `BrokerLifecycleManager.propagateDirectoryFailure`.
 
 mod logs;
 mod withheld;
@@ -106,7 +108,7 @@ fn is_final(error_code: i16) -> bool {
     error_code == 0 || error_code == ResponseError::StaleBrokerEpoch.code()
 }
 
-/// Whether the controller knows by now which replicas of this broker are incomplete.
+/// Reports which replicas of this broker are incomplete. Returns whether the controller has received all reports.
 async fn report_integrity(node: &ReplicaNode, scope: &Scope) -> bool {
     for part in node.replicas.integrity_reports(scope).chunks(PARTITIONS_MAX) {
         let request = IntegrityReport::request(node.id, node.broker_epoch, part);
@@ -117,7 +119,8 @@ async fn report_integrity(node: &ReplicaNode, scope: &Scope) -> bool {
     true
 }
 
-/// Whether the controller knows by now where every replica of this broker lies.
+/// Reports the log dirs of the replicas for which the metadata has another one. Returns false if a report must be
+/// repeated.
 async fn report_assignments(node: &ReplicaNode, scope: &Scope) -> bool {
     let mut misplaced = node.replicas.misplaced(scope);
     while !misplaced.is_empty() {
@@ -134,8 +137,11 @@ async fn report_assignments(node: &ReplicaNode, scope: &Scope) -> bool {
     true
 }
 
-/// Whether the controller knows by now which leaders have recovered from an unclean election, and which need a later epoch. Until
-/// then it accepts no other replica into the ISR of the first, and the second serve nobody.
+/// Reports the leaders that have recovered from an unclean election, and those that need a later epoch. Returns whether
+/// none is left.
+///
+/// Until the controller has the report, it adds no replica to the ISR of a recovering leader, and a leader that needs a
+/// later epoch serves no requests.
 pub async fn report_new_leaders(node: &ReplicaNode, scope: &Scope) -> bool {
     for part in node.replicas.new_leaders(scope).chunks(PARTITIONS_MAX) {
         let request = AlterPartitionRequest::default()
@@ -152,7 +158,7 @@ pub async fn report_new_leaders(node: &ReplicaNode, scope: &Scope) -> bool {
     node.replicas.new_leaders(scope).is_empty()
 }
 
-/// The request's rows, which leave the ISR as it is.
+/// The topics of the AlterPartition request. They leave each ISR unchanged.
 fn by_topic(leaders: &[NewLeader]) -> Vec<alter_partition_request::TopicData> {
     let in_sync = |replica: &i32| BrokerState::default().with_broker_id(BrokerId(*replica)).with_broker_epoch(-1);
     let mut topics: BTreeMap<Uuid, Vec<alter_partition_request::PartitionData>> = BTreeMap::new();

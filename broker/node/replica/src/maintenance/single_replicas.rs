@@ -1,4 +1,4 @@
-//! Warns if a cluster keeps its groups or transactions on single brokers, as one does that has grown from one node.
+//! Warns if the topic for groups or transactions has only one replica, as in a cluster that has grown from one node.
 
 use milena_metadata::MetadataImage;
 

@@ -1,4 +1,4 @@
-//! What the cleaner threads tell about themselves, under the names of Kafka's metrics.
+//! Metrics of the cleaner threads, under Kafka's names.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -29,7 +29,7 @@ pub struct LogCleanerMetrics {
     pub uncleanable_partitions_count: Mutex<BTreeMap<usize, u64>>,
     /// Bytes read of all segments that were cleaned.
     pub bytes_read_total: AtomicU64,
-    /// Bytes written in their place.
+    /// Bytes written to the segments that replace them.
     pub bytes_written_total: AtomicU64,
 }
 

@@ -24,7 +24,6 @@ pub enum Counted {
 pub struct Meters(pub [Meter; 7]);
 
 impl Meters {
-    /// One of them.
     pub fn of(&self, counted: Counted) -> &Meter {
         &self.0[counted as usize]
     }
@@ -33,11 +32,11 @@ impl Meters {
 /// The traffic of a broker.
 #[derive(Debug, Default)]
 pub struct Traffic {
-    /// Of all topics, also deleted ones.
+    /// The sum of all topics, including deleted ones.
     pub total: Meters,
-    /// From the leaders that this broker follows.
+    /// Bytes fetched from the leaders that this broker follows.
     pub replication_bytes_in: Meter,
-    /// To its followers.
+    /// Bytes sent to this broker's followers.
     pub replication_bytes_out: Meter,
     /// A topic's meters live as long as one of its replicas on this broker.
     topics: Mutex<BTreeMap<Uuid, Weak<Meters>>>,

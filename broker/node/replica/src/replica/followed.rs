@@ -1,6 +1,7 @@
-//! Which partitions this broker follows, by their leader, and which of them have to be asked for.
+//! The partitions that this broker follows, by leader, and which of them are *due*: they must be in the next Fetch
+//! request.
 //!
-//! A partition has to be asked for when it gets another leader or leader epoch, and after each answer about it.
+//! A partition becomes due when its leader or leader epoch changes, and after each response for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -19,7 +20,7 @@ pub fn key_of(partition: &Partition) -> Key {
     (partition.topic_id.as_u128(), partition.topic_partition.partition)
 }
 
-/// The partitions of one leader, divided among its fetchers. There is at least one.
+/// The partitions of one leader, divided among its fetchers. There is at least one fetcher.
 #[derive(Debug)]
 struct Lanes(Vec<Arc<Followed>>);
 
@@ -38,9 +39,9 @@ impl Lanes {
 #[derive(Debug, Default)]
 struct Leaders {
     all: BTreeMap<i32, Lanes>,
-    /// Who leads each partition.
+    /// The leader of each partition.
     of: BTreeMap<Key, i32>,
-    /// Leaders that nobody asks yet.
+    /// Leaders that have no fetcher yet.
     new: Vec<i32>,
 }
 
@@ -52,7 +53,8 @@ pub struct Following {
 }
 
 impl Following {
-    /// The partition has another leader or leader epoch; `None` if this broker does not follow it. [`Following::wake`] comes later.
+    /// Records a new leader or leader epoch; `None` if this broker no longer follows the partition. The caller must
+    /// call [`Following::wake`] later.
     pub fn set_leader(&self, partition: &Partition, leader: Option<i32>) {
         let key = key_of(partition);
         let leaders = &mut *self.leaders.lock();
@@ -73,7 +75,7 @@ impl Following {
         lanes.of(&key).add(key, partition.weak());
     }
 
-    /// The partition has something new to say to its leader.
+    /// Marks a partition as due, because it has something new to report to its leader.
     pub fn mark_due(&self, partition: &Partition) {
         let key = key_of(partition);
         let leaders = self.leaders.lock();
@@ -82,7 +84,7 @@ impl Following {
         }
     }
 
-    /// Leaders of partitions that have to be asked for hear of it, all at once.
+    /// Wakes all fetchers that have due partitions, and the task that starts fetchers for new leaders.
     pub fn wake(&self) {
         let leaders = self.leaders.lock();
         leaders.all.values().flat_map(|lanes| &lanes.0).for_each(|followed| followed.wake());
@@ -91,7 +93,7 @@ impl Following {
         }
     }
 
-    /// The next broker that leads something here for the first time. There is one listener. Cancel-safe.
+    /// Waits for the next leader that has no fetcher yet. Only one task may call this. Cancel-safe.
     pub async fn next_leader(&self) -> i32 {
         loop {
             let next = self.leaders.lock().new.pop();
@@ -118,9 +120,9 @@ impl Following {
 struct LanePartitions {
     all: BTreeMap<Key, Weak<Partition>>,
     due: BTreeSet<Key>,
-    /// The last one that was taken from `due`.
+    /// The last partition that was taken from `due`.
     turn: Key,
-    /// Left since the fetcher has last looked. The leader may never answer for them.
+    /// Partitions that were removed since the fetcher last checked. The leader may never respond for them.
     forgotten: BTreeSet<Key>,
 }
 
@@ -158,7 +160,8 @@ impl Followed {
         partitions.forgotten.insert(*key);
     }
 
-    /// The partitions that have left since the last call. Call it before [`Followed::take_due`]: they may be back.
+    /// Takes the partitions that were removed since the last call. Call it before [`Followed::take_due`], because they
+    /// may have been added again.
     pub fn take_forgotten(&self) -> BTreeSet<Key> {
         std::mem::take(&mut self.partitions.lock().forgotten)
     }
@@ -169,27 +172,28 @@ impl Followed {
         }
     }
 
-    /// These have to be asked for, as far as the leader still leads them.
+    /// Marks these partitions as due, except those that this fetcher no longer has.
     pub fn mark_due(&self, keys: impl IntoIterator<Item = Key>) {
         let partitions = &mut *self.partitions.lock();
         partitions.due.extend(keys.into_iter().filter(|key| partitions.all.contains_key(key)));
         self.has_due.notify_one();
     }
 
-    /// All have to be asked for: the leader has forgotten this broker.
+    /// Marks all partitions as due, because the leader has no session for them.
     pub fn mark_all_due(&self) {
         let partitions = &mut *self.partitions.lock();
         partitions.due = partitions.all.keys().copied().collect();
         self.has_due.notify_one();
     }
 
-    /// Whether the broker leads nothing here.
+    /// Whether this fetcher has no partitions.
     pub fn is_empty(&self) -> bool {
         self.partitions.lock().all.is_empty()
     }
 
-    /// The next request's partitions, at most `most`. Those of the last answer, `again`, wait for their turn if others are due.
-    /// They are looked up by their keys, because a new replica may have replaced the one that got the answer.
+    /// Takes at most `most` partitions for the next request. Those of the last response, `again`, wait for their turn
+    /// if others are due. They are looked up by id, because a new replica may have replaced the one that got the
+    /// response.
     pub fn take_due(&self, again: Vec<Key>, most: usize) -> Vec<Arc<Partition>> {
         let partitions = &mut *self.partitions.lock();
         let keys = if partitions.due.is_empty() && again.len() <= most {
@@ -204,7 +208,7 @@ impl Followed {
         keys.iter().filter_map(|key| partitions.all.get(key)?.upgrade()).collect()
     }
 
-    /// Waits until something has to be asked for. There is one listener. Cancel-safe.
+    /// Waits until a partition is due. Only one task may call this. Cancel-safe.
     pub async fn due(&self) {
         self.has_due.notified().await;
     }

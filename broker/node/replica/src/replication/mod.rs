@@ -1,12 +1,12 @@
-//! Replicas of this broker keep up with their leaders, and its own followers stay in sync or do not.
+//! Replication: this broker's followers fetch from their leaders, and its leaders maintain their ISRs.
 //!
 //! ```text
 //!  partitions that follow ──> fetchers of each leader ──────> that broker's `handlers/fetch/follower.rs`
 //!  partitions that lead ────> in_sync ──> AlterPartition ──> the controller
 //! ```
 //!
-//! What is asked for and what an answer means is decided by the partition's core (`broker/logic/partition-core`); here is what waits
-//! for the network, and `messages` has its bytes.
+//! The partition's core (`broker/logic/partition-core`) decides what to request and what a response means. This module
+//! does the network IO, and `follower::messages` encodes and decodes the messages.
 
 mod follower;
 pub mod leader;
@@ -40,7 +40,7 @@ pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch:
             leader = host.following.next_leader() => {
                 fetchers.entry(leader).or_default();
             }
-            // A fetcher may be stuck in a write. A new one asks for the partitions of all log dirs that do not hang.
+            // A fetcher may be stuck in a write. A new one fetches the partitions of all log dirs that do not hang.
             () = host.hanging_changed.notified() => may_be_stuck = true,
             Ok(()) = settings.changed() => {}
             Ok(()) = metadata.changed() => {}

@@ -1,7 +1,7 @@
 //! ReplicaCheck, a request of our own between brokers. It needs CLUSTER_ACTION.
 //!
-//! Its body is a [`Request`] as JSON. After the error code, the answer has the length of its JSON in four bytes, an [`CheckResponse`] or
-//! the reason for a refusal as JSON, and the batches of a piece.
+//! The request body is a [`Request`] as JSON. After the error code, the response has the length of its JSON in four
+//! bytes, a [`CheckResponse`] or an error message as JSON, and the batches of a piece.
 
 use std::ops::Range;
 
@@ -28,17 +28,18 @@ pub(super) enum Operation {
     /// Begins the job with this random id, or waits for it.
     Job(u64, Job),
     Piece(Wanted),
-    /// The leader tells a follower how far the scrub has come, so that the next leader goes on from there.
+    /// The leader sends a follower the progress of the scrub, so that the next leader continues from there.
     Note(Record),
     /// A comparison has found that the replica differs from the leader, or that it does not.
     Differs(bool),
-    /// Keeps the cleaner away from the log, under this random id. It ends by itself unless it is renewed.
+    /// Pauses the log's cleaner, under this random id. The hold expires unless it is renewed.
     Hold(u64),
     Renew(u64),
     Release(u64),
-    /// Where a copy of the held log begins.
+    /// Requests the offset at which a copy of the held log begins.
     Start(u64),
-    /// About so many bytes of these offsets of the held log. It is refused if the log was truncated since the hold began.
+    /// Requests about this many bytes from these offsets of the held log. It fails if the log was truncated since the
+    /// hold began.
     Copy(u64, Range<Offset>, usize),
 }
 
@@ -48,14 +49,14 @@ pub(super) enum Job {
     Digest(Question, Urgency),
     /// Describes the log for the plan of a recovery. It reads the corrupt segments. An older broker rejects it.
     Describe,
-    /// Repairs what the replica knows against its log.
+    /// Repairs the known defects of the replica's log.
     #[serde(rename = "Heal")]
     Repair,
-    /// The operator has preferred this replica: it gives up the records that it lacks.
+    /// The operator has preferred this replica, so it declares the records that it lacks as lost.
     GiveUp,
     /// Fills the gaps in the segments that hold these offsets.
     Fill(Vec<Offset>),
-    /// Takes the batches of this broker for the segments that hold these offsets. A compacted log is rebuilt.
+    /// Replaces the segments that hold these offsets with the batches of the given broker. A compacted log is rebuilt.
     Replace(i32, Vec<Range<Offset>>),
 }
 
@@ -71,25 +72,25 @@ pub(super) enum Urgency {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum CheckResponse {
     Status(Status),
-    /// The job goes on. Ask again, or it ends.
+    /// The job is still running. It is cancelled unless the request is repeated.
     Running,
     Digest(Digest),
     Condition(Condition),
     Piece(Piece),
     /// The base offset of the first segment, and the `.snapshot` of its producers.
     Start(Offset, Vec<u8>),
-    /// With a sentence for each repair.
+    /// The operation has finished. There is one message for each repair.
     Done(Vec<String>),
 }
 
-/// Where a replica stands.
+/// The state of a replica's log.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Status {
     pub(super) log_start_offset: Offset,
-    /// Where it began, if it has lost its oldest segments.
+    /// The former log start offset, if the log has lost its oldest segments.
     pub(super) lost_from: Option<Offset>,
-    /// The offsets that its broker knows to be lost. Release 0.7.0 names only their end.
+    /// The offsets that the replica's broker knows to be lost. Release 0.7.0 sends only their end.
     pub(super) given_up_start: Offset,
     pub(super) given_up_end: Offset,
     /// The offsets of the segments that its compacted log has lost.
@@ -98,16 +99,16 @@ pub(super) struct Status {
     pub(super) epochs: Epochs,
     pub(super) high_watermark: Offset,
     pub(super) last_stable_offset: Offset,
-    /// How far it has compacted; `None` if it never has.
+    /// How far the log is compacted; `None` if it never was.
     pub(super) first_dirty_offset: Option<Offset>,
     pub(super) is_compacted: bool,
     #[serde(rename = "is_healing")]
     pub(super) is_copying: bool,
-    /// Whether others may copy a range from it.
+    /// Whether other replicas may copy a range from this one.
     pub(super) is_source: bool,
-    /// Whether others may be rebuilt from it.
+    /// Whether other replicas may be rebuilt from this one.
     pub(super) may_give_log: bool,
-    /// The leader epoch in which it leads.
+    /// The leader epoch, if this replica is the leader.
     pub(super) leads_in: Option<LeaderEpoch>,
     pub(super) size_in_bytes: u64,
 }
@@ -127,7 +128,7 @@ impl Status {
     }
 }
 
-/// What the replicas remember of a partition's scrubs.
+/// The progress and last result of a partition's scrubs. Each replica stores it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record {
@@ -135,15 +136,15 @@ pub(super) struct Record {
     pub(super) verified: Option<Timestamp>,
     /// When the last attempt has ended; `None` before the first one has.
     pub(super) ended: Option<Timestamp>,
-    /// When the present scrub is to begin or to go on.
+    /// When the current scrub is due to begin or to continue.
     pub(super) due: Option<Timestamp>,
-    /// The present scrub has found the replicas equal below this offset.
+    /// The current scrub has found the replicas equal below this offset.
     pub(super) resume_at: Offset,
     pub(super) verdict: Verdict,
     pub(super) finding: String,
 }
 
-/// An answer, or why there is none.
+/// A response, or an error message.
 pub(super) type Reply = Result<CheckResponse, String>;
 
 pub(super) fn encode(reply: &Reply) -> serde_json::Result<Vec<u8>> {
@@ -156,7 +157,7 @@ pub(super) fn encode(reply: &Reply) -> serde_json::Result<Vec<u8>> {
     Ok(body)
 }
 
-/// Reads an answer with its error code.
+/// Decodes a response body, including its error code.
 pub(super) fn decode(mut body: Bytes) -> Reply {
     let unreadable = || "its response cannot be decoded".to_owned();
     if body.try_get_i16().map_err(|_| unreadable())? != 0 {

@@ -1,7 +1,7 @@
 //! Compares one range of a partition on several replicas.
 //!
-//! A difference counts only after it has shown in several rounds. Each round has a new secret and the bounds of its moment, and
-//! looks only where the round before has differed, so the ranges become exact.
+//! A difference counts only after several rounds have found it. Each round uses a new secret and the current log
+//! bounds, and covers only the offsets where the previous round found a difference, so the ranges become exact.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -25,15 +25,15 @@ use crate::store_access::Place;
 const ROUNDS_MAX: usize = 4;
 /// The pauses before an incomplete round is repeated. A follower learns the high watermark with its next fetch.
 const PAUSES_MS: [u64; 6] = [20, 100, 300, 1_000, 2_000, 4_000];
-/// The most ranges in a sentence.
+/// Maximum ranges in a message.
 const RANGES_MAX: usize = 10;
 
 /// One side of a comparison.
 pub(super) enum Party {
     /// The replica on this broker or another one.
     Replica(i32),
-    /// A log that has left this broker. It comes first, and is compared with one replica. A key does not count if that replica has
-    /// a later record of it.
+    /// A log that was removed from this broker. It must be the first party, and is compared with one replica. A key is
+    /// ignored if that replica has a later record for it.
     Old(Arc<LogReader>, Status),
 }
 
@@ -41,7 +41,8 @@ pub(super) enum Party {
 pub(super) struct Comparison<'a> {
     pub(super) place: Place,
     pub(super) parties: &'a [Party],
-    /// Every party must have committed the records up to its end. Those below the highest log start do not count.
+    /// Every party must have committed the records up to the end of this range. Offsets below the highest log start are
+    /// ignored.
     pub(super) offsets: Range<Offset>,
     /// Whether the topic is being compacted. Otherwise live keys are compared only where batches differ.
     pub(super) is_compacted: bool,
@@ -50,7 +51,7 @@ pub(super) struct Comparison<'a> {
 
 pub(super) enum Outcome {
     Equal,
-    /// For each party.
+    /// The corruption that each party has found.
     Corrupt(Vec<Vec<Corruption>>),
     Different(Difference),
 }
@@ -63,7 +64,7 @@ pub(super) struct Difference {
     pub(super) is_of_keys: bool,
 }
 
-/// What the next round asks.
+/// The parameters of the next round.
 struct Round {
     offsets: Range<Offset>,
     is_of_keys: bool,
@@ -72,14 +73,15 @@ struct Round {
 }
 
 impl Scrubber {
-    /// The error says why the range was not seen. Cancel-safe.
+    /// Compares the parties. The error says why the range could not be compared. Cancel-safe.
     pub(super) async fn compare(self: &Arc<Self>, comparison: &Comparison<'_>) -> Result<Outcome, String> {
         let id = |party: &Party| if let Party::Replica(broker) = party { Some(*broker) } else { None };
         let held: Vec<i32> = comparison.parties.iter().filter_map(id).filter(|_| comparison.is_compacted).collect();
         self.holding(comparison.place, &held, rand::random(), Box::pin(self.compare_in_rounds(comparison))).await
     }
 
-    /// Keeps the cleaners of these brokers away from the log during `work`. A broker that refuses the hold is not waited for.
+    /// Pauses the cleaners of these brokers for this log during `work`. The work also runs if a broker rejects the
+    /// hold.
     pub(super) async fn holding<T>(
         self: &Arc<Self>,
         place: Place,
@@ -109,7 +111,8 @@ impl Scrubber {
 
     async fn compare_in_rounds(self: &Arc<Self>, comparison: &Comparison<'_>) -> Result<Outcome, String> {
         let Comparison { offsets, is_compacted, parties, .. } = comparison;
-        // A single replica is only checked. An old log often has the very batches of its successor, and has its own pauses.
+        // A single replica is only checked for corruption. An old log often has the same batches as its successor, and
+        // its caller does the retries.
         let is_of_old_log = matches!(parties, [Party::Old(..), _]);
         let is_of_keys = *is_compacted && parties.len() > 1 && !is_of_old_log;
         let mut round = Round { offsets: offsets.clone(), is_of_keys, differences: 0 };
@@ -166,7 +169,8 @@ impl Scrubber {
         Ok((question, statuses, digests))
     }
 
-    /// The replica may have compacted with records that the old log has never had. So it lists their keys, and neither counts these.
+    /// The replica may have compacted its log with later records that the old log never had. So it lists the keys of
+    /// those records, and both digests leave these keys out.
     async fn digests_without_replaced(
         self: &Arc<Self>,
         &Comparison { place, urgency, .. }: &Comparison<'_>,
@@ -209,7 +213,7 @@ impl Scrubber {
         }
     }
 
-    /// Asks these replicas of a partition how their logs stand.
+    /// Requests the status of these replicas of a partition.
     pub(super) async fn peers(
         self: &Arc<Self>,
         place: Place,

@@ -1,4 +1,4 @@
-//! What a replica says of its log for the plan of a recovery.
+//! Describes a replica's log for the plan of a recovery.
 
 use std::iter::successors;
 use std::sync::Arc;
@@ -52,7 +52,8 @@ impl Scrubber {
         described.map_or_else(Condition::Unreadable, Condition::Read)
     }
 
-    /// A log that is too corrupt to be opened. The checkpoints have its high watermark, and a lower bound of its end.
+    /// Describes a log that is too corrupt to be opened. The checkpoints have its high watermark, and a lower bound of
+    /// its end.
     async fn refused_log(&self, place: Place, log_dir: usize) -> Result<(Arc<LogReader>, ReplicaLog), String> {
         let replicas = Arc::clone(&self.node.replicas);
         let read = crate::env::spawn_blocking(move || replicas.read_refused(place, log_dir)).await;

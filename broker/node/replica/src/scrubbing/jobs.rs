@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// How long a request waits. Brokers and clients wait longer for an answer.
+/// How long a request waits for its job. The request timeouts of brokers and clients are longer.
 const WAIT: Duration = Duration::from_secs(10);
 /// Work that no request has waited for in this time is dropped.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,7 +38,8 @@ impl<T: Clone + Send + Sync + 'static> Jobs<T> {
         Self { jobs: Mutex::new(Some(BTreeMap::new())) }
     }
 
-    /// Begins `work` unless this id has begun it. Returns `None` if it goes on. Cancel-safe.
+    /// Starts `work`, unless a job with this id exists, and waits for it. Returns `None` if the job is still running.
+    /// Cancel-safe.
     pub(super) async fn wait(
         &self,
         id: u64,
@@ -47,7 +48,7 @@ impl<T: Clone + Send + Sync + 'static> Jobs<T> {
         self.wait_for(id, self.find_or_begin(id, work)?).await
     }
 
-    /// The same for work that has begun; `None` if none has this id. Cancel-safe.
+    /// As [`Jobs::wait`], for an existing job. The outer `None` means that no job has this id. Cancel-safe.
     pub(super) async fn wait_if_begun(&self, id: u64) -> Option<Option<T>> {
         let job = self.jobs.lock().as_ref()?.get(&id)?.clone();
         self.wait_for(id, job).await.ok()

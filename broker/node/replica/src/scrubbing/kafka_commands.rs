@@ -1,4 +1,5 @@
-//! What `milena recover-partitions` prints under Kafka's controllers. They elect no chosen replica, so the operator takes the steps.
+//! The text that `milena recover-partitions` prints under Kafka's controllers. These cannot elect a chosen replica, so
+//! the operator must take the steps.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,5 @@
-//! Checks that the store has the objects of tiered segments in their sizes, and uploads lost ones again from the local log.
+//! Checks that the store has the objects of tiered segments with the right sizes, and uploads lost objects again from
+//! the local log.
 //!
 //! Local retention waits for this check. A scrub checks the whole tier with one listing.
 
@@ -18,19 +19,19 @@ use crate::node::ReplicaNode;
 use crate::replica::partition::{AccessError, Partition, PartitionError};
 use crate::store_access::{Place, Remote, TierError};
 
-/// The most segments with lost objects that one scrub looks at.
+/// Maximum segments with lost objects that one scrub examines.
 const SUSPECTS_MAX: usize = 100;
 
 /// What a scrub has found in a tier.
 #[derive(Debug, Default)]
 pub(super) struct Scrubbed {
-    /// A sentence for each segment that lacks objects.
+    /// A message for each segment that lacks objects.
     pub(crate) losses: Vec<String>,
-    /// A sentence for each segment whose objects were uploaded again.
+    /// A message for each segment whose objects were uploaded again.
     pub(crate) repairs: Vec<String>,
 }
 
-/// A log that has tiered records: that of a replica, or one that a reassignment has taken away.
+/// A local log with tiered records: a replica's log, or one that a reassignment has removed.
 pub(crate) struct LocalCopy<'a> {
     pub(crate) place: Place,
     pub(crate) name: &'a TopicPartition,
@@ -120,7 +121,8 @@ struct Objects<'a> {
 }
 
 impl Objects<'_> {
-    /// Uploads the segment's lost objects again, for records from `start` on. Returns a sentence about the repair, if there was one.
+    /// Uploads the segment's lost objects again, for records from `start` on. Returns a message about the repair, if
+    /// there was one.
     async fn repair(&self, start: Offset) -> Result<Option<String>, PartitionError> {
         let (place, segment) = (self.copy.place, self.segment);
         let index = self.remote.index_unless_lost(place, segment).await?;
@@ -132,7 +134,7 @@ impl Objects<'_> {
         }
         let Some(first) = lost.first().map(|kind| segment.id.object(*kind)) else { return Ok(None) };
 
-        // Retention may have removed the segment while the store was asked.
+        // Retention may have removed the segment during the requests to the store.
         if self.node.image().tiers.get(place.0, place.1).start >= segment.extent.end {
             return Ok(None);
         }
@@ -179,7 +181,7 @@ impl Objects<'_> {
         Ok(self.remote.put(self.copy.place, self.segment.id.object(kind), bytes).await?)
     }
 
-    /// Returns whether the log has had the bytes of every lost chunk.
+    /// Uploads the lost chunks. Returns whether the local log had the bytes of all of them.
     async fn upload_chunks(&self, index: &SegmentIndex, lost: &[Kind]) -> Result<bool, PartitionError> {
         let (mut start, mut is_whole) = (self.segment.base, true);
         for (kind, chunk) in (0..).map(Kind::Chunk).zip(&index.chunks) {
@@ -195,7 +197,8 @@ impl Objects<'_> {
         Ok(is_whole)
     }
 
-    /// Makes the index again, and uploads the chunks that are lost with it. Returns whether the log has had the whole segment.
+    /// Rebuilds the index, and uploads the chunks that are also lost. Returns whether the local log had the whole
+    /// segment.
     async fn upload_index(&self) -> Result<bool, PartitionError> {
         let segment = *self.segment;
         let (mut writer, mut start) =
@@ -208,8 +211,8 @@ impl Objects<'_> {
             if !self.has(chunk.kind, bytes.len() as u64).await? {
                 lost.push(chunk.kind);
             } else if !self.remote.has_bytes(self.copy.place, chunk, &bytes).await? {
-                // Compaction gives the batches of each replica their own delete horizon. With this log's checksum in the index,
-                // nobody could read the chunk.
+                // Compaction gives the batches of each replica their own delete horizon. With this log's checksum in
+                // the index, the stored chunk would be unreadable.
                 return Ok(false);
             }
             start = last.next_offset();

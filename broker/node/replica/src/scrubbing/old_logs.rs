@@ -1,5 +1,5 @@
-//! Checks the logs that reassignments have taken from this broker. A log is deleted once an in-sync replica has shown its committed
-//! records, and is kept as `-stray` if they differ. Until then it waits.
+//! Checks the logs that reassignments have removed from this broker. A log is deleted once a comparison shows that an
+//! in-sync replica has its committed records, and is kept as `-stray` if they differ. Until then it waits.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,14 +22,14 @@ use super::scrubber::{Scrubber, TARGET};
 use crate::events::{self, Event};
 use crate::replica::repair::reassigned_logs::Unproven;
 
-/// The pause after a failed attempt doubles up to `PAUSE_MAX`. A change of the partition ends it.
+/// The pause after a failed attempt doubles up to `PAUSE_MAX`. A change of the partition's metadata ends the pause.
 const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_mins(30);
 
 /// Why an old log stays.
 struct Kept {
     reason: String,
-    /// Whether the new replica may lack records. Otherwise the logs only cannot be compared.
+    /// Whether the new replica may lack records. If false, the comparison was only inconclusive.
     is_alarm: bool,
 }
 
@@ -106,7 +106,7 @@ impl Scrubber {
         crate::env::blocking(|| self.node.replicas.directories().read_closed(log_dir, &closed)).map(Arc::new)
     }
 
-    /// Returns why the log must stay, or `None` if it may go. The error says why nothing is known yet.
+    /// Returns why the log must be kept, or `None` if it may be deleted. An error says why this cannot be decided yet.
     async fn check(self: &Arc<Self>, log: &Unproven, reader: Arc<LogReader>) -> Result<Option<Kept>, String> {
         let (image, marker) = (self.node.image(), log.marker);
         let Some(registration) = image.topics.partition_by_id(log.place.0, log.place.1) else { return Ok(None) };
@@ -220,7 +220,7 @@ impl Scrubber {
     }
 }
 
-/// Also true if the log cannot be read there.
+/// Whether the log has a batch in `offsets`. Also true if the read fails.
 fn may_have_batch(reader: &LogReader, offsets: &Range<Offset>) -> bool {
     match crate::env::blocking(|| reader.read(offsets.start, 1, Offset::MAX, true)) {
         Ok(plan) => !plan.is_empty() && plan.first_batch_offset < offsets.end,

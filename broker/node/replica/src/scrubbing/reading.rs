@@ -21,9 +21,9 @@ const BATCH_DIGESTS_MAX: usize = 8;
 const KEY_DIGESTS_MAX: usize = 6;
 /// The bytes that one key takes in a hash table that has just doubled.
 const KEY_BYTES: usize = 64;
-/// The rate is looked at after this many bytes.
+/// The rate is checked after this many bytes.
 const STEP_BYTES: usize = 64 << 10;
-/// How often a thread that waits for the rate looks whether it is still wanted.
+/// How often a throttled thread checks whether its read was cancelled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Reading {
@@ -35,12 +35,12 @@ pub(super) struct Reading {
     pub(super) bytes: Meter,
 }
 
-/// A limit of bytes per second: the time until which it holds work back, by the steady clock.
+/// A limit of bytes per second. It stores the time, on the monotonic clock, until which work must wait.
 #[derive(Default)]
 pub(super) struct Rate(Mutex<Duration>);
 
 impl Rate {
-    /// Counts these bytes, and returns when the work may go on.
+    /// Counts these bytes, and returns the time at which the work may continue.
     pub(super) fn pay(&self, bytes: usize, bytes_per_second: i64, now: Duration) -> Duration {
         let mut paid_at = self.0.lock();
         // The time of the work since the last call counts, too.
@@ -50,7 +50,7 @@ impl Rate {
     }
 }
 
-/// Tells a thread that its caller has gone.
+/// Cancels a thread's read when its caller is dropped.
 struct CancelOnDrop(Arc<AtomicBool>);
 
 impl Drop for CancelOnDrop {

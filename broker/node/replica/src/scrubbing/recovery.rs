@@ -1,6 +1,8 @@
-//! Serves `milena recover-partitions`: asks the replicas of a partition, lets [`PartitionState::plan`] decide, and takes its steps.
+//! Serves `milena recover-partitions`: queries the replicas of a partition, calls [`PartitionState::plan`], and
+//! executes the plan.
 //!
-//! A plan runs only while it is still the partition's plan. The controller checks an election again, and a replica its own loss.
+//! An accepted plan is executed only if it still equals the current plan. The controller checks an election again, and
+//! a replica checks its own loss again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,7 +86,7 @@ impl Scrubber {
         topics
     }
 
-    /// Asks all running brokers of a partition for their replicas.
+    /// Collects the condition of a partition's replicas from all running brokers.
     pub(super) async fn partition_state(self: &Arc<Self>, place: Place) -> Result<PartitionState, String> {
         let image = self.node.image();
         let partition = image.topics.partition_by_id(place.0, place.1).ok_or("the topic was deleted")?;

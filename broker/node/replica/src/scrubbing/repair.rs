@@ -1,12 +1,13 @@
 //! Repairs this broker's replicas. [`milena_integrity::Situation`] decides, and the submodules read, copy and report.
 //!
 //! ```text
-//! range       a log that was never compacted takes the batches that it lacks
+//! range       a log that was never compacted copies the batches that it lacks
 //! rebuild     a compacted log is replaced by a copy of another replica's
-//! giving_up   lost records that no replica has, or that the operator gives up
+//! giving_up   declares records lost, if no replica has them or the operator decides so
 //! ```
 //!
-//! A replica that serves goes on serving. One that is offline, or whose log could not be opened, comes back when it is repaired.
+//! An online replica keeps serving during its repair. A replica that is offline, or whose log could not be opened,
+//! comes back online when it is repaired.
 
 mod giving_up;
 mod range;
@@ -46,10 +47,10 @@ const PAUSE_MAX: Duration = Duration::from_hours(1);
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What the repairs of a broker share.
+/// The state that the repairs of a broker share.
 #[derive(Default)]
 pub(super) struct Repairs {
-    /// Each repair reads it, and the stop writes it.
+    /// Each repair holds a read lock. The shutdown takes the write lock, to wait for them.
     pub(super) running: RwLock<()>,
     /// A replica has one repair at a time.
     replicas: Rewriting,
@@ -77,7 +78,7 @@ impl RepairError {
     }
 }
 
-/// The log that is repaired.
+/// The log to repair.
 struct Target {
     place: Place,
     name: TopicPartition,
@@ -88,7 +89,7 @@ struct Target {
     partition: Option<Arc<Partition>>,
 }
 
-/// What a [`Situation`] borrows.
+/// The data that a [`Situation`] borrows.
 struct Facts {
     registration: Arc<PartitionRegistration>,
     integrity: Integrity,
@@ -107,7 +108,7 @@ impl Facts {
 }
 
 impl Scrubber {
-    /// Repairs what startups, reads and scrubs find, and tries again what has failed. Runs for ever.
+    /// Repairs the defects that startups, reads and scrubs find, and retries failed repairs. Runs for ever.
     pub(super) async fn keep_repairing(self: &Arc<Self>) {
         // The last pause of each replica, and its end; `None` during an attempt. Corruption that comes back at once must not keep a
         // partition flapping.
@@ -143,13 +144,13 @@ impl Scrubber {
                 // The feature level may rise meanwhile.
                 _ = timeout(Duration::from_mins(1), table.has_work.notified()).await;
             }
-            // The leader of a scrub asks for the repair first, so that it can report it.
+            // This delay lets the leader of a scrub request the repair first, so that it can report the repair.
             sleep(PAUSE / 2).await;
         }
     }
 
-    /// Repairs in a separate task, so that its files are swapped in or removed even if the caller is dropped. Returns a sentence for
-    /// each repair.
+    /// Repairs in a separate task, so that the repair's files are swapped in or removed even if the caller is dropped.
+    /// Returns a message for each repair.
     pub(super) fn spawn_repair(
         self: &Arc<Self>,
         place: Place,
@@ -235,7 +236,8 @@ impl Scrubber {
         })
     }
 
-    /// Waits for the other copies of this size. Nothing tells how large lost oldest segments are.
+    /// Waits for the other repairs of similar size. The size of lost oldest segments is unknown, so they count as the
+    /// largest.
     async fn lane(&self, Target { reader, config, name, .. }: &Target, has_lost_head: bool) -> MutexGuard<'_, ()> {
         let bytes = match (has_lost_head, reader.is_compacted()) {
             (true, _) => u64::MAX,
@@ -245,7 +247,7 @@ impl Scrubber {
         self.repairs.lanes[lane(bytes, is_internal(&name.topic))].lock().await
     }
 
-    /// Repairs what the replica knows against its own log.
+    /// Repairs the known defects of the replica's own log.
     async fn repair_own(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
         let mut repairs = Vec::new();
         if !self.host().integrity.get(target.place).suspects.is_empty() {
@@ -274,7 +276,8 @@ impl Scrubber {
                 }
             }
 
-            // The next opening of a refused log tells what is left. Otherwise each step must make progress.
+            // A refused log must be opened again to find its remaining defects. For other logs, each step must make
+            // progress.
             if target.partition.is_none() || self.host().integrity.of(target.place, |it| *it == facts.integrity) {
                 break;
             }
@@ -282,7 +285,8 @@ impl Scrubber {
         Ok(repairs)
     }
 
-    /// Reads the suspected segments. One that has all its batches needs no source: it is written again, with new indexes.
+    /// Reads the suspected segments. A segment that has all its batches needs no source: it is rewritten, with new
+    /// indexes.
     async fn examine_suspects(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
         let Target { place, reader, partition: Some(partition), .. } = target else { return Ok(Vec::new()) };
 
@@ -362,7 +366,7 @@ impl Scrubber {
         Ok(sound_end.max(self.node.replicas.directories().recovery_point(target.log_dir, &target.name)))
     }
 
-    /// Lets a replica serve again that corruption has taken offline.
+    /// Brings a replica back online that corruption has taken offline.
     async fn revive(&self, Target { place, partition, .. }: &Target) {
         let Some(partition) = partition else { return };
         // Corruption that a read finds from now on takes the replica offline again.
@@ -410,18 +414,19 @@ impl Scrubber {
         }
     }
 
-    /// Fails unless the disk has space for so many more bytes.
+    /// Fails unless the disk has space for `bytes` more.
     async fn check_space(&self, target: &Target, bytes: u64) -> Result<(), RepairError> {
         let Some(space) = self.node.replicas.directories().space(target.log_dir).await else { return Ok(()) };
         check_space(bytes, space.total_bytes, space.usable_bytes).map_err(RepairError::cheap)
     }
 
-    /// The size of a piece. Under a low rate, it takes a second.
+    /// The size of a piece: at most the bytes that the rate limit allows in one second.
     fn piece_bytes(&self) -> usize {
         PIECE_BYTES.min(self.node.settings().log_repair_max_bytes_per_second as usize)
     }
 
-    /// Waits as `log.repair.max.bytes.per.second` asks after these bytes, unless producers wait for the partition.
+    /// Waits as long as `log.repair.max.bytes.per.second` requires for `bytes`, unless the partition is below
+    /// `min.insync.replicas`, so that producers wait for it.
     async fn throttle(&self, place: Place, mut bytes: usize) -> Result<(), RepairError> {
         // In short steps, so that a higher rate or a reassignment ends the wait.
         while bytes > 0 && !self.node.replicas.is_below_min_in_sync(place) {
@@ -449,7 +454,7 @@ impl Scrubber {
         outcome.await.map_err(RepairError::costly)
     }
 
-    /// Logs and counts a repair. `blames_disk` is false if the disk has returned what it was given.
+    /// Logs and counts a repair. `blames_disk` is false if the disk returned the bytes that were written to it.
     fn report(
         &self,
         target: &Target,

@@ -1,7 +1,8 @@
-//! When a leader verifies each partition, and the note that lets it go on after a restart.
+//! Decides when a leader verifies each partition, and stores the progress in a file, the *note*, so that it survives a
+//! restart.
 //!
-//! Each partition has its own time in the interval, from a hash of its id. So the reads are spread, and every leader knows the
-//! same time. Each log dir has a copy of the note, once there is something to note.
+//! Each partition has its own time in the interval, from a hash of its id. So the reads are spread out, and every
+//! leader computes the same time. Each log dir has a copy of the note, once there is something to store.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::store_access::Place;
 /// The bounds of the interval at which a broker checks the schedule. It saves its progress every `CHECK_INTERVAL_MAX`.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(1);
-/// What was not seen is tried this often in an interval.
+/// Number of retries per interval for a partition that could not be verified.
 const RETRIES: i64 = 24;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -33,7 +34,7 @@ struct Note {
     repairs: Vec<Repair>,
 }
 
-/// The last time of a partition up to `now`.
+/// The partition's latest scheduled time, at or before `now`.
 fn last_turn((topic_id, index): Place, interval_ms: i64, now: Timestamp) -> Timestamp {
     let (high, low) = topic_id.as_u64_pair();
     // The golden ratio spreads the partitions of one topic evenly.
@@ -95,7 +96,7 @@ impl Scrubber {
         for partition in self.node.replicas.all().into_iter().filter(|partition| partition.leader_epoch().is_some()) {
             let (place, record) = (partition.place(), records.get(&partition.place()));
             let (turn, ended) = (last_turn(place, interval_ms, now), record.and_then(|record| record.ended));
-            // A clock that was set back must not put the scrubs off.
+            // A clock that was set back must not postpone the scrubs.
             let has_turn = !(turn..=now.saturating_add(interval_ms)).contains(&ended.unwrap_or(started));
             let is_whole =
                 || self.node.replicas.registration(&partition).is_some_and(|it| it.isr.len() == it.replicas.len());
@@ -110,7 +111,7 @@ impl Scrubber {
         due.into_iter().map(|(.., partition)| partition).collect()
     }
 
-    /// Takes over the note of an earlier start. One that cannot be read costs only a second scrub.
+    /// Loads the note of an earlier run. An unreadable note only causes a repeated scrub.
     pub(super) fn read_note(&self) {
         let directories = self.node.replicas.directories();
         let texts = crate::env::blocking(|| {

@@ -1,4 +1,4 @@
-//! What the parts of scrubbing share, and what it reports.
+//! The state that scrubs and repairs share, and their metrics.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -30,9 +30,9 @@ pub struct Scrubber {
     pub(crate) node: Arc<ReplicaNode>,
     brokers: Arc<Brokers>,
     pub(super) reading: Arc<Reading>,
-    /// What other brokers have asked for.
+    /// The jobs that other brokers have requested.
     pub(super) jobs: Jobs<Reply>,
-    /// What clients have asked for.
+    /// The verifications that clients have requested.
     pub(super) verifications: Jobs<Verification>,
     pub(super) recoveries: Jobs<super::recovery_api::Response>,
     pub(super) records: Mutex<BTreeMap<Place, Record>>,
@@ -47,7 +47,7 @@ pub struct Scrubber {
 }
 
 impl Scrubber {
-    /// It answers requests from now on. [`run`](super::run) does the rest.
+    /// Creates a scrubber that can serve requests at once. [`run`](super::run) runs its background tasks.
     pub fn new(node: &Arc<ReplicaNode>, brokers: &Brokers) -> Arc<Self> {
         Arc::new(Self {
             node: Arc::clone(node),
@@ -92,7 +92,7 @@ impl Scrubber {
         self.node.image().features.checks_replicas()
     }
 
-    /// What an operator is told who asks for a check or a repair.
+    /// Fails with a message for the operator if replicas cannot be compared or repaired.
     pub(super) fn require_enabled(&self) -> Result<(), String> {
         if self.is_enabled() {
             Ok(())
@@ -106,7 +106,7 @@ impl Scrubber {
         }
     }
 
-    /// Asks another broker. It ends when this one stops. Cancel-safe.
+    /// Sends a request to another broker. Fails at once when this broker shuts down. Cancel-safe.
     pub(super) async fn call_remote(&self, broker: i32, (topic_id, partition): Place, operation: Operation) -> Reply {
         let body = serde_json::to_vec(&Request { topic: topic_id.as_u64_pair(), partition, operation });
         let (body, mut stopping) = (body.map_err(|error| error.to_string())?, self.stopping.subscribe());
@@ -121,12 +121,13 @@ impl Scrubber {
         }
     }
 
-    /// The bytes that it has read, and the number of repairs.
+    /// The bytes that scrubs and repairs have read, and the number of repairs.
     pub fn counts(&self) -> (Rates, Rates) {
         (self.reading.bytes.rates(), self.host().integrity.repair_count.rates())
     }
 
-    /// The comparisons of the partitions that this broker leads, and the damage and the repairs of all its replicas.
+    /// The comparisons of the partitions that this broker leads, and the corruption and the repairs of all its
+    /// replicas.
     pub fn describe(&self) -> Scrubbing {
         let image = self.node.image();
         let named = |(topic_id, index): Place| Some((image.topics.by_id(topic_id)?.name.to_string(), index));

@@ -1,4 +1,4 @@
-//! What a replica does for another broker, and for its own leader.
+//! Serves ReplicaCheck operations, for other brokers and for this one.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use crate::events::{self, Event};
 use crate::replica::partition::Partition;
 use crate::store_access::Place;
 
-/// The batches in one answer, unless its only batch is larger.
+/// Maximum bytes of batches in one response, unless its only batch is larger.
 pub(super) const PIECE_BYTES: usize = 4 << 20;
-/// How long a hold waits for the cleaner to leave the log, and how often it looks.
+/// How long a hold waits for the cleaner to release the log, and how often it checks.
 const CLEANER_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -33,7 +33,7 @@ struct Readable {
 }
 
 impl Scrubber {
-    /// Answers the body of a ReplicaCheck request. Cancel-safe.
+    /// Handles the body of a ReplicaCheck request, and returns the body of the response. Cancel-safe.
     ///
     /// # Errors
     /// The body is not that of such a request.
@@ -44,7 +44,7 @@ impl Scrubber {
         api::encode(&reply).map_err(|_| ResponseError::UnknownServerError)
     }
 
-    /// Asks this broker or another one. A refusal names the broker. Cancel-safe.
+    /// Runs an operation on this broker or another one. An error names the broker. Cancel-safe.
     pub(super) async fn call(self: &Arc<Self>, broker: i32, place: Place, operation: Operation) -> Reply {
         let reply = if broker == self.node.id {
             self.handle(place, operation).await
@@ -54,7 +54,7 @@ impl Scrubber {
         reply.map_err(|reason| format!("a request to broker {broker} failed: {reason}"))
     }
 
-    /// Has a broker do a job, however long that takes. Cancel-safe: a digest stops, and a repair goes on.
+    /// Runs a job on a broker, and waits without a timeout. Cancel-safe: a digest stops, and a repair continues.
     pub(super) async fn run_job(self: &Arc<Self>, broker: i32, place: Place, job: Job) -> Reply {
         let operation = Operation::Job(rand::random(), job);
         loop {
@@ -209,7 +209,8 @@ impl Scrubber {
 
     async fn piece(&self, place: Place, wanted: Wanted) -> Result<Piece, String> {
         let Readable { reader, high_watermark, .. } = self.readable(place).await?;
-        // The records below the leader's start are deleted. A follower's start may be a loss of its own.
+        // The records below the leader's log start are deleted. A follower's log may start later only because it has
+        // lost records.
         let start = reader.deleted_end();
         if wanted.offsets.start < start && self.hosted(place).is_ok_and(|partition| partition.leader_epoch().is_some())
         {
@@ -243,7 +244,8 @@ impl Scrubber {
         Ok(CheckResponse::Digest(digest))
     }
 
-    /// The segments that begin in `offsets` were read from the device, and these are corrupt.
+    /// Records the result of a scrub: the segments that begin in `offsets` were read from the device, and those in
+    /// `found` are corrupt.
     pub(super) fn on_scrub(&self, partition: &Partition, offsets: &Range<Offset>, found: &[Corruption]) {
         self.host().change_findings(partition.place(), |findings| {
             // A read takes its bytes from the page cache, which may be corrupt while the device is sound.

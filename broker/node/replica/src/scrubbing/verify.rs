@@ -1,4 +1,4 @@
-//! A leader's pass over a partition: it compares the in-sync replicas, has them repaired, and checks the tier.
+//! A leader's pass over a partition: it compares the in-sync replicas, requests repairs, and checks the tier.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,9 +22,10 @@ use crate::store_access::Place;
 
 /// A scheduled scrub notes its progress after about this many seconds of reading.
 const WINDOW_SECONDS: u64 = 600;
-/// The bytes that are compared at once without a limit of the rate. A difference is searched in them again.
+/// Maximum bytes that are compared at once. After a difference, they are read again to locate it.
 const WINDOW_BYTES: u64 = 8 << 30;
-/// How often replicas may heal before the same window counts as damaged. Healing one kind of damage may show the next.
+/// Maximum rounds of repair before a window is reported as corrupt or different. Repairing one defect may reveal the
+/// next.
 const REPAIR_ROUNDS_MAX: usize = 4;
 const FINDINGS_MAX: usize = 20;
 /// How far a follower's clock may be ahead without an alarm.
@@ -34,7 +35,7 @@ const CLOCK_SLACK_MS: i64 = 3_600_000;
 struct Pass<'a> {
     scrubber: &'a Arc<Scrubber>,
     partition: &'a Arc<Partition>,
-    /// The in-sync replicas. The others are held against the first.
+    /// The in-sync replicas. The others are compared with the first one.
     brokers: Vec<i32>,
     urgency: Urgency,
     /// Whether the operator has chosen the first of `brokers`.
@@ -43,13 +44,14 @@ struct Pass<'a> {
     differing: BTreeSet<i32>,
     /// The corruption that the last comparison found on each broker, until that broker reports a repair.
     corrupt: BTreeMap<i32, String>,
-    /// Why the preferred replica has given nothing up. It matters only if the replicas do not end equal.
+    /// Why the preferred replica has declared nothing lost. It is reported only if the replicas are not found equal in
+    /// the end.
     give_up_error: Option<String>,
     verification: Verification,
 }
 
 impl Scrubber {
-    /// Answers a client's VerifyPartition; `None` while the work goes on. Cancel-safe.
+    /// Handles a client's VerifyPartition. Returns `None` while the verification is still running. Cancel-safe.
     ///
     /// # Errors
     /// Kafka's code, and a message.
@@ -107,7 +109,7 @@ impl Scrubber {
         }
     }
 
-    /// Verifies a partition that this broker leads, and has all replicas remember the outcome. Cancel-safe.
+    /// Verifies a partition that this broker leads, and stores the outcome on the in-sync replicas. Cancel-safe.
     pub(super) async fn verify(
         self: &Arc<Self>,
         partition: &Arc<Partition>,
@@ -197,7 +199,8 @@ impl Scrubber {
         .await;
     }
 
-    /// Changes the record of a partition here and on its other replicas. One that misses it repeats a scrub when it leads.
+    /// Changes a partition's scrub record on this broker and on the other `brokers`. A replica that misses the change
+    /// repeats a scrub when it becomes the leader.
     async fn note(self: &Arc<Self>, partition: &Partition, brokers: &[i32], change: impl FnOnce(&mut Record)) {
         let record = {
             let mut records = self.records.lock();
@@ -301,7 +304,7 @@ impl<'a> Pass<'a> {
                 Outcome::Different(difference) => {
                     differing = self.differing_in(&difference);
                     if self.is_first_preferred {
-                        // A leader among them gives way before its records change.
+                        // If the leader is among them, it resigns before its records change.
                         self.mark(&differing, true).await;
                     }
                     (Verdict::Different, self.describe(&difference), self.repair_jobs(difference))
@@ -331,7 +334,9 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// A gap shows which replica is wrong. Otherwise the first one is the measure, but differs itself unless another one agrees.
+    /// Returns the replicas that count as different. A gap shows which replica is wrong. Otherwise the first replica is
+    /// the reference, but it also counts as different unless another replica agrees with it or the operator has
+    /// preferred it.
     fn differing_in(&self, Difference { ranges, gaps, .. }: &Difference) -> Vec<i32> {
         let has_gaps = !self.is_first_preferred && gaps.iter().any(|gaps| !gaps.is_empty());
         let differs = |index: &usize| if has_gaps { !gaps[*index].is_empty() } else { !ranges[*index].is_empty() };
@@ -339,14 +344,15 @@ impl<'a> Pass<'a> {
         (0..self.brokers.len()).filter(|it| is_first_alone || differs(it)).map(|index| self.brokers[index]).collect()
     }
 
-    /// Lets the replicas remember whether they differ. A leader that differs itself is no measure for the others.
+    /// Tells the replicas whether they differ, which they store. A leader that is itself marked as different is no
+    /// reference for the others.
     async fn mark_replicas(&self) {
         let Verification { verdict, .. } = self.verification;
         let is_reference = self.scrubber.host().integrity.of(self.partition.place(), |it| it.difference.is_none());
         if verdict == Verdict::Equal {
             join_all(self.brokers.chunks(1).map(|broker| self.mark(broker, false))).await;
         } else if is_reference && !self.is_first_preferred {
-            // The leader is the last, so that it does not give way to one of the others.
+            // The leader is marked last, so that it does not resign in favor of another differing replica.
             let differing = self.brokers.iter().rev().copied().filter(|broker| self.differing.contains(broker));
             self.mark(&differing.collect::<Vec<_>>(), true).await;
         }
@@ -358,7 +364,8 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// The operator's choice is right, and gives up the records that no complete replica has.
+    /// Treats the replica that the operator has preferred as correct. It declares the records lost that no complete
+    /// replica has.
     async fn prefer(&mut self, broker: i32) {
         if self.is_first_preferred {
             self.mark(&[broker], false).await;
@@ -382,7 +389,8 @@ impl<'a> Pass<'a> {
             .collect()
     }
 
-    /// A gap is a replica's own evidence. Any other difference needs the operator's choice.
+    /// Returns the repair job for each replica. A gap proves that its replica is wrong. Any other difference needs the
+    /// operator's choice.
     fn repair_jobs(&self, Difference { ranges, gaps, .. }: Difference) -> Vec<(i32, Job)> {
         let brokers = self.brokers.iter().copied();
         if !self.is_first_preferred {
@@ -396,7 +404,8 @@ impl<'a> Pass<'a> {
         differing.map(|(id, ranges)| (id, Job::Replace(self.brokers[0], ranges))).collect()
     }
 
-    /// Runs the jobs one after the other. Returns whether a replica may have changed, so that another look is worth it.
+    /// Runs the jobs one after the other. Returns whether a replica may have changed, so that the comparison should be
+    /// repeated.
     async fn run_repairs(&mut self, jobs: Vec<(i32, Job)>, findings: &mut Vec<String>) -> bool {
         let mut has_changed = false;
         for (broker, job) in jobs {
@@ -417,7 +426,8 @@ impl<'a> Pass<'a> {
         has_changed
     }
 
-    /// Asks all replicas at once, and leaves out those that do not respond. The comparison reports these.
+    /// Requests the status of all replicas at once, and leaves out those that do not respond. The comparison reports
+    /// these.
     async fn statuses(&self) -> Vec<(i32, Status)> {
         let status = async |broker: i32| {
             Some((broker, self.scrubber.status_of(&Party::Replica(broker), self.partition.place()).await.ok()?))
@@ -441,8 +451,8 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// A follower may lack its oldest records without knowing it, and would take them from all replicas once it leads. Only time
-    /// is a retention that the leader can rule out.
+    /// A follower may lack its oldest records without knowing it, and all replicas would delete them once it leads. The
+    /// leader can rule out only retention by time as the cause, so logs with another retention are skipped.
     async fn check_starts(&mut self) {
         let (config, leader) = (self.partition.config(), self.scrubber.node.id);
         // The share coordinator deletes its records all the time.
@@ -474,7 +484,7 @@ impl<'a> Pass<'a> {
     }
 
     async fn check_tier(&mut self) {
-        // A later version makes the manifest of this one garbage.
+        // A later version of the tier turns this version's manifest into garbage.
         let (node, tier) = (&self.scrubber.node, self.partition.tier());
         let losses = match Box::pin(objects::scrub(node, self.partition)).await {
             Ok(scrubbed) => {

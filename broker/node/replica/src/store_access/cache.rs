@@ -1,7 +1,7 @@
-//! A bounded cache whose readers share a download. The entry that was used least recently goes first.
+//! A bounded cache whose readers share a download. The least recently used entry is evicted first.
 //!
-//! A value that is evicted stays usable for those who hold it. A failure is kept for a moment, so that the readers that it wakes
-//! see it.
+//! An evicted value stays usable for the readers that hold it. A failure is cached briefly, so that the readers that it
+//! wakes see it.
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
@@ -53,7 +53,7 @@ impl<K: Ord + Copy, V> Cache<K, V> {
         Self { entries: Mutex::default(), weight_max, count_max, weigh }
     }
 
-    /// What the cache has now; `NotYet` if that is nothing.
+    /// Returns the cached value or failure, or `NotYet` if there is none.
     pub(super) fn peek(&self, key: K) -> Result<Arc<V>, TierError> {
         let mut entries = self.entries.lock();
         let entry = entries.get_mut(&key).filter(|entry| !entry.has_failed_long_ago()).ok_or(TierError::NotYet)?;
@@ -69,7 +69,8 @@ impl<K: Ord + Copy, V> Cache<K, V> {
         entry.value().cloned()
     }
 
-    /// Runs `load` unless the value is there, or another caller loads it. Cancel-safe: the next caller then takes over.
+    /// Runs `load`, unless the value is cached or another caller is loading it. Cancel-safe: the next caller then takes
+    /// over.
     pub(super) async fn get(
         &self,
         key: K,

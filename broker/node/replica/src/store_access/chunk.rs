@@ -1,7 +1,7 @@
 //! A downloaded chunk in a file of the cache.
 //!
-//! The file loses its name at once. It goes with its last reader, so no eviction disturbs a read, and a crash leaves nothing.
-//! Its bytes are checked again before each answer.
+//! The file is unlinked at once. It is freed with its last reader, so an eviction never disturbs a read, and a crash
+//! leaves nothing behind. Its bytes are checked again before each response.
 
 use std::io;
 use std::ops::Range;
@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use super::TierError;
 
-/// The memory for chunks that the disk does not take.
+/// Maximum memory for chunks that cannot be written to the disk.
 const IN_MEMORY_BYTES_MAX: u64 = 64 << 20;
 
 /// Makes the files of the cache.
@@ -27,7 +27,7 @@ const IN_MEMORY_BYTES_MAX: u64 = 64 << 20;
 pub(super) struct ChunkFiles {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// Held while a file has the name.
+    /// The temporary name of a new file. It is locked until that file is unlinked.
     name: Mutex<String>,
     cache_bytes: u64,
 }
@@ -41,7 +41,7 @@ pub struct CachedChunk {
     len: usize,
     weight: u64,
     is_on_disk: bool,
-    /// Whether it was downloaded before anybody asked for it.
+    /// Whether the chunk was downloaded by read-ahead.
     pub(super) is_ahead: bool,
     pub(super) is_read: AtomicBool,
     is_corrupt: AtomicBool,
@@ -53,7 +53,8 @@ impl ChunkFiles {
         Self { disk, dir, name: Mutex::new(format!("remote-chunk-{:016x}.tmp", rand::random::<u64>())), cache_bytes }
     }
 
-    /// Blocks. A disk that is full or broken does not stop consumers: the chunk then stays in memory, and weighs more.
+    /// Stores a chunk in a file. Blocks. A full or broken disk does not stop consumers: the chunk then stays in memory,
+    /// and has a higher weight in the cache.
     pub(super) fn keep(&self, object: Object, bytes: Bytes, is_ahead: bool) -> CachedChunk {
         let (spans, len, file) = (Spans::of(&bytes), bytes.len(), self.write(&bytes).ok());
         let is_on_disk = file.is_some();
@@ -183,7 +184,7 @@ mod tests {
 
     use super::*;
 
-    /// KAFKA-15511: a damaged file of the cache failed every later read.
+    /// KAFKA-15511: a corrupt file of the cache failed every later read.
     #[test]
     fn a_chunk_whose_file_has_changed_is_not_sent_and_asks_for_a_new_download() {
         let mut batch = BatchBuilder::new();

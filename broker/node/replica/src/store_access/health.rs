@@ -4,8 +4,8 @@ use milena_metrics::activity::StoreState;
 use milena_object_store::{Failure, StoreError};
 use milena_protocol::Timestamp;
 
-/// A refused write, a refused removal and a loss count for this long, whatever other requests show. By default, they are
-/// repeated more often.
+/// How long a rejected write, a rejected removal or a loss marks the store as failed, even if other requests succeed.
+/// By default, these operations are retried more often than this.
 const FAILURE_HOLD_MS: Timestamp = 60_000;
 
 /// The kinds of request to the store.
@@ -15,7 +15,7 @@ pub(super) enum Request {
     Read,
     Delete,
     List,
-    /// It reads no object, and counts in no metric.
+    /// A request that reads no object and is not counted in the metrics.
     Probe,
 }
 
@@ -25,9 +25,9 @@ pub(crate) struct Health {
     pub(crate) state: StoreState,
     pub(crate) error: String,
     pub(crate) since: Timestamp,
-    /// When the store refused a write, unless it has taken one since; and the same for a removal.
+    /// When the store last rejected a write, and a removal. A later success of the same kind clears the time.
     refused_at: [Option<Timestamp>; 2],
-    /// The last loss that has stopped a leader, and when it did.
+    /// The last loss that has stopped a leader, and its time.
     loss: Option<(String, Timestamp)>,
 }
 
@@ -36,7 +36,7 @@ impl Health {
         Self { state: StoreState::Unknown, error: String::new(), since: now, refused_at: [None; 2], loss: None }
     }
 
-    /// A store that answers counts as failed while a loss stops a leader.
+    /// Returns the state to report. Even a store that responds counts as failed while a loss stops a leader.
     pub(super) fn report(&self, now: Timestamp) -> Self {
         match &self.loss {
             Some((error, time)) if self.state == StoreState::Ok && (*time..time + FAILURE_HOLD_MS).contains(&now) => {
@@ -50,7 +50,7 @@ impl Health {
         self.loss = Some((message, now));
     }
 
-    /// A request has ended.
+    /// Records the result of a request.
     pub(super) fn note(&mut self, error: Option<&StoreError>, request: Request, now: Timestamp) {
         let state = match error.map(|error| error.kind) {
             None | Some(Failure::NotFound) => StoreState::Ok,

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-/// How often a wait for the byte rate looks at the limit again.
+/// How often a throttled transfer checks whether the limit has changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Limits how many tasks do something at once. They enter in the order of their arrival.
@@ -17,7 +17,7 @@ pub(crate) struct Gate {
     has_left: Notify,
 }
 
-/// A place inside a [`Gate`].
+/// A permit of a [`Gate`]. Dropping it lets the next task enter.
 #[derive(Debug)]
 pub(crate) struct GatePermit<'a>(&'a Gate);
 
@@ -40,7 +40,7 @@ impl Drop for GatePermit<'_> {
     }
 }
 
-/// Limits bytes per second. A transfer begins when those before it are paid for.
+/// Limits bytes per second. A transfer begins when the time that the previous one takes at this rate has passed.
 #[derive(Debug, Default)]
 pub(super) struct RateLimiter {
     /// The bytes of the last transfer, and when it began.

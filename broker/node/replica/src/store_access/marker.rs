@@ -1,4 +1,4 @@
-//! The markers by which a broker knows the cluster's store from an empty mount point or another bucket.
+//! Marker objects that let a broker distinguish the cluster's store from an empty mount point or another bucket.
 //!
 //! ```text
 //! store        some upload of this cluster has begun here; release 0.6.0 knows only this one
@@ -32,7 +32,8 @@ impl Remote {
         outcome
     }
 
-    /// The id for a commit into this store. A store gets one while the cluster has no manifest or names no id.
+    /// Returns the store id for a commit. The store is given an id if the metadata has none, or if the cluster has no
+    /// manifest and the store lacks the marker.
     pub(crate) async fn identify(&self, image: &MetadataImage) -> Result<Uuid, StoreError> {
         let has_manifests = image.tiers.has_manifests();
         if has_manifests {

@@ -1,7 +1,7 @@
 //! Finds records in the tier: by offset for consumers, by time for ListOffsets, and the producers for a replica that restarts.
 //!
-//! A Fetch never waits here. It gets what the caches have, or `NotYet` and a call when its download has ended. That download
-//! goes on after the Fetch was answered, so a slow store still makes progress.
+//! A Fetch never waits here. It gets cached data, or `NotYet` and a callback when its download has ended. The download
+//! continues after the Fetch has got its response, so a slow store still makes progress.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ const CHUNKS_AHEAD: usize = 6;
 /// How often an object is read before it counts as lost.
 const READS_OF_A_LOST_OBJECT: usize = 5;
 
-/// Tells those who got `NotYet` to ask again.
+/// Wakes the callers that got `NotYet`, so that they retry.
 pub(crate) type Wake = Box<dyn FnOnce() + Send>;
 
 /// What a task downloads.
@@ -99,7 +99,8 @@ impl Remote {
         cached.map(|restart| (*restart).clone())
     }
 
-    /// The same from the store. A lost index is passed over; after the last one, no producer is known.
+    /// As [`Remote::cached_producers`], but reads from the store. A lost index is skipped. If the last index is lost
+    /// too, the result has no producers.
     ///
     /// A segment was uploaded when all its transactions had ended, so none is open. Their markers may be gone with the log.
     pub(crate) async fn producers(
@@ -142,7 +143,8 @@ impl Remote {
         Ok(self.index_unless_lost(place, segment).await?.is_none())
     }
 
-    /// Reads an index without the cache, and several times if it seems lost: damage on the way does not repeat itself.
+    /// Reads an index without the cache. If it seems lost, it is read several times, because corruption in transit does
+    /// not repeat.
     pub(crate) async fn index_unless_lost(
         &self,
         place: Place,
@@ -157,7 +159,7 @@ impl Remote {
         Ok(None)
     }
 
-    /// Whether an object has these bytes. It is read several times if it seems to have others.
+    /// Whether an object has these bytes. After a mismatch, the object is read again several times.
     pub(crate) async fn has_bytes(&self, place: Place, object: Object, bytes: &[u8]) -> Result<bool, TierError> {
         for _ in 0..READS_OF_A_LOST_OBJECT {
             if self.get(place, object, bytes.len() as u64).await? == bytes {
@@ -274,7 +276,7 @@ impl Remote {
         self.chunks.get((place, object), load).await
     }
 
-    /// Unread chunks take at most half of the cache, or many readers would evict each other's.
+    /// Unread chunks take at most half of the cache. Otherwise many readers would evict each other's chunks.
     fn read_ahead<'a>(self: &Arc<Self>, place: Place, tier: &Tier, chunks: impl Iterator<Item = (&'a Segment, u32)>) {
         let unread = self.chunks.count(|chunk| chunk.is_ahead && !chunk.is_read.load(Ordering::Relaxed));
         let pending = self.pending.lock().len();
@@ -289,7 +291,8 @@ impl Remote {
         }
     }
 
-    /// Starts a task, unless it runs or too many do. The task ends with the timeouts of its requests.
+    /// Starts a download task, unless the same download or too many downloads are running. The timeouts of its requests
+    /// limit the task's lifetime.
     fn download(self: &Arc<Self>, place: Place, tier: Tier, download: Download, wake: Option<Wake>) {
         let mut pending = self.pending.lock();
         if pending.len() >= self.live.settings().remote_log_reader_max_pending_tasks as usize

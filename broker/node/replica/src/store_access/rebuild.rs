@@ -9,11 +9,11 @@ use super::{PAGES_AT_ONCE, Place, Remote, TierError};
 
 /// All segments go into one page, which must stay below `MANIFEST_BYTES_MAX`.
 const SEGMENTS_MAX: usize = 50_000;
-/// A longer index counts as damaged.
+/// A larger index counts as corrupt.
 const INDEX_BYTES_MAX: u64 = 64 << 20;
 
 impl Remote {
-    /// `None` if the segments that are left do not make the whole tier. It takes two requests for each segment.
+    /// Returns `None` if the remaining segments do not cover the whole tier. Takes two requests for each segment.
     pub(crate) async fn rebuild_catalog(&self, place: Place, tier: &Tier) -> Result<Option<Catalog>, TierError> {
         let version = tier.version;
         let parse = move |name: &str| {

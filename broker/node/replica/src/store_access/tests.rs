@@ -8,7 +8,7 @@ use milena_storage::SimDisk;
 
 use super::*;
 
-/// It answers the first `refusals` writes and removals with 503, and has no object.
+/// A store that responds to the first `refusals` writes and removals with 503, and has no object.
 #[derive(Debug)]
 struct Busy {
     refusals: usize,

@@ -1,6 +1,6 @@
 //! The memory for the chunks of all uploads.
 //!
-//! A buffer serves many chunks. A new one costs a page fault for each of its pages, and has to be zeroed.
+//! Buffers are reused, because a new one costs a page fault for each of its pages, and has to be zeroed.
 
 use std::sync::Arc;
 

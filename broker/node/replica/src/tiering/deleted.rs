@@ -1,7 +1,8 @@
 //! Removes the objects of deleted topics. The active broker with the lowest id does that for the whole cluster. If it cannot,
 //! the next one begins some hours later.
 //!
-//! The metadata names such a topic until its prefix was found empty twice. A prefix is never removed because its id is unknown.
+//! The metadata lists such a topic until its prefix was found empty twice. A prefix is never removed only because its
+//! topic id is unknown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,14 +17,14 @@ use uuid::Uuid;
 
 use super::led::{TieringContext, milliseconds, request, submit};
 
-/// The time between the two looks. An upload that was under way at the deletion has ended by then.
+/// The time between the two listings. An upload that was in progress at the deletion has ended by then.
 const SECOND_LISTING_DELAY: Duration = Duration::from_hours(1);
-/// How long a broker leaves the work to each active one with a lower id.
+/// How long a broker delays the removal for each active broker with a lower id.
 const PRECEDENCE: Duration = Duration::from_hours(3);
 /// Maximum names of one listing.
 const NAMES_MAX: usize = 10_000;
 
-/// When to look at a topic's prefix next, and whether it was empty the last time.
+/// When to list a topic's prefix next, and whether it was empty the last time.
 type NextListing = (Instant, bool);
 
 /// Runs for ever.

@@ -10,7 +10,7 @@ use milena_protocol::Offset;
 
 use super::led::{LedPartition, milliseconds};
 
-/// With this key, the operator prefers going on to waiting for a replica.
+/// With this config, the operator allows the leader to skip the gap instead of waiting for a replica.
 const CONSENT: &str = "unclean.leader.election.enable";
 
 /// What the leader does about the gap.
@@ -18,17 +18,18 @@ const CONSENT: &str = "unclean.leader.election.enable";
 pub(super) enum Verdict {
     /// A follower that is in sync has some of the offsets, and must lead.
     GiveWay,
-    /// This broker may have some of them.
+    /// The leader waits for the given broker, which may have some of the offsets.
     WaitFor(i32),
-    /// No replica has them, or the operator has given them up.
+    /// No replica has the offsets, or the operator has accepted their loss.
     Skip,
 }
 
-/// Decides, and tells the operator. The leadership has lasted for `age`.
+/// Decides how to handle the gap, and logs a warning unless the gap is skipped. `age` is the time since this broker
+/// became the leader.
 pub(super) fn judge(led: &LedPartition, gap: &Range<Offset>, age: Duration) -> Verdict {
     let (name, image, remote) = (&led.partition.topic_partition, led.context.image(), &led.context.remote);
     let consent = image.configs.topic(&name.topic).get(CONSENT);
-    // The key may be an old one, and the replica only a little late.
+    // The config may have been set long ago, and the replica may be only a little late.
     let has_waited = age >= milliseconds(led.context.node.settings().replica_lag_time_max_ms);
     let may_lose_records = has_waited && consent.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let verdict = decide(gap, &led.partition.follower_logs(), may_lose_records);

@@ -1,7 +1,8 @@
 //! Removes the objects of a partition that its tier does not need.
 //!
-//! An object is garbage if the committed manifest does not reach it, and its version is not above the committed one: no commit
-//! can add it any more. This needs no clock, and it stays true, so even a deposed leader removes nothing that is needed.
+//! An object is garbage if the committed manifest does not reference it, and its version is not above the committed
+//! version: no commit can add it any more. This rule needs no clock, and garbage stays garbage, so even a former leader
+//! removes nothing that is needed.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,7 +22,7 @@ const ORPHANS_MAX: usize = 50_000;
 
 pub(super) struct Garbage<'a> {
     led: &'a LedPartition,
-    /// Each object, and when its readers have had time to finish.
+    /// The objects to remove, each with the time by which its readers should have finished.
     waiting: BTreeMap<Object, Instant>,
     list_at: Instant,
     /// After a failure, nothing is tried before this time.
@@ -62,7 +63,8 @@ impl<'a> Garbage<'a> {
         self.list_at = Instant::now();
     }
 
-    /// Looks for orphans if this is another tier than before: it does not reach the objects of the earlier one.
+    /// Schedules a search for orphans if the tier was replaced. The new tier does not reference the objects of the
+    /// earlier one.
     pub(super) fn on_tier(&mut self, first_version: i64) {
         if self.first_version.replace(first_version) != Some(first_version) {
             self.look_for_orphans();
@@ -74,7 +76,7 @@ impl<'a> Garbage<'a> {
         self.leftover_version == Some(version)
     }
 
-    /// Removes what is due. A failure is only logged, so that it does not hold up uploads.
+    /// Removes the objects that are due. A failure is only logged, so that it does not delay uploads.
     pub(super) async fn collect(&mut self) {
         let (context, now) = (&self.led.context, Instant::now());
         if context.image().is_removal_paused() {
@@ -108,7 +110,7 @@ impl<'a> Garbage<'a> {
             return Ok(());
         }
         let _remover = context.enter_as_remover().await;
-        // What has expired goes also while the listing fails.
+        // Expired objects are removed even if the listing fails.
         let listed = if is_listing_due { self.list().await } else { Ok(()) };
 
         let (remote, now) = (&context.remote, Instant::now());

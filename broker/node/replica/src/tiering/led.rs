@@ -20,10 +20,10 @@ use crate::store_access::{Gate, GatePermit, Remote, TierError};
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMIT_PAUSE: Duration = Duration::from_millis(200);
-/// Longer delays count as this one, which no clock overflows with.
+/// Delays are capped at this, so that no `Instant` overflows.
 const DELAY_MAX: Duration = Duration::from_hours(24 * 365 * 10);
 
-/// What the tasks of all partitions share.
+/// The state that the tasks of all partitions share.
 pub(super) struct TieringContext {
     pub(super) node: Arc<ReplicaNode>,
     pub(super) remote: Arc<Remote>,
@@ -55,7 +55,7 @@ impl TieringContext {
         Ok(self.remote.identify(&self.image()).await?)
     }
 
-    /// Waits for a turn to list or remove objects. Cancel-safe.
+    /// Waits for a permit to list or remove objects. Cancel-safe.
     pub(super) async fn enter_as_remover(&self) -> GatePermit<'_> {
         self.removers.enter(|| self.node.settings().remote_log_manager_expiration_thread_pool_size).await
     }
@@ -70,7 +70,7 @@ pub(super) fn milliseconds(count: i64) -> Duration {
     Duration::from_millis(count.max(0) as u64).min(DELAY_MAX)
 }
 
-/// The pauses between the steps of a task.
+/// Exponential backoff between the failed steps of a task.
 pub(super) struct Backoff<'a> {
     context: &'a TieringContext,
     failures: u32,
@@ -85,7 +85,8 @@ impl<'a> Backoff<'a> {
         self.failures = 0;
     }
 
-    /// A refusal is no fault: the leadership or the log start has changed during the step.
+    /// Logs the failure and sleeps. `Refused` is not logged: it means that the leadership or the log start has changed
+    /// during the step.
     pub(super) async fn after_failure(&mut self, partition: &Partition, step: &str, error: &PartitionError) {
         if !matches!(error, PartitionError::Refused(_)) {
             self.context
@@ -103,7 +104,7 @@ impl<'a> Backoff<'a> {
     }
 }
 
-/// A change that concerns no manifest.
+/// Builds the request for a change that involves no manifest.
 pub(super) fn request(
     node: &ReplicaNode,
     change: TierChange,
@@ -164,7 +165,7 @@ pub(super) struct LedPartition {
 }
 
 impl LedPartition {
-    /// Its tier, also one that is off.
+    /// The partition's tier, even if tiering is turned off.
     pub(super) fn tier(&self) -> Tier {
         self.partition.tier_in(&self.context.image())
     }
@@ -177,7 +178,7 @@ impl LedPartition {
         self.partition.read_on_thread(read).await
     }
 
-    /// The committed catalog. A lost one counts as empty once all its records are deleted, so that uploads can go on.
+    /// The committed catalog. A lost one counts as empty once all its records are deleted, so that uploads can continue.
     pub(super) async fn catalog(&self, tier: &Tier) -> Result<Arc<Catalog>, TierError> {
         let Some(id) = ObjectId::of_manifest(tier) else { return Ok(Arc::default()) };
         match self.context.remote.catalog(self.partition.place(), id).await {
@@ -223,7 +224,7 @@ impl LedPartition {
         let (config, high_watermark, now) = (partition.config(), partition.high_watermark(), self.context.node.now());
         let local = self.read(move |reader| reader.segments_from(tier.end())).await?;
 
-        // The summary shows without the store whether anything has expired.
+        // The manifest's summary shows whether anything has expired, without a request to the store.
         let summary = tier.manifest.into_iter().flat_map(|manifest| [manifest.oldest, manifest.others]);
         let mut start = retained_start(tier.start, summary, &local, &config, high_watermark, now);
         let mut epoch = None;
@@ -247,7 +248,7 @@ impl LedPartition {
                 "{} now starts at offset {start} due to log retention", partition.topic_partition
             );
         }
-        // This also completes what an earlier leader has committed.
+        // This also applies a log start that an earlier leader has committed.
         self.raise_start(start, epoch.unwrap_or_else(|| partition.epoch_at(start)), Reason::Retention).await
     }
 }

@@ -1,4 +1,5 @@
-//! The leader's versions of a tier, one after the other: it uploads a segment or drops expired ones, and commits a manifest.
+//! The leader creates the versions of a tier one at a time: it uploads a segment or drops expired ones, and commits a
+//! manifest.
 
 use std::time::Duration;
 
@@ -21,13 +22,14 @@ use crate::store_access::TierError;
 
 /// Maximum manifests of one listing.
 const MANIFESTS_MAX: usize = 100_000;
-/// The shortest pause between two looks at a gap.
+/// The shortest pause between two checks of a gap.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A rebuild reads every index, so one that has failed is not repeated sooner.
 const REBUILD_INTERVAL: Duration = Duration::from_mins(10);
-/// How often a manifest is read again before it is rebuilt. Damage on the way does not repeat itself.
+/// How often a manifest is read again before it is rebuilt. Corruption in transit does not repeat.
 const READS_OF_A_LOST_MANIFEST: usize = 5;
-/// After so many steps without a commit, a leader with local copies of its tier looks whether the store still has the manifest.
+/// After this many steps without a commit, a leader with local copies of its tier checks that the store still has the
+/// manifest.
 const STEPS_BETWEEN_CHECKS: u32 = 10;
 
 struct Manifests<'a> {
@@ -83,7 +85,7 @@ impl<'a> Manifests<'a> {
         if self.searched_version.is_none() { interval.min(self.began.elapsed().max(POLL_INTERVAL)) } else { interval }
     }
 
-    /// Returns whether it has committed something.
+    /// Runs one step. Returns whether a change was committed.
     async fn step(&mut self, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
         let (led, partition) = (self.led, &self.led.partition);
         // In this order, a local start past the tier's end cannot come from a race with retention.
@@ -113,7 +115,7 @@ impl<'a> Manifests<'a> {
             return self.close_gap(&tier, local_start).await;
         }
 
-        // A full store refuses the commit, and takes it after the removal.
+        // A full store rejects the commit, so garbage is removed even after a failure.
         let has_committed = if tier.is_on() { self.advance(&tier).await } else { Ok(false) };
         self.garbage.collect().await;
         has_committed
@@ -194,7 +196,8 @@ impl<'a> Manifests<'a> {
         Ok(true)
     }
 
-    /// A listing would add load to a store that asks for less. Only a request without an answer can leave an unknown object.
+    /// Schedules the removal of the written objects. Only a request without a response can leave an unknown object.
+    /// After another error of the store there is no listing, which would add load to a store that may be overloaded.
     fn on_failed_upload(&mut self, written: Vec<Object>, error: &PartitionError) {
         self.garbage.add_unread(written);
         if !matches!(error, PartitionError::Tier(TierError::Store(error)) if error.kind != Failure::NoResponse) {
@@ -202,7 +205,7 @@ impl<'a> Manifests<'a> {
         }
     }
 
-    /// Replaces a lost manifest or page by what the segments' own objects say. Returns whether it did.
+    /// Rebuilds a lost manifest or page from the objects of the segments. Returns whether a new manifest was committed.
     async fn rebuild_if_lost(&mut self, tier: &Tier, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
         let (context, place) = (&self.led.context, self.led.partition.place());
         let has_failed = rebuilds.0.is_some_and(|(failed, time)| failed == *tier && time.elapsed() < REBUILD_INTERVAL);
@@ -235,7 +238,8 @@ impl<'a> Manifests<'a> {
         Ok(true)
     }
 
-    /// Looks for manifests that the metadata has lost in a restore, and continues the newest. Returns whether it did.
+    /// Searches the store for manifests that the metadata has lost in a restore, and continues from the newest. Returns
+    /// whether a new manifest was committed.
     ///
     /// A failed attempt leaves a manifest of the next version, too. That one counts only if the metadata's tier is incomplete.
     async fn recover_newer_manifest(&mut self, tier: &Tier, has_gap: bool) -> Result<bool, PartitionError> {
@@ -288,7 +292,7 @@ impl<'a> Manifests<'a> {
             }
             _ => match own {
                 Ok(own) => own.next(id, tier.start, None),
-                // The segments may still tell what it was.
+                // The manifest may still be rebuilt from the segments.
                 Err(_) => return Ok(false),
             },
         };
@@ -304,7 +308,8 @@ impl<'a> Manifests<'a> {
         Ok(true)
     }
 
-    /// How much of `found` stays for a log that ends below it: all that the log has given up for it.
+    /// The offset up to which `found` is kept for a log that ends below it. It covers all records that the log has
+    /// deleted locally because they were tiered.
     fn end_of_agreement(&self, tier: &Tier, found: &Catalog) -> Offset {
         let reader = self.led.partition.reader();
         let local_start = reader.log_start_offset();

@@ -14,8 +14,8 @@ use super::led::LedPartition;
 use crate::replica::partition::{AccessError, PartitionError};
 use crate::store_access::TierError;
 
-/// Writes the chunks and the index of a segment that begins at `base`. Every batch is verified on its way, and so is a gap.
-/// `written` gets each object before its request.
+/// Writes the chunks and the index of a segment that begins at `base`. Every batch is verified during the upload, and
+/// so is a gap. Each object is added to `written` before its request is sent.
 pub(super) async fn upload(
     led: &LedPartition,
     id: ObjectId,
@@ -24,14 +24,14 @@ pub(super) async fn upload(
     written: &mut Vec<Object>,
 ) -> Result<(Segment, LeaderEpoch), PartitionError> {
     let end = closed.end_offset;
-    // Later, retention may have removed the files that these come from.
+    // These are read first, because retention may later remove the files that they come from.
     let (aborted, producers) =
         led.read(move |reader| Ok((reader.aborted_transactions(base, end)?, reader.producers_at(end)?))).await?;
 
     let mut puts = JoinSet::new();
     let mut outcome =
         put_chunks(led, SegmentWriter::new(id, base, closed.timestamp), (closed, cuts), &mut puts, written).await;
-    // Also after a failure: a chunk that arrives after its removal would stay.
+    // Wait for all writes, even after a failure: a chunk that arrives after its removal would stay in the store.
     while let Some(put) = puts.join_next().await {
         outcome = outcome.and_then(|read| succeeded(put).map(|()| read));
     }
@@ -80,7 +80,7 @@ async fn finish<T>(
     Ok(added)
 }
 
-/// Starts a request for each chunk. It ends at the first one that has failed.
+/// Starts a write for each chunk. Stops at the first write that has failed.
 async fn put_chunks(
     led: &LedPartition,
     mut writer: SegmentWriter,

@@ -116,7 +116,7 @@ fn new_offsets_stay_due_until_the_session_has_sent_them() {
     let mut slots = quiet([0]);
     slots.begin_incremental();
     report_change(&slots, 0);
-    // A throttled answer has no rows.
+    // A throttled response has no partitions.
     assert_eq!(plan(&mut slots, (0, 0), Some(MOVED)), [0]);
     assert_eq!(plan(&mut slots, (0, 0), Some(MOVED)), [0]);
     assert!(slots.send(0, Sent { offsets: Some(MOVED), has_records: false, has_news: false }));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// How often the rate is looked at.
+/// How often the rate is checked.
 const INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
@@ -18,7 +18,7 @@ impl Throttle {
         Self { bytes_per_second_max, since: now, bytes: 0 }
     }
 
-    /// So many bytes more were read or written. Answers for how long to wait.
+    /// Counts bytes that were read or written. Returns how long to wait.
     pub(super) fn wait_after(&mut self, bytes: usize, now: Duration) -> Duration {
         self.bytes += bytes;
         let elapsed = now.saturating_sub(self.since);

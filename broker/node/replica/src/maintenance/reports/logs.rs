@@ -19,7 +19,8 @@ use crate::replica::pending_reports::Scope;
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
 /// Time between two warnings of partitions that wait for an election.
 pub(super) const WARN_EVERY: Duration = Duration::from_secs(30);
-/// The first warning comes after two sessions, and sooner on a broker that misses a log dir: that does not mend itself.
+/// Delay of the first warning if a log dir is missing, which needs an operator. Otherwise the delay is two session
+/// timeouts.
 pub(super) const WARN_OF_LOG_DIR_AFTER: Duration = Duration::from_secs(5);
 
 /// Remembers which reports were sent.
@@ -76,7 +77,7 @@ impl LogReporter {
     }
 }
 
-/// Says that this broker's disk may be what the partitions without a leader wait for.
+/// Warns that partitions without a leader may be waiting for a missing disk of this broker.
 fn warn_of_missing_log_dir(node: &ReplicaNode) {
     let partitions = node.replicas.partitions_that_miss_a_log_dir();
     let (count, Some(example)) = (partitions.len(), partitions.first()) else { return };

@@ -14,7 +14,7 @@ const TARGET: &str = "state.change.logger";
 /// Remembers what was logged.
 #[derive(Debug, Default)]
 pub(super) struct WithheldWarnings {
-    /// The replicas that have had their own warning, and whether their partitions had a leader then.
+    /// The replicas for which a warning was logged, and whether their partitions had a leader then.
     named: BTreeSet<(TopicPartition, bool)>,
     /// When the warning of partitions without a leader is due. `None` while there are none.
     warn_at: Option<Instant>,

@@ -1,9 +1,9 @@
 //! Keeps Kafka's controller from electing a replica of a joined broker that is known to lack records.
 //!
-//! That controller reads no reports about logs, and would elect such a replica if it was the last leader, or is still eligible. But
-//! it never elects a replica in the log dir `LOST`. So a replica that lacks its newest records stays there until other replicas
-//! are in sync. One with a hole, which no fetch fills, stays there and fetches nothing for as long as it has the hole.
-//! The operator may accept both losses.
+//! That controller reads no reports about logs, and would elect such a replica if it was the last leader, or is still
+//! eligible. But it never elects a replica in the log dir `LOST`. So a replica that lacks its newest records stays
+//! there until other replicas are in sync. A replica with a hole, which no fetch fills, stays there and fetches nothing
+//! for as long as it has the hole. The operator may accept both losses.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(crate) struct Withheld {
     pub(crate) is_copied_again: bool,
 }
 
-/// The command with which the operator accepts the losses of this start of a broker.
+/// The command with which the operator accepts a broker's losses, until that broker restarts.
 pub(crate) fn consent_command(broker: i32, broker_epoch: i64) -> String {
     format!(
         "kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-name {broker} \
@@ -61,7 +61,8 @@ impl Replicas {
         image.is_joined() && consent.is_some_and(|epoch| epoch.trim().parse() == Ok(self.host.broker_epoch))
     }
 
-    /// Whether this broker keeps its replica in the log dir `LOST`. It cannot serve a topic that Kafka tiers, either.
+    /// Whether this broker keeps its replica in the log dir `LOST`. It also does so for a topic that Kafka tiers, which
+    /// it cannot serve.
     pub(in crate::replica) fn withholds(&self, image: &MetadataImage, topic: &TopicImage, index: i32) -> bool {
         let lacks_records = |partition: &Arc<PartitionRegistration>| {
             let is_accepted = self.accepts_losses(image);
@@ -70,7 +71,8 @@ impl Replicas {
         image.is_joined() && (image.is_tiered(&topic.name) || topic.partitions.get(&index).is_some_and(lacks_records))
     }
 
-    /// The replicas with a loss, if this change has brought the operator's consent, or has left them without a leader after it.
+    /// The replicas whose loss is accepted by this metadata change: all of them if it adds the operator's consent, and
+    /// later those whose partition it leaves without a leader.
     pub(in crate::replica) fn accepted_now<'a>(
         &self,
         delta: &MetadataDelta,
@@ -113,7 +115,7 @@ impl Replicas {
         self.unless_stuck(partitions, give_up).await;
     }
 
-    /// The replicas that the controller knows to be offline, and against which something is known.
+    /// The replicas that have a known defect, and that the metadata shows as offline.
     pub(crate) fn withheld(&self) -> Vec<Withheld> {
         let image = self.image();
         let describe = |place @ (topic_id, index): Place| {

@@ -19,24 +19,24 @@ use crate::store_access::Place;
 
 const REPAIRS_MAX: usize = 100;
 
-/// The replicas against which something is known. Usually there is none.
+/// The findings of the replicas that have a known defect. Usually there is none.
 #[derive(Debug, Default)]
 pub(crate) struct IntegrityTable {
     replicas: RwLock<BTreeMap<Place, Findings>>,
-    /// Spares each fetch the lock.
+    /// Lets a fetch skip the lock while the table is empty.
     has_any: AtomicBool,
     /// The text of each file, by its log dir and name, as it was last read or written.
     stored: Mutex<BTreeMap<(usize, &'static str), String>>,
-    /// There is something new to repair.
+    /// Notified when there is something new to repair.
     pub(crate) has_work: Notify,
-    /// The files may be outdated.
+    /// Notified when the files may be outdated.
     pub(crate) is_unsaved: Notify,
     /// The last repairs, the oldest first.
     pub(crate) repairs: Mutex<VecDeque<Repair>>,
     pub(crate) repair_count: Meter,
 }
 
-/// What is known of one replica. A restart keeps only `integrity`, and finds the rest again.
+/// The known defects of one replica. Only `integrity` survives a restart; the rest is detected again.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Findings {
     pub(crate) integrity: Integrity,
@@ -46,7 +46,7 @@ pub(crate) struct Findings {
     pub(crate) is_offline: bool,
     /// The log dir of a log that is too corrupt to be opened.
     pub(crate) refused_in: Option<usize>,
-    /// Why the last attempt to repair it has failed.
+    /// Why the last attempt to repair the replica has failed.
     pub(crate) obstacle: Option<String>,
 }
 
@@ -55,7 +55,7 @@ impl Findings {
         self.integrity.needs_repair() || !self.suspects.is_empty() || self.is_offline
     }
 
-    /// A segment is corrupt. Returns whether that is new.
+    /// Records a corrupt segment. Returns false if it was already known.
     pub(crate) fn add_corrupt(&mut self, base_offset: Offset, reason: String) -> bool {
         self.suspects.insert(base_offset);
         self.integrity.corrupt.insert(base_offset, reason).is_none()
@@ -63,7 +63,7 @@ impl Findings {
 }
 
 impl IntegrityTable {
-    /// Looks at the integrity of a replica.
+    /// Calls `look` with the integrity of a replica.
     pub(crate) fn of<T>(&self, place: Place, look: impl FnOnce(&Integrity) -> T) -> T {
         let replicas = self.has_any.load(Ordering::Acquire).then(|| self.replicas.read());
         match replicas.as_ref().and_then(|it| it.get(&place)) {
@@ -91,7 +91,7 @@ impl IntegrityTable {
 }
 
 impl Host {
-    /// Changes what is known of a replica, and wakes the tasks that store, report and repair it.
+    /// Changes the findings of a replica, and wakes the tasks that store, report and repair them.
     pub(crate) fn change_findings<T>(&self, place: Place, change: impl FnOnce(&mut Findings) -> T) -> T {
         let table = &self.integrity;
         let mut replicas = table.replicas.write();
@@ -123,14 +123,14 @@ impl Host {
         }
     }
 
-    /// The replica has left this broker.
+    /// Removes the findings of a replica that has left this broker.
     pub(crate) fn forget_findings(&self, place: Place) {
         if self.integrity.has_any.load(Ordering::Acquire) {
             self.change_findings(place, |it| *it = Findings::default());
         }
     }
 
-    /// A read has met corrupt bytes. `goes_offline` is false if the replica was offline already.
+    /// Records corruption that a read has found. `goes_offline` is false if the replica was offline already.
     pub(in crate::replica) fn on_corrupt_read(&self, place: Place, corrupt: &CorruptFile, goes_offline: bool) {
         let Some(base_offset) = segment_of(&corrupt.path) else { return };
         self.change_findings(place, |findings| {
@@ -139,7 +139,7 @@ impl Host {
         });
     }
 
-    /// A log in this log dir is too corrupt to be opened.
+    /// Records that a log in this log dir is too corrupt to be opened.
     pub(in crate::replica) fn on_corrupt_open(&self, place: Place, log_dir: usize, corrupt: &CorruptFile) {
         self.change_findings(place, |findings| {
             let base_offset = segment_of(&corrupt.path).unwrap_or(0);

@@ -1,4 +1,5 @@
-//! What the controller must hear of this broker's replicas: their logs for an election, and whether they are complete.
+//! Builds this broker's reports for the controller: the logs of its replicas for an election, and whether they are
+//! complete.
 
 use std::sync::Arc;
 
@@ -15,8 +16,9 @@ use crate::replica::pending_reports::Scope;
 use crate::replica::{Partition, Replicas};
 
 impl Replicas {
-    /// Reports a loss for every shared log, after the metadata was replaced. The last leader that it names may have missed later
-    /// records, so the election must not measure the other logs by that one's. Returns whether the next start will know these logs, too.
+    /// Marks every log that has other replicas as stale, after the metadata was replaced. The last leader in that
+    /// metadata may have missed later records, so the election must not use its log as the reference. Returns whether
+    /// the marks were stored for the next startup.
     pub fn doubt_all_logs(&self) -> bool {
         for partition in self.all() {
             if self.registration(&partition).is_some_and(|registration| registration.replicas.len() > 1) {
@@ -26,8 +28,8 @@ impl Replicas {
         self.store_integrity()
     }
 
-    /// Whether a replica whose log is missing gets an empty one now: it copies from others, or the controller has elected it
-    /// in spite of its loss.
+    /// Whether a replica whose log is missing gets an empty one now: it can copy from other replicas, or the controller
+    /// has elected it in spite of its loss.
     pub(in crate::replica) fn may_replace_log(
         &self,
         image: &MetadataImage,
@@ -36,14 +38,14 @@ impl Replicas {
         partition: &PartitionRegistration,
     ) -> bool {
         let id = self.host.id;
-        // `retry_when_space_is_free` creates those that wait for room.
+        // `retry_when_space_is_free` creates the logs that wait for disk space.
         if !self.host.integrity.of((topic.id, index), Integrity::has_no_log)
             || self.waiting_for_room.lock().contains_key(&(topic.id, index))
         {
             return false;
         }
 
-        // Kafka's controller knows of no loss, so its election is no consent.
+        // Kafka's controller does not know of the loss, so an election by it does not mean that the loss is accepted.
         let is_elected = if image.is_joined() {
             self.accepts_losses(image) && !partition.has_leader()
         } else {

@@ -1,7 +1,9 @@
-//! Logs that a reassignment has taken from this broker. Each stays until another broker has shown its committed records.
+//! Logs that a reassignment has removed from this broker. Each is kept until a comparison proves that another broker
+//! has its committed records.
 //!
-//! Such a log has its `-delete` name already, and a marker in its directory. The marker is an empty file, which a full disk also
-//! takes. Its name has what the proof needs, so the proof goes on after a restart. `scrubbing/old_logs` asks for it.
+//! Such a log already has its `-delete` name, and a marker in its directory. The marker is an empty file, so it can be
+//! created even on a full disk. Its name holds the offsets that the comparison needs, so the comparison continues after
+//! a restart. `scrubbing::old_logs` runs it.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -19,7 +21,7 @@ use crate::replica::partition::Partition;
 use crate::store_access::Place;
 
 const PREFIX: &str = "awaits-proof.";
-/// A start of the log removes such a file.
+/// Opening a log removes the files with this suffix.
 const SUFFIX: &str = ".tmp";
 
 /// The logs that wait for their proof.
@@ -29,25 +31,26 @@ pub(crate) struct UnprovenLogs {
     added: Notify,
 }
 
-/// One of them.
+/// A log that waits for its proof.
 #[derive(Debug)]
 pub(crate) struct Unproven {
     pub(crate) place: Place,
     pub(crate) name: TopicPartition,
     pub(crate) log_dir: usize,
-    /// It has the directory as its only path.
+    /// The deletion, whose only path is the log's directory.
     pub(crate) deletion: ScheduledDeletion,
     pub(crate) marker: Marker,
-    /// Whether a start has found it. The log was not synced when it left.
+    /// Whether the log was found at startup. It may then have lost records, because it was not synced when it was
+    /// removed.
     pub(crate) has_restarted: bool,
 }
 
-/// What the log was when it left.
+/// The state of the log when it was removed from this broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Marker {
     pub(crate) log_start_offset: Offset,
     pub(crate) last_stable_offset: Offset,
-    /// The records below may have been acknowledged.
+    /// The records below this offset may have been acknowledged.
     pub(crate) high_watermark: Offset,
     pub(crate) log_end_offset: Offset,
     pub(crate) keys_end: Offset,
@@ -107,7 +110,7 @@ impl UnprovenLogs {
 }
 
 impl Replicas {
-    /// Renames a log that has moved to other brokers, and withholds its deletion. Returns false if the disk refuses.
+    /// Renames a log that has moved to other brokers, and postpones its deletion. Returns false after a disk error.
     pub(in crate::replica) fn await_proof(
         &self,
         partition: &Partition,
@@ -136,7 +139,7 @@ impl Replicas {
         true
     }
 
-    /// For a start: schedules the deletion of a `-delete` directory, unless it waits for a proof.
+    /// At startup, schedules the deletion of a `-delete` directory, unless it waits for a proof.
     pub(in crate::replica) fn delete_unless_unproven(
         &self,
         log_dir: usize,

@@ -1,4 +1,6 @@
-//! What a repair needs of the replicas: the logs that are offline or could not be opened, and how a repaired one serves again.
+//! Gives repairs access to logs that are offline or could not be opened, and brings repaired logs back online.
+//!
+//! A *refused* log is one that was too corrupt to be opened.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,7 +24,7 @@ impl Drop for Reserved<'_> {
 }
 
 impl Replicas {
-    /// A hosted partition, also one that has failed alone.
+    /// A hosted partition, including one that is offline while its log dir works.
     pub(crate) fn hosted(&self, (topic_id, index): Place) -> Option<Arc<Partition>> {
         let partition = self.of_topic(topic_id)?.get(&index).cloned();
         partition.filter(|it| !it.is_retired() && (!it.is_offline() || it.has_failed_alone()))
@@ -36,7 +38,7 @@ impl Replicas {
             .is_some_and(|topic| self.settings.log_config(image, &topic.name).cleanup_policy.compact)
     }
 
-    /// Reads a log that a start has refused. Also returns its recovery point.
+    /// Opens a refused log for reading. Also returns its recovery point.
     pub(crate) fn read_refused(&self, (topic_id, index): Place, log_dir: usize) -> Result<(LogReader, Offset), String> {
         let image = self.image();
         let topic = image.topics.by_id(topic_id).ok_or("its topic was deleted")?;
@@ -47,7 +49,8 @@ impl Replicas {
         Ok((reader, self.directories.recovery_point(log_dir, &name)))
     }
 
-    /// Keeps a new topic of the same name from the directory of a refused log. `None` if this broker has that replica no more.
+    /// Reserves the directory of a refused log, so that a new topic of the same name cannot use it. `None` if the
+    /// directory is in use, or if this broker no longer has that replica.
     pub(crate) fn reserve(&self, (topic_id, index): Place) -> Option<(Reserved<'_>, Arc<LogConfig>)> {
         let name = Arc::clone(&self.image().topics.by_id(topic_id)?.name);
         let name = TopicPartition { topic: name, partition: index };
@@ -71,7 +74,7 @@ impl Replicas {
         self.directories.to_open(log_dir, self.to_load(&image, topic, index, &config, self.host.now()))
     }
 
-    /// Lets a copy take the place of a refused log. Returns the path of that log. Blocks for the disk.
+    /// Replaces a refused log by a copy. Returns the path of the old log. Blocks for the disk.
     pub(crate) fn replace_refused(
         &self,
         (name, log_dir): (&TopicPartition, usize),
@@ -93,7 +96,7 @@ impl Replicas {
         found.is_some_and(|(topic, it)| (it.isr.len() as i32) < self.settings.min_in_sync(&image, &topic.name))
     }
 
-    /// Has a refused log opened again, in the order of the changes of the metadata.
+    /// Schedules a refused log to be opened again, in order with the changes of the metadata.
     pub(crate) fn reopen(&self, place: Place, log_dir: usize) {
         self.waiting_for_room.lock().insert(place, Some(log_dir));
         self.has_healed.notify_one();

@@ -1,5 +1,5 @@
-//! Who may rewrite a log. Only one thread at a time writes `.cleaned` files there: a cleaner, or a repair. And no cleaner does while
-//! another broker copies or compares the log.
+//! Locks for rewriting a log. Only one thread at a time writes `.cleaned` files into a log's directory: a cleaner or a
+//! repair. A *hold* also pauses the cleaner while another broker copies or compares the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -13,16 +13,16 @@ use crate::store_access::Place;
 /// A hold ends by itself if it is not renewed for this long.
 pub(crate) const HOLD_TIME: Duration = Duration::from_mins(1);
 
-/// The logs that are taken.
+/// The logs that are locked.
 #[derive(Debug, Default)]
 pub(crate) struct Rewriting(Mutex<BTreeSet<Place>>);
 
-/// A log is taken until this is dropped.
+/// A log is locked until this is dropped.
 #[derive(Debug)]
 pub(crate) struct RewriteGuard<'a>(&'a Rewriting, Place);
 
 impl Rewriting {
-    /// `None` if the log is taken.
+    /// Locks a log. Returns `None` if it is already locked.
     pub(crate) fn take(&self, place: Place) -> Option<RewriteGuard<'_>> {
         let is_free = self.0.lock().insert(place);
         is_free.then(|| RewriteGuard(self, place))
@@ -39,7 +39,7 @@ impl Drop for RewriteGuard<'_> {
     }
 }
 
-/// The holds on logs, each with a random id. `now` is the steady clock.
+/// The holds on logs, each with a random id. `now` is the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct Holds(Mutex<BTreeMap<(Place, u64), Hold>>);
 

@@ -1,4 +1,4 @@
-//! Applies one row of a Fetch response to its partition, and logs why it was of no use.
+//! Applies one partition response of a Fetch to its partition, and logs why it brought no progress.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::replica::partition::{
     AccessError, AppendFailure, ExpectedTruncation, LeaderResponse, Partition, PartitionError,
 };
 
-/// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
+/// A warning is logged after this many consecutive responses without progress. A few are usual when the leader changes.
 const FAILURES_BEFORE_WARNING: u32 = 6;
 
-/// A row that is about to be applied.
+/// A partition response that is about to be applied.
 pub(super) struct ResponseToApply {
     pub(super) key: Key,
     pub(super) partition: Arc<Partition>,
@@ -27,18 +27,19 @@ pub(super) struct ResponseToApply {
     leader: i32,
     read_for: FetchPosition,
     response: PartitionResponse,
-    /// The number of the partition's failed fetches in a row.
+    /// The number of consecutive failed fetches of the partition.
     failures: u32,
     truncation: Option<ExpectedTruncation>,
 }
 
-/// What became of a row.
+/// The result of applying a partition response.
 pub(super) struct AppliedResponse {
     pub(super) key: Key,
     pub(super) partition: Arc<Partition>,
     pub(super) bytes: usize,
     pub(super) next_fetch: NextFetch,
-    /// The log's truncations before the row, if the row does not name the position that it was read for.
+    /// The log's truncations before the response was applied. It is set only if the response does not name the position
+    /// that it was read for.
     pub(super) cuts_before: Option<Cuts>,
 }
 
@@ -72,10 +73,10 @@ impl ResponseToApply {
         }
     }
 
-    /// Returns `None` unless the row would wait for the append lock, or do more on the disk than append.
+    /// Returns `None` unless applying the response would wait for the append lock, or do more on the disk than append.
     pub(super) fn kind_of_wait(&self) -> Option<RowKind> {
         let PartitionResult::Records { records, log_start_offset, .. } = &self.response.result else {
-            // A truncation follows the other answers, unless they are errors.
+            // The other results lead to a truncation, unless they are errors.
             return matches!(self.response.result, PartitionResult::Other(_)).then_some(RowKind::Sync);
         };
         // A new log start rewrites the leader epochs, and may quarantine records.
@@ -140,7 +141,7 @@ impl ResponseToApply {
                 }
                 NextFetch::AfterBackoff
             }
-            // The partition waits for what it needs of the tier.
+            // The partition waits for a download from remote storage.
             Err(AppendFailure::Partition(PartitionError::Refused(AccessError::OffsetNotAvailable))) => {
                 NextFetch::AfterBackoff
             }

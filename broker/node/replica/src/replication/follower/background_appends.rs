@@ -1,8 +1,9 @@
-//! Applies rows in tasks of their own, so that a fetcher does not wait for one partition while others have records.
+//! Applies partition responses in separate tasks, so that a fetcher does not wait for one partition while others have
+//! records.
 //!
-//! The first slow write cannot be foreseen, but after one the whole log dir counts as slow for a while. With one log dir, the fetcher
-//! applies the rows that look quick itself. With several, tasks write those too, and the fetcher waits only while they make progress.
-//! A partition is not fetched while its row is in a task.
+//! The first slow write cannot be foreseen, but after one the whole log dir counts as slow for a while. With one log
+//! dir, the fetcher itself applies the responses that it expects to be quick. With several, tasks apply those too, and
+//! the fetcher waits only while they make progress. A partition is not fetched while a task has its response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,18 +21,18 @@ pub(super) const SLOW: Duration = Duration::from_millis(20);
 /// How long a log dir counts as slow after a slow append.
 const SLOW_FOR: Duration = Duration::from_secs(10);
 
-/// The slow rows of one connection. Dropping this cancels those that still wait.
+/// The tasks of one connection. Dropping this cancels those that still wait.
 #[derive(Default)]
 pub(super) struct BackgroundAppends {
     /// Not started yet, so that the truncations of one response can share a checkpoint.
     queued: Vec<(ResponseToApply, RowKind)>,
-    /// Each also returns whether it was a slow append.
+    /// Each task also returns whether it was a slow append.
     tasks: JoinSet<(AppliedResponse, bool)>,
     partitions: BTreeSet<Key>,
-    /// Those of them whose row looks quick, with their log dirs.
+    /// The partitions whose response is expected to be quick, with their log dirs.
     quick: BTreeMap<Key, usize>,
     bytes: usize,
-    /// By log dir.
+    /// For each log dir, the time until which it counts as slow.
     slow_until: BTreeMap<usize, Instant>,
     has_several_log_dirs: bool,
 }
@@ -41,7 +42,7 @@ impl BackgroundAppends {
         Self { has_several_log_dirs: log_dirs > 1, ..Self::default() }
     }
 
-    /// Whether this partition has a row that is not applied yet.
+    /// Whether this partition has a response that is not applied yet.
     pub(super) fn has(&self, key: &Key) -> bool {
         self.partitions.contains(key)
     }
@@ -51,7 +52,7 @@ impl BackgroundAppends {
         self.bytes
     }
 
-    /// Applies a row now, or queues it for [`BackgroundAppends::start`] and returns `None`.
+    /// Applies a response now, or queues it for [`BackgroundAppends::start`] and returns `None`.
     pub(super) async fn apply_or_queue(&mut self, mut response: ResponseToApply) -> Option<AppliedResponse> {
         let log_dir = response.partition.log_dir();
         let now = Instant::now();
@@ -76,7 +77,7 @@ impl BackgroundAppends {
         None
     }
 
-    /// Starts a task for each queued row.
+    /// Starts a task for each queued response.
     pub(super) fn start(&mut self) {
         for (response, kind) in self.queued.drain(..) {
             self.tasks.spawn(async move {
@@ -89,7 +90,7 @@ impl BackgroundAppends {
         }
     }
 
-    /// Waits until a task has applied its row. Cancel-safe.
+    /// Waits until a task has applied its response. Cancel-safe.
     pub(super) async fn next(&mut self) -> AppliedResponse {
         let Some(joined) = self.tasks.join_next().await else { return std::future::pending().await };
         let (applied, was_slow) = match joined {
@@ -108,7 +109,8 @@ impl BackgroundAppends {
         applied
     }
 
-    /// As [`BackgroundAppends::next`], while a row that looks quick is left. Returns `None` once they are all applied, or turn out to be slow.
+    /// As [`BackgroundAppends::next`], while a response that is expected to be quick is left. Returns `None` once all
+    /// of these are applied, or turn out to be slow.
     pub(super) async fn next_if_quick(&mut self) -> Option<AppliedResponse> {
         if self.quick.is_empty() {
             return None;
@@ -122,7 +124,7 @@ impl BackgroundAppends {
         applied
     }
 
-    /// Waits until all rows are applied.
+    /// Waits until all tasks have ended.
     pub(super) async fn finish(mut self) {
         while !self.tasks.is_empty() {
             self.next().await;

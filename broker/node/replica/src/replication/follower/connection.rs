@@ -1,6 +1,7 @@
-//! A fetcher's connection to the leader, with its fetch session and its unanswered fetches.
+//! A fetcher's connection to the leader, with its fetch session and its pending fetches.
 //!
-//! The leader is a Milena, or in a joined cluster perhaps a Kafka. `in_flight` and `window` have the rules for each.
+//! The leader is a Milena broker or, in a joined cluster, possibly a Kafka broker. `in_flight` and `window` have the
+//! rules for each.
 
 use std::io;
 use std::time::Duration;
@@ -18,10 +19,10 @@ use crate::brokers::{Brokers, Peer, log_bounds};
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use crate::node::ReplicaNode;
 
-/// A leader without any news answers so many times within `replica.socket.timeout.ms`, to show that it lives.
+/// An idle leader responds this many times within `replica.socket.timeout.ms`, to show that it is alive.
 const IDLE_RESPONSES: i32 = 6;
-/// Maximum partitions in each of several requests in flight. They then fit into the socket buffers, so both brokers cannot block
-/// on a write.
+/// Maximum partitions in each of several requests in flight. The requests then fit into the socket buffers, so the two
+/// brokers cannot both block on a write.
 const PARTITIONS_MAX: usize = 1_000;
 /// The leader sends at least one batch, however large it is.
 const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
@@ -30,14 +31,14 @@ const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 pub(super) struct Connection {
     pub(super) stream: PeerStream,
     pub(super) window: Window,
-    /// Partitions that the leader has not answered yet.
+    /// The partitions for which the leader has not responded yet.
     pub(super) in_flight: InFlightFetches,
     pub(super) is_kafka: bool,
     session: Session,
     limits: Limits,
-    /// Whether the last answer was empty.
+    /// Whether the last response was empty.
     is_idle: bool,
-    /// When a partition last left a Kafka's session.
+    /// When a partition was last removed from the session with a Kafka leader.
     forgot_at: Option<Instant>,
     /// How long the leader may be silent while a request is in flight.
     response_timeout: Duration,
@@ -87,7 +88,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// A Milena leader answers this empty request at once with the session's id.
+    /// Sends an empty request, to which a Milena leader responds at once with the session id.
     async fn open_session(&mut self) -> io::Result<()> {
         self.send(&[], self.next_limits()).await?;
         self.receive().await?;
@@ -95,7 +96,8 @@ impl Connection {
         if self.has_session() { Ok(()) } else { Err(io::Error::other("the leader does not know this broker yet")) }
     }
 
-    /// Kafka grants no session if its cache is full, and ends one with its last partition. The next request then asks again.
+    /// Kafka creates no session if its cache is full, and ends a session with its last partition. The next request then
+    /// requests a new one.
     pub(super) fn has_session(&self) -> bool {
         self.session.id != NO_SESSION
     }
@@ -110,7 +112,7 @@ impl Connection {
         Limits { idle_wait_ms, response_bytes: self.window.next_response_bytes() as i32, ..self.limits }
     }
 
-    /// Sends empty requests, until enough of them wait for the unanswered partitions.
+    /// Sends empty requests until enough requests wait at the leader for the pending fetches.
     pub(super) async fn send_empty_requests(&mut self) -> io::Result<()> {
         while !self.in_flight.is_empty() && (self.window.in_flight() == 0 || self.window.needs_empty_request()) {
             self.send(&[], self.next_limits()).await?;
@@ -136,7 +138,7 @@ impl Connection {
         timeout(self.response_timeout, self.stream.send(&request)).await.map_err(|_| io::ErrorKind::TimedOut)?
     }
 
-    /// The next answer's rows. Cancel-safe.
+    /// Receives the next response, and returns its partitions. Cancel-safe.
     pub(super) async fn next_response(&mut self) -> io::Result<Vec<PartitionResponse>> {
         let responses = self.receive().await?;
         self.is_idle = responses.is_empty();
@@ -157,7 +159,7 @@ impl Connection {
         Ok(responses)
     }
 
-    /// Completes a Kafka's OFFSET_OUT_OF_RANGE with the bounds of its log.
+    /// Requests the bounds of a Kafka leader's log, which its OFFSET_OUT_OF_RANGE does not include.
     pub(super) async fn query_log_bounds(
         &mut self,
         follower: i32,

@@ -1,8 +1,9 @@
-//! Fetches from one leader for the partitions of one lane, and passes the answers to them.
+//! Fetches from one leader for the partitions of one lane, and applies the responses.
 //!
-//! The fetcher has one connection and one fetch session. A request names only the partitions whose position has changed.
-//! If a position changes while a request waits at a Milena leader, a second request is sent, and the leader answers the first.
-//! On a long link such a leader sends ahead, into the further requests that `window` allows.
+//! The fetcher has one connection and one fetch session. A request lists only the partitions whose position has
+//! changed. If a position changes while a request waits at a Milena leader, the fetcher sends a second request, and the
+//! leader responds to the first. On a link with high latency, such a leader sends records ahead, in its responses to
+//! the additional requests that `window` allows.
 //! Source: `AbstractFetcherThread`, `ReplicaFetcherThread`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +25,7 @@ use crate::node::ReplicaNode;
 use crate::replica::followed::{Followed, Key, key_of};
 use crate::replica::partition::Partition;
 
-/// The first pause after a refusal. It is short, because usually one of the brokers is about to get newer metadata.
+/// The first backoff after an error. It is short, because usually one of the brokers is about to get newer metadata.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
 /// Follows one leader.
@@ -39,11 +40,11 @@ pub(in crate::replication) struct Fetcher {
 /// The partitions of one connection that are between two fetches.
 #[derive(Default)]
 struct PartitionStates {
-    /// Those whose last row is applied.
+    /// The partitions whose last response has been applied.
     again: Vec<Key>,
     background: BackgroundAppends,
     backoffs: Backoffs,
-    /// A log has been truncated, and a leader of an earlier release may still send rows for its old end.
+    /// Whether a log was truncated while a leader of an earlier release may still send responses for its old end.
     must_reconnect: bool,
 }
 
@@ -55,7 +56,7 @@ struct Backoffs {
     counts: BTreeMap<Key, u32>,
 }
 
-/// Whether the fetcher can keep its connection after it has looked at the due partitions.
+/// Whether the fetcher can keep its connection after it has processed the due partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AfterRequest {
     Continue,
@@ -86,7 +87,7 @@ impl Backoffs {
         self.counts.remove(key);
     }
 
-    /// Waits until the first pause ends. Cancel-safe.
+    /// Waits until the first backoff ends. Cancel-safe.
     async fn expired(&self) {
         match self.until.first() {
             Some((until, _)) => sleep_until(*until).await,
@@ -150,8 +151,8 @@ impl Fetcher {
         Duration::from_millis(self.node.settings().replica_fetch_backoff_ms.max(1) as u64)
     }
 
-    /// Fetches until the connection fails. Returns `Ok` when the SASL session or the throttle needs a new connection, or when rows
-    /// in flight could be taken for answers to later fetches.
+    /// Fetches until the connection fails. Returns `Ok` when the SASL session or the throttle needs a new connection,
+    /// or when responses in flight could be mistaken for responses to later fetches.
     async fn follow(&self, mut connection: Connection) -> io::Result<()> {
         self.followed.mark_all_due();
         let mut states = PartitionStates {
@@ -201,7 +202,8 @@ impl Fetcher {
                 () = quota.relief(&*self.node.clock), if (may_send || connection.is_kafka) && throttled.is_ready() => {
                     self.followed.mark_due(throttled.next_turn(self.throttled_per_turn(&connection)));
                     if !may_send {
-                        // A Kafka always has a request. This turn is named after its answer, and no other may begin before.
+                        // A Kafka leader always has a request in flight. These partitions are requested after its
+                        // response, and no other turn may begin before that.
                         throttled.on_request(connection.window.in_flight());
                     }
                 }
@@ -213,13 +215,14 @@ impl Fetcher {
     /// How many throttled partitions the next request may have.
     fn throttled_per_turn(&self, connection: &Connection) -> usize {
         let Limits { response_bytes, partition_bytes, .. } = connection.next_limits();
-        // Unless `num.replica.fetchers` is set, all fetchers together ask for as many throttled partitions as one would.
+        // Unless `num.replica.fetchers` is set, all fetchers together request as many throttled partitions as one
+        // would.
         let fetchers = if self.node.settings().num_replica_fetchers.is_none() { self.lane.count } else { 1 };
         let count = (response_bytes / partition_bytes.max(1) / i32::from(fetchers)).max(1) as usize;
         count.min(connection.partitions_max())
     }
 
-    /// Passes the rows of an answer to their partitions.
+    /// Applies the partition responses of one Fetch response.
     async fn process_response(
         &self,
         responses: Vec<PartitionResponse>,
@@ -234,7 +237,7 @@ impl Fetcher {
         }
         connection.window.on_response(progress.bytes, progress.continues_stream, received);
 
-        // One request then reports all quick rows.
+        // Wait for the quick appends, so that one request reports all of them.
         states.background.start();
         while let Some(applied) = states.background.next_if_quick().await {
             self.on_applied(applied, connection, states);
@@ -306,7 +309,7 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Decides when the partition of an applied row is fetched again.
+    /// Decides when a partition is fetched again, after its response was applied.
     fn on_applied(&self, applied: AppliedResponse, connection: &mut Connection, states: &mut PartitionStates) {
         let AppliedResponse { key, partition, next_fetch, cuts_before, .. } = applied;
         if let Some(cuts) = cuts_before
@@ -343,7 +346,7 @@ impl Fetcher {
         let mut has_throttled = false;
         for partition in self.followed.take_due(std::mem::take(again), connection.partitions_max()) {
             let key = key_of(&partition);
-            // It returns to `again` when its row is applied.
+            // The partition returns to `again` when its response is applied.
             if background.has(&key) {
                 continue;
             }
@@ -380,7 +383,7 @@ impl Fetcher {
         }
 
         if has_throttled {
-            // The next throttled partitions wait for this answer, so the leader must send it at once.
+            // The next throttled partitions wait for this response, so the leader must send it at once.
             connection.send(&requests, Limits { wait_ms: 0, idle_wait_ms: 0, ..connection.next_limits() }).await?;
             throttled.on_request(connection.window.in_flight());
         } else if !requests.is_empty() {
@@ -390,7 +393,8 @@ impl Fetcher {
         Ok(AfterRequest::Continue)
     }
 
-    /// Whether the follower throttle applies while the replica lags. One that is in sync is exempt: producers may wait for it.
+    /// Whether the follower throttle applies while the replica lags. An in-sync replica is exempt, because producers
+    /// may wait for it.
     fn is_limited(&self, partition: &Partition) -> bool {
         let ReplicaNode { replicas, replication_quotas, id, .. } = &*self.node;
         replication_quotas.follower.is_throttled(&partition.topic_partition) && !replicas.is_in_sync(partition, *id)

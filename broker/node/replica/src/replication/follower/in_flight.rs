@@ -1,12 +1,14 @@
-//! The fetches of one connection that the leader has not answered, and which of them a row answers.
+//! The pending fetches of one connection, and how partition responses are matched to them.
 //!
-//! A follower repeats a fetch to report something new, so the leader may answer one position twice. The second row can arrive
-//! after the follower has asked for its next position, and must not count as that answer.
+//! A follower repeats a fetch to report a change, so the leader may respond twice for one position. The second response
+//! can arrive after the follower has requested its next position, and must not count as the response to that request.
 //!
-//! A fetch that opens a stream stays open after each row that names a next one, and moves to that row's position.
+//! A fetch that opens a stream stays pending after each response that names a next position, and moves to that
+//! position.
 //!
-//! Kafka reads each partition of a session for every request, at the position that was named last. So a partition without an open
-//! fetch must leave the session. With one request in flight, each row then answers the open fetch of its partition.
+//! Kafka reads each partition of a session for every request, at the position that was requested last. So a partition
+//! without a pending fetch must leave the session. With one request in flight, each response then belongs to the
+//! pending fetch of its partition.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,25 +22,26 @@ use super::messages::{PartitionRequest, PartitionResponse};
 use crate::replica::followed::Key;
 use crate::replica::partition::Partition;
 
-/// The newest unanswered fetch of each partition.
+/// The newest pending fetch of each partition.
 #[derive(Default)]
 pub(super) struct InFlightFetches {
     open: BTreeMap<Key, InFlightFetch>,
     last_stream: i32,
-    /// The partitions that have no open fetch, and are still in a Kafka's session. `None` if the leader is a Milena.
+    /// The partitions that have no pending fetch, and are still in the session of a Kafka leader. `None` for a Milena
+    /// leader.
     closed: Option<BTreeSet<Key>>,
 }
 
 struct InFlightFetch {
     sent: PartitionRequest,
-    /// It is weak, because it may be deleted before the answer arrives.
+    /// A weak reference, because the partition may be deleted before the response arrives.
     partition: Weak<Partition>,
-    /// The position of the row that the leader sends ahead.
+    /// The position of the response that the leader sends ahead.
     ahead: Option<FetchPosition>,
 }
 
 impl InFlightFetches {
-    /// For a connection to a Kafka.
+    /// For a connection to a Kafka broker.
     pub(super) fn to_kafka() -> Self {
         Self { closed: Some(BTreeSet::new()), ..Self::default() }
     }
@@ -49,7 +52,7 @@ impl InFlightFetches {
         closed.filter(|key| !self.open.contains_key(key)).collect()
     }
 
-    /// The leader keeps no session. Returns the partitions whose fetch it has forgotten with it.
+    /// Call this when the leader has no session. Returns the partitions whose fetches the leader has forgotten.
     pub(super) fn end_session(&mut self) -> Vec<Key> {
         self.closed.iter_mut().for_each(BTreeSet::clear);
         std::mem::take(&mut self.open).into_keys().collect()
@@ -67,7 +70,8 @@ impl InFlightFetches {
         })
     }
 
-    /// Notes a fetch, and returns it as it is sent. It reports on the stream that continues the log. Without one it may open one.
+    /// Records a fetch, and returns it as it must be sent. If a stream continues the log, the fetch reports progress on
+    /// that stream. Otherwise it opens a stream if `may_open` is true.
     pub(super) fn add(
         &mut self,
         request: PartitionRequest,
@@ -103,11 +107,12 @@ impl InFlightFetches {
         self.open.get(key).is_some_and(|open| open.ahead.is_some())
     }
 
-    /// The partition of a row, and the position that the row was read for. `None` if it answers an earlier fetch: the answer to the
-    /// newest one is still to come.
+    /// Returns the partition of a response, and the position that the response was read for. Returns `None` if the
+    /// response belongs to an earlier fetch: the response to the newest fetch is still to come.
     ///
-    /// A leader of an earlier release names only the leader epoch, so its row counts for the newest fetch. That is safe while the
-    /// log only grows: an earlier row then overlaps the log, or continues it. After a cut, the fetcher must leave the connection.
+    /// A leader of an earlier release names only the leader epoch, so its response counts for the newest fetch. That is
+    /// safe while the log only grows: an earlier response then overlaps the log, or continues it. After a truncation,
+    /// the fetcher must reconnect.
     pub(super) fn match_response(&mut self, response: &PartitionResponse) -> Option<(Weak<Partition>, FetchPosition)> {
         let Entry::Occupied(mut entry) = self.open.entry(response.key) else { return None };
         let open = entry.get_mut();
@@ -118,7 +123,7 @@ impl InFlightFetches {
         }
 
         let read_for = response.read_for.unwrap_or(FetchPosition { leader_epoch: response.leader_epoch, ..awaited });
-        // The leader has replaced an earlier stream, so the row that this one names may never come.
+        // If the leader has replaced this response's stream, the next response that it announces may never come.
         if read_for != awaited || response.next.is_some_and(|next| Some(next.stream) != open.sent.stream.id()) {
             return None;
         }
@@ -178,7 +183,8 @@ mod tests {
         in_flight.match_response(response).map(|(_, read_for)| read_for)
     }
 
-    /// A row for a high offset counted as the answer for offset 0, and a new replica joined without the beginning of its log.
+    /// A response for a high offset was matched to the fetch of offset 0, and a new replica joined without the
+    /// beginning of its log.
     #[test]
     fn a_row_for_another_position_leaves_the_newest_fetch_open() {
         let mut in_flight = with_one_fetch();
@@ -197,7 +203,7 @@ mod tests {
         assert_eq!(match_response(&mut in_flight, &response(NEWEST)), None);
     }
 
-    /// Whether the row of this stream from one offset to the next is taken.
+    /// Whether this stream's response from one offset to the next is accepted.
     fn takes(in_flight: &mut InFlightFetches, stream: i32, from: i64, fetch_offset: i64) -> bool {
         let next = Some(Continuation { stream, last_fetched_epoch: 1, fetch_offset });
         match_response(in_flight, &PartitionResponse { next, ..response(at(from).fetch.position()) }).is_some()
@@ -227,7 +233,7 @@ mod tests {
         assert!(!takes(in_flight, 1, 40, 50) && takes(in_flight, 2, 30, 45));
     }
 
-    /// The leader has dropped the first stream, so the follower would wait for its next row for ever.
+    /// The leader has dropped the first stream, so the follower would wait for its next response for ever.
     #[test]
     fn a_row_of_a_replaced_stream_is_dropped_although_its_position_fits() {
         let with_readers = PartitionRequest { has_readers: true, ..at(40) };

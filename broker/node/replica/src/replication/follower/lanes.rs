@@ -8,7 +8,7 @@ use milena_system::memory_of_this_process;
 
 /// Maximum fetchers for one leader if `num.replica.fetchers` is not set.
 const DEFAULT_MAX: u64 = 8;
-/// One Fetch response for each of those fetchers takes at most the memory divided by this.
+/// One Fetch response for each default fetcher takes, in total, at most the memory divided by this.
 const MEMORY_PART: u64 = 16;
 
 /// The cores and the memory that this process may use.

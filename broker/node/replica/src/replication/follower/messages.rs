@@ -1,10 +1,13 @@
-//! Fetch (key 1, version 17 or 18) as followers send it and leaders answer it.
+//! Fetch (key 1, version 17 or 18): encodes a follower's requests, and decodes the leader's responses.
 //!
-//! Between our brokers an answer says a little more than Kafka's: every row names the position that it was read for, and where a gap
-//! before its records ends. A row with OFFSET_OUT_OF_RANGE has the bounds of the leader's log (its end in the place of the high
-//! watermark). A request says which partitions have readers at the follower, and proves that it comes from that broker. Both say
-//! how far replicas have compacted. A row with only offsets says that the follower need not name its partition again. A row of a stream
-//! names the position of the next one.
+//! Milena brokers extend Kafka's messages:
+//! * Every partition response names the position that it was read for, and where a gap before its records ends.
+//! * A partition response with OFFSET_OUT_OF_RANGE has the bounds of the leader's log. The log end offset replaces the
+//!   high watermark.
+//! * A partition response with only offsets says that the follower need not request its partition again.
+//! * A partition response in a stream names the position of the next one.
+//! * A request says which partitions have consumers at the follower, and proves that it comes from that broker.
+//! * Requests and responses say how far replicas have compacted.
 
 use std::io;
 use std::sync::Arc;
@@ -26,7 +29,7 @@ use crate::brokers::Program;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION};
 use crate::replica::followed::Key;
 
-/// Room for a request without its partitions, and for each partition with its topic.
+/// Buffer capacity for a request without its partitions, and for each partition with its topic.
 const REQUEST_BYTES: usize = 96;
 const PARTITION_BYTES: usize = 80;
 
@@ -35,7 +38,7 @@ const PARTITION_BYTES: usize = 80;
 pub(super) struct Limits {
     /// `replica.fetch.wait.max.ms`
     pub(super) wait_ms: i32,
-    /// How long a leader without any news may wait; 0 for `wait_ms`.
+    /// How long a leader may wait if nothing has changed; 0 means `wait_ms`.
     pub(super) idle_wait_ms: i32,
     /// `replica.fetch.response.max.bytes`
     pub(super) response_bytes: i32,
@@ -43,11 +46,11 @@ pub(super) struct Limits {
     pub(super) partition_bytes: i32,
 }
 
-/// Who asks, and which request of its session this is.
+/// The follower's identity, and the state of its fetch session.
 #[derive(Debug)]
 pub(super) struct Session {
     replica: Replica,
-    /// The same in all requests.
+    /// The encoded request header, which is the same in all requests.
     header: BytesMut,
     version: i16,
     pub(super) id: i32,
@@ -55,7 +58,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Its first request asks the leader for a new session.
+    /// The first request asks the leader for a new session.
     pub(super) fn new(replica: Replica, leader: &Program) -> io::Result<Self> {
         let version = leader.version(ApiKey::Fetch, FetchRequest::FOLLOWERS_VERSION);
         let header = milena_net::kafka::request_frame(replica.id, ApiKey::Fetch as i16, version, &[])?;
@@ -63,19 +66,19 @@ impl Session {
     }
 }
 
-/// What a follower says of one partition.
+/// One partition of a follower's Fetch request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PartitionRequest {
     pub(super) key: Key,
     pub(super) fetch: FollowerFetch,
-    /// As the follower knows it.
+    /// The high watermark that the follower knows.
     pub(super) high_watermark: Offset,
     /// Whether consumers read from the follower.
     pub(super) has_readers: bool,
     pub(super) stream: Stream,
 }
 
-/// The frame of a fetch. It is shortest if the partitions of a topic stand side by side.
+/// Encodes a Fetch request. The frame is shortest if the partitions of each topic are adjacent.
 pub(super) fn encode_request(
     session: &Session,
     limits: Limits,
@@ -124,17 +127,17 @@ pub(super) fn encode_request(
     frame
 }
 
-/// What a leader says of one partition.
+/// One partition of the leader's Fetch response.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct PartitionResponse {
     pub(super) key: Key,
-    /// The leader epoch in which it was asked for.
+    /// The leader epoch in the request.
     pub(super) leader_epoch: LeaderEpoch,
-    /// The position that it was read for. Kafka and earlier releases do not say it.
+    /// The position that the leader has read from. Kafka and earlier releases do not send it.
     pub(super) read_for: Option<FetchPosition>,
-    /// Whether the leader still holds the question.
+    /// Whether the fetch of this partition is still pending at the leader.
     pub(super) keeps_waiting: bool,
-    /// The row that the leader sends next without being asked.
+    /// The position of the response that the leader sends next without a new request for this partition.
     pub(super) next: Option<Continuation>,
     pub(super) result: PartitionResult,
 }
@@ -160,10 +163,10 @@ pub(super) enum PartitionResult {
     Refused(ResponseError),
 }
 
-/// The session's id and the rows of an answer.
+/// Decodes a Fetch response into its session id and its partitions.
 ///
 /// # Errors
-/// The frame is no answer, or the leader has forgotten the session.
+/// The frame is malformed, or the response has a top-level error, for example because the leader has lost the session.
 pub(super) fn decode_response(frame: &Bytes) -> io::Result<(i32, Vec<PartitionResponse>)> {
     let mut partitions = Vec::new();
     let (error_code, session_id) =

@@ -1,6 +1,7 @@
 //! Partitions that a follower's throttle keeps out of its fetches. Pure.
 //!
-//! They are let through a few at a time, as many as one answer can serve, and the rate is checked again after that answer.
+//! They are admitted a few at a time, as many as fit into one response, and the rate is checked again after that
+//! response.
 //! Source: `RemoteLeaderEndPoint.shouldFollowerThrottle`.
 
 use std::collections::BTreeSet;
@@ -11,16 +12,16 @@ use crate::replica::followed::Key;
 #[derive(Debug, Default)]
 pub(super) struct Throttled {
     waiting: BTreeSet<Key>,
-    /// The turns go round from here.
+    /// The partition that was admitted last. The next turn starts after it.
     last: Key,
-    /// Their turn has come.
+    /// The partitions whose turn has come.
     admitted: BTreeSet<Key>,
-    /// Answers that must arrive before the next turn.
+    /// The number of responses that must arrive before the next turn.
     responses_left: usize,
 }
 
 impl Throttled {
-    /// Whether a throttled partition may be named now. If not, it waits.
+    /// Whether a throttled partition may be requested now. If not, it is added to the waiting partitions.
     pub(super) fn admits(&mut self, key: Key) -> bool {
         let is_admitted = self.admitted.remove(&key);
         if !is_admitted {
@@ -29,7 +30,7 @@ impl Throttled {
         is_admitted
     }
 
-    /// The partition is throttled no more, or has left.
+    /// Removes a partition that is no longer throttled or followed.
     pub(super) fn remove(&mut self, key: &Key) {
         self.waiting.remove(key);
         self.admitted.remove(key);
@@ -52,12 +53,12 @@ impl Throttled {
         turn
     }
 
-    /// Takes all that wait: the limits have changed.
+    /// Takes all waiting partitions. Call it when the limits have changed.
     pub(super) fn take_all(&mut self) -> BTreeSet<Key> {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Admitted partitions were named in the last of so many requests that are under way.
+    /// Records that the admitted partitions are in the last of `in_flight` requests.
     pub(super) fn on_request(&mut self, in_flight: usize) {
         self.responses_left = in_flight;
     }

@@ -1,12 +1,14 @@
 //! How many requests a fetcher keeps in flight. Pure.
 //!
-//! Usually one request waits at the leader, and a second one reports changes. On a long link that leaves the link empty for most of a
-//! round trip. So the fetcher opens streams when a large answer comes quickly, and adds a request for each such answer that continues
-//! a stream. A slow answer takes one away: the link or a disk is full, and more requests would only queue up before other partitions.
+//! Usually one request waits at the leader, and a second one reports changes. With high latency, that leaves the link
+//! empty for most of a round trip. So the fetcher opens streams when a large response arrives quickly, and adds a
+//! request for each such response that continues a stream. A slow response removes one: the link or a disk is
+//! saturated, and more requests would only queue up in front of other partitions.
 //!
-//! All requests in flight share the bytes and the partitions that two of them may have.
+//! All requests in flight together have the byte and partition limits of two requests.
 //!
-//! A Kafka gets one request at a time, because its rows do not say which request they answer.
+//! A Kafka leader gets one request at a time, because its partition responses do not name the position that they were
+//! read for.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,9 +17,9 @@ use tokio::time::Instant;
 
 /// The requests in flight without streams.
 const SIZE_DEFAULT: usize = 2;
-/// The leader reads no further request while 64 wait for their answers.
+/// The leader reads no further request while 64 wait for their responses.
 const REQUESTS_MAX: usize = 32;
-/// An answer is quick within so many round trips.
+/// A response is quick if it arrives within this many round trips.
 const QUICK_ROUND_TRIPS: u32 = 3;
 
 /// The requests of one connection.
@@ -27,13 +29,13 @@ pub(super) struct Window {
     response_bytes: usize,
     /// `replica.fetch.max.bytes`
     partition_bytes: usize,
-    /// When each unanswered request was sent, and its limit.
+    /// When each request in flight was sent, and its byte limit.
     sent: VecDeque<(Instant, usize)>,
-    /// The shortest time that an answer has taken.
+    /// The shortest time that a response has taken.
     round_trip: Duration,
-    /// Maximum requests in flight. The last one is kept for a report.
+    /// Maximum requests in flight. The last one is reserved for reporting changes.
     size: usize,
-    /// Whether the last answer was large and quick.
+    /// Whether the last response was large and quick.
     is_latency_bound: bool,
     /// Whether the leader gets one request at a time.
     is_single: bool,
@@ -57,22 +59,21 @@ impl Window {
         Self { is_single: true, ..Self::new(response_bytes, response_bytes) }
     }
 
-    /// The requests without an answer.
     pub(super) fn in_flight(&self) -> usize {
         self.sent.len()
     }
 
-    /// What the next request gets of a limit that holds for each of two requests.
+    /// The next request's share of a `limit` that would apply to each of two requests.
     pub(super) fn share(&self, limit: usize) -> usize {
         (limit * SIZE_DEFAULT / self.size).max(1)
     }
 
-    /// The limit of the next answer.
+    /// The byte limit of the next response.
     pub(super) fn next_response_bytes(&self) -> usize {
         self.share(self.response_bytes)
     }
 
-    /// The limit of all answers in flight together.
+    /// The byte limit of all responses in flight together.
     pub(super) fn bytes_max(&self) -> usize {
         SIZE_DEFAULT * self.response_bytes
     }
@@ -100,7 +101,7 @@ impl Window {
         self.sent.push_back((now, self.next_response_bytes()));
     }
 
-    /// The oldest request has got so many bytes of records.
+    /// Records that the oldest request has got a response with `bytes` of records.
     pub(super) fn on_response(&mut self, bytes: usize, continues_stream: bool, now: Instant) {
         let Some((sent, limit)) = self.sent.pop_front() else { return };
         let took = now.saturating_duration_since(sent);
@@ -108,7 +109,7 @@ impl Window {
         let is_large = bytes > limit.min(self.partition_bytes) / 2;
         self.is_latency_bound = is_large && !self.is_single && took < self.round_trip * QUICK_ROUND_TRIPS;
 
-        // Each answer has room for a whole row.
+        // The limit of each response must allow a whole partition response.
         let size_max =
             (SIZE_DEFAULT * self.response_bytes / self.partition_bytes.max(1)).clamp(SIZE_DEFAULT, REQUESTS_MAX);
         let size = if self.is_latency_bound && continues_stream { self.size + 1 } else { self.size - 1 };
@@ -122,7 +123,8 @@ mod tests {
 
     const RESPONSE_BYTES: usize = 1 << 20;
 
-    /// Copies 1,000 rows over a link. Returns the rows a second, the most requests in flight, and the longest time of an answer.
+    /// Copies 1,000 responses over a link. Returns the responses per second, the most requests in flight, and the
+    /// longest time of a response.
     fn copy(round_trip_ms: f64, response_ms: f64, has_streams: bool) -> (f64, usize, Duration) {
         let [round_trip, transfer] = [round_trip_ms, response_ms].map(|ms| Duration::from_secs_f64(ms / 1e3));
         let (mut window, start) = (Window::new(10 * RESPONSE_BYTES, RESPONSE_BYTES), Instant::now());

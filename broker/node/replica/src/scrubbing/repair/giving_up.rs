@@ -1,4 +1,5 @@
-//! Gives up lost records, so that readers go on. The loss is recorded first, and every copy that turns up later is quarantined.
+//! Declares records lost, so that consumers can continue. The loss is recorded first, and every copy that appears later
+//! is quarantined.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use crate::scrubbing::scrubber::{Scrubber, TARGET};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Scrubber {
-    /// The operator has preferred this replica, although it is incomplete. Returns a sentence for each loss.
+    /// Declares the missing records lost, because the operator has preferred this incomplete replica. Returns a message
+    /// for each loss.
     pub(super) async fn give_up_for_operator(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
         let is_salvaged = |it: &milena_integrity::Integrity| target.reader.is_compacted() && !it.corrupt.is_empty();
         let mut repairs = match self.examine_suspects(target).await {
@@ -46,7 +48,7 @@ impl Scrubber {
         if is_salvaged(&facts.integrity) {
             let serving = target.partition.as_ref().filter(|partition| !partition.is_offline());
             let salvaged = self.salvage(target, &facts.integrity).await;
-            // A failed attempt must not leave a replica offline that has served.
+            // A failed attempt must not leave a replica offline that was online before.
             if salvaged.is_err()
                 && let Some(partition) = serving
                 && partition.is_offline()
@@ -59,7 +61,7 @@ impl Scrubber {
         Ok(repairs)
     }
 
-    /// The leader goes on without its lost oldest records.
+    /// Declares the leader's missing oldest records lost.
     pub(super) async fn give_up_head(
         &self,
         target: &Target,
@@ -72,7 +74,7 @@ impl Scrubber {
         Ok(())
     }
 
-    /// A compacted log goes on without the segments that have vanished on all replicas.
+    /// Declares the segments of a compacted log lost that have vanished on all replicas.
     pub(super) async fn give_up_vanished(
         self: &Arc<Self>,
         target: &Target,
@@ -97,7 +99,7 @@ impl Scrubber {
         Ok(())
     }
 
-    /// Replaces a corrupt compacted log by a copy of its own sound batches.
+    /// Replaces a corrupt compacted log by a copy of its own valid batches.
     async fn salvage(&self, target: &Target, integrity: &milena_integrity::Integrity) -> Result<String, RepairError> {
         self.check_directory(target).await?;
         self.check_space(target, target.reader.size_in_bytes()).await?;
@@ -145,7 +147,8 @@ impl Scrubber {
         Ok(self.report(target, all, &message, reason, true))
     }
 
-    /// Returns when every replica that follows this broker knows the loss. Below `milena.version` 7 only this broker does.
+    /// Records the loss in the metadata, so that every follower of this broker knows it. Below `milena.version` 7, the
+    /// loss is stored only on this broker.
     async fn record_loss(&self, target: &Target, lost: &Range<Offset>) -> Result<(), RepairError> {
         let is_recorded = if self.node.image().features.records_integrity() {
             let (topic_id, partition_id) = target.place;

@@ -1,4 +1,5 @@
-//! Copies a range: a log that was never compacted builds new segments from its sound batches and those of other replicas.
+//! Copies a range: a log that was never compacted builds new segments from its own valid batches and those of other
+//! replicas.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::scrubbing::api::{CheckResponse, Operation};
 use crate::scrubbing::compare::Party;
 use crate::scrubbing::scrubber::Scrubber;
 
-/// The threads of the steps take it in turns.
+/// Each step runs on its own thread, and locks the repair.
 type Shared = Arc<Mutex<SegmentRepair>>;
 
 /// How the building of new segments has ended.
@@ -31,7 +32,8 @@ enum BuildOutcome {
 }
 
 impl Scrubber {
-    /// Mends the corrupt segments, and copies the lost oldest ones from `head_from` on. If one cannot be mended, the others still are.
+    /// Repairs the corrupt segments, and copies the lost oldest ones from `head_from` on. If one segment fails, the
+    /// others are still repaired.
     pub(super) async fn copy_ranges(
         self: &Arc<Self>,
         target: &Target,
@@ -74,7 +76,7 @@ impl Scrubber {
         self.repair_segments(target, offsets.into_iter().map(Aim::Gaps), "the log had a gap", &sources).await
     }
 
-    /// Takes the records of the broker that the operator has preferred.
+    /// Replaces the differing records with those of the broker that the operator has preferred.
     pub(super) async fn take_preferred(
         self: &Arc<Self>,
         target: &Target,
@@ -122,7 +124,8 @@ impl Scrubber {
         Ok(repairs)
     }
 
-    /// Mends one segment of a log that could not be opened. If that was not the only one, the next opening says so.
+    /// Repairs one segment of a log that could not be opened. If another segment is corrupt too, the next attempt to
+    /// open the log finds it.
     async fn repair_refused(self: &Arc<Self>, target: &Target, sources: &[i32]) -> Result<Vec<String>, RepairError> {
         let recovery_point = self.node.replicas.directories().recovery_point(target.log_dir, &target.name);
         let suspect = self.host().integrity.get(target.place).suspects.first().copied().unwrap_or(0);
@@ -140,7 +143,7 @@ impl Scrubber {
         Ok(repair.into_iter().collect())
     }
 
-    /// Has a repaired log opened again. It is checked then, and other corruption shows again.
+    /// Schedules a repaired log to be opened again. Opening checks the log, and finds any other corruption again.
     pub(super) fn reopen(&self, target: &Target) {
         self.host().change_findings(target.place, |findings| {
             findings.refused_in = None;
@@ -150,7 +153,8 @@ impl Scrubber {
         self.node.replicas.reopen(target.place, target.log_dir);
     }
 
-    /// Says that this replica copies, and then waits until none of its sources does. So two never change their logs at once.
+    /// Marks this replica as copying, and waits until none of its sources is copying. So two replicas never change
+    /// their logs at the same time.
     async fn lock_for_copy(
         self: &Arc<Self>,
         target: &Target,
@@ -174,7 +178,8 @@ impl Scrubber {
         Err(RepairError::cheap("another replica is being repaired"))
     }
 
-    /// Returns a sentence about the repair. `None` if no source has anything for a gap, or if there is no source and one is needed.
+    /// Returns a message about the repair. `None` if no source has records for a gap, or if a source is needed and
+    /// there is none.
     pub(super) async fn repair_segment(
         self: &Arc<Self>,
         target: &Target,
@@ -209,7 +214,7 @@ impl Scrubber {
         match outcome {
             Ok(BuildOutcome::SwappedIn) => {}
             Ok(BuildOutcome::NothingToCopy) => return Ok(None),
-            // A source may still repair what cannot be written again here.
+            // A later attempt with a source may repair a segment that cannot be rewritten from local data.
             Err(_) if sources.is_empty() && self.registration(target.place)?.replicas.len() > 1 => return Ok(None),
             Err(error) => return Err(error),
         }
@@ -250,7 +255,7 @@ impl Scrubber {
         Ok(())
     }
 
-    /// About how much a mending writes.
+    /// Estimates the bytes that a repair writes.
     async fn bytes_of(self: &Arc<Self>, target: &Target, aim: &Aim, sources: &[i32]) -> u64 {
         if !matches!(aim, Aim::Head(_)) {
             return target.reader.bytes_of_segments(&aim.offsets());
@@ -306,7 +311,8 @@ impl Scrubber {
         Ok(BuildOutcome::SwappedIn)
     }
 
-    /// Returns the first piece with some of the wanted offsets. `None` means that every source has answered, and none has any.
+    /// Returns the first piece with some of the wanted offsets. `None` means that every source has responded, and none
+    /// has any of them.
     async fn fetch(&self, target: &Target, wanted: &Wanted, sources: &[i32]) -> Result<Option<Piece>, RepairError> {
         let mut failure = None;
         for broker in sources {

@@ -1,6 +1,8 @@
-//! Rebuilds a compacted log: the replica copies the whole log of one source beside its own, and then exchanges the directories.
+//! Rebuilds a compacted log: the replica copies the whole log of one source into a new directory, and then swaps the
+//! directories.
 //!
-//! The source verifies each batch, and its cleaner waits. Any change of its log ends the copy, and the next attempt begins again.
+//! The source verifies each batch, and pauses its cleaner. A truncation or repair of its log ends the copy, and the
+//! next attempt starts from the beginning.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use crate::scrubbing::serve::PIECE_BYTES;
 /// How often the copy catches up with new records before the replica pauses for the last of them.
 const ROUNDS_MAX: usize = 10;
 
-/// A copy under way.
+/// A copy in progress.
 struct Copying<'a> {
     scrubber: &'a Arc<Scrubber>,
     target: &'a Target,
@@ -39,7 +41,7 @@ impl Drop for Copying<'_> {
 }
 
 impl Scrubber {
-    /// Returns a sentence about the repair.
+    /// Returns a message about the repair.
     pub(super) async fn rebuild(
         self: &Arc<Self>,
         target: &Target,
@@ -89,8 +91,8 @@ impl Scrubber {
         Ok((open.ok_or_else(|| RepairError::cheap("its log dir is offline"))?, Uuid::from_u128(rand::random())))
     }
 
-    /// Lets a synced copy take the place of the log: see [`Partition::replace_log`](crate::replica::partition::Partition::replace_log).
-    /// Returns the path of the old log.
+    /// Replaces the log by a synced copy: see
+    /// [`Partition::replace_log`](crate::replica::partition::Partition::replace_log). Returns the path of the old log.
     pub(super) async fn swap_log(
         &self,
         target: &Target,
@@ -119,7 +121,7 @@ impl Scrubber {
         Ok(old)
     }
 
-    /// The findings were those of the old log.
+    /// Clears the findings that belonged to the old log.
     pub(super) async fn after_log_swap(&self, target: &Target, keeps_divergence: bool) {
         self.host().change_findings(target.place, |findings| {
             let integrity = &mut findings.integrity;
@@ -137,7 +139,7 @@ impl Scrubber {
 }
 
 impl Copying<'_> {
-    /// Returns the path of the old log, and how the source stood in the end.
+    /// Returns the path of the old log, and the source's last status.
     async fn run(&mut self, note: &str) -> Result<(PathBuf, Status), RepairError> {
         let scrubber = self.scrubber;
         let target = self.target;
@@ -150,7 +152,8 @@ impl Copying<'_> {
         self.copy = Some(scrubber.step(move |_| Rebuild::begin(open, unique, start, &producers).map_err(unfit)).await?);
         self.next_offset = start;
 
-        // Only the records that were there are throttled, so the copy catches up with any producer that replication keeps up with.
+        // Only the records that existed at the start are throttled, so the copy catches up with any producer that
+        // replication keeps up with.
         self.copy_up_to(first.log_end_offset, true).await?;
         for _ in 0..ROUNDS_MAX {
             let (_, copied_bytes) = self.catch_up().await?;
@@ -181,11 +184,11 @@ impl Copying<'_> {
         Ok((old, last))
     }
 
-    /// Copies up to the present end of the source, and syncs. Also returns the bytes.
+    /// Copies up to the current end of the source, and syncs. Returns the source's status and the bytes copied.
     async fn catch_up(&mut self) -> Result<(Status, usize), RepairError> {
         let status = self.status().await?;
         let bytes = self.copy_up_to(status.log_end_offset, false).await?;
-        // Without a piece, nothing has shown yet that the status is that of the same log.
+        // Renewing the hold confirms that the status belongs to the same log, even if no piece was copied.
         self.call(Operation::Renew(self.hold)).await?;
 
         let keys_end = self.keys_end;

@@ -1,7 +1,7 @@
 //! The files that keep the integrity of replicas across restarts. Every log dir has the whole list, because logs move between them.
 //!
 //! ```text
-//! milena-logs.integrity   a line of JSON for each replica against which something is known
+//! milena-logs.integrity   a line of JSON for each replica with a known defect
 //! milena-logs.older       a line for each stale log: the topic's id, a space, and the partition    \ for earlier releases: written
 //! milena-logs.doubted     all logs of this log dir are on a disk that has returned                 / below milena.version 7
 //! ```
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::replica::Replicas;
 use crate::store_access::Place;
 
-/// The file that lists the replicas against which something is known.
+/// The file that lists the replicas with a known defect.
 pub const INTEGRITY: &str = "milena-logs.integrity";
 const OLDER: &str = "milena-logs.older";
 const DOUBTED: &str = "milena-logs.doubted";
@@ -38,7 +38,7 @@ struct Line {
 }
 
 impl Replicas {
-    /// Takes over what earlier runs have stored. Returns the log dirs of disks that have returned.
+    /// Loads the files that earlier runs have written. Returns the log dirs of disks that have returned.
     pub(in crate::replica) fn restore_integrity(&self) -> BTreeSet<usize> {
         let mut returned = BTreeSet::new();
         let unconfirmed = || Integrity { stale: Some(Stale::Unconfirmed), ..Integrity::default() };
@@ -82,12 +82,12 @@ impl Replicas {
         self.host.change_findings(place, |findings| findings.integrity.restore(stored));
     }
 
-    /// Whether this broker's replica has others, and is not in sync with a leader.
+    /// Whether the partition has other replicas, and this broker's replica is not in sync with a leader.
     pub(in crate::replica) fn must_catch_up(&self, registration: &PartitionRegistration) -> bool {
         registration.replicas.len() > 1 && !(registration.has_leader() && registration.isr.contains(&self.host.id))
     }
 
-    /// Writes the files that have changed. Returns false if no log dir has taken them. Blocks for the disk.
+    /// Writes the files that have changed. Returns false if no log dir has the current files. Blocks for the disk.
     pub(crate) fn store_integrity(&self) -> bool {
         // Held until the files are written, so that the newer text wins.
         let mut stored = self.host.integrity.stored.lock();
@@ -95,11 +95,12 @@ impl Replicas {
         for (place, findings) in self.host.integrity.all() {
             let (mut integrity, topic_id) = (findings.integrity, kafka_uuid::encode(place.0));
             let log_dir = self.of_topic(place.0).and_then(|it| Some(it.get(&place.1)?.log_dir()));
-            // A missing log is its own evidence, and may be back at the next startup.
+            // A missing log needs no line: the next startup sees that it is missing, or finds it again.
             if log_dir.is_none() && integrity.has_no_log() {
                 integrity.stale = None;
             }
-            // So is a lost head. But the release of a joined broker opens no log, and needs a line for it.
+            // A startup also detects lost oldest segments. But the release of a joined broker to Kafka opens no log,
+            // and needs a line for them.
             if !self.image().is_joined() {
                 integrity.lost_head = 0..0;
             }
