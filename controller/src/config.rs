@@ -1,4 +1,4 @@
-//! What a node must know to take part in the metadata quorum.
+//! The configuration of a node's part in the metadata quorum.
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 
@@ -32,7 +32,7 @@ pub struct ListenAddress {
     pub port: u16,
     /// Whether the listener has the port to itself.
     pub purpose: Purpose,
-    /// Who gets in.
+    /// The listener's security settings.
     pub access: Access,
 }
 
@@ -43,7 +43,7 @@ impl ListenAddress {
     }
 }
 
-/// How a dynamic quorum begins: one that `controller.quorum.voters` does not name.
+/// How a dynamic quorum is created. A quorum is dynamic if `controller.quorum.voters` does not name it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum QuorumBeginning {
     /// This node is a quorum of one, which others may join.
@@ -51,7 +51,7 @@ pub enum QuorumBeginning {
     Alone,
     /// These controllers form it. All of them are given the same list.
     With(BTreeMap<NodeId, Endpoints>),
-    /// It exists, and this node observes it until it is added to the voters.
+    /// The quorum exists, and this node observes it until it is added to the voters.
     Joining,
 }
 
@@ -70,43 +70,45 @@ pub struct ControllerConfig {
     pub node_id: i32,
     /// `directory.id` of the metadata log dir.
     pub directory_id: Uuid,
-    /// `cluster.id`; None on a new node that will hear it from others, or choose it with them.
+    /// `cluster.id`. `None` on a new node, which learns it from the others or chooses it with them.
     pub cluster_id: Option<String>,
     /// The metadata log dir (`metadata.log.dir`, else the first of `log.dirs`); the log lives in [`METADATA_DIRECTORY`](crate::METADATA_DIRECTORY) inside it.
     pub dir: PathBuf,
-    /// Number of that log dir, as the disk threads count.
+    /// The index of that log dir for the disk threads.
     pub log_dir: usize,
-    /// `controller.quorum.voters`: who takes part and where. Empty or this node alone: a quorum of one.
+    /// `controller.quorum.voters`. If it is empty or names only this node, the quorum has one voter.
     pub voters: Vec<VoterAddress>,
     /// `controller.quorum.bootstrap.servers`: where controllers are found if `voters` is empty.
     pub bootstrap_servers: Vec<(String, u16)>,
     /// How the quorum begins if `voters` and the metadata log are empty.
     pub beginning: QuorumBeginning,
-    /// Whether this node was in a cluster and its metadata log is gone: it asks the others for it, and never forms a cluster.
+    /// Whether this node was in a cluster and has lost its metadata log. It then copies the log from the others, and
+    /// never forms a cluster.
     pub has_lost_log: bool,
     /// Where other controllers reach this one; the metadata log keeps it if `voters` is empty.
     pub endpoints: Endpoints,
-    /// `controller.quorum.auto.join.enable`: this controller asks for its vote by itself.
+    /// `controller.quorum.auto.join.enable`: this controller requests to become a voter.
     pub joins_by_itself: bool,
-    /// With what id this process registers as a broker; None if `process.roles` has no `broker`.
+    /// The incarnation id with which this process registers as a broker; `None` if `process.roles` has no `broker`.
     pub incarnation_id: Option<Uuid>,
     /// Whether `process.roles` has `controller`. Without it this node observes the quorum: it has the metadata, but no vote.
     pub is_controller: bool,
-    /// Where other controllers are listened to.
+    /// The controller's listeners.
     pub listeners: Vec<ListenAddress>,
     /// The first of `controller.listener.names`: the listener of other controllers that this node connects to.
     pub listener_name: String,
     /// How those connections are secured.
     pub connector: Connector,
-    /// Whether a lone node starts although its port is taken: nobody else may need it.
+    /// Whether a single node starts although its port is in use. No other node may need that port.
     pub is_listener_optional: bool,
     /// Keys set in `server.properties`; decisions describe configs with their true source.
     pub static_config: BTreeMap<String, String>,
     /// Written with the first records of a new cluster: the levels and the users that `storage format` has chosen.
     pub bootstrap_records: Vec<Record>,
-    /// `initial.broker.registration.timeout.ms`: a start gives up when another controller has refused this node for so long.
+    /// `initial.broker.registration.timeout.ms`: startup fails when another controller has refused this node for this
+    /// long.
     pub registration_timeout: Duration,
-    /// `broker.session.timeout.ms`: after such a silence a broker is fenced.
+    /// `broker.session.timeout.ms`: a broker is fenced after this time without a heartbeat.
     pub broker_session_timeout: Duration,
     /// Whether a node counts as dead at once when it closes its connections and its port refuses a new one.
     pub trusts_refused_connections: bool,
@@ -116,11 +118,13 @@ pub struct ControllerConfig {
     pub fetch_timeout: Duration,
     /// Size in bytes at which a segment of the metadata log is closed. No configuration key sets it.
     pub segment_bytes: u64,
-    /// A snapshot is made after so many entries of the log; half of them stay in the log for slow followers.
+    /// The number of log entries that triggers a snapshot. Half of them stay in the log for slow followers.
     pub snapshot_entries: u64,
-    /// `metadata.log.max.record.bytes.between.snapshots`: a snapshot is made after so many bytes of entries, too; half of them stay in the log.
+    /// `metadata.log.max.record.bytes.between.snapshots`: the size of log entries that triggers a snapshot. Half of
+    /// them stay in the log.
     pub snapshot_bytes: u64,
-    /// `metadata.log.max.snapshot.interval.ms`: a snapshot is made when an entry has waited so long for one; zero stands for ever.
+    /// `metadata.log.max.snapshot.interval.ms`: the maximum age of an entry that is in no snapshot. Zero means no
+    /// limit.
     pub snapshot_interval: Duration,
 }
 

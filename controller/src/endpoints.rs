@@ -14,7 +14,8 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// The listeners of a controller; other nodes use the one that they name first, or else its first one. Empty if `controller.quorum.voters` says where it is.
+/// The listeners of a controller. Another node uses the one with the first name in its `controller.listener.names`, or
+/// else the first one. Empty if `controller.quorum.voters` has the address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoints(pub Vec<Endpoint>);
 

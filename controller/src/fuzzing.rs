@@ -1,4 +1,4 @@
-//! The metadata log's recovery as a fuzz target sees it: bytes of files in, what was found out.
+//! Entry points for fuzzing the recovery of the metadata log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ const SEGMENT_BYTES: u64 = 4096;
 /// Opens the log and the newest snapshot in `dir` and says what they hold. Opening may have repaired the files.
 ///
 /// # Errors
-/// What is damaged.
+/// The log is corrupt, or the disk has failed.
 pub fn recover(disk: &Arc<dyn Disk>, dir: &Path) -> Result<String, MetadataLogError> {
     let (_, view) = Segments::open(Arc::clone(disk), dir, SEGMENT_BYTES)?;
     let snapshot = match snapshot::recover(disk.as_ref(), dir)? {
@@ -27,7 +27,7 @@ pub fn recover(disk: &Arc<dyn Disk>, dir: &Path) -> Result<String, MetadataLogEr
 /// Appends entries with these records to the log in `dir`, synced, and writes a snapshot up to the last one.
 ///
 /// # Errors
-/// What is damaged.
+/// The log is corrupt, or the disk has failed.
 pub fn write(disk: &Arc<dyn Disk>, dir: &Path, records: &[Vec<u8>]) -> Result<(), MetadataLogError> {
     let (mut log, view) = Segments::open(Arc::clone(disk), dir, SEGMENT_BYTES)?;
     let mut last = view.last().unwrap_or(LogId { term: 1, index: 0 });
@@ -48,7 +48,7 @@ pub fn write(disk: &Arc<dyn Disk>, dir: &Path, records: &[Vec<u8>]) -> Result<()
     snapshot::write(disk.as_ref(), dir, &image)
 }
 
-/// Makes the checksums of the frames in file number `file` right, as far as they follow each other.
+/// Corrects the checksums of the consecutive frames at the start of file number `file`.
 pub fn fix_checksums(file: u64, bytes: &mut [u8]) {
     crate::log::frame::fix_checksums(file, bytes);
 }

@@ -31,7 +31,7 @@ use crate::{
 };
 use member::Member;
 
-/// Why a controller did not start. Nothing was changed on disk but a torn tail that was cut.
+/// Why a controller did not start. The disk is unchanged, except that a torn tail may have been truncated.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The metadata log cannot be opened.
@@ -53,25 +53,25 @@ pub enum StartError {
     NotAMember {
         /// This node.
         member: NodeId,
-        /// Who takes part.
+        /// The members that the log lists.
         members: Vec<NodeId>,
     },
     /// The other controllers know of a newer state of this node's disk.
     #[error("the other controllers refuse this node: {}", OLDER_COPY)]
     OlderCopy,
-    /// Another controller does not talk to this one, or there is none.
+    /// Another controller refuses this node, or there is no other controller.
     #[error("this node cannot take part in the metadata quorum: {0}")]
     Refused(String),
-    /// Kafka's controllers do not answer, or their metadata cannot be used.
+    /// Kafka's controllers do not respond, or their metadata cannot be used.
     #[error("this broker cannot join the Apache Kafka cluster: {0}")]
     Joining(String),
-    /// The other controllers could not reach this one.
+    /// The listener cannot be opened, so the other controllers could not reach this node.
     #[error("the controller {0}")]
     Listener(ListenerError),
     /// Raft refused to start.
     #[error("{0}")]
     Raft(String),
-    /// The system gave no thread or no runtime.
+    /// The thread or its runtime cannot be created.
     #[error("the controller's thread cannot start: {0}")]
     Thread(#[from] std::io::Error),
 }
@@ -99,11 +99,11 @@ impl From<OpenError> for StartError {
     }
 }
 
-/// The controller stopped by itself: a disk failed, or an invariant broke. It does not heal; the process must end.
+/// The controller has stopped because a disk failed or an invariant broke. It does not recover, so the process must
+/// exit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the metadata quorum failed: {reason}")]
 pub struct ControllerFailure {
-    /// What Raft said.
     pub reason: String,
 }
 
@@ -123,7 +123,8 @@ enum BackEnd {
 impl Controller {
     /// Recovers the metadata log and starts the controller. A new node of several waits until a majority of them is there.
     ///
-    /// [`Controller::image`] is then what this node last knew to be committed; it is complete once a [`Controller::submit`] was answered.
+    /// [`Controller::image`] then has the metadata that this node last knew to be committed. It is complete after the
+    /// first response to a [`Controller::submit`].
     pub fn start(
         config: ControllerConfig,
         disk: Arc<dyn Disk>,
@@ -151,7 +152,7 @@ impl Controller {
         if let BackEnd::Own(member) = &self.back_end { Some(member) } else { None }
     }
 
-    /// Pending for ever in a joined broker.
+    /// Never returns in a broker that has joined a Kafka cluster.
     async fn as_member(&self) -> &Member {
         match self.member() {
             Some(member) => member,
@@ -159,7 +160,7 @@ impl Controller {
         }
     }
 
-    /// The id of the cluster that this node belongs to. A new node of several waits until it hears of it. Cancel-safe.
+    /// The id of this node's cluster. A new node in a quorum of several waits until it learns the id. Cancel-safe.
     pub async fn cluster_id(&self) -> String {
         let peers = match &self.back_end {
             BackEnd::Own(member) => &member.peers,
@@ -178,7 +179,7 @@ impl Controller {
         }
     }
 
-    /// With what id this process registers as a broker.
+    /// The incarnation id with which this process registers as a broker.
     pub fn incarnation_id(&self) -> Option<Uuid> {
         match &self.back_end {
             BackEnd::Own(member) => member.peers.incarnation_id,
@@ -194,13 +195,14 @@ impl Controller {
         }
     }
 
-    /// Waits until the active controller says that this broker's metadata contradicts its own. No operation of this
-    /// node is decided then, until its log is [set aside](crate::set_metadata_aside). Cancel-safe.
+    /// Waits until the active controller reports that this broker's metadata conflicts with its own. The controller
+    /// then decides no operation of this node until the node's log is [quarantined](crate::quarantine_metadata).
+    /// Cancel-safe.
     pub async fn contradicted(&self) {
         self.as_member().await.peers.history.contradicted().await;
     }
 
-    /// Why other controllers keep this node out at present.
+    /// Why other controllers currently refuse this node.
     pub fn refusal(&self) -> Option<String> {
         self.member()?.peers.refusals.oldest()
     }
@@ -210,7 +212,8 @@ impl Controller {
         self.member().is_some_and(|member| *member.peers.last_part.lock() > Some(since))
     }
 
-    /// Tells the other nodes that this node's broker acts on the metadata up to `offset`: their clients' next requests here see it.
+    /// Reports that this node's broker has put the metadata up to `offset` into effect, so that the next requests of
+    /// clients see it. The active controller waits for this.
     pub fn put_in_force(&self, offset: i64) {
         self.published.put_in_force(offset);
     }
@@ -225,17 +228,18 @@ impl Controller {
         self.published.subscribe()
     }
 
-    /// Has `call` decided by the active controller and waits until its records are applied on this node.
+    /// Sends `call` to the active controller, and waits until its records are applied on this node.
     ///
-    /// Waits while nobody leads (as at a start), at most until `deadline`. If this is dropped the operation may still happen.
+    /// Waits at most until `deadline` while there is no leader, as during startup. If the future is dropped, the
+    /// operation may still be applied.
     pub async fn submit<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
         let submitted = self.call(call, deadline).await?;
-        // The leader waits for this node, too, but never long.
+        // The leader also waits for this node, but only briefly.
         let applied = tokio::time::timeout_at(deadline, self.published.applied_up_to(submitted.offset)).await;
         applied.map(|()| submitted).map_err(|_| SubmitError::TimedOut)
     }
 
-    /// As [`Controller::submit`], but this node may lack the records when the answer comes.
+    /// As [`Controller::submit`], but this node may not have applied the records when the response arrives.
     pub async fn call<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
         let Call { operation, reply, sender } = call.into();
         let outcome = async {
@@ -244,7 +248,7 @@ impl Controller {
                 BackEnd::Kafka(observer) => observer.call(operation, sender).await,
             }
         };
-        // A timer of the caller's runtime: a controller that hangs must not take its callers along.
+        // The timer runs on the caller's runtime, so that a stalled controller does not block its callers.
         let submitted = tokio::time::timeout_at(deadline, outcome).await.unwrap_or(Err(SubmitError::TimedOut))?;
 
         // The response may come from another node.
@@ -280,10 +284,10 @@ impl Controller {
         tokio::time::timeout_at(deadline, described).await.ok()?
     }
 
-    /// Has the leader change a voter, and waits until the change is committed.
+    /// Sends a change of one voter to the leader, and waits until it is committed.
     ///
     /// # Errors
-    /// Why the leader refuses, or why there is no answer.
+    /// The leader refuses the change, or does not respond.
     pub async fn change_voter(
         &self,
         request: VoterRequest,
@@ -311,12 +315,12 @@ impl Controller {
         }
     }
 
-    /// The node that this one has voted for, or follows, in the present epoch.
+    /// The node for which this node has voted, or that it follows, in the current epoch.
     pub fn vote(&self) -> Option<i32> {
         self.member()?.node.vote()
     }
 
-    /// What this node has counted.
+    /// This node's counters for the metrics.
     pub fn statistics(&self) -> &Statistics {
         match &self.back_end {
             BackEnd::Own(member) => &member.peers.statistics,
@@ -340,32 +344,32 @@ impl Controller {
         }
     }
 
-    /// Whether no change of the voters is under way, as far as this node knows.
+    /// Whether no change of the voters is in progress, as far as this node knows.
     pub fn has_settled_voters(&self) -> bool {
         self.member().is_none_or(|member| member.node.has_settled_voters())
     }
 
-    /// Tells where other controllers listen now. Until the next call this counts more than the metadata log, which controllers that have all moved
-    /// cannot change.
+    /// Sets the current addresses of the other controllers. Until the next call they override the metadata log, which
+    /// the controllers cannot update if all of them have moved.
     pub fn announce(&self, controllers: Vec<VoterAddress>) {
         if let Some(member) = self.member() {
             member.peers.announce(controllers);
         }
     }
 
-    /// Whether others take part in the quorum.
+    /// Whether the quorum has other members than this node.
     pub fn has_company(&self) -> bool {
         self.member().is_none_or(|member| member.node.has_company())
     }
 
-    /// Waits until others take part in the quorum. Cancel-safe.
+    /// Waits until the quorum has other members than this node. Cancel-safe.
     pub async fn in_company(&self) {
         if let Some(member) = self.member() {
             member.node.in_company().await;
         }
     }
 
-    /// Waits until the controller fails; pending for ever if it stops in order. Cancel-safe.
+    /// Waits until the controller fails. Never returns after a clean shutdown. Cancel-safe.
     pub async fn failed(&self) -> ControllerFailure {
         let reason = match &self.back_end {
             BackEnd::Own(member) => tokio::select! {
@@ -393,7 +397,8 @@ impl Controller {
         StartError::OlderCopy
     }
 
-    /// Stops in order: requests under way end with [`SubmitError::Stopped`], the log is closed and synced, the thread has ended. May be called twice.
+    /// Shuts down cleanly: requests in flight fail with [`SubmitError::Stopped`], the log is synced and closed, and the
+    /// thread ends. May be called twice.
     pub async fn shutdown(&self) {
         match &self.back_end {
             BackEnd::Own(member) => member.shutdown().await,
@@ -405,10 +410,10 @@ impl Controller {
 /// Why a voter was not changed, as far as this node knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeVoterError {
-    /// The leader says why.
+    /// The leader has refused the change.
     #[error(transparent)]
     Refused(VoterRefusal),
-    /// The leader did not answer.
+    /// The leader did not respond.
     #[error(transparent)]
     NoResponse(#[from] SubmitError),
 }

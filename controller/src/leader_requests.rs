@@ -1,4 +1,5 @@
-//! Requests about the quorum itself: its leader answers them, wherever they arrive. And what this controller asks for by itself.
+//! Sends requests about the quorum itself to its leader: those of clients, and those that this controller needs for its
+//! own membership.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,15 +23,15 @@ use crate::{
     submit::SubmitError,
 };
 
-/// Between two questions who leads.
+/// Interval of the checks for a leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The leader answers in time; only its silence is noticed here.
+/// Extra time beyond the deadline. It only detects a leader that does not respond at all.
 const GRACE: Duration = Duration::from_secs(1);
-/// Before this controller asks for its own vote once more.
+/// Delay before this controller repeats a request about its own membership.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Asks the leader of the quorum, which may be this node.
+/// Sends requests to the leader of the quorum, which may be this node.
 #[derive(Clone)]
 pub(crate) struct Leader {
     pub(crate) node: RaftNode,
@@ -39,7 +40,7 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
-    /// Waits for a leader and its answer, at most until `deadline`.
+    /// Waits for a leader and its response, at most until `deadline`.
     pub(crate) async fn call(&self, request: &Request, deadline: Instant) -> Result<Response, SubmitError> {
         loop {
             let leader = self.node.watch().leader();
@@ -71,7 +72,8 @@ impl Leader {
         }
     }
 
-    /// Tells each leader of a static quorum what it cannot know: the directory of this voter, and that the quorum may become dynamic. Returns when it has.
+    /// Sends this voter's directory id and its support of `kraft.version` 1 to each leader of a static quorum. Returns
+    /// when the quorum is dynamic.
     pub(crate) async fn introduce(&self, peers: &Arc<Peers>) {
         let (mut watch, mut told) = (self.node.watch(), None);
         while peers.is_static() && !peers.endpoints.0.is_empty() {
@@ -92,8 +94,8 @@ impl Leader {
         }
     }
 
-    /// Keeps a dynamic quorum right about this controller after a start: where it listens if it votes, and that it wants to vote if `joins_by_itself`.
-    /// Whoever is removed later stays removed.
+    /// Updates this controller's entry in a dynamic quorum after startup. A voter updates its endpoints; with
+    /// `joins_by_itself`, an observer requests to become a voter. A voter that is removed later stays removed.
     pub(crate) async fn reconcile_own_voter(&self, peers: &Arc<Peers>, joins_by_itself: bool) {
         peers::find(peers).await;
         loop {
@@ -121,7 +123,7 @@ impl Leader {
     }
 }
 
-/// What this controller still wants of the quorum.
+/// The next change of the voters that this controller needs, if any.
 fn next_request(
     quorum: &QuorumStatus,
     me: NodeId,

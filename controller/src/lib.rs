@@ -4,8 +4,8 @@
 //! busy data path or a stalled disk never causes an election. Changes are decided purely (`milena_metadata::decide`),
 //! written as Kafka's metadata records, applied on every node from the log, and published as an immutable [`MetadataImage`].
 //!
-//! Several controllers speak over the controller's listener (`peers`), which passes connections of Kafka's clients on. Absent: what these ask for, and
-//! anything about partitions' data.
+//! Controllers communicate over the controller's listener (`peers`), which hands the connections of Kafka's clients to
+//! the server. Absent: the handling of client requests, and the data of partitions.
 //!
 //! Each folder uses only those before it: `log`, `membership`, `past`, `peers`, `joining`, `raft`, `active`. `handle` puts them together.
 //! `kafka` takes the place of them all in a broker that has joined a cluster of Apache Kafka.

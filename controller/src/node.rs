@@ -1,13 +1,14 @@
-//! Who takes part in the metadata quorum.
+//! The id of a member of the metadata quorum.
 
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
-/// A voter or learner: the node's id and the id of the disk its metadata log lives on (KIP-853).
+/// A voter or observer: the node's id, and the id of the disk that holds its metadata log (KIP-853).
 ///
-/// A node whose disk was replaced is another member: it must join, not go on, because its log no longer holds what it acknowledged.
+/// A node with a replaced disk is a different member. It must join again, because its log lacks the entries that it
+/// acknowledged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId {
     /// `node.id`

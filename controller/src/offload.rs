@@ -1,4 +1,4 @@
-//! Work that may take long, on another thread than the controller's: that one has to hear and send heartbeats meanwhile.
+//! Runs slow work on another thread, because the controller's thread must keep sending and receiving heartbeats.
 
 use std::io;
 
@@ -15,7 +15,7 @@ pub(crate) async fn offload<T: Send + 'static>(
 ) -> io::Result<T> {
     let (sender, receiver) = oneshot::channel();
     let job = move || {
-        // A receiver that is gone no longer wants to know.
+        // The caller may have stopped waiting.
         let _ = sender.send(work());
     };
     start(Box::new(job));

@@ -1,9 +1,9 @@
-//! Changes of in-sync replicas that were overtaken on their way.
+//! Detects AlterPartition requests that arrive after a newer request of the same broker.
 //!
-//! A leader that gets no answer asks again, and may then be told that the change is not possible. An earlier copy of the
-//! request must not be decided after that: the leader would not wait for a replica that the controller holds for one in sync.
-//! So brokers number these requests, and the controller ignores one that comes after a request with a higher number.
-//! A controller does not know the numbers that another one has heard. So a request counts only in the term for which it was sent.
+//! A leader that gets no response retries, and the controller may reject the retry. The controller must not accept the
+//! earlier copy after that: the leader would not wait for a replica that the controller considers in sync. So brokers
+//! number these requests, and the controller ignores one that arrives after a higher number. A new controller does not
+//! know the numbers that its predecessor received, so a request is valid only in the term for which it was sent.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use kafka_protocol::messages::AlterPartitionRequest;
 const TAG: i32 = 0x4D4C;
 const TAG_OF_TERM: i32 = 0x4D54;
 
-/// Gives a request its number. Each start of a broker counts from the beginning: its epoch is another one.
+/// Adds the number to a request. The numbers restart when the broker restarts, because its broker epoch changes.
 pub fn number(mut request: AlterPartitionRequest, number: u64) -> AlterPartitionRequest {
     let mut bytes = BytesMut::new();
     bytes.put_u64(number);
@@ -27,7 +27,7 @@ pub(crate) fn set_term(term: u64, request: &mut AlterPartitionRequest) {
     request.unknown_tagged_fields.insert(TAG_OF_TERM, Bytes::copy_from_slice(&term.to_be_bytes()));
 }
 
-/// Whether the request was sent for another term. One of an older release names none.
+/// Whether the request was sent for another term. Older releases send no term.
 pub(crate) fn is_for_other_term(term: u64, request: &AlterPartitionRequest) -> bool {
     request.unknown_tagged_fields.get(&TAG_OF_TERM).is_some_and(|named| **named != term.to_be_bytes())
 }
@@ -37,7 +37,7 @@ pub(crate) fn is_for_other_term(term: u64, request: &AlterPartitionRequest) -> b
 pub(crate) struct NewestRequestNumbers(BTreeMap<i32, (i64, u64)>);
 
 impl NewestRequestNumbers {
-    /// Whether a newer request of the same broker was heard before this one. A request without a number never is.
+    /// Whether a newer request of the same broker has arrived before this one. False for a request without a number.
     pub(crate) fn has_overtaken(&mut self, request: &AlterPartitionRequest) -> bool {
         let number = request.unknown_tagged_fields.get(&TAG).and_then(|bytes: &Bytes| bytes.clone().try_get_u64().ok());
         let Some(number) = number else { return false };

@@ -1,5 +1,5 @@
-//! A stopped node leaves a quorum whose majority is gone for good: it begins a new one from its own metadata log, or it
-//! sets that log aside to receive another.
+//! Recovers a stopped node whose quorum has permanently lost its majority. The node either founds a new quorum from its
+//! own metadata log, or quarantines that log in order to receive another.
 //!
 //! The new quorum begins with one snapshot, so a crash leaves either the old quorum's log or the new one's. Nodes that
 //! join receive that snapshot, and never an entry that names the old founder.
@@ -41,10 +41,10 @@ pub enum RecoveryError {
     /// The metadata log cannot be read or written.
     #[error(transparent)]
     Log(#[from] MetadataLogError),
-    /// Its content makes no sense.
+    /// The log's content cannot be decoded.
     #[error("the metadata log cannot be read: {0}")]
     Unreadable(String),
-    /// There is nothing to begin with.
+    /// The directory has no cluster metadata.
     #[error("{} contains no cluster metadata", .0.display())]
     Empty(PathBuf),
 }
@@ -96,7 +96,7 @@ impl Recovery {
         Ok(Self { config, disk, last, reached, membership, image })
     }
 
-    /// All that this node knows of the cluster.
+    /// The metadata after the last entry of the log.
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
@@ -106,7 +106,7 @@ impl Recovery {
         self.membership.members().voters.iter().map(|voter| voter.id).collect()
     }
 
-    /// Describes this log for a release, which awaits no broker yet.
+    /// Describes this log for a migration to Apache Kafka. The set of awaited brokers is still empty.
     pub fn copy(&self, env: &Env) -> Result<MetadataCopy, RecoveryError> {
         let has = |name: &str| segments::exists(&*self.disk, &self.config.dir.join(METADATA_DIRECTORY).join(name));
         let members = self.membership.members().voters;
@@ -128,7 +128,7 @@ impl Recovery {
         })
     }
 
-    /// The controllers that run and belong to a quorum, wherever the log or the configuration expects one. A new node
+    /// The running controllers that belong to a quorum, at the addresses from the log and the configuration. A new node
     /// that waits to join does not count.
     pub async fn answering(&self, env: &Env) -> Result<BTreeSet<String>, RecoveryError> {
         let starts = Starts::open(&self.config, Arc::clone(&self.disk), env)?;
@@ -184,8 +184,8 @@ impl Recovery {
     }
 }
 
-/// Moves the metadata log in `dir` out of the way, and returns where it is now. At its next start the node asks the
-/// other controllers for theirs. Its partitions stay.
+/// Quarantines the metadata log in `dir`, and returns its new path. At its next startup the node copies the log from
+/// the other controllers. Its partitions stay.
 pub fn quarantine_metadata(disk: &dyn Disk, dir: &Path) -> Result<PathBuf, RecoveryError> {
     let (log, quarantine) = (dir.join(METADATA_DIRECTORY), dir.join(QUARANTINE_DIRECTORY));
     disk.metadata(&log).map_err(|_| RecoveryError::Empty(dir.to_owned()))?;

@@ -1,4 +1,4 @@
-//! Stand-ins for brokers, which show the controllers of a large cluster on a small machine.
+//! Simulated brokers, with which a small machine can load the controllers like a large cluster.
 //!
 //! A stand-in has a broker's connections to the controllers. It joins the quorum as an observer, registers, sends heartbeats, and
 //! acknowledges the metadata log. It neither stores nor decodes that log, so it reports no logs and changes no ISR.
@@ -48,7 +48,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(9);
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What a stand-in has heard. It outlasts a restart, as a broker's disk does.
+/// The state that a stand-in has received. It survives a restart, as a broker's disk does.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Heard {
     /// The term of the active controller.
@@ -59,7 +59,7 @@ pub struct Heard {
     pub leader: Option<NodeId>,
     /// The number of entries in its metadata log.
     pub entries: u64,
-    /// Whether the last answer to a heartbeat of this start has said that it is unfenced.
+    /// Whether the last heartbeat response since its start says that it is unfenced.
     pub is_unfenced: bool,
     broker_epoch: Option<i64>,
 }
@@ -82,7 +82,7 @@ impl StandIn {
         Arc::new(Self { config, port, heard: Mutex::default(), pool: Mutex::default() })
     }
 
-    /// What it has heard so far.
+    /// The state that it has received so far.
     pub fn heard(&self) -> Heard {
         *self.heard.lock()
     }
@@ -110,7 +110,7 @@ impl StandIn {
         tokio::join!(reversed::serve(Arc::clone(&peers), Arc::clone(&self)), Box::pin(live));
     }
 
-    /// Has the active controller decide a request. `None` if there is no answer, or if this stand-in does not run.
+    /// Sends a request to the active controller. `None` if there is no response, or if this stand-in does not run.
     pub async fn call<R>(&self, call: impl Into<Call<R>>) -> Option<R> {
         self.call_within(call.into(), REQUEST_TIMEOUT).await
     }
@@ -155,7 +155,7 @@ impl StandIn {
         self.heard.lock().is_unfenced = !response.is_fenced;
     }
 
-    /// Takes over that the leader's log continues this one from `previous` to `last`. Returns false if entries are missing.
+    /// Records the leader's entries after `previous` up to `last`. Returns false if earlier entries are missing.
     fn follow(&self, vote: Vote, previous: Option<LogId>, last: Option<LogId>) -> bool {
         let count = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
         let mut heard = self.heard.lock();

@@ -1,4 +1,4 @@
-//! What a controller counts for the metrics.
+//! A controller's counters for the metrics.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -11,7 +11,7 @@ pub struct Statistics {
     /// Requests sent.
     pub requests: AtomicU64,
     pub outgoing_bytes: AtomicU64,
-    /// Answers received.
+    /// Responses received.
     pub responses: AtomicU64,
     pub incoming_bytes: AtomicU64,
     /// Entries that this node has committed as the active controller.

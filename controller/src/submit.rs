@@ -1,43 +1,42 @@
-//! An operation on its way to the active controller, and what its sender hears.
+//! Requests to the active controller, and their outcomes.
 
 use milena_metadata::{Operation, Response};
 use tokio::{sync::oneshot, time::Instant};
 
 use crate::node::NodeId;
 
-/// A decision that became true.
+/// The outcome of an operation whose records are committed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Submitted<R = Response> {
-    /// The answer.
     pub response: R,
-    /// Every node whose image has this offset knows what the answer says.
+    /// An image with this offset contains all metadata on which the response is based.
     pub offset: i64,
 }
 
-/// Why an operation has no answer.
+/// Why an operation got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
     /// Nothing was done.
     #[error("this node is not the active controller")]
     NotController {
-        /// Who is, if that is known.
+        /// The active controller, if it is known.
         leader: Option<NodeId>,
     },
     /// The deadline passed; whether the operation happens is unknown.
     #[error("the operation timed out")]
     TimedOut,
-    /// Leadership was lost while the operation was under way; whether it happened is unknown.
+    /// The leadership was lost while the operation was in progress. It may or may not have been applied.
     #[error("the controller lost the quorum leadership while the operation was in progress")]
     OutcomeUnknown,
     /// Nothing was done: the operation makes more metadata than one entry can hold.
     #[error("the operation would write {bytes} bytes of metadata, more than the limit of {max} for one batch")]
     TooLarge {
-        /// What it makes.
+        /// The size of the operation's records.
         bytes: usize,
-        /// What is possible.
+        /// The size limit.
         max: usize,
     },
-    /// Nothing was done: the disk of the metadata log is full, and what is left of it is kept for making room.
+    /// Nothing was done: the disk of the metadata log is full, and the reserve is kept for operations that free space.
     #[error("the disk of the metadata log is full")]
     DiskFull,
     /// The controller has stopped; whether the operation happened is unknown.
@@ -51,32 +50,33 @@ pub enum SubmitError {
     Unsupported(String),
 }
 
-/// An operation on its way.
+/// An operation in the writer's queue.
 pub(crate) struct Request {
     pub(crate) operation: Operation,
     pub(crate) deadline: Instant,
     pub(crate) responder: Responder,
-    /// Another node sent it here: it goes no further.
+    /// The request must not be forwarded (again): another node or the controller itself has sent it.
     pub(crate) forwarded: bool,
     /// The earliest time at which another node can have sent it.
     pub(crate) sent_after: Option<Instant>,
 }
 
 impl Request {
-    /// An asker that is gone no longer wants to know.
+    /// Sends the outcome. The caller may have stopped waiting.
     pub(crate) fn respond(self, outcome: Result<Submitted, SubmitError>) {
         let _ = self.responder.send(outcome);
     }
 }
 
-/// Who waits for an operation.
+/// Sends the outcome of an operation to its caller.
 pub(crate) type Responder = oneshot::Sender<Result<Submitted, SubmitError>>;
 
-/// Responses of decisions that become true together, and who waits for them.
+/// The responses of one batch, each with its responder.
 pub(crate) struct PendingResponses(pub(crate) Vec<(Response, Responder)>);
 
 impl PendingResponses {
-    /// Answers all, with the offset up to which the metadata holds what they say, or with the same error.
+    /// Sends all responses with the metadata offset that contains their changes, or sends the same error to all
+    /// callers.
     pub(crate) fn send(self, outcome: &Result<i64, SubmitError>) {
         for (response, responder) in self.0 {
             respond(responder, outcome.clone().map(|offset| Submitted { response, offset }));
@@ -84,7 +84,7 @@ impl PendingResponses {
     }
 }
 
-/// An asker that is gone no longer wants to know.
+/// Sends the outcome. The caller may have stopped waiting.
 pub(crate) fn respond(responder: Responder, result: Result<Submitted, SubmitError>) {
     let _ = responder.send(result);
 }

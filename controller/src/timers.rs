@@ -15,7 +15,7 @@ const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(150);
 /// The timeouts of the quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Timers {
-    /// How long the answer to a heartbeat may take.
+    /// Timeout for the response to a heartbeat.
     pub(crate) heartbeat: Duration,
     /// How long an election may take at least: a round trip, and a sync on each side.
     pub(crate) election: Duration,
@@ -33,13 +33,13 @@ impl Timers {
         Self { heartbeat, election, lease: (fetch_timeout * 3 / 2).max(election * 2) }
     }
 
-    /// Time between two heartbeats while all members answer. With the defaults, six fit into a lease.
+    /// Time between two heartbeats while all members respond. With the defaults, six fit into a lease.
     pub(crate) fn relaxed_interval(self) -> Duration {
         (self.heartbeat / 2).clamp(HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL * 5)
     }
 }
 
-/// Waits until then; pending for ever without a time.
+/// Waits until `time`; for ever if it is `None`.
 pub(crate) async fn at(time: Option<Instant>) {
     match time {
         Some(time) => tokio::time::sleep_until(time).await,

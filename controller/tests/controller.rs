@@ -190,7 +190,7 @@ async fn changes_come_in_order_and_each_builds_upon_the_one_before() {
     controller.shutdown().await;
 }
 
-/// A broker waits for the offset of an answer in the changes it follows: an offset that no change carries would be waited for in vain.
+/// A broker waits for the offset of a response in the changes it follows: an offset that no change carries would be waited for in vain.
 #[tokio::test]
 async fn a_subscriber_passes_every_offset_that_an_answer_can_name() {
     let disk = empty_disk();

@@ -1,4 +1,4 @@
-//! Leadership goes back to preferred replicas from time to time: `auto.leader.rebalance.enable`.
+//! Periodically elects the preferred replicas as leaders (`auto.leader.rebalance.enable`).
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 const INTERVAL: Duration = Duration::from_mins(5);
 const ELECTION_TIMEOUT_MS: i32 = 60_000;
 
-/// When it is time again, for one term of leadership.
+/// The schedule of preferred leader elections in one term.
 #[derive(Debug)]
 pub(crate) struct AutoRebalance {
     interval: Option<Duration>,
@@ -30,7 +30,7 @@ impl AutoRebalance {
         self.next
     }
 
-    /// It is time: the preferred replica of every partition is to lead, if it may.
+    /// Schedules the next election, and returns a preferred leader election for all partitions.
     pub(crate) fn elect(&mut self, now: Instant) -> Operation {
         self.next = self.interval.and_then(|interval| now.checked_add(interval));
         let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(ELECTION_TIMEOUT_MS);

@@ -1,4 +1,4 @@
-//! Requests that are decided together and become true together, as one entry of the metadata log.
+//! A batch of requests whose records are committed together, as one entry of the metadata log.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -20,14 +20,14 @@ use super::late_copies::{self, LateCopies};
 use super::unclean_elections::UncleanElection;
 use crate::submit::{Request, Responder, SubmitError, Submitted, respond};
 
-/// A batch takes no further request once its records have so many bytes (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
+/// A batch is closed when its records reach this size (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 const BATCH_BYTES: usize = 8 << 20;
-/// Nor does it take one after deciding for this long. Hundreds of brokers may wait to be fenced.
+/// A batch is also closed after this much time for decisions. Hundreds of brokers may wait to be fenced.
 const BATCH_TIME: Duration = Duration::from_millis(250);
-/// No single decision may have more; the log could not hold it.
+/// Maximum size of one decision's records. The log could not hold more.
 const DECISION_BYTES_MAX: usize = 32 << 20;
 
-/// What decisions depend on besides the requests.
+/// The inputs of a batch's decisions, other than the requests.
 pub(crate) struct BatchContext {
     pub(crate) applied: Arc<MetadataImage>,
     pub(crate) term: u64,
@@ -47,9 +47,11 @@ pub(crate) struct BatchContext {
 }
 
 impl BatchContext {
-    /// Decides one request after the other, until the entry is full or has taken its time. Returns the others, too.
+    /// Decides the requests in order, until the batch reaches its size or time limit. Also returns the undecided
+    /// requests.
     ///
-    /// Heartbeats that change nothing are decided even then, so that living brokers keep their leases while hundreds are fenced.
+    /// Heartbeats that change nothing are decided even after that, so that live brokers keep their leases while
+    /// hundreds are fenced.
     pub(crate) fn run(mut self, requests: VecDeque<Request>) -> (Batch, VecDeque<Request>) {
         let mut batch = Batch::new(&self.applied, self.term);
         let mut remaining = VecDeque::new();
@@ -98,7 +100,7 @@ impl BatchContext {
     }
 }
 
-/// A heartbeat never overtakes the fencing of its broker: its answer would renew a lease that must end.
+/// A heartbeat never overtakes the fencing of its broker: the response would renew a lease that must end.
 fn may_overtake(operation: &Operation, waiting: &VecDeque<Request>, image: &MetadataImage) -> bool {
     let Operation::BrokerHeartbeat { request, .. } = operation else { return false };
     is_small(operation, image) && !awaits_fencing(waiting, request.broker_id.0, request.broker_epoch)
@@ -113,7 +115,7 @@ pub(crate) fn awaits_fencing(waiting: &VecDeque<Request>, id: i32, epoch: i64) -
     })
 }
 
-/// Whether an operation concerns a few records however many partitions there are.
+/// Whether an operation touches only a few records, whatever the number of partitions.
 pub(crate) fn is_small(operation: &Operation, image: &MetadataImage) -> bool {
     match operation {
         Operation::BrokerHeartbeat { request, .. } => {
@@ -125,7 +127,7 @@ pub(crate) fn is_small(operation: &Operation, image: &MetadataImage) -> bool {
     }
 }
 
-/// Decisions that become true together.
+/// Decisions that are committed together.
 pub(crate) struct Batch {
     image: MetadataImage,
     term: u64,
@@ -139,12 +141,13 @@ impl Batch {
         Self { image: applied.clone(), term, records: Vec::new(), responses: Vec::new(), elections: Vec::new() }
     }
 
-    /// A broker's heartbeat that changes nothing may be answered at once. Other answers wait until a majority has confirmed the leader.
+    /// A heartbeat that changes nothing may get its response at once. Other responses wait until a majority has
+    /// confirmed the leader.
     fn add(&mut self, decision: Decision, responder: Responder, is_heartbeat: bool) {
         let Decision { records, response } = decision;
         if records.is_empty() {
             if self.records.is_empty() && is_heartbeat {
-                // It says nothing that is not applied already.
+                // The response depends only on applied metadata.
                 respond(responder, Ok(Submitted { response, offset: self.image.offset }));
             } else {
                 self.responses.push((response, responder));
@@ -155,7 +158,7 @@ impl Batch {
         let encoded = encode_all(&records);
         let bytes = encoded.len();
         if bytes > DECISION_BYTES_MAX {
-            // The controller does not wait for the answers to its own operations.
+            // The controller ignores the responses to its own operations, so the error is logged here.
             tracing::warn!(
                 "Rejected an operation that is too large for one batch of the metadata log: {} metadata records in \
                  {bytes} bytes. If a client sent it, split it into smaller requests",

@@ -1,4 +1,4 @@
-//! Operations that another node decides: sent to the active controller, and sent again if that is lost before it answers.
+//! Forwards operations to the active controller, and resends them if that controller is lost before it responds.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -22,19 +22,20 @@ use crate::{
     submit::{Request, SubmitError, Submitted},
 };
 
-/// Before a request that did not leave this node goes back into the queue.
+/// Delay before a failed request returns to the writer's queue.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// The other node tells that the time is over; only its silence is noticed here.
+/// Extra time beyond the deadline. The active controller reports a timeout itself, so this only detects that it does
+/// not respond.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Sends requests on.
+/// Forwards requests to the active controller.
 pub(crate) struct Forwarder {
     node: RaftNode,
     pool: Arc<Pool>,
     /// The writer's own queue.
     queue: mpsc::WeakSender<Request>,
     in_flight: JoinSet<()>,
-    /// Each request under way takes a connection. Those of clients take no more than the pool keeps.
+    /// Each request in flight uses a connection. The requests of clients use at most as many as the pool keeps.
     client_permits: Arc<Semaphore>,
 }
 
@@ -43,10 +44,10 @@ impl Forwarder {
         Self { node, pool, queue, in_flight: JoinSet::new(), client_permits: Arc::new(Semaphore::new(IDLE_MAX)) }
     }
 
-    /// Has `leader` decide the request, and answers it.
+    /// Sends the request to `leader`, and passes the response to the caller.
     pub(crate) fn forward(&mut self, leader: NodeId, mut request: Request) {
         if request.forwarded {
-            // It came from a node that took this one for the leader: that node looks again.
+            // The sender assumed that this node leads. It must find the leader itself.
             request.respond(Err(SubmitError::NotController { leader: Some(leader) }));
             return;
         }
@@ -67,7 +68,7 @@ impl Forwarder {
             let outcome = tokio::select! {
                 biased;
                 outcome = sending => outcome,
-                // A leader that stands still keeps its connections open.
+                // A stalled leader keeps its connections open.
                 () = node.replaced(leader) => Err(SubmitError::OutcomeUnknown),
             };
 
@@ -77,7 +78,7 @@ impl Forwarder {
                         && request.deadline > Instant::now() + RETRY_DELAY =>
                 {
                     sleep(RETRY_DELAY).await;
-                    // Without a queue the controller has stopped, which the asker notices by itself.
+                    // If the queue is gone, the controller has stopped, and the caller notices that itself.
                     if let Some(queue) = queue.upgrade() {
                         let _ = queue.send(request).await;
                     }
@@ -87,7 +88,7 @@ impl Forwarder {
         });
     }
 
-    /// Waits for the end of a request under way; pending for ever if there is none. Cancel-safe.
+    /// Waits until a request in flight completes; pending for ever if there is none. Cancel-safe.
     pub(crate) async fn next_done(&mut self) {
         if self.in_flight.join_next().await.is_none() {
             std::future::pending::<()>().await;
@@ -95,10 +96,11 @@ impl Forwarder {
     }
 }
 
-/// Somebody else may lead by now. The operation may have been decided already: as with Kafka, it is then decided a second time.
+/// Whether to retry, because another node may lead by now. If the operation was decided already, it is decided a second
+/// time, as in Kafka.
 ///
-/// A second copy of an AlterPartition could be refused, and the first one accepted after that. So its leader asks again itself, with a
-/// [higher number](crate::overtaken).
+/// The controller could reject the retry of an AlterPartition, and accept the original afterwards. So the partition's
+/// leader retries it itself, with a [higher number](crate::overtaken).
 fn may_send_again(operation: &Operation, error: &SubmitError) -> bool {
     match error {
         SubmitError::NotController { .. } => true,
@@ -107,7 +109,8 @@ fn may_send_again(operation: &Operation, error: &SubmitError) -> bool {
     }
 }
 
-/// Whether a broker asks this for itself. It has few such requests at a time, and they must not wait for those of its clients.
+/// Whether this is a broker's own request. A broker has few of these at a time, and they must not wait for its clients'
+/// requests.
 fn is_broker_request(operation: &Operation) -> bool {
     matches!(
         operation,
@@ -129,13 +132,14 @@ async fn send(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitte
         tracing::error!("Cannot send an operation on the cluster metadata to the active controller: {error}");
         SubmitError::OutcomeUnknown
     })?;
-    // A connection may take long to open, and the leader must not decide what the asker has given up by then.
+    // The timeout is computed after connecting, which may be slow. The leader must not decide a request that its caller
+    // has abandoned.
     let message =
         || Message::Submit { operation, timeout_ms: time_left().as_millis().min(u128::from(u32::MAX)) as u32 };
     match pool.call_with(leader, message, time_left() + GRACE).await {
         Ok(Response::Submitted(outcome)) => outcome,
         Ok(Response::Refused(reason)) => {
-            // It may be starting or stopping.
+            // The controller may be starting or stopping.
             tracing::info!(
                 "The active controller, node {}, rejected a metadata request from this node: {reason}",
                 leader.id

@@ -14,9 +14,9 @@ use crate::peers::operation::Encoded;
 const REMEMBERED_MAX: usize = 1024;
 
 pub(crate) struct LateCopies {
-    /// The checksums of the last operations, and when they were admitted. The oldest comes first.
+    /// The checksums of recent operations, and when they were admitted, oldest first.
     recent: VecDeque<(u32, Instant)>,
-    /// Any operation may have been decided until this time.
+    /// `recent` says nothing about the time before this: any operation may have been decided then.
     unknown_until: Instant,
 }
 
@@ -26,7 +26,8 @@ impl LateCopies {
         Self { recent: VecDeque::new(), unknown_until: now }
     }
 
-    /// Whether the decision counts. `sent_after` is `None` if the operation has not crossed the network, or changes nothing.
+    /// Whether the decision may be applied. `sent_after` is `None` if the operation was not forwarded, or changes
+    /// nothing.
     pub(super) fn admit(&mut self, checksum: u32, sent_after: Option<Instant>, now: Instant) -> bool {
         let last = self.recent.iter().rfind(|(known, _)| *known == checksum).map_or(self.unknown_until, |(_, at)| *at);
         if sent_after.is_some_and(|sent_after| sent_after < last) {
@@ -43,11 +44,13 @@ impl LateCopies {
     }
 }
 
-/// `None` for the operations that have their own fences or destroy nothing, such as a topic's creation. Many clients send those at once.
+/// Identifies equal operations. `None` for those that are fenced in another way or destroy nothing, such as the
+/// creation of a topic. Many clients send those at once.
 pub(super) fn checksum(operation: &Operation) -> Option<u32> {
     let mut same = match operation {
         Operation::Charged { operation, .. } => return checksum(operation),
-        // A late registration of a process that has ended would replace that of its successor. So all of one broker count as equal.
+        // A late registration of a stopped process would replace that of its successor. So all registrations of one
+        // broker count as equal.
         Operation::RegisterBroker { request, .. } => return Some(crc32c::crc32c(&request.broker_id.0.to_be_bytes())),
         Operation::DeleteTopics { .. }
         | Operation::AlterConfigs { .. }

@@ -1,4 +1,4 @@
-//! A success means visible: the answer to a change waits until all living nodes act on it, but never long.
+//! Delays the response to a metadata change for a short time, until all live nodes have put the change into effect.
 
 use std::{
     collections::BTreeSet,
@@ -23,17 +23,17 @@ use crate::{
     submit::{PendingResponses, SubmitError},
 };
 
-/// Who has not applied a change by then is told of it later than the client.
+/// Maximum delay of a response. A slower node learns of the change after the client.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_millis(100);
-/// The question to a distant node goes on after the answer to the client, so that its connection is kept.
+/// A request to a distant node continues after the response to the client, so that its connection can be reused.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Holds answers back until all nodes have caught up with them.
+/// Delays responses until all nodes have caught up with their changes.
 pub(crate) struct Propagation {
     pool: Arc<Pool>,
     published: Arc<Published>,
     in_flight: JoinSet<()>,
-    /// The changes whose questions have gone on after the answer.
+    /// The number of changes that still wait for a node, although their responses were sent.
     late: Arc<AtomicUsize>,
 }
 
@@ -42,7 +42,8 @@ impl Propagation {
         Self { pool, published, in_flight: JoinSet::new(), late: Arc::default() }
     }
 
-    /// Answers once this node and all `others` act on the metadata up to `offset`. A lone node's broker waits for itself.
+    /// Responds once this node and all `others` have put the metadata up to `offset` into effect. On a single node, the
+    /// broker does the waiting itself.
     pub(crate) fn respond(&mut self, others: BTreeSet<NodeId>, offset: i64, responses: PendingResponses) {
         while self.in_flight.try_join_next().is_some() {}
         if others.is_empty() {
@@ -51,7 +52,8 @@ impl Propagation {
         }
 
         if self.late.load(Ordering::Relaxed) > 0 {
-            // A node is late, so this answer would wait the whole time too. Asking all nodes would only open more connections.
+            // A node is late, so this response would wait for the full timeout too. More requests would only open more
+            // connections.
             self.in_flight.spawn(async move {
                 sleep(PROPAGATION_TIMEOUT).await;
                 responses.send(&Ok(offset));

@@ -1,6 +1,7 @@
-//! Which brokers the active controller has heard of, and when it takes one for dead.
+//! The broker sessions of the active controller, and their expiry.
 //!
-//! A new leader gives everybody a fresh session: it cannot know what the one before it heard. The broker in its own process has one, too.
+//! A new leader gives every unfenced broker a fresh session, because it does not know which heartbeats its predecessor
+//! received. The broker in its own process has a session too.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,9 +12,9 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(crate) struct Sessions {
     timeout: Duration,
-    /// Whether sessions have been lengthened since the last look that came in time.
+    /// Whether the last check was late and extended the sessions.
     has_extended: bool,
-    /// By broker: the epoch it was heard under, and until when that counts.
+    /// The broker epoch and the expiry time of each broker's session.
     until: BTreeMap<i32, (i64, Instant)>,
 }
 
@@ -24,13 +25,13 @@ impl Sessions {
         sessions
     }
 
-    /// The broker was heard of.
+    /// Renews the broker's session.
     pub(crate) fn on_heartbeat(&mut self, broker_id: i32, broker_epoch: i64, now: Instant) {
         self.until.insert(broker_id, (broker_epoch, now + self.timeout));
     }
 
-    /// The node of this broker led the quorum, and has been silent since `on_heartbeat`. It keeps half a session to find the
-    /// new leader.
+    /// Shortens the session of the previous quorum leader's broker, which has been silent since `last_contact`. It
+    /// keeps at least half a session to find the new leader.
     pub(crate) fn silent_since(&mut self, broker_id: i32, last_contact: Instant, now: Instant) {
         if let Some((_, until)) = self.until.get_mut(&broker_id) {
             *until = (last_contact + self.timeout).max(now + self.timeout / 2);
@@ -42,7 +43,7 @@ impl Sessions {
         self.until.get(&broker_id).map(|(epoch, _)| *epoch)
     }
 
-    /// The process that registered under this epoch has ended, and with it the session.
+    /// Ends the session, because the process that registered with this epoch has stopped.
     pub(crate) fn expire_now(&mut self, broker_id: i32, broker_epoch: i64, now: Instant) {
         if let Some((epoch, until)) = self.until.get_mut(&broker_id)
             && *epoch == broker_epoch
@@ -56,12 +57,13 @@ impl Sessions {
         self.until.values().map(|(_, until)| *until).min()
     }
 
-    /// The brokers whose sessions are over, with their epochs. Those that are not `active` any more are forgotten; the others are named again
-    /// after a while, because a fencing can fail.
+    /// Returns the ids and epochs of the brokers whose sessions have expired. Brokers that are no longer `active` are
+    /// removed. The others are returned again after another timeout, because fencing can fail.
     pub(crate) fn expired(&mut self, now: Instant, active: impl Fn(i32, i64) -> bool) -> Vec<(i32, i64)> {
         self.until.retain(|id, (epoch, until)| *until > now || active(*id, *epoch));
 
-        // A late look shows that this node stood still or was cut off. Heartbeats may be on their way, so it waits once.
+        // A late check shows that this node was stalled or disconnected. Heartbeats may be in flight, so the sessions
+        // are extended once.
         let grace = self.timeout / 3;
         let is_late = self.next_expiry().is_some_and(|end| now > end + grace);
         if is_late && !self.has_extended {

@@ -14,17 +14,17 @@ use tokio::time::Instant;
 
 use crate::submit::Request;
 
-/// The longest time between two searches for signs of life.
+/// Maximum interval between two checks of which brokers are alive.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// What the active controller of one term knows of the brokers that it found unfenced.
+/// The state of the brokers that were unfenced when this controller's term began.
 pub(crate) struct Takeover {
     began: Instant,
     /// The brokers that have given no sign of life in this term, with their epochs.
     silent: BTreeMap<i32, i64>,
-    /// Those whose sessions have ended meanwhile, or that have a successor.
+    /// The silent brokers whose sessions have expired since, or that have a successor.
     dead: BTreeMap<i32, i64>,
-    /// The registrations of the successors, each with the time at which it must go on.
+    /// The successors' registrations, each with the time at which its deferral ends.
     deferred: Vec<(Request, Instant)>,
 }
 
@@ -42,14 +42,14 @@ impl Takeover {
         self.dead.remove(&broker_id);
     }
 
-    /// The broker is to be fenced. Returns whether [`Takeover::release`] will ask for that.
+    /// Call this before fencing a broker. Returns whether the fencing is deferred until [`Takeover::release`].
     pub(crate) fn defers_fencing(&mut self, broker_id: i32) -> bool {
         self.dead.extend(self.silent.remove_entry(&broker_id));
         self.dead.contains_key(&broker_id)
     }
 
-    /// Takes the registrations of successors out of `waiting`. None loses more than half of its time, because a session may be longer
-    /// than the timeout of a startup.
+    /// Removes the registrations of successors from `waiting`. Each is deferred for at most half of its remaining time,
+    /// because a session may be longer than the startup timeout.
     pub(crate) fn defer_registrations(
         &mut self,
         waiting: &mut VecDeque<Request>,
@@ -103,7 +103,7 @@ impl Takeover {
         let mut dead = Vec::from_iter(std::mem::take(&mut self.dead));
         let registrations = self.take_registrations();
         if dead.len() == 1 && !registrations.is_empty() {
-            // The registration does the same with half as many records.
+            // The registration has the same effect as the fencing, with half as many records.
             dead.clear();
         }
         Some(Released { dead, registrations })
@@ -116,13 +116,13 @@ impl Takeover {
         dead > 0 && silent > 0 && dead + silent == isr.len()
     }
 
-    /// Gives the deferred registrations back.
+    /// Removes and returns the deferred registrations.
     pub(crate) fn take_registrations(&mut self) -> Vec<Request> {
         self.deferred.drain(..).map(|(request, _)| request).collect()
     }
 }
 
-/// What need not wait any more.
+/// The fencings and registrations whose deferral has ended.
 pub(crate) struct Released {
     /// The ids and epochs of brokers.
     pub(crate) dead: Vec<(i32, i64)>,

@@ -1,10 +1,13 @@
 //! The active controller: the one place where the metadata is changed.
 //!
-//! Requests wait in a bounded queue. While this node leads, the writer takes all that wait, decides one after the other on the applied image plus the
-//! records of those before it, proposes the records as one bounded entry fenced by the term, waits until it is applied, and answers. One batch is in
-//! flight, so every decision stands on everything that was decided before. An error discards the batch: nobody is told a success, and whether the entry
-//! became true is unknown. A batch without records is answered when a majority has confirmed the leader; a heartbeat does not wait for that.
-//! While another node leads, requests go there.
+//! Requests wait in a bounded queue. While this node leads, the writer takes all waiting requests and decides them in
+//! order, each on the applied image plus the records of the earlier ones. It proposes the records as one bounded entry
+//! that is fenced by the term, waits until the entry is applied, and responds. Only one batch is in flight, so each
+//! decision sees all earlier decisions.
+//!
+//! After an error, no request of the batch gets a success, and the entry may or may not be committed. A batch without
+//! records gets its responses when a majority has confirmed the leader; a heartbeat does not wait for that. While
+//! another node leads, the writer forwards requests to it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -54,18 +57,19 @@ use crate::{
     timers::at,
 };
 
-/// Requests that may wait for the writer.
+/// Capacity of the writer's queue.
 pub(crate) const REQUESTS_MAX: usize = 1024;
-/// What the controller asks itself comes again if it waits longer.
+/// Timeout of the controller's own operations. The controller repeats them later.
 const INTERNAL_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Between two questions whether a majority hears this leader again.
+/// Delay between two checks whether this leader has a majority again.
 const NO_QUORUM_DELAY: Duration = Duration::from_millis(50);
-/// A heartbeat waits a millisecond for so many registered brokers.
+/// A heartbeat waits one millisecond for others per this number of registered brokers.
 const BROKERS_PER_MILLISECOND: usize = 10;
-/// All disks may be full: then the nodes do not pass the leadership round and round.
+/// Minimum time between two handovers for a full disk. All disks may be full, and the leadership must not circulate
+/// then.
 const DISK_FULL_HANDOVER_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Decides for as long as it is polled.
+/// Decides or forwards requests while [`Writer::run`] is polled.
 pub(crate) struct Writer {
     node: RaftNode,
     published: Arc<Published>,
@@ -87,7 +91,7 @@ pub(crate) struct Writer {
     isr_request_numbers: NewestRequestNumbers,
     election_log: ElectionLog,
     late_copies: Arc<Mutex<LateCopies>>,
-    /// When another node was last asked to lead because this one's disk is full.
+    /// When this node last requested a transfer of the leadership because its disk is full.
     last_disk_full_handover: Option<Instant>,
 }
 
@@ -173,7 +177,7 @@ impl Writer {
 
         let records = self.initial_records();
         if !records.is_empty() && self.propose(term, encode_all(&records).into()).await.is_err() {
-            // Nothing can be decided before it; this node may lead without hearing a majority.
+            // No request can be decided before these records. This node may lead without reaching a majority.
             sleep(NO_QUORUM_DELAY).await;
             return ControlFlow::Continue(());
         }
@@ -227,7 +231,7 @@ impl Writer {
             }
 
             if !self.node.has_quorum_lease().await {
-                // What this node knows may be outdated: nothing is answered and nobody is fenced.
+                // This node's metadata may be stale, so it sends no response and fences no broker.
                 sleep(NO_QUORUM_DELAY).await;
                 continue;
             }
@@ -277,8 +281,8 @@ impl Writer {
         }
     }
 
-    /// This node would refuse new topics and producers while its disk is full. Returns whether another one was asked to
-    /// lead: it may have room.
+    /// Transfers the leadership if the disk is full, because this node would reject new topics and producers. Another
+    /// voter may have disk space. Returns whether a transfer was requested.
     async fn hand_over_if_disk_full(&mut self) -> bool {
         let now = Instant::now();
         let may_hand_over =
@@ -290,7 +294,8 @@ impl Writer {
         handed_over
     }
 
-    /// Heartbeats that wait count before any silence does: this node may have been the one that stood still.
+    /// Renews sessions, and fences the brokers whose sessions have expired. Queued heartbeats count first, because this
+    /// node may have been stalled itself.
     fn update_sessions(&mut self, sessions: &mut Sessions, takeover: &mut Takeover) {
         let now = Instant::now();
         let image = self.published.image();
@@ -304,7 +309,8 @@ impl Writer {
             }
         }
 
-        // The broker of a lone node sends no heartbeats. A node that has lost the broker role may still be registered.
+        // The broker of a single-node cluster sends no heartbeats. A node that has lost the broker role may still be
+        // registered.
         let is_lone = |id| id == self.node_id && self.peers.incarnation_id.is_some() && !self.node.has_company();
         let is_active = |id, epoch| is_registered(id, epoch) && image.brokers.is_unfenced(id) && !is_lone(id);
         for (broker_id, broker_epoch) in sessions.expired(now, is_active) {
@@ -319,7 +325,8 @@ impl Writer {
         }
     }
 
-    /// Defers what would remove only some of the dead members of an ISR, and lets it go on when that is settled.
+    /// Defers changes that would remove only some of the dead members of an ISR, and releases them when all dead
+    /// members are known.
     fn advance_takeover(&mut self, takeover: &mut Takeover) {
         let now = Instant::now();
         let image = self.published.image();
@@ -328,11 +335,11 @@ impl Writer {
             return;
         }
         if takeover.has_callers() {
-            // They send nothing else, and this node must not conclude that its port is out of reach.
+            // The waiting brokers send nothing else. This node must not conclude that its port is unreachable.
             *self.peers.last_called.lock() = now;
         }
 
-        // Raft hears from the nodes long before their next heartbeats.
+        // Raft gets responses from the nodes long before their brokers send the next heartbeats.
         let running = self.running_nodes();
         let runs = |id| {
             running.contains(&id) && image.brokers.get(id).is_some_and(|it| self.peers.is_connected(it.incarnation_id))
@@ -356,14 +363,16 @@ impl Writer {
         self.node.living_others().iter().map(|node| node.id).chain([self.node_id]).collect()
     }
 
-    /// Nobody waits for the answer. The request does not go on to the next active controller, which asks itself.
+    /// Queues an operation of the controller itself, and ignores the response. It is not forwarded: the next active
+    /// controller creates its own.
     fn enqueue_internal(&mut self, operation: Operation) {
         let (responder, _) = oneshot::channel();
         let deadline = Instant::now() + INTERNAL_REQUEST_TIMEOUT;
         self.waiting.push_back(Request { operation, deadline, responder, forwarded: true, sent_after: None });
     }
 
-    /// Raises `kraft.version` if a request that waits wants that: the quorum keeps it, not the metadata. Returns the reason if it cannot be.
+    /// Raises `kraft.version` if a waiting request asks for it. That level is stored in the quorum's membership, not in
+    /// metadata records. Returns the reason for a failure.
     async fn make_quorum_dynamic(&self) -> Option<String> {
         let mut wanted = self.waiting.iter().filter_map(|request| match &request.operation {
             Operation::UpdateFeatures { version, request } if raises_kraft_version(*version, request) => Some(request),
@@ -378,7 +387,8 @@ impl Writer {
         self.node.make_dynamic(validate_only).await.err()
     }
 
-    /// Unregisters the controllers that requests name: the quorum keeps that, not the metadata. Returns the requests to decide.
+    /// Applies UnregisterController requests, which change the quorum's membership and not metadata records. Returns
+    /// the requests that remain to be decided.
     async fn unregister_controllers(&self, due: VecDeque<Request>, registered: &[i32]) -> VecDeque<Request> {
         let is_possible = self.published.image().features.unregisters_controllers();
         let mut remaining = VecDeque::with_capacity(due.len());
@@ -392,7 +402,7 @@ impl Writer {
                 && registered.contains(&id)
                 && let Err(reason) = self.node.unregister(id).await
             {
-                // The sender asks again.
+                // The sender retries.
                 tracing::debug!("Controller {id} is not unregistered yet: {reason}");
                 request.respond(Err(SubmitError::OutcomeUnknown));
             } else {
@@ -402,8 +412,8 @@ impl Writer {
         remaining
     }
 
-    /// The levels that the other voters support, and the observers that run. An observer that returns with an earlier
-    /// release is refused.
+    /// The feature levels that the other voters and the running observers support. An observer that returns with an
+    /// earlier release is refused.
     fn controller_versions(&self) -> Vec<ControllerVersions> {
         let members = self.node.members().0.voters.into_iter().chain(self.node.living_others());
         let others = members.map(|member| member.id).filter(|id| *id != self.node_id);
@@ -420,13 +430,13 @@ impl Writer {
         }
     }
 
-    /// The cluster that begins here. Its id was given to this node, or is chosen now.
+    /// The record of a new cluster. Its id is the one that this node was given, or else a random one.
     fn new_cluster_record(&mut self) -> ClusterRecord {
         let cluster_id = self.peers.cluster_id().unwrap_or_else(|| random_cluster_id(&mut self.random));
         ClusterRecord { cluster_id: cluster_id.into(), founder: self.peers.me.directory_id }
     }
 
-    /// Decides what waits, as far as it fits into one entry, makes it true, and answers.
+    /// Decides as many waiting requests as fit into one entry, commits the entry, and responds.
     async fn write_batch(&mut self, term: u64, kraft_refusal: Option<String>) {
         let due = self.take_due(term).await;
         let applied = self.published.image();
@@ -491,8 +501,8 @@ impl Writer {
         }
     }
 
-    /// "Nothing to change" is true only if this node still leads. Its lease does not prove that: voters that take it for dead elect
-    /// another leader at once.
+    /// A response without records is correct only if this node still leads. Its lease does not prove that: voters that
+    /// consider it dead elect another leader at once.
     async fn respond_without_records(&self, responses: PendingResponses) {
         if responses.0.is_empty() {
             return;
@@ -502,7 +512,8 @@ impl Writer {
         responses.send(&if leads { Ok(offset) } else { Err(SubmitError::NotController { leader: None }) });
     }
 
-    /// The requests that wait, without those that must not be decided any more.
+    /// Takes the waiting requests. Fails those that have timed out, are stale, or need disk space that is not
+    /// available.
     async fn take_due(&mut self, term: u64) -> VecDeque<Request> {
         let is_low_on_disk_space = self.node.is_low_on_disk_space().await;
         let now = Instant::now();
@@ -566,7 +577,8 @@ fn live_registration(image: &MetadataImage, sessions: &Sessions, broker_id: i32)
     image.brokers.get(broker_id).filter(|broker| broker.epoch == epoch && !broker.fenced).cloned()
 }
 
-/// What is not done on a full disk. Deletions make room, configurations let others make it, and a broker must come and go.
+/// Whether an operation is rejected on a full disk. Deletions and config changes are allowed because they can free
+/// space, and brokers must be able to start and stop.
 fn makes_metadata_larger(operation: &Operation) -> bool {
     if let Operation::Charged { operation, .. } = operation {
         return makes_metadata_larger(operation);

@@ -1,4 +1,4 @@
-//! Decides the next step of one node from what it has heard. No IO.
+//! Decides a node's next step from the states of the other nodes. No IO.
 //!
 //! The voter with the highest (epoch, end) wins, as in an election. Every committed entry is on a majority of the voters,
 //! so the winner of a majority has it.
@@ -10,10 +10,10 @@ use std::{
 
 use super::note::{Digest, Direction, MetadataCopy, Note};
 
-/// What is known of another node.
+/// The last known state of another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PeerState {
-    /// It takes part in a move.
+    /// The node takes part in a migration.
     Note(Box<Note>),
     /// Milena runs there without metadata.
     Empty,
@@ -21,31 +21,31 @@ pub(super) enum PeerState {
     Milena { founder: Digest, is_adopted: bool, leads: bool },
     /// Apache Kafka runs there, and may lead its quorum in this epoch.
     Kafka { leader_epoch: Option<i32> },
-    /// The first attempt to reach it is under way.
+    /// The first connection attempt is in progress.
     Connecting,
-    /// It does not answer, for this reason.
+    /// The node does not respond, for this reason.
     Silent(String),
 }
 
-/// What a node does next.
+/// The next step of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
-    /// It waits for these nodes, each for a reason. A negative id stands for an address of an unknown node.
+    /// Wait for these nodes, each with a reason. A negative id stands for an address whose node is unknown.
     Wait(BTreeMap<i32, String>),
-    /// It has won, and makes the choice from its copy.
+    /// This node has won: create the choice from its copy.
     Propose,
-    /// It fetches the choice of this node, and checks it.
+    /// Fetch the choice of the node with this id, and check it.
     Check(i32),
-    /// It guards its directories and stores the choice.
+    /// Guard the directories and store the choice.
     Mark,
-    /// It acts on the stored choice.
+    /// Apply the stored choice.
     Finish,
-    /// The cluster has moved without it. After an adoption, this node leads.
+    /// The cluster has migrated without this node. After an adoption, the id is that of the quorum's leader.
     Follow(Option<i32>),
     Refuse(String),
 }
 
-/// What a node decides on.
+/// The inputs of a node's decision.
 pub(super) struct Situation<'a> {
     pub(super) own: &'a Note,
     /// By node id.
@@ -66,7 +66,7 @@ impl Situation<'_> {
             return if absent.is_empty() { Step::Refuse(too_few(&[], 1)) } else { Step::Wait(absent) };
         };
 
-        // Only voters hear of every node. The others follow them.
+        // Only voters get the notes of every node. The other nodes follow the voters.
         let voters = copy.voter_ids();
         let mut awaited = voters.clone();
         if voters.contains(&me) {
@@ -77,7 +77,7 @@ impl Situation<'_> {
             return Step::Wait(absent);
         }
         if let Some(reason) = self.lacks_majority(copy) {
-            // These nodes have given up an adoption that this one had finished. Kafka's metadata is on them.
+            // These nodes have reverted an adoption that this node had finished. They have Kafka's metadata.
             let given_up = self
                 .notes()
                 .filter(|note| note.is_done)
@@ -118,7 +118,7 @@ impl Situation<'_> {
         if unmarked.is_empty() { Step::Finish } else { Step::Wait(unmarked) }
     }
 
-    /// The step if a node shows that the move has happened.
+    /// The next step, if node `id` shows that the migration has happened.
     ///
     /// A node without the choice follows only a leader or a finished release. Any other node may have missed a later move.
     fn after_the_move(&self, id: i32, heard: &PeerState) -> Option<Step> {
@@ -140,7 +140,7 @@ impl Situation<'_> {
         }
     }
 
-    /// The notes of this move: this node's, too, and none of a node that is gone.
+    /// The notes of this migration, including this node's own. Nodes that are listed as gone are left out.
     fn notes(&self) -> impl Iterator<Item = &Note> {
         let others = self.heard.values().filter_map(|heard| match heard {
             PeerState::Note(note) if note.direction == self.own.direction => Some(&**note),
@@ -183,7 +183,7 @@ impl Situation<'_> {
         nodes.filter_map(|id| Some((id, reason(id)?))).collect()
     }
 
-    /// Why the copies at hand may lack a committed entry.
+    /// Why the available copies may lack a committed entry.
     fn lacks_majority(&self, winner: &MetadataCopy) -> Option<String> {
         let counts =
             |(note, copy): &(&Note, &MetadataCopy)| winner.has_voter(note.node) && (copy.end > 0 || winner.end == 0);

@@ -1,4 +1,5 @@
-//! Exchanges notes on the controllers' listener. Every node asks every controller, and its request carries its own note.
+//! Exchanges notes on the controllers' listener. Every node polls every controller, and sends its own note in the
+//! request.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,10 +31,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 const KAFKA_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum nodes whose notes are kept: a caller can say any `node.id`.
+/// Maximum nodes whose notes are kept. A caller can claim any `node.id`.
 const NODES_MAX: usize = 10_000;
 
-/// What the connections of one node share.
+/// The state that all connections of this node share.
 pub(super) struct Exchange {
     pub(super) peers: Arc<Peers>,
     pub(super) gone: BTreeSet<i32>,
@@ -45,14 +46,14 @@ pub(super) struct State {
     /// The choice that this node has checked.
     pub(super) choice: Option<Arc<Choice>>,
     pub(super) heard: BTreeMap<i32, PeerState>,
-    /// The nodes that need this one no more: both have finished, and both know it.
+    /// The nodes that no longer need this node: both have finished, and both know it.
     pub(super) told: BTreeSet<i32>,
-    /// Where other nodes have answered.
+    /// The addresses at which other nodes have responded.
     pub(super) addresses: BTreeMap<i32, VoterAddress>,
 }
 
 impl Exchange {
-    /// Keeps asking at one address. `key` is the node's id, or a negative number while that is unknown.
+    /// Polls one address for ever. `key` is the node's id, or a negative number while the id is unknown.
     pub(super) async fn call(self: Arc<Self>, mut key: i32, host: String, port: u16) {
         loop {
             let reason = match Link::greet(&self.peers, &host, port, key.max(ANY_NODE)).await {
@@ -82,7 +83,7 @@ impl Exchange {
         }
     }
 
-    /// Exchanges notes until the connection is of no use, and returns the reason.
+    /// Exchanges notes until the connection fails, and returns the reason.
     async fn exchange_notes(&self, mut link: Link) -> String {
         let id = link.welcome.node.id;
         loop {
@@ -106,7 +107,7 @@ impl Exchange {
         }
     }
 
-    /// The choice of another node, or the records of a running controller; `None` if it cannot be had at the moment.
+    /// Fetches the choice of another node, or the records of a running controller. `None` if the request fails.
     pub(super) async fn fetch(&self, id: i32) -> Option<Bytes> {
         let address = self.state.lock().addresses.get(&id).cloned()?;
         let mut link = Link::greet(&self.peers, &address.host, address.port, id).await.ok()?;
@@ -136,7 +137,7 @@ fn identify(heard: &mut BTreeMap<i32, PeerState>, key: i32, id: i32, me: i32) {
 }
 
 impl RequestHandler for Exchange {
-    /// A new node must not form a cluster beside this one.
+    /// A new node must not form a second cluster during the migration.
     fn standing(&self) -> Standing {
         Standing::Starting
     }

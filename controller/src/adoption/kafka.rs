@@ -12,7 +12,7 @@ use milena_net::Connector;
 use super::decide::PeerState;
 use crate::peers::kafka_addresses::{call, connect};
 
-/// `None` if no Apache Kafka answers.
+/// `None` if no Apache Kafka responds.
 pub(super) async fn probe(connector: &Connector, host: &str, port: u16) -> Option<PeerState> {
     let mut stream = connect(connector, host, port).await?;
     let log = TopicData::default()

@@ -1,4 +1,4 @@
-//! The nodes of a stopped cluster agree on the metadata with which it moves between Apache Kafka and Milena.
+//! The nodes of a stopped cluster agree on the metadata for a migration (a *move*) between Apache Kafka and Milena.
 //!
 //! | step | each node | begins when |
 //! |---|---|---|
@@ -59,16 +59,17 @@ const LINGER: Duration = Duration::from_secs(10);
 /// The index of an adopted cluster's first snapshot. A log that ends at 0 counts as new.
 const FIRST_INDEX: u64 = 1;
 
-/// Why a move does not happen, for the operator.
+/// The reason for a failed migration, as the operator sees it.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// The files of one node in a move. Each step may be repeated.
+/// The file operations of one node in a migration. Each step may be repeated.
 pub trait Party {
     /// Makes the choice from this node's copy. `facts` are those of all nodes.
     fn propose(&mut self, facts: &BTreeMap<i32, Facts>) -> Result<Choice, Error>;
     /// Checks that this node can move with the choice. Changes nothing.
     fn check(&mut self, choice: &Choice) -> Result<(), Error>;
-    /// The same for a node that the cluster has moved without. In an adoption, `image` is that of the active controller.
+    /// As `check`, after the cluster has migrated without this node. In an adoption, `image` is that of the active
+    /// controller.
     fn check_late(&mut self, image: Option<&MetadataImage>) -> Result<(), Error>;
     /// Guards the directories and stores the choice, durably.
     fn mark(&mut self, choice: &Choice) -> Result<(), Error>;
@@ -78,15 +79,15 @@ pub trait Party {
     fn report_wait(&self, nodes: &str);
 }
 
-/// One node in a move. Its methods block.
+/// One node in a migration. Its methods block.
 pub struct Mover {
     /// The node's identity, listeners and addresses.
     pub config: ControllerConfig,
-    /// Where the cluster moves.
+    /// The direction of the migration.
     pub direction: Direction,
-    /// This node's metadata, if it is sound. Its users and ACLs say who may connect.
+    /// This node's metadata, if it is intact. Its users and ACLs decide which peers may connect.
     pub own: Option<(MetadataCopy, MetadataImage)>,
-    /// For the node that makes the choice.
+    /// Facts about this node's disks, for the node that makes the choice.
     pub facts: Facts,
     /// The choice that an earlier attempt has stored.
     pub marked: Option<Choice>,
@@ -122,9 +123,9 @@ struct Negotiation {
     exchange: Arc<Exchange>,
     marked: Option<Arc<Choice>>,
     kafka_epoch_min: i32,
-    /// The controllers that are being asked.
+    /// The controllers that are being polled.
     polled: BTreeSet<i32>,
-    /// Why a lone node does not listen.
+    /// Why a single node could not open its listener.
     closed: Option<ListenerError>,
 }
 
@@ -132,7 +133,7 @@ impl Negotiation {
     fn open(mover: Mover, is_done: bool, env: &Env) -> Result<Self, Error> {
         let Mover { mut config, direction, own, facts, marked, gone } = mover;
         config.incarnation_id = None;
-        // Kafka's clients are turned away.
+        // The connections of Kafka's clients are closed.
         config.listeners.iter_mut().for_each(|listener| listener.access.clients = None);
         let (copy, image) = own.unzip();
         let published = Published::new(Arc::new(image.unwrap_or_else(MetadataImage::empty)));
@@ -168,7 +169,7 @@ impl Negotiation {
         tokio::spawn(Arc::clone(&self.exchange).call(key, host, port));
     }
 
-    /// Begins to ask the controllers that the configuration or any copy names.
+    /// Starts polling the controllers that the configuration or any copy names.
     fn poll_new_controllers(&mut self) {
         let peers = &self.exchange.peers;
         {
@@ -179,7 +180,7 @@ impl Negotiation {
             let mut copies: Vec<_> = copies.chain(self.marked.as_ref().map(|choice| &choice.copy)).collect();
             copies.sort_by_key(|copy| (copy.epoch, copy.end));
             peers.learn_addresses(copies.iter().flat_map(|copy| &copy.voters).map(|(voter, at)| (voter.id, at)));
-            // Those that a bootstrap address has led to are being asked.
+            // Controllers that were found at a bootstrap address are polled already.
             self.polled.extend(state.addresses.keys());
         }
         for address in peers.others().filter_map(|id| peers.address(id)) {

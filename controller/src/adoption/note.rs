@@ -1,4 +1,4 @@
-//! What the nodes of a moving cluster tell each other, and the metadata that they choose.
+//! The status notes that the nodes exchange during a migration, and the metadata that they choose.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::{
     peers::fields::{get_bytes, get_uuid, put_bytes},
 };
 
-/// Where a cluster moves.
+/// The direction of a migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Direction {
     /// From Apache Kafka to Milena.
@@ -30,7 +30,7 @@ pub enum Direction {
 pub struct MetadataCopy {
     /// The epoch of its last entry.
     pub epoch: i32,
-    /// Where it ends; 0 if it has no entry.
+    /// The end of the copy; 0 if it has no entry.
     pub end: i64,
     /// Whether this disk may vote. Only such a copy is sure to have all that it acknowledged.
     pub votes: bool,
@@ -38,7 +38,7 @@ pub struct MetadataCopy {
     pub voters: BTreeMap<NodeId, Endpoints>,
     /// Whether the log names the voters (`kraft.version` 1).
     pub is_dynamic: bool,
-    /// Whether a change of the voters is under way. A majority of them proves nothing then.
+    /// Whether a change of the voters is in progress. A majority of them proves nothing then.
     pub is_changing: bool,
     /// The brokers that must take part.
     pub brokers: BTreeSet<i32>,
@@ -61,14 +61,14 @@ pub type Facts = BTreeMap<String, String>;
 /// Identifies a [`Choice`].
 pub(super) type Digest = u128;
 
-/// How far one node has come.
+/// The progress of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Note {
     pub(super) direction: Direction,
     pub(super) node: NodeId,
     pub(super) copy: Option<MetadataCopy>,
     pub(super) facts: Facts,
-    /// The node that has proposed the choice which this process has checked, and that choice.
+    /// The choice that this process has checked: the id of the node that proposed it, and its digest.
     pub(super) checked: Option<(i32, Digest)>,
     /// The choice that is on this node's disk, protected by the guard.
     pub(super) marked: Option<Digest>,
@@ -86,12 +86,11 @@ impl Note {
     }
 }
 
-/// The metadata with which a cluster moves.
+/// The metadata that the nodes choose for a migration.
 #[derive(Debug, Clone)]
 pub struct Choice {
     /// The copy that it comes from.
     pub copy: MetadataCopy,
-    /// The metadata.
     pub image: MetadataImage,
     pub(super) digest: Digest,
     bytes: Bytes,
@@ -114,7 +113,7 @@ impl Choice {
         &self.bytes
     }
 
-    /// Reads what [`Choice::bytes`] returned; `None` if it is damaged.
+    /// Decodes the output of [`Choice::bytes`]; `None` if it is corrupt.
     pub fn decode(bytes: Bytes) -> Option<Self> {
         let mut body = bytes.clone();
         let digest = get_uuid(&mut body)?.as_u128();

@@ -126,11 +126,11 @@ impl Unread {
 #[derive(Debug)]
 pub(crate) struct Published {
     image: ArcSwap<MetadataImage>,
-    /// The last applied entry. It moves after every subscriber has the entry's change.
+    /// The last applied entry. It is updated after every subscriber has received the entry's change.
     applied: watch::Sender<Option<LogId>>,
     subscribers: Mutex<Vec<Weak<Mailbox>>>,
     recent: Mutex<Recent>,
-    /// Up to where this node's broker acts on the metadata; None without a broker.
+    /// The offset up to which this node's broker has put the metadata into effect; `None` without a broker.
     in_force: watch::Sender<Option<i64>>,
 }
 
@@ -162,7 +162,7 @@ impl Published {
         self.subscribers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// This node's broker acts on the metadata up to `offset`.
+    /// Records that this node's broker has put the metadata up to `offset` into effect.
     pub(crate) fn put_in_force(&self, offset: i64) {
         self.in_force.send_replace(Some(offset));
     }
@@ -171,12 +171,12 @@ impl Published {
     pub(crate) async fn applied_up_to(&self, offset: i64) {
         let mut applied = self.applied();
         while self.image().offset < offset {
-            // The sender is a field of this very value.
+            // The sender is a field of `self`, so this cannot fail.
             let _ = applied.changed().await;
         }
     }
 
-    /// Waits until this node acts on the metadata up to `offset`. Cancel-safe.
+    /// Waits until this node has put the metadata up to `offset` into effect. Cancel-safe.
     pub(crate) async fn reached(&self, offset: i64) {
         let (mut applied, mut in_force) = (self.applied(), self.in_force.subscribe());
         loop {
@@ -185,7 +185,7 @@ impl Published {
             if acts_on >= offset {
                 return;
             }
-            // The senders are fields of this very value.
+            // The senders are fields of `self`, so these cannot fail.
             tokio::select! {
                 _ = applied.changed() => {}
                 _ = in_force.changed() => {}
@@ -201,7 +201,7 @@ impl Published {
         Changes { read: self.image(), mailbox }
     }
 
-    /// Publishes an image and what the entry `applied` changed to make it.
+    /// Publishes the image and the delta of the entry `applied`.
     pub(crate) fn publish(&self, image: MetadataImage, delta: MetadataDelta, applied: LogId) {
         let change = Change { delta: Arc::new(delta), image: Arc::new(image) };
         {

@@ -1,10 +1,11 @@
-//! When the newest entries of the metadata log were applied, and where each ends: Raft counts entries, Kafka's tools show offsets and times.
+//! The end offsets and apply times of the newest entries of the metadata log. Raft counts entries, but Kafka's tools
+//! show offsets and times.
 
 use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
-/// A follower that is further behind is shown with an estimate.
+/// Maximum entries remembered. The offset of a follower that lags further is estimated.
 const ENTRIES_MAX: usize = 4096;
 
 #[derive(Debug, Clone, Copy)]
@@ -22,7 +23,7 @@ impl Recent {
     /// Notes an entry and the offset after its last record.
     pub(crate) fn add(&mut self, index: u64, end_offset: i64, at: Instant) {
         if self.0.back().is_some_and(|last| last.index + 1 != index) {
-            // A snapshot took the place of what was between.
+            // A snapshot has replaced the entries in between.
             self.0.clear();
         }
         if self.0.len() == ENTRIES_MAX {
@@ -31,7 +32,7 @@ impl Recent {
         self.0.push_back(Applied { index, end_offset, at });
     }
 
-    /// The offset after an entry. One that is not applied yet, or not remembered, is taken for one record.
+    /// The offset after an entry. An entry that is not applied yet, or not remembered, counts as one record.
     pub(crate) fn end_offset(&self, index: Option<u64>) -> i64 {
         let (Some(index), Some(first), Some(last)) = (index, self.0.front(), self.0.back()) else { return 0 };
         if index < first.index {
@@ -41,7 +42,8 @@ impl Recent {
         known.map_or_else(|| last.end_offset + (index - last.index) as i64, |entry| entry.end_offset)
     }
 
-    /// When an entry was applied; of a forgotten one, when the oldest known one was. `None` if that has not happened yet.
+    /// When an entry was applied; `None` if it is not applied yet. For a forgotten entry, the time of the oldest known
+    /// one.
     pub(crate) fn applied_at(&self, index: u64) -> Option<Instant> {
         let first = self.0.front()?;
         self.0.get(index.saturating_sub(first.index) as usize).map(|entry| entry.at)

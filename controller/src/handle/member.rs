@@ -35,7 +35,7 @@ use crate::{
 /// Dropping it stops the thread, without waiting for it.
 pub(super) struct Member {
     pub(super) node: RaftNode,
-    /// That of the thread.
+    /// The runtime of the controller's thread.
     pub(super) runtime: Handle,
     pub(super) peers: Arc<Peers>,
     pub(super) env: Env,
@@ -91,7 +91,7 @@ impl Member {
             tokio::spawn(running);
             (Handle::current(), None)
         };
-        // Dropped here, `stop` ends the thread.
+        // After an error, the drop of `stop` ends the thread.
         let node = open_result.await.map_err(|_| StartError::Raft("its thread died".to_owned()))??;
         let thread = Mutex::new(thread);
         let leader = Leader { node: node.clone(), handler, pool };
@@ -105,7 +105,7 @@ impl Member {
         receiver.await.map_err(|_| SubmitError::Stopped)?
     }
 
-    /// On the controller's thread, where connections to the others live.
+    /// Runs on the controller's thread, which owns the connections to other nodes.
     pub(super) async fn call_leader(
         &self,
         request: PeerRequest,
@@ -118,7 +118,7 @@ impl Member {
 
     pub(super) async fn shutdown(&self) {
         self.stop.send_replace(true);
-        // The thread drops its end last of all.
+        // The thread drops its receiver last.
         self.stop.closed().await;
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread
@@ -129,7 +129,7 @@ impl Member {
     }
 }
 
-/// What the thread works with.
+/// The state that moves to the controller's thread.
 struct Parts {
     config: ControllerConfig,
     disk: Arc<dyn Disk>,
@@ -143,18 +143,18 @@ struct Parts {
 }
 
 impl Parts {
-    /// The life of the thread.
+    /// The main function of the controller's thread.
     async fn run(self, mut stopped: watch::Receiver<bool>, opened: oneshot::Sender<Result<RaftNode, StartError>>) {
         let started = tokio::select! {
             started = self.start() => started,
             reason = self.peers.refusals.wait_for_timeout() => Err(StartError::Refused(reason)),
-            // Whoever waited for the start has gone.
+            // The caller no longer waits for the startup.
             _ = stopped.wait_for(|stop| *stop) => return,
         };
         let (node, joins_as) = match started {
             Ok(started) => started,
             Err(error) => {
-                // The same: there is nobody to tell.
+                // The caller may have stopped waiting.
                 let _ = opened.send(Err(error));
                 return;
             }
@@ -178,7 +178,7 @@ impl Parts {
                     leader.reconcile_own_voter(&peers, config.joins_by_itself).await;
                 }
             };
-            // While it asks to be taken in, it says so itself.
+            // This starts only after the admission, which logs its own progress.
             let reporting = Box::pin(leaderless::report_missing_leader(&node, &peers, &pool));
             tokio::join!(Box::pin(reconciling), reporting, leaderless::search(&node, &peers));
         };
@@ -192,7 +192,7 @@ impl Parts {
             () = node.maintain_voters() => {}
             () = node.make_snapshots(limits) => {}
             () = joining => {}
-            // It does not heal: whoever waits is told at once.
+            // Raft does not recover, so waiting callers must fail at once.
             reason = node.failed() => tracing::error!("The metadata quorum failed: {reason}"),
             // The others refuse this copy of the metadata log.
             () = peers.starts.until_refused() => {
@@ -211,7 +211,8 @@ impl Parts {
         published.close();
     }
 
-    /// Listens, opens the log and takes part. Others are answered before that, too: new nodes ask each other how to begin.
+    /// Opens the listeners and the log, and starts Raft. The listeners come first, because new nodes ask each other
+    /// whether a quorum exists.
     async fn start(&self) -> Result<(RaftNode, Option<Role>), StartError> {
         let handler = &self.handler;
         let (listeners, closed) = answering::listen(&self.config).map_err(StartError::Listener)?;
@@ -231,7 +232,7 @@ impl Parts {
         }
         handler.begin(opened.node().clone());
         let joins_as = opened.joins_as();
-        // The same: the controllers may send the log on connections that this node opens.
+        // This task also ends with the runtime. The controllers may send the log on connections that this node opens.
         tokio::spawn(reversed::serve(Arc::clone(&self.peers), Arc::clone(handler)));
         Ok((opened.run().await?, joins_as))
     }

@@ -1,4 +1,4 @@
-//! A node that the quorum does not know, or knows in another role, asks its leader to be taken in, until it is.
+//! A node that the quorum does not know, or knows in another role, sends Join requests until the leader admits it.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -16,22 +16,25 @@ use crate::{
     },
 };
 
-/// The leader answers once this node has the whole log. It is asked again before that: it may have lost its power.
+/// The leader responds only when this node has the whole log. The request is repeated earlier, because the leader's
+/// machine may have failed.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const PROMPT_REFUSAL_MAX: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// A node that waits longer says so.
+/// Delay before the first log line about the wait.
 const FIRST_LOG_DELAY: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// As Kafka's, such a node waits: the disk of the only controller may have been replaced, and a new cluster must not take the place of the old one.
+/// As in Kafka, such a node waits: the disk of the only controller may have been replaced, and a new cluster must not
+/// replace the old one.
 const ONLY_MYSELF: &str = "controller.quorum.bootstrap.servers lists only this node, which was formatted with \
     --no-initial-controllers. Add the controllers of its cluster to that setting. To create a new cluster instead, \
     choose new log dirs and run \"milena storage format\" with --standalone";
 
-/// Returns when the quorum has `member` in this role. All controllers are asked side by side: some may be silent.
+/// Returns when `member` is in the quorum in this role. Requests go to all controllers concurrently, because some may
+/// not respond.
 pub(crate) async fn join(peers: &Arc<Peers>, pool: &Pool, member: NodeId, role: Role) {
-    // The last answer of each controller.
+    // The last response of each controller.
     let responses = Mutex::new(BTreeMap::new());
     let retry_until_joined = async |id: i32| {
         while let Err(response) = request_join(peers, pool, id, member, role).await {
@@ -43,7 +46,7 @@ pub(crate) async fn join(peers: &Arc<Peers>, pool: &Pool, member: NodeId, role: 
     let mut requests = FuturesUnordered::new();
     let mut log_ticks = interval_at(Instant::now() + FIRST_LOG_DELAY, LOG_INTERVAL);
     loop {
-        // Before the look, so that none is missed.
+        // Subscribe before the check, so that no change is missed.
         let changed = peers.addresses_changed();
         for id in peers.others() {
             responses.lock().entry(id).or_insert_with(|| {
@@ -70,7 +73,7 @@ pub(crate) async fn join(peers: &Arc<Peers>, pool: &Pool, member: NodeId, role: 
     responses.lock().keys().for_each(|id| peers.refusals.withdraw(&peers.name(*id)));
 }
 
-/// Asks the nodes at `controller.quorum.bootstrap.servers`, again and again.
+/// Queries the nodes at `controller.quorum.bootstrap.servers` repeatedly.
 async fn find_controllers(peers: &Arc<Peers>) {
     loop {
         match peers::find(peers).await {
@@ -81,15 +84,15 @@ async fn find_controllers(peers: &Arc<Peers>) {
     }
 }
 
-/// Asks one controller. The error is its answer, for the log.
+/// Sends a Join request to one controller. The error is a text for the log.
 async fn request_join(peers: &Peers, pool: &Pool, id: i32, member: NodeId, role: Role) -> Result<(), String> {
-    // By its id alone: which disk it has is not known yet.
+    // The controller's directory id is not known yet.
     let node = NodeId { id, directory_id: Uuid::nil() };
     let sent_at = Instant::now();
     let reason = match pool.call(node, &Request::Join { member, role }, TIMEOUT).await {
         Ok(Response::Joined) => return Ok(()),
         Ok(Response::Refused(reason)) if sent_at.elapsed() < PROMPT_REFUSAL_MAX => reason,
-        // A late answer is no refusal: the leader had begun to send the log.
+        // A late error is not a refusal: the leader had begun to send the log.
         Ok(Response::Refused(reason)) => return Err(reason),
         Ok(Response::NotLeader { leader: Some(leader) }) if leader.id == member.id && leader != member => {
             format!("another node with node.id {} is the leader", member.id)

@@ -1,7 +1,8 @@
-//! How a node with an empty metadata log begins: it forms the quorum with the others that are new, or it joins one that exists.
+//! A node with an empty metadata log either forms the quorum with the other new nodes, or joins an existing quorum.
 //!
-//! Every new voter writes the same first entry, so it does not matter which of them begins, and a majority of them is enough. A node that lost its disk
-//! must not do that: it would vote with an empty log for what it once acknowledged. It finds that the others have had a leader, and asks to be taken in.
+//! Every new voter writes the same first entry, so any of them may begin, and a majority is enough. A node that has
+//! lost its disk must not do that: it would vote with an empty log, without the entries that it once acknowledged. It
+//! finds that the others have had a leader, and requests admission.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -18,30 +19,30 @@ use crate::{
     },
 };
 
-/// How long a start waits to hear from the others that its disk is an older copy. Later it stops when it hears that.
+/// How long startup waits for the others to report that this disk is an older copy. A later report stops the node.
 const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a majority of new nodes waits for the rest.
 const GRACE: Duration = Duration::from_secs(3);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Why a node forms no cluster with others that are new.
+/// The reason why a node that has lost its metadata log does not form a new cluster.
 const METADATA_LOG_LOST: &str = "the log dirs contain partitions, but the metadata log that describes them is missing, and no other \
     controller has it. Restore the log dir with the metadata log on one of the controllers, or start without the old \
     data: set log.dirs to new directories, and do not delete the current ones";
 
-/// How to begin.
+/// How a new node enters the quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Beginning {
     /// Write the first entry.
     Form,
-    /// Ask to be taken in.
+    /// Request admission from the leader.
     Join,
 }
 
-/// Decides by what the others say. `None`: too few have answered, or one of them cannot say yet.
+/// Decides from the states of the other voters. `None` if too few have responded, or if one of them is still starting.
 ///
-/// Without all voters there may be one that has a past: a majority waits a while for it.
+/// A missing voter may have metadata, so a majority waits some time for it.
 fn decide(voters: usize, others: &BTreeMap<i32, Standing>, waited: Duration) -> Option<Beginning> {
     if others.values().any(|standing| *standing == Standing::Formed) {
         return Some(Beginning::Join);
@@ -51,7 +52,7 @@ fn decide(voters: usize, others: &BTreeMap<i32, Standing>, waited: Duration) -> 
     (is_enough && others.values().all(|standing| *standing == Standing::New)).then_some(Beginning::Form)
 }
 
-/// Asks the others until it is clear how to begin.
+/// Polls the other voters until it is clear whether to form or to join the quorum.
 pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginning {
     let begun = Instant::now();
     let mut logged_at = None::<Instant>;
@@ -106,14 +107,15 @@ fn awaited(silent: &[String], heard: &BTreeMap<i32, Standing>) -> String {
     if reasons.is_empty() { "none of them has the metadata log".to_owned() } else { reasons.join("; ") }
 }
 
-/// Tells the others of this start, and hears from them if this disk is an older copy. A node that does not answer hears of it when it starts itself.
+/// Reports this start to the other controllers, which check whether this disk is an older copy. A node that does not
+/// respond learns of the start when it starts itself.
 pub(crate) async fn introduce(peers: &Arc<Peers>) {
-    // By their ids alone: which disks they have is not known yet.
+    // Their directory ids are not known yet.
     let requests = join_all(peers.others().map(|id| greet(peers, NodeId { id, directory_id: Uuid::nil() })));
     let _ = tokio::time::timeout(INTRODUCTION_TIMEOUT, requests).await;
 }
 
-/// The node among the others, if there is one, that belongs to a cluster which this sole voter has never been in.
+/// Finds another controller that belongs to a cluster in which this sole voter has never been.
 pub(crate) async fn find_foreign_node(peers: &Arc<Peers>) -> Option<i32> {
     let probe = async |id| Some((id, Link::probe(peers, &peers.address(id)?).await?.ok()?));
     let probes = peers.others().map(&probe);

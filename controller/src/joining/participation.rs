@@ -1,4 +1,4 @@
-//! As which member a node takes part in the quorum, and how it begins.
+//! Decides a node's member id, and how the node enters the quorum.
 
 use std::{
     collections::BTreeMap,
@@ -20,9 +20,9 @@ use crate::{
 /// How this node takes part.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Participation {
-    /// Its log says that it does.
+    /// The node's log lists it as a voter.
     Known,
-    /// It writes the first entry, which names these voters.
+    /// The node writes the first entry, which names these voters.
     Founder(BTreeMap<NodeId, Endpoints>),
     /// A voter of a quorum that was formed without it; the leader sends it the log.
     Late,
@@ -31,8 +31,9 @@ pub(crate) enum Participation {
 }
 
 impl Participation {
-    /// Whether this node, whose log is empty, may have voted with what it has to receive first. `has_past` says that its
-    /// disk had a log under the same id: the quorum may still take a newcomer for the voter that it was.
+    /// Whether this node, whose log is empty, must catch up before it votes, because it may have voted with an earlier
+    /// log. `has_past` says that its disk had a log under the same id: the quorum may still mistake the newcomer for
+    /// that voter.
     pub(crate) fn is_late(&self, has_past: bool) -> bool {
         match self {
             // An observer has asked no other node yet, so it cannot know.
@@ -83,7 +84,7 @@ fn founder(id: i32) -> NodeId {
 /// Decides this node's member id and part from `members`, the newest membership in its log. A disk that joined later is no founder, even if
 /// the log that it received names a founder with its `node.id`.
 ///
-/// An observer always asks to be taken in: its leader may have forgotten it.
+/// An observer always requests admission, because the leader may have removed it.
 pub(crate) async fn decide_participation(
     peers: &Arc<Peers>,
     beginning: &QuorumBeginning,
@@ -173,7 +174,7 @@ async fn begin_dynamic(peers: &Arc<Peers>, beginning: &QuorumBeginning) -> (Node
     let me = peers.me;
     let alone = || Participation::Founder(BTreeMap::from([(me, peers.endpoints.clone())]));
     let participation = match beginning {
-        // Its partitions belong to a cluster that is elsewhere.
+        // The node's partitions belong to an existing cluster.
         QuorumBeginning::Alone if peers.has_lost_log => Participation::Newcomer(Role::Observer),
         QuorumBeginning::Alone => alone(),
         QuorumBeginning::With(voters) if voters.contains_key(&me) => {

@@ -22,7 +22,8 @@ impl Committed {
         Self { replay: Replay::new(purpose), end_offset: 0, epoch: 0 }
     }
 
-    /// Takes the batches of a Fetch response that lie below its high watermark. Returns whether any other was left over.
+    /// Applies the batches of a Fetch response that are below its high watermark. Returns whether uncommitted batches
+    /// remain.
     pub(super) fn append(&mut self, records: &[u8], high_watermark: i64) -> Result<bool, ReplayError> {
         let mut fetched = batches(records);
         for batch in fetched.by_ref() {

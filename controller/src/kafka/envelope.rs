@@ -56,7 +56,7 @@ pub(super) async fn forward<R: Request>(
     request.encode(&mut body, version).map_err(unsupported)?;
     let (response, offset) = Box::pin(send(link, sender, R::KEY, version, &body)).await?;
     let response = kafka::decode::<R>(response, version).map_err(|_| SubmitError::WrongReply)?;
-    // A repetition would fail, so the sender gets its response even if this broker cannot wait for the records.
+    // A retry would fail, so the sender gets its response even if this broker cannot wait for the records.
     Ok(Submitted { response, offset: offset.unwrap_or(-1) })
 }
 

@@ -22,10 +22,10 @@ use super::{
 use crate::log::frame::LogId;
 
 const LOG: &str = "org.apache.kafka.raft.KafkaRaftClient";
-/// As Kafka's own observers.
+/// The maximum wait of a Fetch, as in Kafka's observers.
 const WAIT_MS: i32 = 500;
 const BYTES_MAX: i32 = 8 << 20;
-/// The pauses before records are fetched again that were not committed, and before the next controller is asked.
+/// The bounds of the backoff before refetching uncommitted records, and before trying the next controller.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// Time between warnings while no controller is active.
@@ -33,7 +33,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// The `endpoint_type` of controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
 
-/// The fetches of the metadata.
+/// Fetches the metadata log from Kafka's quorum.
 pub(super) struct Follower {
     link: Arc<Link>,
     purpose: Purpose,
@@ -41,12 +41,11 @@ pub(super) struct Follower {
     /// The newest epoch of the quorum that a controller has named.
     leader_epoch: i32,
     connection: Option<(Address, Connection)>,
-    /// Where the last controller has said that the leader is.
+    /// The leader's address according to the last response.
     hint: Option<Address>,
     /// Counts the attempts without a hint.
     turn: usize,
     pause: Duration,
-    /// When a leader has last answered.
     last_leader_response: Instant,
 }
 
@@ -164,13 +163,14 @@ impl Follower {
         all.get(self.turn % all.len().max(1)).cloned().unwrap_or_default()
     }
 
-    /// A controller that stands still must not keep this broker from finding its successor within a session.
+    /// A stalled controller must not keep this broker from finding the next leader within a session.
     fn request_timeout(&self) -> Duration {
         self.link.config.fetch_timeout + Duration::from_millis(WAIT_MS as u64)
     }
 
     async fn connect(&self, address: &Address) -> Result<Connection, FetchError> {
-        // TLS and a login take several round trips. The time grows while no controller answers, in case all of them are slow.
+        // TLS and SASL take several round trips. The timeout grows while no controller responds, in case all of them
+        // are slow.
         let timeout = (self.request_timeout() + self.last_leader_response.elapsed() / 4).min(WARN_INTERVAL);
         let connected = tokio::time::timeout(timeout, self.link.connect(address, timeout)).await;
         let mut connection = connected.map_err(|_| RetriableError::ConnectTimeout)??;
@@ -192,7 +192,7 @@ impl Follower {
     async fn fetch(&mut self, address: &Address, connection: &mut Connection) -> Result<i64, FetchError> {
         let position = (self.log.end_offset, self.log.epoch);
         let (mut request, version) = self.link.fetch(connection, self.leader_epoch, position, BYTES_MAX)?;
-        // Requests wait for the first response of a leader.
+        // Other requests wait until a leader has responded, so the first fetch must return at once.
         request.max_wait_ms = if self.link.has_leader.load(Ordering::Relaxed) { WAIT_MS } else { 0 };
         let response = connection.call(&request, version, self.request_timeout()).await?;
 
@@ -222,11 +222,11 @@ impl Follower {
         Ok(partition.high_watermark)
     }
 
-    /// Notes what a controller that does not serve the fetch says about the leader.
+    /// Handles a Fetch response with an error, and records the leader that it names.
     fn on_error_response(&mut self, response: &FetchResponse) -> FetchError {
         let partition = response.responses.first().and_then(|topic| topic.partitions.first());
         let (Some(partition), 0) = (partition, response.error_code) else {
-            // An address may have passed to another cluster, so only a start gives up.
+            // Another cluster may have taken over an address, so this error is fatal only during startup.
             let is_startup = self.link.leader.borrow().is_none();
             if is_startup && response.error_code == ResponseError::InconsistentClusterId.code() {
                 let cluster_id = self.link.cluster_id.get().cloned().unwrap_or_default();

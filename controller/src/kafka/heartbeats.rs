@@ -1,19 +1,20 @@
-//! What a joined broker's heartbeats tell Kafka's controller. Pure.
+//! Adapts a joined broker's heartbeats to Kafka's controller. Pure.
 //!
-//! Kafka unfences a broker that has read its own registration, even if it has missed its fencing and believes that it still leads.
-//! So such a broker reports no offset. Kafka also takes every heartbeat for a wish, so a report about log dirs repeats the last one.
+//! Kafka unfences a broker that has read its own registration, even if it has missed its fencing and believes that it
+//! still leads. So such a broker reports no offset. Kafka also reads `want_fence` and `want_shut_down` from every
+//! heartbeat, so a report about log dirs repeats the last values.
 
 use std::time::Duration;
 
 use kafka_protocol::messages::BrokerHeartbeatRequest;
 use tokio::time::Instant;
 
-/// What the earlier heartbeats have said and heard.
+/// The state from earlier heartbeats and their responses.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
     /// `None` before the broker has asked to be unfenced.
     last: Option<BrokerHeartbeatRequest>,
-    /// When the last answered heartbeat was sent.
+    /// When the last successful heartbeat was sent.
     last_acknowledged: Option<Instant>,
     /// The broker may have been fenced at any offset up to this one.
     must_reach: i64,

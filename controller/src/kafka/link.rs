@@ -1,4 +1,5 @@
-//! What the fetches of the metadata and the requests share: who leads Kafka's quorum, and the connections to it.
+//! The state that the metadata fetches and other requests share: the leader of Kafka's quorum, and the connections to
+//! it.
 
 use std::{
     collections::BTreeMap,
@@ -41,9 +42,9 @@ pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 /// The first version whose response says where the leader listens. Kafka 3.9 has it.
 const FETCH_VERSIONS: RangeInclusive<i16> = 17..=18;
-/// A caller's deadline ends a request. This only ends those that no caller limits.
+/// Limits only the requests whose callers have no earlier deadline.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(5);
-/// Before a controller is asked again that could not be reached, or is not active yet.
+/// Delay before a retry when a controller is unreachable or not active yet.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum requests of clients in flight. Each takes a connection, and the broker's own requests do not wait for them.
 const FORWARDED_MAX: usize = 8;
@@ -51,7 +52,7 @@ const FORWARDED_MAX: usize = 8;
 /// A host and a port.
 pub(super) type Address = (String, u16);
 
-/// A controller that has answered as the leader of the quorum.
+/// A controller that has responded as the leader of the quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Leader {
     pub(super) id: i32,
@@ -59,13 +60,13 @@ pub(super) struct Leader {
     pub(super) address: Address,
 }
 
-/// The way to Kafka's controllers.
+/// The client of Kafka's controllers.
 pub(super) struct Link {
     pub(super) config: ControllerConfig,
     pub(super) published: Arc<Published>,
     pub(super) statistics: Arc<Statistics>,
     pub(super) cluster_id: OnceLock<String>,
-    /// The last leader. It stays until another one has answered.
+    /// The last known leader. It stays until another leader has responded.
     pub(super) leader: watch::Sender<Option<Leader>>,
     /// Whether the last fetch of the metadata has reached a leader.
     pub(super) has_leader: AtomicBool,
@@ -133,8 +134,8 @@ impl Link {
 
     /// Sends a request to the active controller, and waits while there is none. `error_of` finds the error of a whole response.
     ///
-    /// Kafka's responses name no offset. So the offset is that of the high watermark which the same leader has afterwards, in the
-    /// same epoch. It is `None` if that leader has resigned meanwhile.
+    /// Kafka's responses have no metadata offset. So the returned offset comes from the high watermark of the same
+    /// leader after the response, in the same epoch. It is `None` if that leader has resigned meanwhile.
     pub(super) async fn call<R: Request + Sync>(
         &self,
         request: &R,
@@ -147,7 +148,7 @@ impl Link {
         let response = kafka::decode::<R>(encoded, version).map_err(|_| SubmitError::WrongReply)?;
 
         match ResponseError::try_from_code(error_of(&response)) {
-            // Kafka's controller also says the first if it resigns before the change is committed.
+            // Kafka's controller also returns NOT_CONTROLLER if it resigns before the change is committed.
             Some(ResponseError::NotController | ResponseError::RequestTimedOut) => {
                 Err(after_a_pause(SubmitError::OutcomeUnknown).await)
             }
@@ -155,7 +156,7 @@ impl Link {
         }
     }
 
-    /// The same for a body of a flexible version. Returns the unchecked body of the response.
+    /// As [`Link::call`], for an encoded body of a flexible version. Returns the unchecked body of the response.
     pub(super) async fn call_encoded(
         &self,
         key: i16,
@@ -203,7 +204,7 @@ impl Link {
         (partition.error_code == 0 && partition.high_watermark > 0).then(|| partition.high_watermark - 1)
     }
 
-    /// A request to a controller that stands still ends when its successor is known.
+    /// Cancels `work` when another leader is known, so that a stalled controller cannot block it.
     async fn unless_replaced<T>(
         &self,
         leader: &Leader,
@@ -252,7 +253,7 @@ impl Link {
     }
 }
 
-/// Callers ask again at once.
+/// Delays an error, because callers retry at once.
 async fn after_a_pause(error: SubmitError) -> SubmitError {
     sleep(RETRY_DELAY).await;
     error

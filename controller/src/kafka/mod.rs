@@ -114,7 +114,7 @@ impl Observer {
         self.failure.borrow().clone()
     }
 
-    /// Pending for ever after a shutdown. Cancel-safe.
+    /// Waits for a fatal error. Never returns after a shutdown. Cancel-safe.
     pub(crate) async fn failed(&self) -> Arc<FatalError> {
         let error = self.failure.clone().wait_for(Option::is_some).await.ok().and_then(|error| error.clone());
         match error {

@@ -29,7 +29,7 @@ use crate::{
     submit::SubmitError,
 };
 
-/// What the fetches of the metadata have shown.
+/// The quorum's state as this broker knows it from its fetches.
 pub(super) fn known(link: &Link) -> QuorumStatus {
     let member = |id, directory_id, endpoints| QuorumReplica {
         node: NodeId { id, directory_id },
@@ -63,7 +63,7 @@ fn node_of(voters: &[QuorumReplica], id: i32) -> NodeId {
     voters.iter().map(|voter| voter.node).find(|node| node.id == id).unwrap_or(NodeId { id, ..NodeId::default() })
 }
 
-/// What the leader says.
+/// The quorum's state from the leader's DescribeQuorum response.
 pub(super) async fn describe(link: &Link) -> Option<QuorumStatus> {
     let name = StrBytes::from_static_str(METADATA_TOPIC).into();
     let topic = TopicData::default().with_topic_name(name).with_partitions(vec![PartitionData::default()]);

@@ -448,7 +448,7 @@ fn disk_with_data_dir() -> SimDisk {
     disk
 }
 
-/// A full disk could not even be emptied: deleting a topic is a record, and the log had no room for it.
+/// A full disk could not even be emptied: deleting a topic is a record, and the log had no disk space for it.
 #[test]
 fn a_full_disk_leaves_the_log_its_reserve_and_what_was_written_is_there() {
     let last = |log: &mut Segments, index| log.write(&[entry(1, index)]).and_then(|()| log.sync());
@@ -476,7 +476,7 @@ fn a_full_disk_leaves_the_log_its_reserve_and_what_was_written_is_there() {
     }
 }
 
-/// The first write that found no room released the whole reserve. Partitions took it, and the next such write ended the node.
+/// The first write that found no disk space released the whole reserve. Partitions took it, and the next such write ended the node.
 #[test]
 fn the_reserve_serves_many_writes_while_others_take_all_free_room() {
     let disk = disk_with_data_dir();
@@ -488,7 +488,7 @@ fn the_reserve_serves_many_writes_while_others_take_all_free_room() {
     assert!(log.reserve_status().is_in_use());
 }
 
-/// The write that finds no room succeeds with what the reserve gives back.
+/// The write that finds no disk space succeeds with what the reserve gives back.
 #[test]
 fn a_write_that_finds_no_room_once_succeeds_on_the_reserve() {
     let disk = disk_with_data_dir();

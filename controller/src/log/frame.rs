@@ -4,10 +4,10 @@
 //! magic u8 · kind u8 · body length u32 · synced u64 · crc32c u32 · body          (big endian)
 //! ```
 //!
-//! The checksum covers the number of the file and the position of the frame too: a frame is valid at the place it was written for, nowhere else.
-//! `synced` says how many bytes of this file were durable before this frame was written. So recovery can tell a torn tail from a broken middle: if a valid
-//! frame after a broken one says that the broken place had been durable, acknowledged bytes are lost, and that is never cut
-//! away in silence.
+//! The checksum also covers the file's number and the frame's position, so a frame is valid only where it was written.
+//! `synced` is the number of bytes of this file that were durable before this frame was written. With it, recovery
+//! distinguishes a torn tail from corruption: if a later valid frame shows that an unreadable position was durable,
+//! acknowledged data is lost. Recovery never truncates that silently.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -17,7 +17,7 @@ use crate::node::NodeId;
 const MAGIC: u8 = 0xD7;
 /// Bytes of a frame in front of its body.
 pub(crate) const FRAME_HEADER_BYTES: usize = 18;
-/// No body is larger; a larger length is a sign of damage. Entries are bounded far below by the writer.
+/// Maximum size of a body. A larger length indicates corruption. The writer keeps entries well below this size.
 pub(crate) const FRAME_BODY_BYTES_MAX: usize = 64 << 20;
 /// Version of the files, in the first frame of each.
 const FORMAT_VERSION: u16 = 1;
@@ -29,7 +29,7 @@ pub(crate) struct LogId {
     pub(crate) index: u64,
 }
 
-/// The highest vote a node gave; committed once a quorum granted it.
+/// The highest vote of a node. It is committed once a majority has granted it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Vote {
     pub(crate) term: u64,
@@ -63,11 +63,11 @@ pub(crate) struct Entry {
     pub(crate) payload: Payload,
 }
 
-/// What the log knows besides its entries; repeated at the head of every segment, so that older segments can go.
+/// The log's state other than its entries. Every segment's header repeats it, so that older segments can be deleted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Marks {
     pub(crate) vote: Option<Vote>,
-    /// A hint: everything up to here is committed. Written after the fact and not synced for its own sake.
+    /// A hint: the entries up to this one are committed. It is written after the commit, and causes no sync.
     pub(crate) committed: Option<LogId>,
     /// Everything up to here, inclusive, is in a snapshot and gone from the log.
     pub(crate) purged: Option<LogId>,
@@ -79,14 +79,15 @@ pub(crate) enum Frame {
     Segment(Marks),
     Vote(Vote),
     Entry(Entry),
-    /// Every entry after this one is withdrawn; `None` withdraws all.
+    /// Removes every entry after this one; `None` removes all.
     Truncate(Option<LogId>),
     /// Every entry up to this one, inclusive, is dropped.
     Purge(LogId),
     Committed(Option<LogId>),
-    /// The log was closed in order.
+    /// The log was closed cleanly.
     Closed,
-    /// First frame of a snapshot: the last entry in it, the membership as of then and its place, the offset of the image.
+    /// First frame of a snapshot: its last entry, the membership at that entry, the membership's log id, and the
+    /// image's offset.
     SnapshotHead {
         last: LogId,
         membership: Bytes,
@@ -116,7 +117,7 @@ impl Frame {
         }
     }
 
-    /// Appends this frame to `buffer`, whose first byte will stand at `base` of file number `file`.
+    /// Appends this frame to `buffer`, which will be written at position `base` of file number `file`.
     pub(crate) fn encode(&self, file: u64, base: u64, synced: u64, buffer: &mut BytesMut) {
         let start = buffer.len();
         buffer.put_u8(MAGIC);
@@ -214,7 +215,7 @@ pub(crate) struct Found {
     pub(crate) end: usize,
 }
 
-/// The frame at `position` of file number `file`, if a whole and undamaged one stands there.
+/// Decodes the frame at `position` of file number `file`; `None` if it is incomplete or corrupt.
 pub(crate) fn decode(file: u64, bytes: &Bytes, position: usize) -> Option<Found> {
     let header = bytes.get(position..position.checked_add(FRAME_HEADER_BYTES)?)?;
     let mut fields = header;
@@ -252,7 +253,7 @@ fn checksum(file: u64, position: u64, header: &[u8], body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(crc, header), body)
 }
 
-/// Makes the checksums of the frames in a file right, as far as they follow each other.
+/// Corrects the checksums of the consecutive frames at the start of a file.
 #[cfg(feature = "fuzzing")]
 pub(crate) fn fix_checksums(file: u64, bytes: &mut [u8]) {
     let mut position = 0;
@@ -281,7 +282,7 @@ pub(crate) fn put_vec<T>(buffer: &mut BytesMut, items: &[T], mut put: impl FnMut
     }
 }
 
-/// Room is made for what was read, never for what was announced.
+/// Allocates memory only for the items that were read, because the count is not trusted.
 pub(crate) fn get_vec<T>(body: &mut Bytes, mut get: impl FnMut(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
     let count = body.try_get_u32().ok()?;
     let mut items = Vec::new();

@@ -1,8 +1,9 @@
-//! The way from the Raft runtime to the disk: requests in order, one sync for all that wait.
+//! The queue between Raft's runtime and the disk. It keeps the order of writes, and syncs once for all waiting
+//! requests.
 //!
-//! A stalled disk must not stop heartbeats, so nothing here waits on the runtime's thread: a request is queued, a disk thread drains the queue, writes
-//! all it found, syncs once and calls back in order. There is never more than one drain at a time, which is what keeps the order. The bound of the
-//! queue is a semaphore: whoever finds it full waits asynchronously.
+//! A stalled disk must not stop heartbeats, so nothing here blocks the runtime's thread. A disk thread drains the
+//! queue, writes all requests, syncs once, and calls the callbacks in order. Only one drain runs at a time, which keeps
+//! the order. A semaphore bounds the queue: a caller waits asynchronously while it is full.
 
 use std::{
     collections::VecDeque,
@@ -19,7 +20,7 @@ use super::{
     segments::{MetadataLogError, Segments},
 };
 
-/// Requests that may wait for the disk.
+/// Capacity of the queue.
 const REQUESTS_MAX: usize = 256;
 
 /// When a request counts as done.
@@ -31,7 +32,7 @@ pub(crate) enum Durability {
     Written,
 }
 
-/// Told the outcome once.
+/// Receives the outcome of a request.
 pub(crate) type Callback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 struct Request {
@@ -78,7 +79,8 @@ impl LogQueue {
         }
     }
 
-    /// Whether the log lives on its reserve. Asking is an occasion to take the reserve back, for the next who asks.
+    /// Whether the log is using its reserved disk space. If so, this also triggers an attempt to refill the reserve,
+    /// whose result a later call sees.
     pub(crate) async fn is_low_on_disk_space(&self) -> bool {
         if !self.reserve_status.is_in_use() {
             return false;
@@ -87,13 +89,13 @@ impl LogQueue {
         true
     }
 
-    /// The number of the write that the disk is busy with. A number that stays shows a disk that hangs.
+    /// The number of the write in progress. If it does not change, the disk is stalled.
     pub(crate) fn pending_write(&self) -> Option<u64> {
         let waiting = self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.draining.then_some(waiting.batches)
     }
 
-    /// Queues frames after all that were queued before. Waits only while the queue is full; the callback tells the rest.
+    /// Queues frames after all earlier ones. Waits only while the queue is full; the callback gets the outcome.
     pub(crate) async fn push(&self, frames: Vec<Frame>, durability: Durability, callback: Callback) {
         let permit = Arc::clone(&self.capacity).acquire_owned().await.expect("the semaphore is never closed");
 
@@ -112,7 +114,7 @@ impl LogQueue {
     pub(crate) async fn push_and_wait(&self, frames: Vec<Frame>, durability: Durability) -> io::Result<()> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let callback = Box::new(move |result| {
-            // A receiver that is gone no longer wants to know.
+            // The caller may have stopped waiting.
             let _ = sender.send(result);
         });
         self.push(frames, durability, callback).await;

@@ -1,8 +1,10 @@
-//! Room that the metadata log keeps for itself, so that a full disk can still be emptied: deleting a topic is a record, too.
+//! Disk space that the metadata log reserves, so that a full disk can still be emptied: deleting a topic needs a record
+//! too.
 //!
-//! A file that holds nothing. When a write finds no room, a piece is cut off and the write is tried again. Partitions on the same disk
-//! take all room that is left over, so the rest of the file stays for later writes. Until it is whole again the controller refuses
-//! whatever makes the metadata larger. It is not synced: after a crash it is filled again.
+//! The reserve is a file of filler bytes. When a write fails for lack of space, the file is shortened and the write is
+//! retried. Partitions on the same disk would use up any free space, so the rest of the file stays for later writes.
+//! Until the reserve is full again, the controller rejects operations that make the metadata larger. The file is not
+//! synced: it is refilled after a crash.
 
 use std::{
     io,
@@ -16,17 +18,16 @@ use std::{
 use milena_storage::disk::{Disk, Open};
 
 const FILE: &str = "reserve";
-/// Deletions of some ten thousand topics.
+/// Enough for the deletion of tens of thousands of topics.
 const RESERVE_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 1 << 20 };
 /// A block of most file systems.
 const PIECE_BYTES: u64 = RESERVE_BYTES / 256;
 
-/// Whether the reserve is in use: shared with whoever decides what may still be written.
+/// Whether the reserve is in use. The controller's writer reads this to decide which operations it accepts.
 #[derive(Debug, Default)]
 pub(crate) struct ReserveStatus(AtomicBool);
 
 impl ReserveStatus {
-    /// Whether the log lives on its reserve.
     pub(crate) fn is_in_use(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
@@ -48,7 +49,7 @@ impl Reserve {
         Arc::clone(&self.status)
     }
 
-    /// Makes the reserve whole if the disk has room for another one. Otherwise it stays as it is.
+    /// Refills the reserve if the disk has space for a second, full reserve. Otherwise its size stays the same.
     pub(super) fn refill(&mut self, disk: &dyn Disk) {
         if self.bytes == RESERVE_BYTES {
             return;
@@ -70,7 +71,7 @@ impl Reserve {
         self.status.0.store(filled.is_err(), Ordering::Release);
     }
 
-    /// Gives at least so many bytes back to the disk, or all that are left. False if none are left.
+    /// Frees at least `bytes` of the reserve, or all that is left. Returns false if the reserve is empty.
     pub(super) fn release(&mut self, disk: &dyn Disk, bytes: u64) -> bool {
         if self.bytes == 0 {
             return false;
@@ -90,7 +91,7 @@ impl Reserve {
         let file = disk.open(&self.path, Open::Create)?;
         self.bytes = file.len()?.min(RESERVE_BYTES);
         if self.bytes < RESERVE_BYTES {
-            // Room for the missing piece alone does not show that the disk is no longer full.
+            // Write a full reserve: space for only the missing part does not show that the disk is no longer full.
             file.write_all_at(&incompressible(), self.bytes)?;
         }
         if file.len()? > RESERVE_BYTES {
@@ -100,7 +101,7 @@ impl Reserve {
         Ok(())
     }
 
-    /// Shortens the file. Removes it if that fails: some file systems need room for a truncation.
+    /// Shortens the file. Removes it if that fails, because some file systems need free space for a truncation.
     fn cut(&mut self, disk: &dyn Disk, bytes: u64) {
         let is_cut = bytes > 0 && disk.open(&self.path, Open::Write).and_then(|file| file.truncate(bytes)).is_ok();
         self.bytes = if is_cut { bytes } else { 0 };
@@ -111,7 +112,7 @@ impl Reserve {
     }
 }
 
-/// Bytes that no file system makes smaller.
+/// Bytes that a file system cannot compress.
 fn incompressible() -> Vec<u8> {
     let (mut state, mut bytes) = (0x9e37_79b9_7f4a_7c15_u64, Vec::with_capacity(RESERVE_BYTES as usize));
     for _ in 0..RESERVE_BYTES / 8 {

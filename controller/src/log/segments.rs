@@ -1,7 +1,8 @@
 //! The segments of the metadata log: append frames, sync, roll, drop what was purged, recover.
 //!
-//! Promise: after `sync` returned, everything written before it is found again by `open`, in order, whatever the crash; nothing is found that was not
-//! written; a broken place that had been durable makes `open` refuse. Absent: threads, batching (`queue` does both) and what entries mean.
+//! Promise: after `sync` returns, `open` finds all earlier writes in order, after any crash. It finds nothing that was
+//! not written. It fails if data that had been durable is corrupt. Absent: threads, batching (`queue` does both) and
+//! the meaning of entries.
 
 use std::{
     collections::VecDeque,
@@ -23,14 +24,12 @@ const SUFFIX: &str = ".frames";
 /// Why the metadata log cannot be opened or written.
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataLogError {
-    /// The disk answered with an error.
+    /// A disk operation failed.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation, as a verb.
         action: &'static str,
-        /// On which file.
         path: PathBuf,
-        /// What the disk said.
         source: io::Error,
     },
     /// Bytes that had been durable cannot be read any more.
@@ -40,7 +39,6 @@ pub enum MetadataLogError {
         records",
         path.display())]
     Corrupt {
-        /// The damaged file.
         path: PathBuf,
         /// First byte of the first unreadable frame.
         position: u64,
@@ -49,16 +47,12 @@ pub enum MetadataLogError {
     #[error("the metadata log is missing the file {}. Keep the log dirs: they contain the topics' records. On a \
         single node, see docs/operations.md#backup-and-restore. In a cluster, see docs/recovery.md#a-failed-disk",
         path.display())]
-    Missing {
-        /// The missing file.
-        path: PathBuf,
-    },
-    /// Frames that are valid one by one contradict each other.
+    Missing { path: PathBuf },
+    /// Individually valid frames contradict each other.
     #[error("the metadata log is inconsistent in {}: {reason}", path.display())]
     Contradiction {
         /// The file of the second frame.
         path: PathBuf,
-        /// What contradicts what.
         reason: String,
     },
 }
@@ -139,7 +133,7 @@ impl View {
         }
     }
 
-    /// The committed hint, but never past the last entry: it may have been written for entries that a crash took.
+    /// The committed hint, limited to the last entry. The hint may refer to entries that were lost in a crash.
     pub(crate) fn committed(&self) -> Option<LogId> {
         self.marks.committed.min(self.last())
     }
@@ -147,7 +141,7 @@ impl View {
 
 struct Segment {
     number: u64,
-    /// Highest index of an entry in it; entries that were withdrawn since count, too, which only keeps the segment longer.
+    /// The highest entry index in the segment. Truncated entries count too, which only delays the segment's deletion.
     index_max: Option<u64>,
 }
 
@@ -168,7 +162,7 @@ pub(crate) struct Segments {
 }
 
 impl Segments {
-    /// Opens the log in `dir`, or creates it. What is returned is durable.
+    /// Opens the log in `dir`, or creates it. The returned content is durable.
     pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Result<(Self, View), MetadataLogError> {
         disk.create_dir_all(dir).map_err(failed("create", dir))?;
         let mut view = View::default();
@@ -183,7 +177,7 @@ impl Segments {
             repair_tail(disk.as_ref(), dir, &path, file.as_ref(), &tail)?;
             (chain, file, tail.end)
         } else {
-            // The directory's own name must survive, too.
+            // The directory's entry in its parent must be durable too.
             let parent = dir.parent().unwrap_or(dir);
             disk.sync_dir(parent).map_err(failed("sync", parent))?;
             let (file, position) = create_segment(disk.as_ref(), dir, 0, view.marks)?;
@@ -199,17 +193,17 @@ impl Segments {
         Ok((log, view))
     }
 
-    /// Whether the reserve is whole; kept up to date while the log lives.
+    /// The status of the reserve. It stays current while the log is open.
     pub(crate) fn reserve_status(&self) -> Arc<ReserveStatus> {
         self.reserve.status()
     }
 
-    /// Takes back the reserve that a full disk made this log use, if there is room again.
+    /// Refills the reserve if it was used and the disk has space again.
     pub(crate) fn refill_reserve(&mut self) {
         self.reserve.refill(&*self.disk);
     }
 
-    /// Writes frames after those that are there; they are durable after the next `sync`.
+    /// Appends frames. They are durable after the next `sync`.
     pub(crate) fn write(&mut self, frames: &[Frame]) -> Result<(), MetadataLogError> {
         self.guarded(|log| log.try_write(frames))
     }
@@ -250,7 +244,7 @@ impl Segments {
     }
 
     fn try_write(&mut self, frames: &[Frame]) -> Result<(), MetadataLogError> {
-        // A segment may become longer than it should while there is no room for the next one.
+        // A segment may exceed its size while there is no disk space for the next one.
         if self.position >= self.segment_bytes
             && let Err(error) = self.roll()
             && !(error.is_full() && self.reserve_status().is_in_use())
@@ -278,7 +272,7 @@ impl Segments {
             if !error.is_full() || !self.reserve.release(&*self.disk, wanted) {
                 return Err(error);
             }
-            // A partition may take the room first, and the file system may need some for itself.
+            // A partition may take the freed space first, and the file system may need some for itself.
             wanted = wanted.saturating_mul(2);
         }
         self.position += buffer.len() as u64;
@@ -332,11 +326,11 @@ impl Segments {
     }
 }
 
-/// Where the valid frames of the last segment end, and how.
+/// The end of the valid frames in the last segment, and the segment's state.
 #[derive(Default)]
 struct Tail {
     end: u64,
-    /// Bytes past the end must be cut.
+    /// The file has bytes after `end`, which must be truncated.
     torn: bool,
     /// The last frame says that all before it are durable.
     closed: bool,
@@ -467,12 +461,12 @@ fn remove(disk: &dyn Disk, dir: &Path, path: &Path) -> Result<(), MetadataLogErr
     disk.sync_dir(dir).map_err(failed("sync", dir))
 }
 
-/// Names the file and what was tried in an error of the disk.
+/// Adds the operation and the path to a disk error.
 pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> MetadataLogError {
     move |source| MetadataLogError::Io { action, path: path.to_owned(), source }
 }
 
-/// Whether a file is there. A marker that cannot be looked for does not count as absent.
+/// Whether a file exists. A failed check is an error, and does not count as a missing file.
 pub(crate) fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, MetadataLogError> {
     disk.exists(path).map_err(failed("read", path.parent().unwrap_or(path)))
 }

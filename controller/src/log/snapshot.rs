@@ -1,7 +1,8 @@
 //! The newest image of the metadata as a file: a head, records in chunks, an end.
 //!
-//! Promise: a snapshot that `write` returned from is found by `recover` after any crash; one that was not finished is never found. The name carries index
-//! and term of the last entry in it, so that the newest one is the last in the order of names. Older ones go once a newer one is durable.
+//! Promise: after `write` returns, `recover` finds the snapshot after any crash. It never finds an unfinished one. The
+//! file name has the index and term of the last entry, so the newest snapshot sorts last. Older snapshots are deleted
+//! once a newer one is durable.
 
 use std::path::{Path, PathBuf};
 
@@ -14,10 +15,10 @@ use super::{
 };
 
 const SUFFIX: &str = ".image";
-/// Of a snapshot that the leader has sent and Raft has not taken over yet: it does not count.
+/// The suffix of a snapshot from the leader that Raft has not installed yet. Recovery does not use it.
 const RECEIVED: &str = ".received";
 
-/// Everything up to `last`.
+/// The metadata up to the entry `last`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(crate) last: LogId,
@@ -30,7 +31,7 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// The file of this snapshot.
+    /// Encodes the content of the snapshot's file.
     pub(crate) fn encode(&self) -> Bytes {
         let file = self.last.index;
         let mut buffer = BytesMut::new();
@@ -48,7 +49,7 @@ impl Snapshot {
         buffer.freeze()
     }
 
-    /// A snapshot as `encode` wrote it, whole; the error is the position of the first byte that is not.
+    /// Decodes a complete snapshot. The error is the position of the first invalid frame.
     pub(crate) fn decode(last: LogId, bytes: &Bytes) -> Result<Self, u64> {
         let mut snapshot = None;
         let mut frames = 0;
@@ -71,7 +72,8 @@ impl Snapshot {
     }
 }
 
-/// Makes `snapshot` the newest one in `dir`; older ones are removed once it is durable. One that was received needs no more room.
+/// Makes `snapshot` the newest one in `dir`, and removes older ones once it is durable. A received snapshot is only
+/// renamed, so it needs no more disk space.
 pub(crate) fn write(disk: &dyn Disk, dir: &Path, snapshot: &Snapshot) -> Result<(), MetadataLogError> {
     let path = path_of(dir, snapshot.last, SUFFIX);
     let received = path_of(dir, snapshot.last, RECEIVED);
@@ -91,14 +93,15 @@ pub(crate) fn receive(disk: &dyn Disk, dir: &Path, snapshot: &Snapshot) -> Resul
 
 fn write_whole(disk: &dyn Disk, dir: &Path, path: &Path, snapshot: &Snapshot) -> Result<(), MetadataLogError> {
     disk.replace(path, &snapshot.encode()).map_err(|error| {
-        // On a full disk, what was written of it takes room from the log. The next success removes it if this does not.
+        // On a full disk, the partial file takes space from the log. If this removal fails, the next successful write
+        // removes it.
         let _ = remove_others(disk, dir, None);
         failed("write", path)(error)
     })
 }
 
-/// Which snapshot in `dir` is the newest, at a start. Remains of unfinished ones are removed, and its name is made durable: the process that wrote it
-/// may have died before it could.
+/// Finds the newest snapshot in `dir` during startup, and removes the others. Also syncs the directory, because the
+/// snapshot's writer may have crashed before it did.
 pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Option<LogId>, MetadataLogError> {
     let names = names(disk, dir)?;
     let newest = newest(disk, dir)?;
@@ -125,7 +128,7 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path, last: LogId) -> Result<Snapshot,
     Snapshot::decode(last, &bytes).map_err(|position| MetadataLogError::Corrupt { path, position })
 }
 
-/// Removes what is older than `keep`, and unfinished ones.
+/// Removes the snapshots that are older than `keep`, and unfinished ones.
 fn remove_others(disk: &dyn Disk, dir: &Path, keep: Option<LogId>) -> Result<(), MetadataLogError> {
     for name in names(disk, dir)? {
         let id = id_of(&name, SUFFIX).or_else(|| id_of(&name, RECEIVED));

@@ -1,7 +1,8 @@
-//! What the metadata log notes of a member of the quorum beside its id, as text.
+//! The text that the metadata log stores for a member of the quorum, in addition to its id.
 //!
-//! In a dynamic quorum that is where the member listens. A quorum that was static once (`controller.quorum.voters`) also notes the directories of its
-//! voters, because the ids of its founders have none. By this note a node knows that the log names the voters, whatever its configuration says.
+//! In a dynamic quorum, the note has the member's endpoints. A quorum that was static once (`controller.quorum.voters`)
+//! also stores the directory ids of its voters, because the ids of its founders have none. Such a note tells a node
+//! that the log names the voters, whatever its configuration says.
 
 use std::fmt;
 
@@ -12,15 +13,15 @@ use crate::{
     node::NodeId,
 };
 
-/// In the place of a listener's name, which is written in capitals. Releases that do not know the note take it for one more listener.
+/// A pseudo listener name; real ones are in upper case. Releases that do not know it treat it as one more listener.
 const DIRECTORY: &str = "directory";
 /// As [`DIRECTORY`]. It is written only from `metadata.version` 33 on.
 const UNREGISTERED: &str = "unregistered";
 
-/// Beside the id of a member.
+/// The stored properties of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct MemberNote {
-    /// Where it listens; empty if only the configuration says so.
+    /// The member's endpoints; empty if only the configuration has them.
     pub(crate) endpoints: Endpoints,
     /// `directory.id` of a voter in a quorum that was static once.
     pub(crate) directory_id: Option<Uuid>,
@@ -29,7 +30,7 @@ pub(crate) struct MemberNote {
 }
 
 impl MemberNote {
-    /// Leaders write these texts; another one says nothing.
+    /// Parses a note that a leader has written. An invalid text gives an empty note.
     pub(crate) fn parse(text: &str) -> Self {
         let Endpoints(mut entries) = text.parse().unwrap_or_default();
         let is_unregistered = entries.pop_if(|last| last.name == UNREGISTERED).is_some();
@@ -37,7 +38,7 @@ impl MemberNote {
         Self { endpoints: Endpoints(entries), directory_id, is_unregistered }
     }
 
-    /// The member as administrators know it: with its directory.
+    /// The member's id as administrators see it, with its directory id.
     pub(crate) fn key(&self, member: NodeId) -> NodeId {
         let directory_id = self.directory_id.filter(|_| member.directory_id.is_nil());
         NodeId { directory_id: directory_id.unwrap_or(member.directory_id), ..member }

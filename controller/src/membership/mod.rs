@@ -1,6 +1,7 @@
 //! The members of the quorum as the metadata log, its snapshots and the messages between nodes hold them.
 //!
-//! The encoding is JSON: rare, small, and readable in a hex dump. It is ours and does not follow Raft's library.
+//! The encoding is JSON, because memberships are rare and small, and JSON is readable in a hex dump. The format is
+//! independent of the Raft library.
 
 pub(crate) mod member_note;
 pub(crate) mod quorum;
@@ -33,7 +34,7 @@ pub(crate) struct Membership {
     pub(crate) nodes: BTreeMap<NodeId, Member>,
 }
 
-/// What is kept of a member beside its id.
+/// The data that is stored for a member, in addition to its id.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Member {
     /// A [`MemberNote`](crate::membership::member_note::MemberNote).

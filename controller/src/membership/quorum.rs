@@ -1,4 +1,4 @@
-//! The quorum as DescribeQuorum (key 55) tells it.
+//! The state of the quorum for DescribeQuorum (key 55).
 
 use milena_protocol::types::Timestamp;
 
@@ -7,7 +7,6 @@ use crate::{endpoints::Endpoints, node::NodeId};
 /// State of the metadata quorum as this node knows it; exact on the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumStatus {
-    /// Who leads, if anybody does.
     pub leader: Option<NodeId>,
     /// The Raft term.
     pub leader_epoch: i32,
@@ -28,8 +27,8 @@ pub struct QuorumReplica {
     pub endpoints: Endpoints,
     /// Offset after the last entry that is known to be in its log; -1 if unknown.
     pub log_end_offset: i64,
-    /// When it last asked for entries, -1 if unknown; of the leader itself: now.
+    /// When the member last responded to the leader; -1 if unknown. For the leader itself, the current time.
     pub last_fetch_timestamp: Timestamp,
-    /// When it was last known to have everything, -1 if unknown; of the leader itself: now.
+    /// When the member was last caught up; -1 if unknown. For the leader itself, the current time.
     pub last_caught_up_timestamp: Timestamp,
 }

@@ -1,7 +1,7 @@
 //! Changes of the voters that an administrator asks for: AddRaftVoter, RemoveRaftVoter, UpdateRaftVoter (keys 80-82, KIP-853).
 //!
-//! Whether the leader may begin a change is decided here, on the voters as they are. Order of the checks and messages as in `KafkaRaftClient`,
-//! `AddVoterHandler`, `RemoveVoterHandler` and `UpdateVoterHandler`.
+//! This module decides from the current voters whether the leader may begin a change. The order of the checks and the
+//! messages are those of `KafkaRaftClient`, `AddVoterHandler`, `RemoveVoterHandler` and `UpdateVoterHandler`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +17,10 @@ pub(crate) const DYNAMIC: i16 = 1;
 /// A request to change one voter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoterRequest {
-    /// The cluster that is meant, if the caller says so.
+    /// The cluster id in the request, if any.
     pub cluster_id: Option<String>,
     /// The voter with the id of its disk.
     pub voter: NodeId,
-    /// What to do with it.
     pub change: VoterChange,
 }
 
@@ -32,9 +31,8 @@ pub enum VoterChange {
     Add(Endpoints),
     /// Let a voter only observe.
     Remove,
-    /// Note that a voter listens elsewhere.
+    /// Update a voter's endpoints.
     Update {
-        /// Where it listens.
         endpoints: Endpoints,
         /// The lowest and the highest `kraft.version` that it supports.
         kraft_versions: (i16, i16),
@@ -45,16 +43,15 @@ pub enum VoterChange {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct VoterRefusal {
-    /// The kind, as Kafka's error codes divide them.
+    /// Corresponds to one of Kafka's error codes.
     pub kind: VoterRefusalKind,
-    /// The details.
     pub message: String,
 }
 
 /// The kind of a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VoterRefusalKind {
-    /// Another cluster is meant.
+    /// The request has the id of another cluster.
     InconsistentClusterId,
     /// The request names no voter or no usable endpoint.
     InvalidRequest,
@@ -64,7 +61,7 @@ pub enum VoterRefusalKind {
     DuplicateVoter,
     /// There is no such voter, or it is the last one.
     VoterNotFound,
-    /// It may be possible later.
+    /// A later attempt may succeed.
     TimedOut,
 }
 
@@ -189,7 +186,7 @@ pub(crate) struct Introductions {
 }
 
 impl Introductions {
-    /// A voter has told the leader of `term` where it listens.
+    /// Records the endpoints that a voter has sent to the leader of `term`.
     pub(crate) fn hear(&mut self, term: u64, voter: NodeId, endpoints: &Endpoints, kraft_versions: (i16, i16)) {
         if self.term != term {
             *self = Self { term, ..Self::default() };
@@ -206,7 +203,7 @@ impl Introductions {
     /// Returns the notes to write for these voters, or `None` unless all have told the leader of `term` that they support a dynamic quorum.
     pub(crate) fn of_all(&self, term: u64, voters: &BTreeSet<NodeId>) -> Option<BTreeMap<NodeId, MemberNote>> {
         let note = |voter: &NodeId| {
-            // A disk that replaces another is taken in before it counts.
+            // The note of a replacement disk counts only after the quorum has admitted that disk.
             let is_same = |note: &&MemberNote| Some(note.key(*voter).directory_id) == note.directory_id;
             Some((*voter, self.by_id.get(&voter.id).filter(is_same)?.clone()))
         };

@@ -1,7 +1,8 @@
-//! A voter that begins with an empty log in a quorum that exists already: it was late, or it lost its disk and was formatted as before.
+//! A voter that starts with an empty log in an existing quorum: it started late, or its disk was lost and formatted
+//! with the same ids.
 //!
-//! It gives no vote before it has everything that was committed. With an empty log it could otherwise help to elect a leader without entries that it once
-//! acknowledged. A file beside the log keeps this over a restart.
+//! It does not vote until it has all committed entries. Otherwise it could help to elect a leader that lacks entries
+//! which this voter once acknowledged. A marker file beside the log keeps this state across restarts.
 
 use std::{
     io,
@@ -21,7 +22,7 @@ use crate::log::{
 
 pub(crate) const FILE: &str = "catching-up";
 
-/// Whether this node may vote.
+/// Whether this node is still catching up, and so may not vote.
 #[derive(Debug)]
 pub(crate) struct CatchingUp {
     disk: Arc<dyn Disk>,
@@ -47,7 +48,8 @@ impl CatchingUp {
         self.is_on.load(Ordering::Acquire)
     }
 
-    /// The leader of `term` said what is committed, and the log reaches to `last_index`. Returns whether this node may vote from now on.
+    /// Handles the committed entry that the leader of `term` has reported. This log ends at `last_index`. Returns
+    /// whether this call has ended the catch-up.
     ///
     /// Only an entry of the leader's own term proves that everything before it is committed, too.
     pub(crate) fn heard(&self, term: u64, committed: Option<LogId>, last_index: Option<u64>) -> bool {
@@ -55,7 +57,7 @@ impl CatchingUp {
         if !self.is_on() || !is_complete {
             return false;
         }
-        // A power cut must not bring the file back: the operator may empty the next disk now.
+        // The file must not reappear after a power failure: the operator may now empty the next voter's disk.
         let dir = self.file.parent().unwrap_or(&self.file);
         if let Err(error) = self.disk.remove_file(&self.file).and_then(|()| self.disk.sync_dir(dir)) {
             tracing::warn!(

@@ -1,8 +1,8 @@
 //! Checks that two nodes agree on the committed entries of the metadata log.
 //!
-//! Raft assumes that committed entries stay, and that an id names one entry. Controllers that were restored from a backup break
-//! both: they lack entries, and write others under the same ids. So a broker shows the end of its log whenever it connects.
-//! A voter compares the ids that its leader sends.
+//! Raft assumes that committed entries are never lost, and that an id identifies one entry. Controllers that were
+//! restored from a backup break both assumptions: they lack entries, and write others under the same ids. So a broker
+//! sends the end of its log whenever it connects. A voter compares the ids that its leader sends.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -14,7 +14,7 @@ use crate::log::{
     segments::View,
 };
 
-/// Number of entries that a broker shows. One is not enough: two logs may end with the same decision.
+/// The number of entries that a broker sends. One is not enough: two logs may end with the same decision.
 const ENTRIES: usize = 16;
 /// Bytes of an entry that its checksum covers.
 const CHECKED_BYTES: usize = 4096;
@@ -37,8 +37,8 @@ impl LogEnd {
         Self { committed: log.marks.committed.max(log.marks.purged), entries: entries.collect() }
     }
 
-    /// Whether `log` has what was committed here, and the same content under the same ids. That holds for every leader
-    /// that a majority follows. A snapshot tells only the term of the entries that it replaces.
+    /// Whether `log` has the committed entry of this log end, and the same content under the same ids. That holds for
+    /// every leader that a majority follows. For the entries in a snapshot, only the term can be compared.
     pub(crate) fn fits(&self, log: &View) -> bool {
         let first = log.entries.front().map_or(0, |entry| entry.id.index);
         let find = |id: LogId| log.entries.get(id.index.checked_sub(first)? as usize).filter(|entry| entry.id == id);
@@ -62,8 +62,8 @@ impl LogEnd {
     }
 }
 
-/// Whether a leader of `term` that has the entries `ids` lacks what is committed in `log`. Raft would take its entries for the
-/// committed ones. A leader of an earlier term may lack them, and Raft tells it of the later term.
+/// Whether a leader of `term` that has the entries `ids` lacks committed entries of `log`. Raft would mistake the
+/// leader's entries for the committed ones. A leader of an earlier term may lack them: Raft tells it of the later term.
 fn lacks_committed(log: &View, term: u64, mut ids: impl Iterator<Item = LogId>) -> bool {
     let is_deposed = log.marks.vote.is_some_and(|vote| term < vote.term);
     let Some(committed) = log.marks.committed.max(log.marks.purged).filter(|_| !is_deposed) else { return false };
@@ -87,7 +87,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// The log is open. Call it before this node answers a request.
+    /// Registers the open log. Call it before this node handles a request.
     pub(crate) fn begin(&self, log: Arc<Mutex<View>>) {
         self.log.get_or_init(|| log);
     }
@@ -97,7 +97,8 @@ impl History {
         self.view().map(|log| LogEnd::of(&log))
     }
 
-    /// Whether a broker has shown a log that does not fit this one. A follower may only be behind.
+    /// Whether a broker has sent a log end that does not fit this log. If this node is a follower, it may only be
+    /// lagging.
     pub(crate) fn differs(&self, shown: Option<&LogEnd>) -> bool {
         shown.is_some_and(|shown| self.view().is_some_and(|log| !shown.fits(&log)))
     }
@@ -116,7 +117,7 @@ impl History {
         self.is_contradicted.send_replace(true);
     }
 
-    /// Waits until that happens. Cancel-safe.
+    /// Waits until the active controller has refused this log. Cancel-safe.
     pub(crate) async fn contradicted(&self) {
         // The sender lives as long as this borrow.
         let _ = self.is_contradicted.subscribe().wait_for(|is_contradicted| *is_contradicted).await;

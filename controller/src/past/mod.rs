@@ -1,4 +1,5 @@
-//! Whether a disk has the past that the quorum expects. It may be empty, an older copy, or of another history.
+//! Checks that a disk has the history that the quorum expects. It may be empty, an older copy, or from a diverged
+//! history.
 
 pub(crate) mod catching_up;
 pub(crate) mod history;

@@ -1,8 +1,8 @@
 //! How an older copy of a disk is recognised: a restored backup, a volume that was rolled back, a copied directory.
 //!
-//! Such a disk has the right ids, but it lacks what its node has promised since: entries that it acknowledged, votes that it gave. In a quorum it would be
-//! counted for them. Two things tell it from the disk that the others know: the number of its start, and, if the copy was made after the last start, the
-//! entries that its log has lost. Pure; `starts` keeps what is remembered.
+//! Such a disk has the right ids, but lacks the entries that its node has acknowledged and the votes that it has given
+//! since. The quorum would still rely on them. Two things distinguish it from the current disk: its start number and,
+//! if the copy was made after the last start, the entries that its log lacks. Pure; `starts` stores the state.
 
 use uuid::Uuid;
 
@@ -13,31 +13,31 @@ use crate::log::frame::LogId;
 pub(crate) struct Start {
     /// How often the disk was emptied and then formatted with the same `directory.id`.
     pub(crate) life: u32,
-    /// Number of this start among those that others have heard of.
+    /// Counts the starts that were reported to other nodes.
     pub(crate) number: u64,
     /// Random: two copies of a disk may both begin with the same number.
     pub(crate) id: Uuid,
 }
 
 impl Start {
-    /// Whether this start is one of an older copy, or of a second one, when `newest` is known of the same disk.
+    /// Whether this start comes from an older or duplicate copy of the disk whose newest known start is `newest`.
     pub(crate) fn is_outdated_by(&self, newest: &Self) -> bool {
         let (this, known) = ((self.life, self.number), (newest.life, newest.number));
         this < known || (this == known && self.id != newest.id)
     }
 }
 
-/// What another controller has acknowledged to this one, its leader.
+/// The entries that a follower has acknowledged to this node as its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Acknowledged {
-    /// The last term in which it did, and the last entry. Only the leader of a later term may withdraw that entry.
+    /// The term and the entry of the last acknowledgement. Only the leader of a later term may truncate that entry.
     last: (u64, LogId),
-    /// The last of its entries that was committed then. No leader withdraws it.
+    /// The last acknowledged entry that was committed at that time. No leader truncates it.
     committed: Option<LogId>,
 }
 
 impl Acknowledged {
-    /// The leader of `term` hears that the log reaches to `last`; it has committed its own up to `committed`.
+    /// A follower has acknowledged `last` to the leader of `term`, which has committed up to `committed`.
     pub(crate) fn new(term: u64, last: LogId, committed: Option<LogId>) -> Self {
         Self { last: (term, last), committed: committed.map(|committed| committed.min(last)) }
     }
@@ -46,12 +46,12 @@ impl Acknowledged {
         Self { last: self.last.max(other.last), committed: self.committed.max(other.committed) }
     }
 
-    /// Whether a log that lacks `entry` of the leader of `term` has lost something.
+    /// Whether a log that lacks `entry` of the leader of `term` has lost acknowledged entries.
     pub(crate) fn had(&self, term: u64, entry: LogId) -> bool {
         (self.last.0 == term && entry <= self.last.1) || Some(entry) <= self.committed
     }
 
-    /// Whether a log that ends with `last` has lost something.
+    /// Whether a log that ends with `last` has lost committed entries.
     pub(crate) fn went_beyond(&self, last: Option<LogId>) -> bool {
         last < self.committed
     }

@@ -1,11 +1,13 @@
-//! The starts of this controller and of the others, on disk beside the metadata log: an older copy of a disk is refused (`older_copy`).
+//! Stores the starts of this controller and of the others beside the metadata log, in order to refuse an older copy of
+//! a disk (`older_copy`).
 //!
-//! Each start has a number of its own before others hear of it, and every controller remembers the newest start of every other disk. A controller that meets an
-//! older one does not talk to it; the node itself, when it is told, notes that on its disk and stops. It must not heal by itself: it may have voted
-//! in a term that it no longer knows of.
+//! Each start gets its own number before it is reported, and every controller remembers the newest start of every other
+//! disk. A controller refuses a node that reports an older start. That node records the refusal on its disk and stops.
+//! It must not recover by itself: it may have voted in a term that it no longer knows.
 //!
-//! The number grows only when others hear of the start. Otherwise an older copy that is started again and again, while the others are away, would pass the
-//! number that they know. Nodes without the controller role do not count their starts: they have no vote, and an older copy of one receives what it lacks.
+//! The stored number grows only when the start is reported to another node. Otherwise an older copy that restarts often
+//! while the others are down would pass the number that they know. Nodes without the controller role do not count their
+//! starts: they have no vote, and an older copy receives the entries that it lacks.
 
 use std::{collections::BTreeMap, fmt, io, path::PathBuf, sync::Arc};
 
@@ -28,10 +30,10 @@ use crate::{
 };
 
 pub(crate) const FILE: &str = "starts";
-/// Of how many disks the newest start is remembered: more than any quorum has seen.
+/// Maximum disks whose newest start is remembered. No real quorum has that many.
 const DISKS_MAX: usize = 1000;
 
-/// Why a node is refused, and what helps.
+/// The reason for refusing an older copy, and the remedy.
 pub(crate) const OLDER_COPY: &str = "its disk is an outdated or duplicate copy, such as a restored backup, and may be \
     missing metadata that the node has acknowledged. Run \"milena storage recover --join\" on that node: it keeps its \
     partitions and copies the metadata from the other controllers";
@@ -44,7 +46,7 @@ pub(crate) struct OlderCopy {
     pub(crate) newest: Start,
 }
 
-/// What this node remembers of starts. Shared by all connections.
+/// The starts that this node knows. Shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Starts {
     /// `directory.id` of this node's disk.
@@ -56,7 +58,8 @@ pub(crate) struct Starts {
     file: PathBuf,
     threads: Arc<dyn DiskThreads>,
     log_dir: usize,
-    /// Disk jobs run in any order: each holds this while it writes what is known by then. Only disk threads take it.
+    /// Disk jobs run in any order, so each holds this lock while it writes the current state. Only disk threads take
+    /// it.
     writing: Mutex<()>,
 }
 
@@ -65,9 +68,10 @@ struct State {
     /// The last start that the file names; the present one from [`Starts::begin`] on.
     own: Start,
     stage: Stage,
-    /// Whether this disk was empty at this start: it has promised nothing yet.
+    /// Whether this disk was empty at this start, so that it has given no vote or acknowledgement.
     is_new: bool,
-    /// Of a broker that has become a controller: it begins if this disk turns out to have had an earlier life.
+    /// Set for a broker that has become a controller. The catch-up begins if other nodes know an earlier start of this
+    /// disk.
     catching_up: Option<Arc<CatchingUp>>,
     is_refused: bool,
     others: BTreeMap<Uuid, Other>,
@@ -75,22 +79,22 @@ struct State {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Stage {
-    /// The log is not open, or this node has no vote: others hear of no start.
+    /// The log is not open, or this node has no vote. No start is reported.
     #[default]
     Silent,
     Begun,
-    /// The file has the number of this start, so that others may hear of it.
+    /// The file has the number of this start, so the start may be reported.
     Persisted,
 }
 
-/// What is known of another controller's disk.
+/// The known state of another controller's disk.
 #[derive(Debug, PartialEq, Eq)]
 struct Other {
     newest: Start,
-    /// What the newest start has acknowledged. Not on disk: a leader that restarts has a new term.
+    /// The acknowledgements of the newest start. They are not stored: a leader that restarts has a new term.
     acknowledged: Option<Acknowledged>,
-    /// What earlier starts have acknowledged. Only this proves a loss: a running process does not become an older copy,
-    /// and its answers on several connections overtake each other.
+    /// The acknowledgements of earlier starts. Only these can prove a loss: a running process does not become an older
+    /// copy, and its responses on several connections may arrive out of order.
     before: Option<Acknowledged>,
     /// The start that was refused last, to log it once.
     refused: Option<Uuid>,
@@ -103,7 +107,7 @@ impl Other {
 }
 
 impl Starts {
-    /// Reads what the last process knew.
+    /// Reads the stored starts.
     pub(crate) fn open(
         config: &ControllerConfig,
         disk: Arc<dyn Disk>,
@@ -121,7 +125,7 @@ impl Starts {
         Ok(Self::new(config, disk, file, state, env))
     }
 
-    /// For a process that never opens the log. It tells no start, remembers none, and touches no file.
+    /// For a process that never opens the log. It reports no start, remembers none, and touches no file.
     pub(crate) fn silent(config: &ControllerConfig, env: &Env) -> Arc<Self> {
         Self::new(config, Arc::new(OsDisk), PathBuf::new(), State::default(), env)
     }
@@ -139,12 +143,13 @@ impl Starts {
         })
     }
 
-    /// Whether no controller has heard of a start on this disk. Valid until [`Starts::begin`].
+    /// Whether no start on this disk was ever reported. Valid until [`Starts::begin`].
     pub(crate) fn has_reported_none(&self) -> bool {
         self.state.lock().own.number == 0
     }
 
-    /// The log is open: from now on others hear of this start. `is_new` says that this disk has given no vote yet.
+    /// Begins a start, which is reported to other nodes from now on. The log must be open. `is_new` says that this disk
+    /// has not voted yet.
     pub(crate) fn begin(&self, is_new: bool) {
         let mut state = self.state.lock();
         state.own.number = state.own.number.saturating_add(1);
@@ -153,14 +158,15 @@ impl Starts {
         state.is_new = is_new;
     }
 
-    /// The same for a disk that has only been a broker's. If others remember a start of it, it was emptied or restored, and gives no
-    /// vote before it has caught up.
+    /// As [`Starts::begin`], for a disk that has only been a broker's. If other nodes remember a start of this disk, it
+    /// was emptied or restored, and the node does not vote until it has caught up.
     pub(crate) fn begin_as_promoted_broker(&self, catching_up: Arc<CatchingUp>) {
         self.state.lock().catching_up = Some(catching_up);
         self.begin(true);
     }
 
-    /// This start, to tell another node. None while there is none, and as long as the disk cannot keep its number: nodes without a start are not judged.
+    /// Returns this start for a greeting. `None` if there is none, or while its number cannot be stored. Other nodes do
+    /// not check a node without a start.
     pub(crate) async fn report(self: &Arc<Self>) -> Option<Start> {
         if self.state.lock().stage == Stage::Begun {
             self.persist().await;
@@ -194,7 +200,7 @@ impl Starts {
                 }
                 Some(known) if known.newest == start => return Ok(()),
                 Some(known) if remembers => {
-                    // An emptied disk has nothing of what it acknowledged before, and is not asked for it.
+                    // An emptied disk has lost its acknowledged entries, and is not expected to have them.
                     let so_far = known.acknowledged.take().into_iter().chain(known.before).reduce(Acknowledged::and);
                     known.before = so_far.filter(|_| known.newest.life == start.life);
                     known.newest = start;
@@ -227,7 +233,7 @@ impl Starts {
         !start.zip(known).is_some_and(|(start, known)| start.is_outdated_by(&known.newest))
     }
 
-    /// The log of a follower reaches to `last`, as it says to the leader of `term`, which has committed up to `committed`.
+    /// Records that a follower has acknowledged `last` to the leader of `term`, which has committed up to `committed`.
     pub(crate) fn acknowledged(
         &self,
         (node, start): (NodeId, Option<Start>),
@@ -244,8 +250,8 @@ impl Starts {
         }
     }
 
-    /// Refuses a disk from now on if `has_lost` finds that its log lacks what an earlier start acknowledged: it is an older copy that was made after the last start.
-    /// Returns whether it is one.
+    /// Refuses a disk from now on if `has_lost` finds that its log lacks entries that an earlier start acknowledged.
+    /// The disk is then an older copy that was made after the last start. Returns whether the disk is refused.
     pub(crate) fn refuse_if_entries_lost(
         self: &Arc<Self>,
         (node, start): (NodeId, Option<Start>),
@@ -262,12 +268,12 @@ impl Starts {
             known.newest = Start { number: known.newest.number.saturating_add(1), id: random_id(), ..known.newest };
             tracing::error!("Node {} is refused: {}", node.id, OlderCopy { newest: known.newest });
         }
-        // Raft does not wait for the disk to hear of it.
+        // Raft must not wait for this write.
         drop(self.start_writing());
         true
     }
 
-    /// Another node refuses this one, because it knows of the start `newest` of this disk. Returns whether the refusal still holds.
+    /// Handles a refusal by a node that knows the start `newest` of this disk. Returns whether the refusal still holds.
     pub(crate) async fn refused(self: &Arc<Self>, newest: Start) -> bool {
         {
             let mut state = self.state.lock();
@@ -282,7 +288,7 @@ impl Starts {
                     );
                     return true;
                 }
-                // The disk was emptied, as it should be, and formatted as before.
+                // The disk was emptied correctly, and formatted with the same directory id.
                 state.own = Start { life: newest.life.saturating_add(1), number: 1, id: random_id() };
                 state.stage = Stage::Begun;
                 return false;
@@ -293,7 +299,8 @@ impl Starts {
         true
     }
 
-    /// Another disk has taken this one's place in the quorum. Nothing is written: the next start asks again.
+    /// Stops this node, because another disk has replaced this one in the quorum. Nothing is stored: the next start
+    /// checks again.
     pub(crate) fn give_up(&self) {
         self.is_refused.send_replace(true);
     }
@@ -314,7 +321,7 @@ impl Starts {
         let _ = self.is_refused.subscribe().wait_for(|is_refused| *is_refused).await;
     }
 
-    /// Writes the file. The disk goes on with that when this is dropped.
+    /// Writes the file. The write continues if the future is dropped.
     async fn persist(self: &Arc<Self>) {
         // An error says that the disk thread died; the log notices that, too.
         let _ = self.start_writing().await;
@@ -325,7 +332,7 @@ impl Starts {
         let this = Arc::clone(self);
         let job = move || {
             this.write();
-            // Whoever waited may have gone.
+            // The caller may have stopped waiting.
             let _ = done.send(());
         };
         self.threads.run(self.log_dir, Box::new(job));
@@ -351,7 +358,7 @@ impl Starts {
                 self.file.display()
             ),
         }
-        // The controller stops even if the note could not be written: the others refuse its next start, too.
+        // The controller stops even if the refusal could not be stored: the others refuse its next start too.
         if is_refused {
             self.is_refused.send_replace(true);
         }
@@ -376,7 +383,7 @@ impl fmt::Display for State {
 }
 
 impl State {
-    /// Reads what `Display` wrote; the error is the line that means nothing.
+    /// Parses the output of `Display`. The error is the invalid line.
     fn parse(text: &str) -> Result<Self, String> {
         let mut state = Self::default();
         for line in text.lines() {

@@ -1,7 +1,8 @@
-//! Who may speak as a node on the controller's listener. This is decided before any message of the peer has an effect.
+//! Authenticates and authorizes nodes on the controller's listener, before any message of the peer has an effect.
 //!
-//! After TLS, the first request tells nodes from Kafka's clients. A node begins with its greeting, or with SaslHandshake on
-//! a listener with SASL. Kafka's clients begin with ApiVersions: the server takes them over and authenticates them.
+//! After TLS, the first request distinguishes nodes from Kafka's clients. A node begins with its greeting, or with
+//! SaslHandshake on a listener with SASL. Kafka's clients begin with ApiVersions: their connections go to the server,
+//! which authenticates them.
 
 use std::{
     fmt, io,
@@ -19,13 +20,13 @@ use milena_storage::env::Clock;
 use super::{Peers, greeting::KEY};
 use crate::access::Access;
 
-/// Maximum size of a message until a peer has introduced itself.
+/// Maximum size of a message until the peer has sent its greeting.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 64 * 1024;
 
-/// A peer that wants to speak as a node.
+/// A peer that connects as a node.
 pub(super) struct Caller<'a> {
     access: &'a Access,
-    /// `None` if it has left out SASL.
+    /// `None` if the peer has skipped SASL.
     principal: Option<Principal>,
     host: IpAddr,
 }
@@ -72,7 +73,7 @@ impl Access {
 }
 
 impl Caller<'_> {
-    /// Why the messages of this peer do not count at the moment.
+    /// Why this peer is currently not authorized.
     pub(super) fn refusal(&self, peers: &Peers) -> Option<String> {
         let Some(principal) = &self.principal else {
             return Some(

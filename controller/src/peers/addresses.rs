@@ -1,7 +1,9 @@
 //! Where the other controllers listen.
 //!
-//! `controller.quorum.voters` says it for a static quorum. A dynamic quorum keeps it in the metadata log, which is right whatever the configuration says. A node that has no log yet asks the addresses in
-//! `controller.quorum.bootstrap.servers`, which name no ids, who answers there, and what the quorum is. So does a node that hears no leader: all controllers may have moved.
+//! A static quorum has the addresses in `controller.quorum.voters`. A dynamic quorum has them in the metadata log,
+//! which overrides the configuration. `controller.quorum.bootstrap.servers` has addresses without ids. A node without a
+//! log queries them for their ids and for the voters. So does a node without a leader, because all controllers may have
+//! moved.
 
 use std::{
     collections::BTreeMap,
@@ -43,9 +45,9 @@ pub(super) struct Addresses {
     /// The listener whose protocol this node speaks to others.
     listener_name: String,
     found: Mutex<BTreeMap<i32, VoterAddress>>,
-    /// At which of the bootstrap servers each controller has answered last.
+    /// The bootstrap address at which each controller last responded.
     via_bootstrap: Mutex<BTreeMap<i32, VoterAddress>>,
-    /// What [`Controller::announce`](crate::Controller::announce) said last.
+    /// The addresses from the last [`Controller::announce`](crate::Controller::announce).
     announced: Mutex<Vec<VoterAddress>>,
     changed: Notify,
 }
@@ -90,13 +92,13 @@ impl Addresses {
         }
     }
 
-    /// Takes over what the quorum says of its members.
+    /// Records the endpoints that the quorum has for its members.
     pub(super) fn learn<'a>(&self, members: impl Iterator<Item = (i32, &'a Endpoints)>) {
         let mut found = self.found.lock();
         for (node_id, endpoints) in members {
             let named = endpoints.0.iter().find(|endpoint| endpoint.name == self.listener_name);
             if let Some(first) = named.or(endpoints.0.first()) {
-                // A controller that calls itself localhost is elsewhere for others.
+                // Other nodes cannot reach a controller at its loopback address, so a known address is kept.
                 if is_loopback(&first.host) && found.get(&node_id).is_some_and(|known| !is_loopback(&known.host)) {
                     continue;
                 }
@@ -114,7 +116,7 @@ impl Addresses {
         self.changed.notify_waiters();
     }
 
-    /// Waits until more may be known. Only one that was created before that is sure to end.
+    /// Waits until the addresses may have changed. The future sees only the changes after its creation.
     pub(super) fn changed(&self) -> impl Future<Output = ()> {
         self.changed.notified()
     }
@@ -132,7 +134,7 @@ impl Peers {
         addresses
     }
 
-    /// Waits until more controllers may be known. Only one that was created before that is sure to end.
+    /// Waits until the addresses may have changed. The future sees only the changes after its creation.
     pub(crate) fn addresses_changed(&self) -> impl Future<Output = ()> {
         self.addresses.changed()
     }
@@ -162,12 +164,12 @@ impl Peers {
     }
 }
 
-/// Who answers at `controller.quorum.bootstrap.servers`.
+/// The result of querying `controller.quorum.bootstrap.servers`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// Other controllers, or nobody yet.
+    /// Other controllers have responded, or no node has yet.
     Others,
-    /// This node alone is named there.
+    /// The setting names only this node.
     OnlyMyself,
 }
 
@@ -181,14 +183,14 @@ pub(crate) async fn find(peers: &Arc<Peers>) -> Found {
     if nodes == [Some(peers.me)] { Found::OnlyMyself } else { Found::Others }
 }
 
-/// Whether a node answers at an endpoint.
+/// Whether `node` responds at the endpoint.
 pub(crate) async fn responds_at(peers: &Arc<Peers>, node: NodeId, endpoint: &Endpoint) -> bool {
     let link = Link::greet(peers, &endpoint.host, endpoint.port, node.id).await;
     link.is_ok_and(|link| link.welcome.node == node)
 }
 
-/// The one address in `controller.quorum.bootstrap.servers`, if another controller answers there, be it of another cluster.
-/// A node whose file names several was formatted to begin alone.
+/// The only address in `controller.quorum.bootstrap.servers`, if another controller of any cluster responds there. A
+/// node that lists several addresses was formatted to start alone.
 pub(crate) async fn other_controller(peers: &Arc<Peers>) -> Option<String> {
     let [(host, port)] = &peers.addresses.bootstrap[..] else { return None };
     Link::is_another(peers, host, *port).await.then(|| format!("{host}:{port}"))
@@ -198,7 +200,7 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// Notes who answers at an address, and the controllers that it knows.
+/// Records which node responds at an address, and the voters that it knows.
 async fn query(peers: &Arc<Peers>, host: &str, port: u16) -> Option<NodeId> {
     let mut link = Link::greet(peers, host, port, ANY_NODE).await.ok()?;
     let node = link.welcome.node;

@@ -1,5 +1,5 @@
-//! The controller's listener: accepts connections of other nodes and has their requests answered. Kafka's clients use the same port: their connections go
-//! to the process's server.
+//! The controller's listener. It accepts the connections of other nodes, and passes their requests to a
+//! [`RequestHandler`]. Kafka's clients use the same port: their connections go to the process's server.
 
 use std::{collections::VecDeque, future::Future, io, sync::Arc, time::Duration};
 
@@ -25,33 +25,34 @@ use super::{
 };
 use crate::{access::Access, config::ControllerConfig, past::history::CONTRADICTED};
 
-/// Connections that may wait for `accept`. All brokers may connect at once, and a voter that finds no room waits a second.
+/// The listen backlog. All brokers may connect at once, and a voter that finds the backlog full waits a second.
 const BACKLOG: i32 = 1024;
-/// After `accept` failed: an immediate retry would only spin until a descriptor is free.
+/// Delay after a failed `accept`. An immediate retry would only spin until a descriptor is free.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// A caller that does not introduce itself is let go.
+/// A connection is closed if no greeting arrives within this time.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node that was started again may have to wait until no other process is found with its disk.
+/// Timeout of the check whether another process runs with the disk of a restarted node.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum connections of a socket that have not introduced themselves. A new one displaces the oldest.
+/// Maximum connections per socket that have not sent a greeting yet. A new one displaces the oldest.
 const HANDSHAKES_MAX: usize = 256;
 /// Time between two reports that a request is still arriving.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What answers requests.
+/// Handles the requests of other nodes.
 pub(crate) trait RequestHandler: Send + Sync + 'static {
-    /// What this node knows of a quorum.
+    /// Whether this node is starting, is new, or belongs to a quorum.
     fn standing(&self) -> Standing;
     /// Whether this node leads, and a majority confirms that now.
     fn confirms_leadership(&self) -> impl Future<Output = bool> + Send;
-    /// Answers one request, which cannot have been sent before `sent_after`.
+    /// Handles one request, which cannot have been sent before `sent_after`.
     fn handle(&self, request: Request, sent_after: Instant) -> impl Future<Output = Response> + Send;
 }
 
-/// A socket, and who gets in there.
+/// A bound socket with its security settings.
 pub(crate) type BoundListener = (Listener, Access);
 
-/// Binds the controller's listeners. A lone node may go on without its port, and is then told why it is closed.
+/// Binds the controller's listeners. A single node may continue without its port, and then gets the error as the second
+/// value.
 pub(crate) fn listen(config: &ControllerConfig) -> Result<(Vec<BoundListener>, Option<ListenerError>), ListenerError> {
     let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: BACKLOG };
     let (mut listeners, mut closed) = (Vec::new(), None);
@@ -66,7 +67,7 @@ pub(crate) fn listen(config: &ControllerConfig) -> Result<(Vec<BoundListener>, O
     Ok((listeners, closed))
 }
 
-/// Accepts and answers until it is dropped.
+/// Serves connections until the future is dropped.
 pub(crate) async fn serve(
     listeners: Vec<BoundListener>,
     clock: Arc<dyn Clock>,
@@ -202,7 +203,7 @@ async fn accept_caller(peers: &Peers, hello: &Hello, handler: &impl RequestHandl
         ));
     }
     let differs = || peers.history.differs(hello.log_end.as_ref());
-    // The second look counts: this node may have caught up and won an election in between.
+    // Compare again: this node may have caught up and won an election in between.
     let is_contradicted = reason.is_none() && differs() && handler.confirms_leadership().await && differs();
     if let Some(reason) = reason.or_else(|| is_contradicted.then(|| CONTRADICTED.to_owned())) {
         if peers.log_limiter.should_log(hello.from.id, &reason, Instant::now()) {
@@ -221,7 +222,8 @@ async fn accept_caller(peers: &Peers, hello: &Hello, handler: &impl RequestHandl
     Ok(())
 }
 
-/// Whether another process answers with the caller's disk at the node's address. A copy that somebody starts for a look must not displace the node.
+/// Whether another process with the caller's disk responds at the node's address. A copy that an operator starts for
+/// inspection must not displace the node.
 async fn is_second_copy(peers: &Peers, hello: &Hello) -> bool {
     if !peers.starts.is_newer(hello.from, hello.start) {
         return false;
@@ -230,7 +232,7 @@ async fn is_second_copy(peers: &Peers, hello: &Hello) -> bool {
     found.ok().flatten().is_some_and(|start| Some(start) != hello.start)
 }
 
-/// Answers until the connection ends, or returns it when the caller wants to answer on it.
+/// Serves requests until the connection ends. Returns the connection if the caller reverses it.
 async fn serve_requests(
     mut stream: PeerStream,
     caller: &Caller<'_>,
@@ -241,7 +243,7 @@ async fn serve_requests(
     let (peer, mut responded_at) = (hello.as_welcome(), Instant::now());
     while let Some(message) = next_message(&mut stream, peers, &peer).await? {
         if !peers.may_talk_to(&peer) || caller.refusal(peers).is_some() {
-            // An older copy or release, or its ACL was removed. It hears why when it connects again.
+            // The caller is an older copy or release, or its ACL was removed. It gets the reason when it reconnects.
             return Ok(None);
         }
         *peers.last_called.lock() = Instant::now();
@@ -261,7 +263,8 @@ async fn serve_requests(
     Ok(None)
 }
 
-/// The next message of `caller`, which hears of the progress of a slow one; `None` when it has closed the connection.
+/// Receives the next message, and reports progress to `caller` while a slow one arrives. `None` when the caller has
+/// closed the connection.
 pub(super) async fn next_message(
     stream: &mut PeerStream,
     peers: &Peers,
@@ -278,9 +281,11 @@ pub(super) async fn next_message(
     }
 }
 
-/// The answer to a message, which may be unknown; `None` if the sender wants to turn the connection round.
+/// The response to a request; `request` is `None` if it cannot be decoded. Returns `None` if the sender reverses the
+/// connection.
 ///
-/// A node awaits each answer, so it has sent this message after `responded_at`, the time of the connection's last answer.
+/// A node awaits each response, so it has sent this request after `responded_at`, the time of the connection's last
+/// response.
 pub(super) async fn handle_message(
     request: Option<Request>,
     responded_at: &mut Instant,
@@ -296,7 +301,7 @@ pub(super) async fn handle_message(
     response
 }
 
-/// Why the caller is not talked to.
+/// Why this node rejects the caller's greeting.
 fn hello_rejection(peers: &Peers, hello: &Hello) -> Option<String> {
     let (caller, me) = (hello.from.id, peers.me.id);
     if hello.version != VERSION {

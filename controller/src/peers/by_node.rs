@@ -8,7 +8,7 @@ use tokio::{sync::Notify, time::Instant};
 const SIGNALS: usize = 256;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Wakes those that wait for one node. A few nodes share a signal, so a waiter must look again.
+/// Wakes the tasks that wait for one node. Several nodes may share a signal, so a task must check its condition again.
 #[derive(Debug)]
 pub(super) struct Signals(Box<[Notify]>);
 

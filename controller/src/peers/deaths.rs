@@ -1,12 +1,14 @@
 //! Notices at once that the process of a broker has ended.
 //!
-//! Its connections close, and nobody listens at its address any more. A closed connection alone is only a reason to look: the node may have closed it for
-//! reasons of its own. Silence, or a host that cannot be reached, proves nothing; such a broker has the time of its session.
+//! A dead process closes its connections, and its port refuses new ones. A closed connection alone only triggers a
+//! probe, because the node may have closed it for another reason. Silence or an unreachable host proves nothing: such a
+//! broker keeps its session until it expires.
 //!
-//! A proxy that restarts looks the same. An operator who sets `broker.session.timeout.ms` gets that time and no guess.
+//! A proxy that restarts looks the same. So this detection is off if the operator sets `broker.session.timeout.ms`.
 //!
-//! A node with the controller role is looked for on its controllers' listener. Of a broker without it, clients' listeners are known, which may be out of
-//! reach for controllers. Such a broker keeps a connection to each of them (`peers::reversed`): while one is open, it lives.
+//! A node with the controller role is probed on its controller listener. Any other broker has only client listeners,
+//! which the controllers may be unable to reach. Such a broker keeps a connection to each controller
+//! (`peers::reversed`), and counts as alive while one is open.
 
 use std::{collections::BTreeSet, future::ready, io, sync::Arc, time::Duration};
 
@@ -23,13 +25,15 @@ use tokio::{
 use crate::{config::VoterAddress, peers::Peers};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A process that ends closes one socket after the other, and its port may be the last: so long a connection must stay open to show life.
+/// How long a probe's connection must stay open to show that the process is alive. A stopping process closes its
+/// sockets one by one, and its port may be the last.
 const STAYS_OPEN_TIME: Duration = Duration::from_secs(5);
-/// Before another look at a node that closed the connection.
+/// Delay before the next probe after a node has closed the connection.
 const PROBE_DELAY: Duration = Duration::from_millis(20);
-/// Something else may accept connections for a dead process, only to close them.
+/// Limits the probes, because another program may accept connections for a dead process only to close them.
 const PROBES_MAX: usize = 50;
-/// In this time a broker without the controller role connects again if it lives, and closes its last port if it does not.
+/// Delay before probing a broker without the controller role. In this time a live broker reconnects, and a stopping one
+/// closes its last port.
 const SETTLE_TIME: Duration = Duration::from_millis(250);
 
 /// Nodes that closed a connection to this one.
@@ -53,12 +57,12 @@ impl Disconnects {
         self.newest.send_replace(node_id);
     }
 
-    /// Tells of the newest one, also while this node does not lead.
+    /// Reports the node that disconnected last, also while this node does not lead.
     pub(crate) fn newest(&self) -> watch::Receiver<i32> {
         self.newest.subscribe()
     }
 
-    /// The next one, each once; there is one listener. Cancel-safe.
+    /// Waits for the next disconnected node, and returns each once. There is only one caller. Cancel-safe.
     async fn next(&self) -> i32 {
         loop {
             if let Some(node_id) = self.nodes.lock().pop_first() {
@@ -69,15 +73,16 @@ impl Disconnects {
     }
 }
 
-/// Looks after nodes that have departed.
+/// Probes the nodes that have disconnected.
 pub(crate) struct DeathDetector {
     peers: Arc<Peers>,
-    /// Each ends with the broker and its epoch if it is dead.
+    /// Each probe returns the broker's id and epoch if the broker is dead.
     probes: JoinSet<Option<(i32, i64)>>,
 }
 
 impl DeathDetector {
-    /// Begins with a look at all `brokers` that are controllers, too: the leader before this one may have noticed a death and then died itself.
+    /// Starts with a probe of all `brokers` that are also controllers: the previous leader may have detected a death
+    /// and then died itself.
     pub(crate) fn new(peers: Arc<Peers>, brokers: impl Iterator<Item = i32>) -> Self {
         brokers
             .filter(|id| *id != peers.me.id && !peers.addresses_of(*id).is_empty())
@@ -85,7 +90,8 @@ impl DeathDetector {
         Self { peers, probes: JoinSet::new() }
     }
 
-    /// The next broker whose process has ended, with the epoch that it had. `live_registration` tells the registrations of brokers with a session. Cancel-safe.
+    /// Waits for the next broker whose process has ended, and returns its id and epoch. `live_registration` returns the
+    /// registration of a broker that has a session. Cancel-safe.
     pub(crate) async fn next(
         &mut self,
         live_registration: impl Fn(i32) -> Option<Arc<BrokerRegistration>>,
@@ -93,7 +99,7 @@ impl DeathDetector {
         loop {
             tokio::select! {
                 node_id = self.peers.disconnects.next() => {
-                    // The registration of now: a process that starts meanwhile registers under another epoch.
+                    // Use the current registration: a process that starts meanwhile registers with another epoch.
                     if let Some(broker) = live_registration(node_id).filter(|_| self.peers.trusts_refused_connections) {
                         let peers = Arc::clone(&self.peers);
                         self.probes.spawn(async move { is_dead(&peers, &broker).await.then_some((node_id, broker.epoch)) });
@@ -111,7 +117,8 @@ impl DeathDetector {
 
 /// Whether the processes of all these brokers have ended. Cancel-safe.
 ///
-/// One that has never reached this node may live: this node's port may be closed, and the broker's address may be for clients only.
+/// A broker that has never connected to this node may be alive: this node's port may be closed, and the broker's
+/// address may be for clients only.
 pub(crate) async fn are_dead(peers: &Peers, brokers: &[Arc<BrokerRegistration>]) -> bool {
     let have_connected = brokers.iter().all(|broker| peers.reversed.has_met(broker.id, broker.incarnation_id));
     let probes: FuturesUnordered<_> = brokers.iter().map(|broker| is_dead(peers, broker)).collect();
@@ -136,7 +143,7 @@ async fn is_closed(address: &VoterAddress) -> bool {
             Ok(stream) => stream,
             Err(error) => return error.kind() == io::ErrorKind::ConnectionRefused,
         };
-        // It is not spoken to, so it says nothing: an answer is the end of the connection.
+        // The peer gets no request, so it sends nothing. If `receive` returns, the connection has closed.
         if timeout(STAYS_OPEN_TIME, stream.receive(0)).await.is_err() {
             return false;
         }
@@ -158,6 +165,6 @@ async fn is_broker_dead(peers: &Peers, broker: &BrokerRegistration) -> bool {
             Err(error) => is_refused |= error.kind() == io::ErrorKind::ConnectionRefused,
         }
     }
-    // It may have come back meanwhile.
+    // The broker may have reconnected meanwhile.
     is_refused && !peers.reversed.has(broker.id).await
 }

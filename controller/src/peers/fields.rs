@@ -1,4 +1,4 @@
-//! Values inside a message between nodes. A reader answers `None` for bytes that hold no such value.
+//! Encodes the fields of messages between nodes. A `get_` function returns `None` for invalid bytes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -56,7 +56,8 @@ pub(crate) fn get_start(body: &mut Bytes) -> Option<Start> {
     Some(Start { life: body.try_get_u32().ok()?, number: body.try_get_u64().ok()?, id: get_uuid(body)? })
 }
 
-/// The rest of a message, which an older release leaves out: then an option that is read from it is none.
+/// The trailing fields of a message, which an older release omits. A missing option then reads as `None`, and a missing
+/// flag as false.
 pub(crate) fn rest(body: &mut Bytes) -> &mut Bytes {
     if body.is_empty() {
         *body = Bytes::from_static(&[0]);

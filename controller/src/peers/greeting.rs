@@ -1,7 +1,8 @@
-//! How two nodes begin a connection on the controller's listener, as bytes.
+//! The handshake of two nodes on the controller's listener, and its encoding.
 //!
-//! A [`Hello`] has a key that no API of Kafka has, so that it is told from a Kafka client's request. It names the version of all messages that follow.
-//! Both greetings grow at their ends: a reader ignores what it does not know, and takes what is missing for unsaid.
+//! A [`Hello`] has a key that no Kafka API uses, which distinguishes it from a client's request. It names the version
+//! of all following messages. New fields are added at the end of both greetings: a reader ignores unknown fields, and
+//! uses defaults for missing ones.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -16,15 +17,15 @@ use crate::{
     past::{history::LogEnd, older_copy::Start},
 };
 
-/// In the place of an API key.
+/// Sent where a Kafka request has its API key.
 pub(crate) const KEY: i16 = 0x4D4C;
 /// Version of the greeting. New messages do not raise it: they wait for a level of `milena.version` ([`Profile`]).
 pub(crate) const VERSION: u16 = 1;
 
-/// In the place of a `node.id`: the caller knows an address and not who is there.
+/// Sent instead of a `node.id` if the caller does not know which node is at the address.
 pub(crate) const ANY_NODE: i32 = -1;
 
-/// Who calls, and whom.
+/// The caller's greeting, which identifies both nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) version: u16,
@@ -34,23 +35,23 @@ pub(crate) struct Hello {
     pub(crate) founder: Option<Uuid>,
     /// The caller, with the id of its disk.
     pub(crate) from: NodeId,
-    /// The `node.id` that is expected to answer, or [`ANY_NODE`].
+    /// The `node.id` that the caller expects at this address, or [`ANY_NODE`].
     pub(crate) to: i32,
     /// The start of a controller.
     pub(crate) start: Option<Start>,
-    /// With what id the caller's broker registers; None without a broker, and from an older release.
+    /// The incarnation id of the caller's broker; `None` without a broker, and from an older release.
     pub(crate) incarnation_id: Option<Uuid>,
-    /// As whom the caller takes part in the quorum; None while it starts, and from an older release.
+    /// The caller's member id in the quorum; `None` while it starts, and from an older release.
     pub(crate) member: Option<NodeId>,
     pub(crate) profile: Profile,
     /// The metadata log of a caller that is only a broker; None while it starts, and from an older release.
     pub(crate) log_end: Option<LogEnd>,
 }
 
-/// What a node knows of a quorum.
+/// Whether a node belongs to a quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Its log is not open yet: it cannot say.
+    /// Unknown, because its log is not open yet.
     Starting,
     /// Its log is empty.
     New,
@@ -58,13 +59,13 @@ pub(crate) enum Standing {
     Formed,
 }
 
-/// The answer to a [`Hello`].
+/// The response to a [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Welcome {
     pub(crate) cluster_id: Option<String>,
-    /// Who answers, with the id of its disk.
+    /// The responding node, with the id of its disk.
     pub(crate) node: NodeId,
-    /// As whom it takes part in the quorum; None while it starts. A disk that was replaced is another member than the one before.
+    /// The node's member id in the quorum; `None` while it starts. A node with a replaced disk is a different member.
     pub(crate) member: Option<NodeId>,
     /// `directory.id` of the controller that founded its cluster, if it knows.
     pub(crate) founder: Option<Uuid>,
@@ -74,25 +75,25 @@ pub(crate) struct Welcome {
     pub(crate) profile: Profile,
 }
 
-/// Why a node does not answer.
+/// Why a node rejects a [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HandshakeRejection {
     pub(crate) reason: String,
-    /// The caller's disk is an older copy: this start of it is known.
+    /// Set if the caller's disk is an older copy: the newest known start of that disk.
     pub(crate) newest: Option<Start>,
     /// The active controller says that the caller's metadata log contradicts its own.
     pub(crate) is_contradicted: bool,
 }
 
 impl HandshakeRejection {
-    /// A refusal that asks nothing of the caller.
+    /// A rejection that requires no action of the caller.
     pub(crate) fn new(reason: String) -> Self {
         Self { reason, newest: None, is_contradicted: false }
     }
 }
 
 impl Hello {
-    /// The least that a caller says.
+    /// A greeting without any optional field.
     pub(crate) fn new(from: NodeId, to: i32) -> Self {
         let (cluster_id, founder, start, incarnation_id, member) = (None, None, None, None, None);
         Self {
@@ -109,7 +110,7 @@ impl Hello {
         }
     }
 
-    /// What the caller has said of itself.
+    /// The caller's description of itself, in the form of a [`Welcome`].
     pub(crate) fn as_welcome(&self) -> Welcome {
         Welcome {
             cluster_id: self.cluster_id.clone(),
@@ -139,7 +140,7 @@ impl Hello {
         buffer
     }
 
-    /// Of another version only the version is read.
+    /// For a greeting of another version, decodes only the version.
     pub(crate) fn decode(mut body: Bytes) -> Option<Self> {
         let body = &mut body;
         (body.try_get_i16().ok()? == KEY).then_some(())?;
@@ -160,7 +161,7 @@ impl Hello {
 }
 
 impl Welcome {
-    /// The answer, or why there is none.
+    /// Encodes a welcome or a rejection.
     pub(crate) fn encode(response: &Result<Self, HandshakeRejection>) -> BytesMut {
         let mut buffer = BytesMut::new();
         match response {

@@ -1,8 +1,9 @@
-//! Which starts of brokers are connected to this controller: their processes run.
+//! Tracks which broker incarnations are connected to this controller, and so are running.
 //!
-//! A broker registers with the id of its start (Kafka's incarnation id), and names it whenever it connects to a controller. While the one that is registered
-//! is connected, another process with its `node.id` is refused: a copy of its disk, or a file in which somebody forgot to change the id. After a crash the
-//! system closes the connections, so that the next start is welcome at once; what a lost machine leaves open counts until its broker is fenced.
+//! A broker registers with an incarnation id, and sends it whenever it connects to a controller. While the registered
+//! incarnation is connected, another process with its `node.id` is refused: it has a copy of the disk, or a
+//! configuration whose id was not changed. After a crash the operating system closes the connections, so the next start
+//! is accepted at once. The open connections of a failed machine count until its broker is fenced.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use uuid::Uuid;
 
 use super::{Peers, greeting::Hello};
 
-/// Connections that are answered, by the incarnation id of the caller.
+/// The number of incoming connections for each incarnation id.
 #[derive(Debug, Default)]
 pub(super) struct Incarnations(Mutex<BTreeMap<Uuid, usize>>);
 
@@ -22,7 +23,6 @@ pub(super) struct Connected<'a> {
 }
 
 impl Incarnations {
-    /// A connection is opened.
     fn connected(&self, id: Option<Uuid>) -> Connected<'_> {
         if let Some(id) = id {
             *self.0.lock().entry(id).or_default() += 1;
@@ -50,7 +50,7 @@ impl Peers {
         self.incarnations.connected(hello.incarnation_id)
     }
 
-    /// Whether this start of a broker is in this process, or has a connection to it.
+    /// Whether this broker incarnation runs in this process, or is connected to it.
     pub(crate) fn is_connected(&self, id: Uuid) -> bool {
         self.incarnation_id == Some(id) || self.has_connection_of(id)
     }
@@ -59,7 +59,7 @@ impl Peers {
         self.incarnations.0.lock().contains_key(&id) || self.reversed.has_incarnation(id)
     }
 
-    /// Why the caller may not be the broker that it says: the one that is registered runs in another process.
+    /// The reason to refuse the caller if another process runs as the registered broker with its id.
     pub(super) fn duplicate_broker(&self, hello: &Hello) -> Option<String> {
         let image = self.published.image();
         let registered = image.brokers.get(hello.from.id).filter(|broker| !broker.fenced)?;

@@ -20,7 +20,7 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// How long an address counts as Kafka's without another request.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// When a Kafka has last answered at an address. It is locked while a request is under way.
+/// When Kafka last responded at an address. It is locked while a request is in flight.
 type LastResponse = Arc<Mutex<Option<Instant>>>;
 
 /// The addresses that have closed a connection at a greeting.
@@ -32,7 +32,7 @@ impl KafkaAddresses {
         self.0.lock().entry((host.to_owned(), port)).or_default();
     }
 
-    /// Whether the address is suspected, and a Kafka answers there. Cancel-safe.
+    /// Whether the address is suspected, and Kafka responds there. Cancel-safe.
     pub(super) async fn is_kafka(&self, connector: &Connector, host: &str, port: u16) -> bool {
         let address = (host.to_owned(), port);
         let Some(last_response) = self.0.lock().get(&address).cloned() else { return false };
@@ -49,7 +49,7 @@ impl KafkaAddresses {
     }
 }
 
-/// A connection, if an Apache Kafka answers.
+/// Returns a connection if Apache Kafka responds at the address.
 pub(crate) async fn connect(connector: &Connector, host: &str, port: u16) -> Option<PeerStream> {
     let mut stream = connector.open(host, port).await.ok()?;
     let versions = ApiVersionsRequest::default()

@@ -1,4 +1,4 @@
-//! One connection to another node: introduced at its opening, then a request and its answer at a time.
+//! One connection to another node: a handshake, then one request at a time.
 
 use std::{
     io,
@@ -26,39 +26,40 @@ use crate::{
     statistics::Statistics,
 };
 
-/// No message is larger: a snapshot of the metadata travels as one.
+/// Maximum size of a message. A whole metadata snapshot is sent as one message.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1 << 30;
-/// How long a node may take to answer a greeting. It may have to sync twice, and to look for a second copy of the caller.
+/// Timeout for the response to a greeting. The peer may have to sync twice, and to check for a second copy of the
+/// caller.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the first way to a node is tried alone.
+/// How long the first route to a node is tried before the second one starts.
 const HEAD_START: Duration = Duration::from_secs(1);
 
-/// Why a request has no answer.
+/// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
-    /// It did not leave this node.
+    /// The request was not sent.
     #[error("{0}")]
     NotSent(String),
-    /// The other node may have acted on it.
+    /// The other node may have processed the request.
     #[error("the connection failed: {0}")]
     Broken(io::Error),
 }
 
-/// A connection that the other end has agreed to.
+/// A connection after a successful handshake.
 #[derive(Debug)]
 pub(crate) struct Link {
     /// Locked during a call. Only a [`LinkMonitor`] shares it.
     stream: Arc<Mutex<PeerStream>>,
     statistics: Arc<Statistics>,
-    /// Who answers, and what it said of itself.
+    /// The peer's description of itself.
     pub(crate) welcome: Welcome,
-    /// With what id the broker registers that opened this connection to answer on it.
+    /// For a reversed connection: the incarnation id of the broker that opened it.
     pub(super) incarnation_id: Option<Uuid>,
-    /// What that broker has shown of its metadata log.
+    /// For a reversed connection: the end of that broker's metadata log.
     pub(crate) log_end: Option<LogEnd>,
 }
 
-/// Checks that the node which has answered has the disk that `meant` names, if it names one.
+/// Checks that the peer has the directory id of `meant`, unless that id is nil.
 pub(crate) fn check_disk(meant: NodeId, welcome: &Welcome) -> Result<(), LinkError> {
     if meant.directory_id.is_nil() || meant.directory_id == welcome.node.directory_id {
         return Ok(());
@@ -70,7 +71,7 @@ pub(crate) fn check_disk(meant: NodeId, welcome: &Welcome) -> Result<(), LinkErr
 }
 
 impl Link {
-    /// A connection to the node `to`: a new one, or else one that the node has opened to answer on it.
+    /// Connects to the node `to`, or else takes a reversed connection that the node has opened.
     pub(crate) async fn reach(peers: &Arc<Peers>, to: NodeId) -> Result<Self, LinkError> {
         if peers.addresses_of(to.id).is_empty() {
             let reversed = timeout(peers.connector.setup.timeout, peers.reversed.take(peers, to)).await;
@@ -92,7 +93,8 @@ impl Link {
         or_else(at(first), async { at(second).await.ok() }).await
     }
 
-    /// Connects to an address and checks that a node of this cluster answers: `to`, or [`ANY_NODE`](super::greeting::ANYBODY).
+    /// Connects to an address, and checks that the peer belongs to this cluster. `to` is the expected id, or
+    /// [`ANY_NODE`](super::greeting::ANY_NODE).
     pub(crate) async fn greet(peers: &Arc<Peers>, host: &str, port: u16, to: i32) -> Result<Self, LinkError> {
         let not_sent = |error: String| LinkError::NotSent(error);
         let start = peers.starts.report().await;
@@ -108,7 +110,7 @@ impl Link {
                 if let Some(newest) = newest
                     && !peers.starts.refused(newest).await
                 {
-                    // The next greeting names a later start. Until it gets through, no refusal may end this node.
+                    // The next greeting reports a later start. Until it is accepted, no refusal may stop this node.
                     peers.refusals.withdraw(&format!("{host}:{port}"));
                     return Err(not_sent(format!(
                         "the node at {host}:{port} does not know yet that this node has a new disk"
@@ -129,7 +131,7 @@ impl Link {
         Ok(Self { stream, statistics: Arc::clone(&peers.statistics), welcome, incarnation_id: None, log_end: None })
     }
 
-    /// Whether another controller than this one answers at an address, be it of another cluster.
+    /// Whether another controller, of any cluster, responds at an address.
     pub(super) async fn is_another(peers: &Arc<Peers>, host: &str, port: u16) -> bool {
         match Self::send_hello(peers, host, port, &Self::hello(peers, ANY_NODE, None)).await {
             Ok((_, Some(response))) => response.map_or(true, |welcome| welcome.node != peers.me),
@@ -137,7 +139,8 @@ impl Link {
         }
     }
 
-    /// The start of the process that answers with this disk where the node is said to be. It does not hear of this node's start: it would ask the same.
+    /// The start of the process that runs with this disk at the node's known address. The greeting omits this node's
+    /// start, because the peer would otherwise probe this node in turn.
     pub(super) async fn start_of(peers: &Peers, node: NodeId) -> Option<Start> {
         let address = peers.address(node.id)?;
         let hello = Self::hello(peers, node.id, None);
@@ -145,7 +148,8 @@ impl Link {
         response?.ok().filter(|welcome| welcome.node == node)?.start
     }
 
-    /// What a controller says to a node that belongs to no cluster yet. To this one it might say only that it is a stranger.
+    /// Greets a controller as a node without a cluster. With this node's real cluster, the controller might only reject
+    /// the greeting.
     pub(crate) async fn probe(peers: &Peers, address: &VoterAddress) -> Option<Result<Welcome, HandshakeRejection>> {
         let hello = Hello { cluster_id: None, founder: None, ..Self::hello(peers, address.node_id, None) };
         Self::send_hello(peers, &address.host, address.port, &hello).await.ok()?.1
@@ -164,7 +168,7 @@ impl Link {
         }
     }
 
-    /// Says who this node is. What the other end answered, if that can be understood: who it is, or why it refuses.
+    /// Connects and sends `hello`. Returns the peer's welcome or rejection; `None` if the response cannot be decoded.
     async fn send_hello(
         peers: &Peers,
         host: &str,
@@ -201,7 +205,7 @@ impl Link {
         })
     }
 
-    /// The other end of a connection: the node that said `hello` answers on it.
+    /// A reversed connection, on which the node that sent `hello` now serves requests.
     pub(super) fn reversed(stream: PeerStream, hello: &Hello, peers: &Peers) -> Self {
         Self {
             stream: Arc::new(Mutex::new(stream)),
@@ -212,7 +216,7 @@ impl Link {
         }
     }
 
-    /// Turns the connection round: from now on this node answers on it.
+    /// Reverses the connection: from now on this node serves requests on it.
     pub(super) async fn reverse(self) -> io::Result<(PeerStream, Welcome)> {
         let mut stream = Arc::into_inner(self.stream).expect("a link that this node opens has no witness").into_inner();
         stream.send(&Request::Reverse.encode()).await?;
@@ -225,7 +229,7 @@ impl Link {
 
     /// Whether it may carry another request.
     pub(crate) fn is_idle(&mut self) -> bool {
-        // Only a witness can hold the lock now. If the connection is closed, the next call fails.
+        // Only a monitor can hold the lock now. If the connection is closed, the next call fails.
         self.stream.try_lock().map_or(true, |mut stream| stream.is_idle())
     }
 
@@ -234,8 +238,8 @@ impl Link {
         self.is_idle() && peers.may_talk_to(&self.welcome)
     }
 
-    /// Sends a request and waits for its answer, unless nothing moves for `silence`. After an error, or when this is
-    /// dropped before its end, the connection is of no use.
+    /// Sends a request and waits for the response. Fails if no data moves for the time `silence`. After an error or a
+    /// cancellation, the connection cannot be used again.
     pub(crate) async fn call(&mut self, request: &Request, silence: Duration) -> Result<Response, LinkError> {
         let request = request.encode();
         self.statistics.sent(request.len());
@@ -257,7 +261,7 @@ impl LinkMonitor {
         self.0.strong_count() > 0
     }
 
-    /// Waits for the end of a call that is under way, because that call may find the connection closed. Cancel-safe.
+    /// Waits for a call in flight to end, because that call may find the connection closed. Cancel-safe.
     pub(super) async fn is_open(&self) -> bool {
         let Some(stream) = self.0.upgrade() else { return false };
         stream.lock().await.is_idle()

@@ -1,4 +1,4 @@
-//! Whom this controller has refused lately. They ask ten times a second, and the log tells it once in a while.
+//! Limits log lines about refused or faulty nodes. Such nodes retry ten times a second.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,15 +6,15 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
-/// Anybody can say any `node.id`.
+/// Maximum nodes that are remembered. A caller can claim any `node.id`.
 const NODES_MAX: usize = 1_000;
 
-/// When the log last told of a node, and with what reason.
+/// The time and the reason of the last log line about each node.
 #[derive(Debug, Default)]
 pub(super) struct LogLimiter(Mutex<BTreeMap<i32, (Instant, String)>>);
 
 impl LogLimiter {
-    /// Whether the log is to tell that the node is refused for this reason.
+    /// Whether to log this reason for this node now.
     pub(super) fn should_log(&self, node_id: i32, reason: &str, now: Instant) -> bool {
         let mut logged = self.0.lock();
         if logged.get(&node_id).is_some_and(|(at, before)| before == reason && now < *at + LOG_INTERVAL) {

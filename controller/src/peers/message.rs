@@ -1,5 +1,5 @@
-//! What nodes ask each other on the controller's listener, as bytes. On a connection one request follows the answer to the one before; what comes first
-//! is in `greeting`.
+//! The requests and responses between nodes on the controller's listener, and their encoding. A connection has one
+//! request in flight at a time. The handshake is in `greeting`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -29,7 +29,7 @@ pub(crate) enum Request {
         last: Option<LogId>,
         transfer: bool,
     },
-    /// Whether it would vote so.
+    /// Asks whether the peer would grant this vote.
     PreVote {
         vote: Vote,
         last: Option<LogId>,
@@ -40,7 +40,7 @@ pub(crate) enum Request {
         committed: Option<LogId>,
         entries: Vec<Entry>,
     },
-    /// A snapshot as its file.
+    /// A snapshot, in the encoding of its file.
     Snapshot {
         vote: Vote,
         last: LogId,
@@ -52,7 +52,7 @@ pub(crate) enum Request {
         to: NodeId,
         last: Option<LogId>,
     },
-    /// The caller is not in the quorum under this id, or has another role there.
+    /// Requests admission. The quorum does not know this member id, or knows it in another role.
     Join {
         member: NodeId,
         role: Role,
@@ -62,7 +62,7 @@ pub(crate) enum Request {
         operation: operation::Encoded,
         timeout_ms: u32,
     },
-    /// Answer once this node acts on the metadata up to `offset`, or when the time is over.
+    /// Respond once this node has put the metadata up to `offset` into effect, or after the timeout.
     Reach {
         offset: i64,
         timeout_ms: u32,
@@ -71,15 +71,15 @@ pub(crate) enum Request {
     DescribeQuorum,
     /// Change a voter, as the leader.
     ChangeVoter(VoterRequest),
-    /// Nothing is asked: from now on the caller answers on this connection, because it has no listener for controllers.
+    /// Reverses the connection: the caller serves requests on it from now on. There is no response.
     Reverse,
-    /// The caller's note in a move between Apache Kafka and Milena.
+    /// The caller's note in a migration between Apache Kafka and Milena.
     Move(Bytes),
-    /// Send the metadata that this node has checked for a move. A running controller sends its records.
+    /// Send the metadata that this node has checked for a migration. A running controller sends its records.
     Choice,
 }
 
-/// What a node does in the quorum.
+/// A node's role in the quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     /// It votes, and may lead.
@@ -90,7 +90,7 @@ pub(crate) enum Role {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Response {
-    /// It cannot be done; why, for a log.
+    /// The request failed. The reason is a text for the log.
     Refused(String),
     Vote {
         vote: Vote,
@@ -113,9 +113,9 @@ pub(crate) enum Response {
     Reached,
     Quorum(QuorumStatus),
     VoterChanged(Result<(), VoterRefusal>),
-    /// A note or a choice of a move.
+    /// A note or a choice of a migration.
     Move(Bytes),
-    /// This node takes part in no move. It has no founder while its log is empty.
+    /// This node is not migrating. It has no founder while its log is empty.
     Running {
         founder: Option<Uuid>,
         is_adopted: bool,
@@ -123,11 +123,11 @@ pub(crate) enum Response {
     },
 }
 
-/// What became of entries.
+/// The result of [`Request::Append`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Appended {
     All,
-    /// The entry before them is not the leader's.
+    /// The follower's log does not have the leader's previous entry.
     Conflict,
     HigherVote(Vote),
 }
@@ -353,7 +353,7 @@ fn put_outcome(out: &mut BytesMut, outcome: &Result<Submitted, SubmitError>) {
             put_option(out, leader.as_ref(), |out, node| put_node(out, *node));
         }
         Err(SubmitError::TimedOut) => out.put_u8(2),
-        // Another node's end is no end of the caller's: what became of the operation is as unknown.
+        // The caller must not conclude that its own controller has stopped. For the caller, the outcome is unknown.
         Err(
             SubmitError::OutcomeUnknown | SubmitError::Stopped | SubmitError::WrongReply | SubmitError::Unsupported(_),
         ) => out.put_u8(3),

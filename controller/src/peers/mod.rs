@@ -1,7 +1,8 @@
-//! The other controllers: where they are, connections to them, and what they ask of this node.
+//! Communication with other nodes: their addresses, the connections to them, and their requests to this node.
 //!
-//! `greeting` and `message` hold what is said, `link` carries it, `answering` accepts connections on the controller's listener. Raft, forwarded operations and admission
-//! each use connections of their own, so that a large answer never looks like a dead node. `reversed` holds connections that the other end has opened.
+//! `greeting` and `message` define the protocol, `link` is a connection, and `answering` accepts connections on the
+//! controller's listener. Raft, forwarded operations and admission each use their own connections, so that a large
+//! response never looks like a dead node. `reversed` holds the connections that the other end has opened.
 
 mod access;
 mod addresses;
@@ -59,23 +60,23 @@ use crate::{
 const HOW_TO_JOIN: &str = "To join another cluster, a node needs new log.dirs. Keep its current log dirs: they may \
     contain the only copy of some records";
 
-/// What this node knows of itself and of the others; shared by all connections.
+/// The state of this node and its peers. Shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Peers {
     /// This node, with the id of its disk.
     pub(crate) me: NodeId,
-    /// As whom it takes part in the quorum, once it does.
+    /// This node's member id, once it takes part in the quorum.
     pub(crate) member: OnceLock<NodeId>,
-    /// What it says of its release and its configuration.
+    /// This node's release and configuration, for its greetings.
     pub(crate) profile: Profile,
-    /// What the others have said of theirs.
+    /// The releases and configurations of other nodes.
     pub(crate) profiles: Profiles,
     pub(crate) timers: Timers,
     /// Whether a port that refuses connections shows that a process has ended.
     pub(crate) trusts_refused_connections: bool,
-    /// With what id this node's broker registers.
+    /// The incarnation id of this node's broker.
     pub(crate) incarnation_id: Option<Uuid>,
-    /// What `process.roles` wants this node to do in the quorum.
+    /// This node's role according to `process.roles`.
     pub(crate) role: Role,
     /// Where others reach this controller.
     pub(crate) endpoints: Endpoints,
@@ -83,9 +84,9 @@ pub(crate) struct Peers {
     pub(crate) connector: Connector,
     pub(crate) raft_connections: RaftConnections,
     pub(crate) observers: Observers,
-    /// Connections that other nodes have opened to answer on them.
+    /// Connections that other nodes have opened in order to serve requests on them.
     pub(crate) reversed: Reversed,
-    /// Unknown on a new node, until it hears of a cluster or forms one.
+    /// Unknown on a new node, until it joins a cluster or forms one.
     cluster_id: Mutex<Option<String>>,
     /// Whether others can connect to this node.
     pub(crate) is_listening: AtomicBool,
@@ -93,17 +94,17 @@ pub(crate) struct Peers {
     pub(crate) is_new: AtomicBool,
     /// Whether it has an empty log because its disk was lost.
     pub(crate) has_lost_log: bool,
-    /// What tells an older copy of a disk from the disk.
+    /// Detects older copies of disks.
     pub(crate) starts: Arc<Starts>,
-    /// What tells a broker's metadata from that of restored controllers.
+    /// Detects conflicts between a broker's metadata and that of restored controllers.
     pub(crate) history: History,
-    /// When another node last said something on this node's listener.
+    /// When the last request of another node arrived on this node's listener.
     pub(crate) last_called: parking_lot::Mutex<Instant>,
     /// When a part of a slow message last arrived.
     pub(crate) last_part: parking_lot::Mutex<Option<Instant>>,
-    /// Nodes that may have ended.
+    /// Nodes that have disconnected, and may have stopped.
     pub(crate) disconnects: Disconnects,
-    /// Controllers that do not talk to this node.
+    /// Controllers that refuse this node.
     pub(crate) refusals: Refusals,
     pub(crate) statistics: Arc<Statistics>,
     incarnations: Incarnations,
@@ -165,7 +166,7 @@ impl Peers {
         self.addresses.are_configured()
     }
 
-    /// Takes over where the members of a dynamic quorum listen.
+    /// Records the endpoints of the members of a dynamic quorum.
     pub(crate) fn learn_addresses<'a>(&self, members: impl Iterator<Item = (i32, &'a Endpoints)>) {
         self.addresses.learn(members);
     }
@@ -184,7 +185,7 @@ impl Peers {
         self.cluster_id.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes over the id of the cluster that this node is a part of from now on.
+    /// Sets the id of the cluster to which this node belongs from now on.
     pub(crate) fn learn_cluster_id(&self, id: &str) {
         *self.cluster_id.lock().unwrap_or_else(PoisonError::into_inner) = Some(id.to_owned());
     }
@@ -194,25 +195,27 @@ impl Peers {
         self.published.image().cluster.as_ref().map(|cluster| cluster.founder)
     }
 
-    /// Whether the log is to tell of a fault of another node. It tells once a minute.
+    /// Whether to log a fault of another node. A repeated fault is logged once a minute.
     pub(crate) fn should_log(&self, node_id: i32, fault: &str) -> bool {
         self.log_limiter.should_log(node_id, fault, Instant::now())
     }
 
-    /// Why this node does not talk to one that has said this of itself. The answer may change while a connection is open.
+    /// Why the peer with this greeting is incompatible with this node. The result may change while a connection is
+    /// open.
     fn incompatibility(&self, other: &Welcome) -> Option<String> {
         let (id, image) = (other.node.id, self.published.image());
         let cluster_mismatch = self.cluster_mismatch(id, other.cluster_id.as_deref(), other.founder);
         cluster_mismatch.or_else(|| other.profile.lacks(id, &image.features))
     }
 
-    /// Whether a connection to a node that has said this of itself may still be used.
+    /// Whether a connection to the peer with this greeting may still be used.
     fn may_talk_to(&self, other: &Welcome) -> bool {
         self.starts.is_current(other.node, other.start) && self.incompatibility(other).is_none()
     }
 
-    /// Why another node does not belong to this node's cluster, and what to do. One that knows no cluster yet is welcome.
-    /// Clusters may have the same id by accident, as all containers without `CLUSTER_ID` do; then their founders differ.
+    /// Why another node does not belong to this node's cluster, with the remedy. A node without a cluster is accepted.
+    /// Two clusters may have the same id by accident, as all containers without `CLUSTER_ID` do; then their founders
+    /// differ.
     fn cluster_mismatch(&self, other: i32, cluster_id: Option<&str>, founder: Option<Uuid>) -> Option<String> {
         let me = self.me.id;
         if let (Some(ours), Some(theirs)) = (self.cluster_id(), cluster_id)

@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::node::NodeId;
 
-/// The bytes that are sent to observers at one time. A larger message goes alone.
+/// Maximum bytes in flight to observers. A larger message is sent alone.
 const SENDING_BYTES: usize = 16 << 20;
 /// A smaller message waits for no turn.
 const LARGE_BYTES: usize = 16 << 10;
@@ -50,7 +50,7 @@ impl Observers {
         bytes >= LARGE_BYTES && self.contains(node)
     }
 
-    /// Waits until so many bytes may be sent to `node`. Cancel-safe.
+    /// Waits until a message of this size may be sent to `node`. Cancel-safe.
     pub(crate) async fn turn(&self, node: NodeId, bytes: usize) -> Turn<'_> {
         if !self.needs_turn(node, bytes) {
             return Turn(None);

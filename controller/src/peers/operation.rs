@@ -1,4 +1,4 @@
-//! Operations and their answers as bytes, for a node that forwards to the active controller.
+//! The encoding of operations and their responses, for forwarding to the active controller.
 //!
 //! Kafka's own requests travel in Kafka's encoding under their own keys; operations without a request have keys
 //! below zero. Every body passes the guard before it is decoded, as one from a client does.
@@ -32,7 +32,7 @@ const CHARGED: i16 = -5;
 const CHANGE_TIER: i16 = -6;
 const CHANGE_MIRROR: i16 = -7;
 
-/// Why an operation cannot travel or be read.
+/// Why an operation cannot be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct CodecError(String);
@@ -43,7 +43,7 @@ impl CodecError {
     }
 }
 
-/// An operation in bytes: what cannot be encoded is noticed before anything is sent.
+/// An encoded operation. Encoding errors are detected before anything is sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Encoded(pub(crate) Bytes);
 
@@ -138,7 +138,7 @@ requests! {
     ExpireDelegationToken(ExpireDelegationTokenRequest, requester);
 }
 
-/// The version that the client asked in, which decides parts of the answer, and the one that its request is encoded in.
+/// Writes two versions: the client's, which decides parts of the response, and the one in which the request is encoded.
 fn put_request<T: Request>(client_version: i16, request: &T, buffer: &mut BytesMut) -> Result<(), CodecError> {
     let version = client_version.clamp(T::VERSIONS.min, T::VERSIONS.max);
     buffer.put_i16(client_version);
@@ -157,9 +157,10 @@ fn get_principal(body: &mut Bytes) -> Result<Principal, CodecError> {
     get_text(body).and_then(|text| Principal::parse(&text)).ok_or_else(|| CodecError::new("invalid principal"))
 }
 
-/// Every field of the answer travels: whoever asked leaves out what the client's version lacks.
+/// Encodes every field of the response. The forwarding node omits the fields that the client's version lacks.
 fn put_response<T: Encodable + Message>(key: i16, response: &T, buffer: &mut BytesMut) -> Result<(), CodecError> {
-    // Version 2 of UpdateFeatures lacks the rows for each feature. Release 0.7.0 cannot read version 2 of BrokerHeartbeat.
+    // Version 2 of UpdateFeatures lacks the result for each feature. Release 0.7.0 cannot read version 2 of
+    // BrokerHeartbeat.
     let is_held_back = [UpdateFeaturesRequest::KEY, BrokerHeartbeatRequest::KEY].contains(&key);
     let version = if is_held_back { 1 } else { T::VERSIONS.max };
     buffer.put_i16(key);
@@ -357,7 +358,7 @@ mod tests {
             .with_name(TopicName(StrBytes::from_static_str("orders")))
             .with_num_partitions(3)
             .with_replication_factor(1);
-        // Version 0 is older than what the codec knows; the answer still depends on it.
+        // Version 0 is older than what the codec knows; the response still depends on it.
         for version in [0, 7] {
             let request = CreateTopicsRequest::default().with_topics(vec![topic.clone()]).with_timeout_ms(5);
             let operation = Operation::CreateTopics { version, request };

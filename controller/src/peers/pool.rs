@@ -1,4 +1,4 @@
-//! Connections that wait for their next request: as many to a node as requests were under way at once.
+//! A pool of idle connections. It has as many for a node as there were concurrent requests.
 
 use std::{borrow::Borrow, collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -26,12 +26,12 @@ impl Pool {
         Self { peers, idle: Mutex::default() }
     }
 
-    /// Asks `to` and waits for its answer.
+    /// Sends a request to `to`, and waits for the response.
     pub(crate) async fn call(&self, to: NodeId, request: &Request, timeout: Duration) -> Result<Response, LinkError> {
         self.call_with(to, || request, timeout).await
     }
 
-    /// The same with a request that is made once there is a connection.
+    /// As [`Pool::call`], but creates the request only when there is a connection.
     pub(crate) async fn call_with<R: Borrow<Request>>(
         &self,
         to: NodeId,

@@ -1,4 +1,4 @@
-//! What a node says of its release and its configuration whenever it connects, and what the others have said.
+//! The release and configuration that a node reports whenever it connects, and the reports of other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::{
     log::frame::{get_option, get_vec, put_option, put_vec},
 };
 
-/// Maximum nodes that are remembered: anybody can say any `node.id`.
+/// Maximum nodes that are remembered. A caller can claim any `node.id`.
 const NODES_MAX: usize = 10_000;
 
 /// The release and the configuration of a node.
@@ -30,7 +30,7 @@ pub(crate) struct Profile {
     pub(crate) voters: BTreeSet<i32>,
     /// Where a controller listens. The metadata log does not say this of an observer.
     pub(crate) endpoints: Endpoints,
-    /// Whether it takes an empty frame before an answer for a report that its request is still arriving.
+    /// Whether the node reads an empty frame before a response as a report that its request is still arriving.
     pub(crate) reads_progress: bool,
     /// Whether its release supports `share.version` and `streams.version`. This flag is at the end of a greeting.
     pub(crate) serves_share_groups: bool,
@@ -39,7 +39,7 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// That of a release which sends none. It may be a controller.
+    /// The profile of a release that sends none. Such a node may be a controller.
     pub(super) const UNKNOWN: Self = Self {
         levels: (0, 0),
         is_controller: true,

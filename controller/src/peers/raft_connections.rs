@@ -1,8 +1,9 @@
 //! Raft's connections, which outlast the calls that use them.
 //!
-//! Raft gives up on a heartbeat or a vote sooner than a handshake may take, and makes new clients for each election. If
-//! each of these cost a handshake, distant or busy nodes would never keep a leader. So an opening or a call goes on when
-//! Raft has given up, and its connection serves the next call. These tasks end by their timeouts, or with the controller.
+//! Raft's timeout for a heartbeat or a vote may be shorter than a handshake, and Raft creates new clients for each
+//! election. If each of these cost a handshake, distant or busy nodes would never keep a leader. So a connection
+//! attempt or a call continues after Raft has cancelled it, and its connection serves the next call. These tasks end by
+//! their timeouts, or with the controller.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +26,7 @@ use super::{
 };
 use crate::node::NodeId;
 
-/// How long a call goes on at least, and how long after Raft has given it up.
+/// The minimum timeout of a call, and how long a call continues after Raft has cancelled it.
 const CALL_TIME_MIN: Duration = Duration::from_secs(5);
 /// Maximum unused connections to one node.
 const SPARE_MAX: usize = 16;
@@ -65,7 +66,7 @@ pub(crate) async fn open(peers: &Arc<Peers>, node: NodeId, time: Duration) -> Re
     timeout(time, next_ready(peers, node)).await.unwrap_or_else(|_| Err(LinkError::NotSent("timed out".into())))
 }
 
-/// As [`Link::call`], and gives the connection back with the answer. Cancel-safe.
+/// As [`Link::call`], but returns the connection with the response. Cancel-safe.
 pub(crate) async fn call(
     peers: &Arc<Peers>,
     node: NodeId,
@@ -78,20 +79,20 @@ pub(crate) async fn call(
         let response = tokio::select! {
             biased;
             response = link.call(&request, silence.max(CALL_TIME_MIN)) => response,
-            // A large message would take the network from the one that replaces it.
+            // A cancelled large message would take bandwidth from its replacement.
             () = async { caller.closed().await; sleep(CALL_TIME_MIN).await } => return,
         };
         if let Err(Ok((link, _too_late))) = caller.send(response.map(|response| (link, response))) {
             keep(&peers, node, link);
         }
     });
-    // Only small messages are given less time than the call itself has.
+    // Only small messages have a timeout below `CALL_TIME_MIN`.
     let result = if silence < CALL_TIME_MIN { timeout(silence, called).await.ok() } else { Some(called.await) };
     let result = result.and_then(Result::ok);
     result.unwrap_or_else(|| Err(LinkError::Broken(io::ErrorKind::TimedOut.into())))
 }
 
-/// Takes a connection that has no answer under way.
+/// Keeps a connection for reuse. It must have no request in flight.
 pub(crate) fn keep(peers: &Peers, node: NodeId, link: Link) {
     let mut nodes = peers.raft_connections.nodes.lock();
     if peers.raft_connections.sweep.is_due(Instant::now()) {
@@ -107,10 +108,11 @@ pub(crate) fn keep(peers: &Peers, node: NodeId, link: Link) {
 }
 
 async fn next_ready(peers: &Arc<Peers>, node: NodeId) -> Result<Link, LinkError> {
-    // Of the opening that this call has begun. It outlasts the news of other connections.
+    // Receives the error of the connection attempt that this call has started. It is kept across wake-ups for other
+    // connections.
     let mut failure = None;
     loop {
-        // Before the look, so that none is missed.
+        // Subscribe before the check, so that no change is missed.
         let changed = peers.raft_connections.changed.of(node.id).notified();
         let is_opening = {
             let mut nodes = peers.raft_connections.nodes.lock();

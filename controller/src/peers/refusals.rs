@@ -1,4 +1,4 @@
-//! Why this node does not get into the quorum, for a start that waits for it.
+//! The reasons why this node is not admitted to the quorum. Startup reports them while it waits.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,9 +11,10 @@ use tokio::{
 /// Refusals that have not been withdrawn. Shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Refusals {
-    /// How long a refusal may stand.
+    /// How long a refusal may last before startup fails.
     timeout: Duration,
-    /// By the controller that refuses: since when, and the last reason. What this node finds wrong itself has no address.
+    /// The start time and the last reason of each refusal, by the controller's address. This node's own reason has an
+    /// empty address.
     current: Mutex<BTreeMap<String, (Instant, String)>>,
     changed: Notify,
 }
@@ -33,7 +34,7 @@ impl Refusals {
         self.set(address, format!("{reason} (while connecting to the controller at {address})"));
     }
 
-    /// This node finds the reason itself.
+    /// Records a reason that this node has found itself.
     pub(crate) fn note_own(&self, reason: &str) {
         self.set("", reason.to_owned());
     }
@@ -45,17 +46,17 @@ impl Refusals {
         self.changed.notify_waiters();
     }
 
-    /// The controller at `address` talks to this node.
+    /// The controller at `address` has accepted this node.
     pub(crate) fn withdraw(&self, address: &str) {
         self.current.lock().remove(address);
     }
 
-    /// What this node found wrong itself has changed.
+    /// Removes the reason that this node has found itself.
     pub(crate) fn withdraw_own(&self) {
         self.withdraw("");
     }
 
-    /// The reason that has stood longest.
+    /// The reason of the oldest refusal.
     pub(crate) fn oldest(&self) -> Option<String> {
         self.current.lock().values().min().map(|(_, reason)| reason.clone())
     }
@@ -63,7 +64,7 @@ impl Refusals {
     /// Waits until a controller has refused this node for too long, and returns the reason. Cancel-safe.
     pub(crate) async fn wait_for_timeout(&self) -> String {
         loop {
-            // Before the look, so that none is missed.
+            // Subscribe before the check, so that no change is missed.
             let changed = self.changed.notified();
             let oldest = self.current.lock().iter().map(|(address, (since, _))| (*since, address.clone())).min();
             let Some((since, address)) = oldest else {

@@ -1,6 +1,6 @@
-//! Connections on which the caller answers. A broker without the controller role has no listener for controllers, and
-//! the port of a controller may be out of the leader's reach. As in Kafka, a node needs only its own connections to get
-//! the metadata.
+//! Reversed connections, on which the connecting node serves requests. A broker without the controller role has no
+//! listener for controllers, and the leader may be unable to reach a controller's port. As in Kafka, a node needs only
+//! outgoing connections to get the metadata.
 //!
 //! Every node keeps one unused connection to every controller, so that whichever leads can send the metadata log at
 //! once. When a controller begins to use one, the node opens the next. It closes none: a new one may be impossible, for
@@ -32,9 +32,10 @@ use super::{
 };
 use crate::node::NodeId;
 
-/// After a controller could not be reached.
+/// Delay before reconnecting to an unreachable controller.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// An unused connection gets a successor after this time: a controller whose machine was restarted does not know it.
+/// Another connection is opened if one stays unused for this time. A controller whose machine has restarted does not
+/// know the old one.
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum unused connections of one node. A new one displaces the oldest.
 const UNUSED_PER_NODE: usize = 4;
@@ -86,7 +87,7 @@ impl Reversed {
     /// Waits for a connection to `node`. Cancel-safe.
     pub(super) async fn take(&self, peers: &Peers, node: NodeId) -> Link {
         loop {
-            // Before the look, so that none is missed.
+            // Subscribe before the check, so that no change is missed.
             let added = self.added.of(node.id).notified();
             if let Some(link) = self.newest(peers, node) {
                 return link;
@@ -106,12 +107,12 @@ impl Reversed {
         false
     }
 
-    /// Whether this start of a broker has ever reached this node.
+    /// Whether this broker incarnation has ever connected to this node.
     pub(super) fn has_met(&self, node_id: i32, incarnation_id: Uuid) -> bool {
         self.incarnations.lock().get(&node_id) == Some(&Some(incarnation_id))
     }
 
-    /// Whether an unused connection of this start of a broker is open.
+    /// Whether an unused connection of this broker incarnation is open.
     pub(super) fn has_incarnation(&self, id: Uuid) -> bool {
         let mut unused = self.unused.lock();
         unused.values_mut().flatten().any(|link| link.incarnation_id == Some(id) && link.is_idle())
@@ -128,12 +129,12 @@ impl Reversed {
     }
 }
 
-/// Answers what the controllers ask on connections that this node opens. Runs until it is dropped.
+/// Serves the controllers' requests on connections that this node opens. Runs until it is dropped.
 pub(crate) async fn serve(peers: Arc<Peers>, handler: Arc<impl RequestHandler>) {
     let mut serving = JoinSet::new();
     let mut served = BTreeSet::new();
     loop {
-        // Before the look, so that none is missed.
+        // Subscribe before the check, so that no change is missed.
         let changed = peers.addresses.changed();
         for id in peers.others().filter(|id| served.insert(*id)) {
             serving.spawn(serve_one(Arc::clone(&peers), id, Arc::clone(&handler)));
@@ -155,13 +156,13 @@ async fn serve_one(peers: Arc<Peers>, id: i32, handler: Arc<impl RequestHandler>
             is_refused = matches!(timeout(RENEW_INTERVAL, used).await, Ok(Err(_)));
         }
         if is_refused {
-            // Other tasks say which controller this node waits for.
+            // Other tasks log which controller this node waits for.
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
-/// Answers until the controller closes the connection, or the system finds that its machine is gone.
+/// Serves requests until the controller closes the connection, or the operating system finds that its machine is gone.
 async fn serve_connection(
     mut stream: PeerStream,
     controller: Welcome,

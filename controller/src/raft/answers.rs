@@ -1,4 +1,5 @@
-//! What this node answers to the others: Raft's own requests, operations for the active controller, nodes that want to be taken in.
+//! Handles the requests of other nodes: Raft's messages, operations for the active controller, and requests for
+//! admission.
 
 use std::{
     io,
@@ -40,10 +41,10 @@ use crate::{
     submit::{Request as Submission, SubmitError},
 };
 
-/// Before a leader is told that its snapshot found no room: it sends it again at once.
+/// Delays the error for a snapshot that does not fit on the disk, because the leader resends the snapshot at once.
 const DISK_FULL_DELAY: Duration = Duration::from_secs(1);
 
-/// Answers requests of other nodes once this node takes part in the quorum.
+/// Handles the requests of other nodes once this node takes part in the quorum.
 pub(crate) struct RaftHandler {
     node: OnceLock<RaftNode>,
     peers: Arc<Peers>,
@@ -62,14 +63,14 @@ impl RaftHandler {
         Self { node: OnceLock::new(), peers, published, submissions, clock }
     }
 
-    /// From now on `node` answers.
+    /// Passes requests to `node` from now on.
     pub(crate) fn begin(&self, node: RaftNode) {
-        // Called once, by the life of the controller's thread.
+        // The controller's thread calls this only once, so neither `set` fails.
         let member = node.member();
         let _ = (self.node.set(node), self.peers.member.set(member));
     }
 
-    /// What a moving node is told; `None` while this node cannot say whether it has metadata.
+    /// The response to a migrating node; `None` while this node does not know whether it has metadata.
     async fn move_status(&self) -> Option<Response> {
         let image = self.published.image();
         let founder = match self.standing() {
@@ -229,7 +230,7 @@ fn leader_before(node: &RaftNode, candidate: Vote) -> Option<Vote> {
     node.log.view().marks.vote.filter(|own| own.committed && own.term.checked_add(1) == Some(candidate.term))
 }
 
-/// The refusal of records that this node could not apply. Once they were committed, it could not even start.
+/// Rejects records that this node cannot decode. If they were committed here, the node could not even restart.
 fn reject_unreadable<'a>(
     node: &RaftNode,
     leader: Vote,
@@ -246,7 +247,8 @@ fn reject_unreadable<'a>(
     Some(Response::Refused(error))
 }
 
-/// The refusal of a leader that lacks entries which are committed here. This log may be their last copy, so it stays as it is.
+/// Rejects a leader that lacks entries which are committed here. This log may be their last copy, so it stays
+/// unchanged.
 fn reject_conflicting(node: &RaftNode, leader: Vote, ids: impl Iterator<Item = LogId>) -> Option<Response> {
     const REASON: &str = "it has committed metadata that the active controller does not have";
     if !node.peers.history.is_lacked_by(leader.term, ids) {

@@ -1,16 +1,17 @@
-//! Fixed voters follow `controller.quorum.voters`, once a majority of the voters in the metadata log has the same list
-//! there. Dead voters count, so a minority never changes the quorum. Pure.
+//! Changes the voters of a static quorum to those in `controller.quorum.voters`, once a majority of the current voters
+//! has the same list. Dead voters count toward the total, so a minority never changes the quorum. Pure.
 
 use std::collections::BTreeSet;
 
 use crate::{node::NodeId, peers::profile::Profile};
 
-/// What the leader does about the voters.
+/// The leader's next action on the voters.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// It proposes these voters.
+    /// Propose these voters.
     Change(BTreeSet<NodeId>),
-    /// It lets one of these voters lead: its own file lacks their addresses, or it is to be removed.
+    /// Transfer the leadership to one of these voters: the leader's configuration lacks their addresses, or the leader
+    /// is to be removed.
     HandOver(BTreeSet<i32>),
 }
 
@@ -41,7 +42,7 @@ pub(crate) fn next_step(
     if list.is_subset(&ids(&next)) {
         next.retain(|voter| list.contains(&voter.id));
     }
-    // The change needs a majority of the new voters, too. Without one the quorum would stand still.
+    // The change also needs a majority of the new voters. Without one the quorum would stall.
     let can_commit = next.intersection(caught_up).count() > next.len() / 2;
     (next != *voters && can_commit).then_some(Step::Change(next))
 }

@@ -1,4 +1,4 @@
-//! A quorum without a leader: this node says whom it waits for, and looks for controllers that have moved.
+//! While there is no leader, this node logs which voters are missing, and searches for controllers that have moved.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -22,20 +22,20 @@ use crate::{
     raft::RaftNode,
 };
 
-/// An election takes less.
+/// How long this node may be without a leader before it warns. An election takes less time.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Time between two searches for controllers.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
-/// A complaint does not wait longer for a voter.
+/// Timeout for querying a voter before the warning.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Which leader last spoke to this node, and when.
+/// The last leader that contacted this node, and when.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderHeard(watch::Sender<Option<(i32, Instant)>>);
 
 impl LeaderHeard {
-    /// It speaks now.
+    /// Records a message from `leader`.
     pub(crate) fn note(&self, leader: i32) {
         self.0.send_replace(Some((leader, Instant::now())));
     }
@@ -48,13 +48,13 @@ impl LeaderHeard {
         self.last().is_some_and(|(_, heard)| heard.elapsed() < time)
     }
 
-    /// Waits until a leader has spoken after `since`. Cancel-safe.
+    /// Waits for a message from a leader after `since`. Cancel-safe.
     pub(crate) async fn after(&self, since: Instant) {
         // The sender lives as long as this borrow.
         let _ = self.0.subscribe().wait_for(|last| last.is_some_and(|(_, heard)| heard > since)).await;
     }
 
-    /// Waits until a leader has spoken after `since`, and has then been silent for `time`. Cancel-safe.
+    /// Waits for a message from a leader after `since`, and then until no leader has sent one for `time`. Cancel-safe.
     pub(crate) async fn lost(&self, since: Instant, time: Duration) {
         self.after(since).await;
         while let Some((_, heard)) = self.last().filter(|_| self.is_within(time)) {
@@ -63,7 +63,7 @@ impl LeaderHeard {
     }
 }
 
-/// Whether this node hears a leader. A leader that a majority hears is its own.
+/// Whether a leader has contacted this node recently, or this node leads with a majority.
 async fn has_leader(node: &RaftNode, within: Duration) -> bool {
     node.leader_heard.is_within(within) || timeout(within, node.has_quorum_lease()).await == Ok(true)
 }
@@ -80,7 +80,7 @@ pub(crate) async fn search(node: &RaftNode, peers: &Arc<Peers>) {
     }
 }
 
-/// Finds out why this node hears no leader, and says so. Runs until it is dropped.
+/// Finds out why this node has no leader, and logs the reason. Runs until it is dropped.
 pub(crate) async fn report_missing_leader(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
     // The last entries that a replaced disk receives may be those that replace it.
     let mut was_voter = false;
@@ -97,7 +97,7 @@ pub(crate) async fn report_missing_leader(node: &RaftNode, peers: &Arc<Peers>, p
         let others: BTreeSet<NodeId> = voters.iter().copied().chain(by_id).filter(|it| it.id != peers.me.id).collect();
         let responses = join_all(others.iter().map(|other| query_voter(peers, *other))).await;
 
-        // Not the term of the vote: a replaced disk may raise that alone, and the leader never hears of it.
+        // Use the log's term, not the vote's: a replaced disk may raise its vote alone, without the leader knowing.
         match voter_status(peers.me, node.log.last_term(), responses.iter().flatten().flatten()) {
             Some(VoterStatus::Replaced) if was_voter || node.has_vote() => {
                 tracing::warn!(
@@ -141,7 +141,8 @@ pub(crate) async fn report_missing_leader(node: &RaftNode, peers: &Arc<Peers>, p
     }
 }
 
-/// The quorum as this voter knows it, if it leads. The error names the voter, where it should be and why it does not answer.
+/// Returns the voter's view of the quorum if that voter leads. The error has the voter's address and why it is
+/// unreachable.
 async fn query_voter(peers: &Arc<Peers>, voter: NodeId) -> Result<Option<QuorumStatus>, String> {
     let silent = |error: String| format!("{} ({error})", peers.name(voter.id));
     let opened = timeout(REQUEST_TIMEOUT, Link::open(peers, voter)).await;
@@ -152,7 +153,7 @@ async fn query_voter(peers: &Arc<Peers>, voter: NodeId) -> Result<Option<QuorumS
     })
 }
 
-/// What has become of a disk's place among the voters.
+/// Whether a disk is still among the voters.
 #[derive(Debug, PartialEq, Eq)]
 enum VoterStatus {
     Kept,
@@ -162,7 +163,7 @@ enum VoterStatus {
     Removed,
 }
 
-/// The place of `me` in the quorum of the newest leader. `None` if all leaders are behind `term`.
+/// The status of `me` in the quorum of the newest leader. `None` if all leaders are behind `term`.
 fn voter_status<'a>(me: NodeId, term: u64, of_leaders: impl Iterator<Item = &'a QuorumStatus>) -> Option<VoterStatus> {
     let newest = of_leaders.max_by_key(|quorum| quorum.leader_epoch);
     let quorum = newest.filter(|quorum| u64::try_from(quorum.leader_epoch).is_ok_and(|epoch| epoch >= term))?;

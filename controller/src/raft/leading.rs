@@ -1,5 +1,5 @@
-//! What the leader of the quorum does beside deciding: it sends heartbeats, and it lets another voter lead when it stops
-//! or is unfit.
+//! The quorum leader's background tasks: it sends heartbeats, and transfers the leadership when it stops or is unfit to
+//! lead.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{node::NodeId, peers::deaths::are_dead, raft::RaftNode, timers::HEARTBEAT_INTERVAL};
 
-/// Minimum time between two resignations for want of callers.
+/// Minimum time between two resignations because no node connects to this one.
 const RESIGN_INTERVAL: Duration = Duration::from_mins(1);
 
 impl RaftNode {
@@ -32,8 +32,8 @@ impl RaftNode {
         }
     }
 
-    /// A controller that does not answer gets heartbeats more often, so that it finds the leader soon when it is back. A broker
-    /// needs none of these: its heartbeat waits for the connection that it opens.
+    /// Heartbeats are more frequent while a controller does not respond, so that it finds the leader soon after its
+    /// return. A broker does not need that: its heartbeat waits for the connection that the broker opens.
     fn heartbeat_interval(&self) -> Duration {
         let ((members, _), living) = (self.members(), self.living_others());
         let controllers = members.observers.iter().filter(|node| self.peers.address(node.id).is_some());
@@ -85,13 +85,14 @@ impl RaftNode {
                      controller transfers the quorum leadership to another controller. Check the network",
                     session / 2
                 );
-                // The brokers' machines may be down, which looks the same. Then the lead must not go round and round.
+                // The brokers' machines may be down, which looks the same. The leadership must not circulate then.
                 sleep(RESIGN_INTERVAL).await;
             }
         }
     }
 
-    /// Whether an unfenced broker on another node may still run. It does unless `probe_timeout` suffices to find all of them dead.
+    /// Whether an unfenced broker on another node may still run. False only if there is none, or if all are found dead
+    /// within `probe_timeout`.
     async fn may_have_callers(&self, probe_timeout: Duration) -> bool {
         let image = self.published.image();
         let brokers: Vec<_> = image.brokers.alive().filter(|broker| broker.id != self.member.id).cloned().collect();
@@ -100,7 +101,7 @@ impl RaftNode {
             && (any_responds || timeout(probe_timeout, are_dead(&self.peers, &brokers)).await != Ok(true))
     }
 
-    /// The other members that answer this node, their leader.
+    /// The other members that respond to this node as their leader.
     pub(crate) fn living_others(&self) -> BTreeSet<NodeId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -109,7 +110,7 @@ impl RaftNode {
         heard.map(|(node, _)| *node).filter(|node| !self.peers.raft_connections.is_failing(*node)).collect()
     }
 
-    /// This leader, and the living members that have all that it has applied.
+    /// This leader, and the live members that have all entries that it has applied.
     pub(crate) fn caught_up(&self) -> BTreeSet<NodeId> {
         let living = self.living_others();
         let metrics = self.raft.metrics();
@@ -118,8 +119,8 @@ impl RaftNode {
         logs.map(|(node, _)| *node).filter(|node| living.contains(node)).chain([self.member]).collect()
     }
 
-    /// Lets another controller lead in the place of this node, so that the others need not wait for an election.
-    /// Returns whether one was asked.
+    /// Transfers the leadership to another controller, so that the others need not wait for an election. Returns
+    /// whether a transfer was requested.
     pub(crate) async fn hand_over(&self) -> bool {
         self.hand_over_to(|id| !self.peers.addresses_of(id).is_empty()).await
     }
@@ -143,14 +144,14 @@ impl RaftNode {
             if self.raft.trigger().transfer_leader(next).await.is_err() {
                 return;
             }
-            // The other one may stop at the same time.
+            // The successor may be stopping too.
             while watch.leader() == Some(self.member) && !self.peers.raft_connections.is_failing(next) {
                 if timeout(HEARTBEAT_INTERVAL, watch.changed()).await == Ok(false) {
                     return;
                 }
             }
         };
-        // Without it the others elect a leader as after a crash.
+        // If the transfer fails, the others elect a leader as after a crash.
         if timeout(self.peers.timers.election, leaving).await.is_err() {
             tracing::warn!(
                 "Node {} did not take over the leadership of the metadata quorum in time. The voters will elect a \

@@ -1,9 +1,10 @@
 //! openraft's log store over the metadata log.
 //!
-//! What readers see is a view in memory, bounded by the snapshots that purge it; what is on disk follows through the queue, in the same order. An
-//! append calls back when its entries are durable. A vote returns when it is, with one exception: a vote that only becomes *committed* (same term, same
-//! node) is not worth a sync of its own. If a crash takes that bit, the node wakes up with the same vote uncommitted: it can grant nobody else in that
-//! term, and an entry written under the committed vote follows it in the stream, so it cannot survive without it.
+//! Readers see a view in memory, which snapshots keep bounded. The disk follows through the queue, in the same order.
+//! An append calls back when its entries are durable. Saving a vote returns when the vote is durable, with one
+//! exception: a vote that only becomes *committed* (same term, same node) gets no sync of its own. If a crash loses
+//! that flag, the node restarts with the same vote uncommitted. It cannot vote for another node in that term, and an
+//! entry written under the committed vote follows it in the stream, so the entry cannot survive without the vote.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -30,7 +31,7 @@ use crate::{
     raft::{MetadataBatch, TypeConfig},
 };
 
-/// Entries of this size together are enough for one message to a follower.
+/// A message to a follower takes no more entries once they have this size.
 const MESSAGE_BYTES: usize = 1 << 20;
 const DECODED_MAX: usize = 32;
 
@@ -54,12 +55,12 @@ impl RaftLog {
         Self { view: Arc::new(Mutex::new(view)), queue, decoded: Arc::default() }
     }
 
-    /// Whether the log lives on its reserve: nothing may make it longer that need not.
+    /// Whether the log is using its reserved disk space. Only necessary records may be written then.
     pub(crate) async fn is_low_on_disk_space(&self) -> bool {
         self.queue.is_low_on_disk_space().await
     }
 
-    /// The number of the write that the disk is busy with.
+    /// The number of the write in progress.
     pub(crate) fn pending_write(&self) -> Option<u64> {
         self.queue.pending_write()
     }
@@ -91,14 +92,14 @@ impl RaftLog {
         beyond.map(|entry| entry.id.index).next()
     }
 
-    /// Marks the end of an orderly life and waits until everything is durable.
+    /// Records a clean shutdown, and waits until everything is durable.
     pub(crate) async fn close(&self) -> io::Result<()> {
-        // First everything else, so that the closing frame proves it and the next start need not sync again.
+        // Sync the earlier frames first. The closing frame then proves that they are durable, and the next startup need
+        // not sync.
         self.queue.push_and_wait(Vec::new(), Durability::Synced).await?;
         self.queue.push_and_wait(vec![Frame::Closed], Durability::Synced).await
     }
 
-    /// What the log holds.
     pub(crate) fn view(&self) -> MutexGuard<'_, View> {
         self.view.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -124,7 +125,7 @@ impl RaftLog {
         stored.map_or_else(|| from_raft_entry(entry), Ok)
     }
 
-    /// Shows frames to readers at once; the disk follows.
+    /// Makes frames visible to readers. The caller queues them for the disk.
     fn apply_to_view(&self, frames: &[Frame]) -> io::Result<()> {
         let mut view = self.view();
         let applied = frames.iter().try_for_each(|frame| view.apply(frame.clone()));
@@ -141,7 +142,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         entries.into_iter().map(to_raft_entry).collect()
     }
 
-    /// As many as make a message of a bounded size, and at least one.
+    /// Returns as many entries as fit into one message, and at least one.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<EntryOf<TypeConfig>>> {
         let mut bytes = 0;
         let entries: Vec<Entry> = within(&self.view().entries, &(start..end))
@@ -220,7 +221,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     async fn purge(&mut self, up_to: LogIdOf<TypeConfig>) -> io::Result<()> {
         let frames = vec![Frame::Purge(from_raft_id(up_to))];
         self.apply_to_view(&frames)?;
-        // Nobody waits for it: entries that come back after a crash are in the snapshot, too.
+        // There is no need to wait: entries that reappear after a crash are also in the snapshot.
         self.queue.push(frames, Durability::Synced, Box::new(|_| {})).await;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Who takes part in the quorum: the leader takes nodes in, and keeps the voters as they should be.
+//! The leader's changes of the membership: it admits nodes, and keeps the voters up to date.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -23,8 +23,8 @@ const MANY_OBSERVERS: usize = 20;
 const GATHER_DELAY: Duration = Duration::from_millis(500);
 
 impl RaftNode {
-    /// Takes a node into the quorum, in the place of the member with its `node.id`. A fixed voter with a new disk is answered when it votes. Any other
-    /// node begins as an observer.
+    /// Admits a node to the quorum, in place of the member with its `node.id`. A static voter with a new disk gets the
+    /// response when it has become a voter. Any other node begins as an observer.
     pub(crate) async fn admit(&self, newcomer: NodeId, role: Role) -> Response {
         let mut guard = self.membership_lock.lock().await;
         let watch = self.watch();
@@ -109,12 +109,12 @@ impl RaftNode {
         }
     }
 
-    /// Completes a change of the voters that an earlier leader began, and lets fixed voters follow the files. Runs until
-    /// it is dropped.
+    /// Completes a change of the voters that an earlier leader began, and adapts a static quorum to
+    /// `controller.quorum.voters`. Runs until it is dropped.
     pub(crate) async fn maintain_voters(&self) {
         loop {
             self.wait_until_leading_others().await;
-            // What earlier leaders wrote is committed once this node has applied an entry of its own term.
+            // The entries of earlier leaders are committed once this node has applied an entry of its own term.
             if self.leadership().await.is_ok() {
                 self.reconcile_voters().await;
             }
@@ -142,7 +142,7 @@ impl RaftNode {
         };
 
         match step {
-            // A voter that is removed goes on as an observer.
+            // A removed voter continues as an observer.
             Some(Step::Change(voters)) => match self.raft.change_membership(voters.clone(), true).await {
                 Ok(_) => {
                     let ids: Vec<i32> = voters.iter().map(|voter| voter.id).collect();
@@ -155,7 +155,7 @@ impl RaftNode {
         }
     }
 
-    /// Removes observers whose place `newcomer` has taken: their disks were replaced.
+    /// Removes the observers that have the `node.id` of `newcomer` and another disk.
     async fn forget_observers(&self, newcomer: NodeId) -> Result<(), String> {
         let observers = self.members().0.observers.into_iter();
         let replaced: BTreeSet<NodeId> = observers.filter(|node| node.id == newcomer.id && *node != newcomer).collect();
@@ -178,7 +178,8 @@ impl RaftNode {
         let copied = self.raft.wait(Some(CATCH_UP_TIMEOUT)).metrics(has_log, "the newcomer has the log").await;
         copied.map_err(|error| error.to_string())?;
 
-        // The first entry may have waited long for a majority. The old disk may have made it, and then keeps its vote.
+        // The first entry may have waited long for a majority. The old disk may have completed that majority, and then
+        // keeps its vote.
         let living = self.living_others();
         if let Some(old) = living.iter().find(|node| node.id == newcomer.id && **node != newcomer) {
             self.forget_observers(*old).await?;
@@ -216,7 +217,7 @@ impl RaftNode {
         voters.len() <= 1 && voters == metrics.committed_membership_config.membership().get_joint_config()
     }
 
-    /// Who takes part, and whether the voters are in a joint configuration.
+    /// The members, and whether the voters are in a joint configuration.
     pub(crate) fn members(&self) -> (Members, bool) {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();

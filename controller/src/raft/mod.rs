@@ -1,6 +1,7 @@
 //! The Raft node: types, start, leadership, proposals, members. Only this folder names openraft.
 //!
-//! A quorum of one runs the same code as a larger one. It stands for election at once, because nobody else can.
+//! A quorum of one runs the same code as a larger one. Its voter starts an election at once, because there is no other
+//! candidate.
 
 pub(crate) mod answers;
 #[cfg(test)]
@@ -64,7 +65,7 @@ use crate::{
     timers::Timers,
 };
 
-/// A file beside the log: this disk joined a quorum that existed.
+/// A marker file beside the log, which says that this disk joined an existing quorum.
 pub(crate) const JOINED: &str = "joined";
 
 /// Encoded metadata records: one batch, one entry.
@@ -87,13 +88,13 @@ openraft::declare_raft_types!(
         LeaderId = leader_id_std::LeaderId<u64, NodeId>,
 );
 
-/// Why a proposal did not become metadata.
+/// Why a proposal failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProposeError {
     /// Nothing was written.
     #[error("this node is no longer the active controller of epoch {term}")]
     NotLeader { term: u64 },
-    /// Written, then replaced or lost from sight: it may become true or not.
+    /// The entry was written, but not confirmed. It may or may not be committed.
     #[error("the metadata quorum did not confirm the change, so it may or may not have been committed")]
     Unknown,
     /// Raft has stopped.
@@ -109,7 +110,7 @@ pub(crate) struct RaftNode {
     pub(crate) member: NodeId,
     pub(crate) published: Arc<Published>,
     pub(crate) peers: Arc<Peers>,
-    /// One newcomer after the other.
+    /// Serializes changes of the membership.
     pub(crate) membership_lock: Arc<Mutex<()>>,
     /// The new observers that the next change of the members adds, by their `node.id`.
     pub(crate) admitted: Arc<parking_lot::Mutex<BTreeMap<i32, NodeId>>>,
@@ -120,7 +121,7 @@ pub(crate) struct RaftNode {
 }
 
 impl RaftNode {
-    /// Recovers log and state. The node takes part in the quorum after [`RaftNode::run`].
+    /// Recovers the log and the state. The node takes part in the quorum after [`Opened::run`].
     pub(crate) async fn open(
         config: &ControllerConfig,
         disk: Arc<dyn Disk>,
@@ -142,7 +143,7 @@ impl RaftNode {
         });
 
         let is_voter = |members: &Members| members.voters.iter().any(|voter| voter.id == peers.me.id);
-        // An emptied disk may have received the log as a broker, which tells no start.
+        // An emptied disk may have received the log as a broker, which reports no start.
         let is_promoted =
             members.as_ref().is_some_and(|members| !is_voter(members)) && peers.starts.has_reported_none();
         if peers.role == Role::Voter && is_promoted {
@@ -173,7 +174,8 @@ impl RaftNode {
             .await
             .map_err(|error| OpenError::Raft(error.to_string()))?;
 
-        // Not earlier: the metadata names the cluster's founder. A node of another cluster must not judge this disk.
+        // This must follow the recovery, because the metadata names the cluster's founder. A node of another cluster
+        // must not judge this disk.
         if let Some(members) = &members {
             introduce(&peers, member, members).await?;
             if peers.starts.is_refused() {
@@ -197,17 +199,17 @@ impl RaftNode {
         Ok(Opened { node, participation, has_others })
     }
 
-    /// Whether the metadata log lives on its reserve.
+    /// Whether the metadata log is using its reserved disk space.
     pub(crate) async fn is_low_on_disk_space(&self) -> bool {
         self.log.is_low_on_disk_space().await
     }
 
-    /// Whether the quorum has had a leader: the first entry alone, which every founder writes, says nothing.
+    /// Whether the quorum has had a leader. The first entry does not show that, because every founder writes it.
     pub(crate) fn is_formed(&self) -> bool {
         self.log.last_index().is_some_and(|index| index > 0)
     }
 
-    /// The leader of `term` has appended to this log and said what is committed.
+    /// Ends the catch-up if this log has the entry that the leader of `term` reports as committed.
     pub(crate) fn catch_up(&self, term: u64, committed: Option<LogId>) {
         if self.catching_up.heard(term, committed, self.log.last_index()) {
             let vote = if self.has_vote() { ", and can now vote" } else { "" };
@@ -216,12 +218,13 @@ impl RaftNode {
         }
     }
 
-    /// This node as the quorum knows it.
+    /// This node's member id.
     pub(crate) fn member(&self) -> NodeId {
         self.member
     }
 
-    /// Whether a majority has answered this leader lately. Without it another node may lead, and this one knows nothing of it.
+    /// Whether a majority has responded to this leader recently. Otherwise another node may lead without this node
+    /// knowing.
     pub(crate) async fn has_quorum_lease(&self) -> bool {
         self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await.is_ok()
     }
@@ -287,7 +290,7 @@ impl RaftNode {
         !self.catching_up.is_on()
     }
 
-    /// Who leads, as this node hears of it.
+    /// Watches the leader as this node knows it.
     pub(crate) fn watch(&self) -> LeaderWatch {
         LeaderWatch { metrics: self.raft.server_metrics(), member: self.member }
     }
@@ -311,15 +314,15 @@ impl RaftNode {
         quorum_status(&metrics, self.member, &self.peers, &self.published, now)
     }
 
-    /// The node that this one has voted for, or follows, in the present term.
+    /// The node for which this node has voted, or that it follows, in the current term.
     pub(crate) fn vote(&self) -> Option<i32> {
         let vote = self.raft.metrics().borrow_watched().vote;
         (vote.leader_id.term > 0).then_some(vote.leader_id.voted_for.id)
     }
 
-    /// Why Raft stopped by itself; never returns while it runs or after an orderly stop.
+    /// Waits until Raft fails, and returns the reason. Never returns after a clean shutdown.
     pub(crate) async fn failed(&self) -> String {
-        // These end with Raft. The full metrics would wake the caller with every heartbeat.
+        // This channel closes when Raft stops. The full metrics would wake the caller with every heartbeat.
         let mut running = self.raft.server_metrics();
         while running.changed().await.is_ok() {}
         match self.failure() {
@@ -339,14 +342,16 @@ impl RaftNode {
         self.raft.trigger().elect(true).await
     }
 
-    /// Waits until another node than `leader` leads, and then for its answers that may still be under way. Cancel-safe.
+    /// Waits until another node than `leader` leads, and then some time for responses of `leader` that may be in
+    /// flight. Cancel-safe.
     pub(crate) async fn replaced(&self, leader: NodeId) {
         let mut watch = self.watch();
         while watch.leader().is_none_or(|now| now == leader) && watch.changed().await {}
         tokio::time::sleep(self.peers.timers.heartbeat).await;
     }
 
-    /// Stands for election in the place of a leader that has died. The others vote although they have heard from it a moment ago.
+    /// Starts an election to replace a dead leader. The other voters grant their votes although its lease is still
+    /// valid.
     pub(crate) async fn start_election_as_successor(&self) -> Result<(), Fatal<TypeConfig>> {
         let vote = self.raft.server_metrics().borrow_watched().vote;
         // An error says that there is a newer vote: another node stands for election.
@@ -354,7 +359,7 @@ impl RaftNode {
         self.raft.handle_transfer_leader(named).await.map(drop)
     }
 
-    /// Stops Raft and closes the log in order.
+    /// Stops Raft and closes the log cleanly.
     pub(crate) async fn shutdown(&self) -> io::Result<()> {
         if let Err(error) = self.raft.shutdown().await {
             tracing::error!("Raft did not shut down cleanly: {error}. Please report this as a bug in Milena");
@@ -363,14 +368,14 @@ impl RaftNode {
     }
 }
 
-/// Why this node does not decide.
+/// Why this node is not the active controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NoLeadership {
     OtherLeader(NodeId),
     Stopped,
 }
 
-/// Who leads the quorum, and when that changes.
+/// Watches the leader of the quorum.
 pub(crate) struct LeaderWatch {
     metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     member: NodeId,
@@ -381,7 +386,7 @@ impl LeaderWatch {
         self.metrics.borrow_watched().current_leader
     }
 
-    /// Who got this node's last vote. A leader has it in any case.
+    /// The node for which this node last voted. If there is a leader, it is that leader.
     pub(crate) fn voted_for(&self) -> NodeId {
         self.metrics.borrow_watched().vote.leader_id.voted_for
     }
@@ -422,7 +427,7 @@ pub(crate) struct Opened {
 }
 
 impl Opened {
-    /// The node: it answers others before it takes part itself.
+    /// The node. It handles requests before it takes part in the quorum.
     pub(crate) fn node(&self) -> &RaftNode {
         &self.node
     }
@@ -432,7 +437,7 @@ impl Opened {
         self.has_others
     }
 
-    /// The role in which the quorum has yet to be asked to take this node in.
+    /// The role in which this node must request admission, if it must.
     pub(crate) fn joins_as(&self) -> Option<Role> {
         match self.participation {
             Participation::Newcomer(role) => Some(role),
@@ -442,7 +447,7 @@ impl Opened {
         }
     }
 
-    /// Takes part.
+    /// Starts Raft. A founder also writes the first entry.
     pub(crate) async fn run(self) -> Result<RaftNode, OpenError> {
         let Self { node, participation, .. } = self;
         let stopped = |error: Fatal<TypeConfig>| OpenError::Raft(error.to_string());
@@ -469,7 +474,7 @@ impl Opened {
     }
 }
 
-/// Who took part when this log was last written; None if it is new.
+/// The newest membership in the log or its snapshot; `None` if the log is new.
 async fn recorded_members(
     view: &View,
     store: &SnapshotStore,
@@ -503,7 +508,7 @@ pub(crate) enum OpenError {
     Raft(String),
 }
 
-/// A directory with Kafka's metadata log and without ours is another cluster's memory.
+/// Refuses a directory that has Kafka's metadata log and not Milena's: it holds the metadata of another cluster.
 fn refuse_kafka(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
     if exists(disk, &dir.join("__cluster_metadata-0"))? && !exists(disk, &dir.join(METADATA_DIRECTORY))? {
         Err(OpenError::KafkaMetadata(dir.to_owned()))
@@ -521,9 +526,10 @@ fn raft_config(config: &ControllerConfig, timers: Timers) -> Config {
         heartbeat_interval: ms(timers.heartbeat),
         election_timeout_min: ms(timers.election),
         election_timeout_max: ms(timers.lease),
-        // A voter that lost its disk and was formatted as before is sent the log anew; it gives no vote until it has that (`catching_up`).
+        // A voter that lost its disk and was formatted with the same ids receives the log again. It does not vote until
+        // then (`catching_up`).
         allow_log_reversion: Some(true),
-        // A leader that hears no majority stops holding others back from an election.
+        // A leader without a majority stops preventing elections.
         quorum_loss_probe_interval: Some(2 * ms(timers.lease)),
         backoff: Some("20ms 40ms ...200ms".to_owned()),
         enable_pre_vote: Some(true),

@@ -1,4 +1,4 @@
-//! Raft's way to its peers: each client keeps one connection and turns openraft's messages into ours and back.
+//! Raft's network layer. Each client keeps one connection, and converts between openraft's messages and Milena's.
 
 use std::{future::Future, io, sync::Arc, time::Duration};
 
@@ -44,7 +44,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Makes clients of peers.
 pub(crate) struct Network(pub(crate) Arc<Peers>, pub(crate) RaftLog);
 
-/// A client of one peer. It connects when it has something to say, and again after an error.
+/// A client of one peer. It connects on demand, and again after an error.
 pub(crate) struct Peer {
     peers: Arc<Peers>,
     log: RaftLog,
@@ -54,12 +54,12 @@ pub(crate) struct Peer {
     last_heartbeat: Option<(Heartbeat, Instant)>,
 }
 
-/// What a heartbeat says: the leader's vote, the peer's last entry, and the last committed entry.
+/// The content of a heartbeat: the leader's vote, the peer's last entry, and the last committed entry.
 type Heartbeat = (Vote, Option<LogId>, Option<LogId>);
 
 impl Peer {
     async fn call(&mut self, request: Request, timeout: Duration) -> Result<Response, Unreachable<TypeConfig>> {
-        // Taken out, so that a call that is dropped leaves no connection with an answer under way.
+        // Take the link, so that a cancelled call leaves no connection with a response in flight.
         let mut kept = self.link.take();
         if kept.take_if(|link| !link.is_usable(&self.peers)).is_some() {
             self.peers.raft_connections.note(self.node, false);
@@ -85,11 +85,11 @@ impl Peer {
         }
     }
 
-    /// Another disk under the same `node.id` is another member: its answers must not count for this one.
+    /// Another disk with the same `node.id` is another member, whose responses must not count for this one.
     async fn open(&self, timeout: Duration) -> Result<Link, LinkError> {
         let link = raft_connections::open(&self.peers, self.node, timeout).await?;
         if self.peers.history.differs(link.log_end.as_ref()) {
-            // The broker opens another connection, and hears the reason.
+            // The broker opens another connection, and gets the reason in the handshake.
             Err(LinkError::NotSent("its metadata log conflicts with this node's".to_owned()))
         } else if link.welcome.member == Some(self.node) {
             Ok(link)
@@ -98,29 +98,30 @@ impl Peer {
         }
     }
 
-    /// The disk of the node that answered last, and its start.
+    /// The disk and the start of the connected peer.
     fn disk(&self) -> Option<(NodeId, Option<Start>)> {
         self.link.as_ref().map(|link| (link.welcome.node, link.welcome.start))
     }
 
-    /// Notes what the peer has acknowledged to the leader of `term`: its log reaches to `last`.
+    /// Records that the peer has acknowledged the entries up to `last` to the leader of `term`.
     fn acknowledged(&self, term: u64, last: Option<LogId>, committed: Option<LogId>) {
         if let Some(disk) = self.disk() {
             self.peers.starts.acknowledged(disk, term, last, committed);
         }
     }
 
-    /// Whether the last answer comes from an older copy of a disk, by what it says of the log there.
+    /// Whether the last response shows that the peer's disk is an older copy. If so, the disk is refused from now on.
     fn is_older_copy(&self, has_lost: impl Fn(&Acknowledged) -> bool) -> bool {
         self.disk().is_some_and(|disk| self.peers.starts.refuse_if_entries_lost(disk, has_lost))
     }
 
-    /// How long the peer may be silent when it is sent so many bytes.
+    /// How long the peer may be silent during a request of this size.
     fn silence_for(&self, bytes: usize) -> Duration {
         APPEND_SILENCE.max(self.peers.timers.lease) + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64)
     }
 
-    /// Whether an observer has just accepted the same heartbeat. Raft sends one to all members whenever it must hear the voters.
+    /// Whether an observer has just accepted the same heartbeat. Raft sends one to all members whenever it needs
+    /// responses from the voters.
     fn has_heard(&self, heartbeat: Heartbeat) -> bool {
         let is_recent = |sent: Instant| sent.elapsed() < self.peers.timers.relaxed_interval() * 3 / 4;
         self.last_heartbeat.is_some_and(|(last_heartbeat, sent)| last_heartbeat == heartbeat && is_recent(sent))
@@ -133,7 +134,8 @@ impl Peer {
         self.link.is_some()
     }
 
-    /// After each error Raft reads the snapshot from the disk again, so the error of an absent peer waits for its return.
+    /// Raft reads the snapshot from the disk again after each error. So for an unreachable peer, the error is delayed
+    /// until the peer returns.
     async fn send_snapshot(
         &mut self,
         vote: Vote,
@@ -237,7 +239,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             }
             Response::Append(Appended::Conflict) => {
                 let previous = previous.ok_or_else(|| self.unexpected_response())?;
-                // Raft hears of it also if an older copy says so, which is not asked again: it stops counting what that disk once had.
+                // Raft gets the conflict even from an older copy, so that it stops counting that disk's earlier
+                // entries. The copy gets no more requests.
                 self.is_older_copy(|it| it.had(vote.term, previous));
                 Ok(Err(AppendError::Conflict { log_id: to_raft_id(previous), hint: None }))
             }
@@ -294,7 +297,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         };
         match self.call(message, option.soft_ttl()).await? {
             Response::TransferLeader { accepted: true } => Ok(Ok(())),
-            // The leader asks again, or waits for an election as without it.
+            // The leader retries, or waits for a normal election.
             Response::TransferLeader { accepted: false } => {
                 Err(self.unreachable("it did not accept the leadership").into())
             }

@@ -18,16 +18,17 @@ use crate::{
     raft::{TypeConfig, log_store::from_raft_id},
 };
 
-/// An observer that has been silent for so long is not described any more (`LeaderState.OBSERVER_SESSION_TIMEOUT_MS`). It stays a member: if it comes back,
-/// it is sent the log, and described again.
+/// An observer is not listed after this time without a response (`LeaderState.OBSERVER_SESSION_TIMEOUT_MS`). It stays a
+/// member: if it returns, it receives the log and is listed again.
 const OBSERVER_SESSION: Duration = Duration::from_mins(5);
 
-/// What the metadata log notes of the members.
+/// The note of each member.
 pub(crate) fn notes(membership: &Membership<NodeId, BasicNode>) -> BTreeMap<NodeId, MemberNote> {
     membership.nodes().map(|(node, info)| (*node, MemberNote::parse(&info.addr))).collect()
 }
 
-/// Learns who observes, and where the members of a dynamic quorum listen. The log has no addresses of a static one.
+/// Records the observers, and the endpoints of the members of a dynamic quorum. The log has no addresses for a static
+/// quorum.
 pub(crate) fn learn_addresses(peers: &Peers, membership: &Membership<NodeId, BasicNode>) {
     peers.observers.set(membership.non_write_voter_ids());
     let notes = notes(membership);
@@ -92,7 +93,7 @@ pub(crate) fn quorum_status(
         replica
     };
 
-    // As in Kafka, a new leader knows an observer once that has answered it.
+    // As in Kafka, a new leader lists an observer only after it has responded.
     let is_gone = |node: &NodeId| {
         let heard = metrics.heartbeat.as_ref().and_then(|nodes| nodes.get(node)?.as_ref());
         leads && heard.is_none_or(|heard| heard.elapsed() >= OBSERVER_SESSION)
@@ -110,7 +111,7 @@ pub(crate) fn quorum_status(
     }
 }
 
-/// Where `controller.quorum.voters` says that a voter listens. The name of the listener is everywhere the same.
+/// A voter's endpoint according to `controller.quorum.voters`. The listener has the same name on all nodes.
 fn configured(peers: &Peers, node_id: i32) -> Endpoints {
     let name = peers.endpoints.0.first().map(|endpoint| endpoint.name.clone());
     let (Some(name), Some(address)) = (name, peers.address(node_id)) else { return Endpoints::default() };

@@ -16,7 +16,7 @@ pub(crate) struct SnapshotLimits {
     pub(crate) interval: Duration,
 }
 
-/// What the newest snapshot lacks.
+/// The applied entries that the newest snapshot lacks.
 #[derive(Debug, Default)]
 struct Unsaved {
     /// Index after the last entry that was counted.
@@ -34,7 +34,7 @@ impl Unsaved {
         }
     }
 
-    /// When they have waited long enough, unless there are too many before.
+    /// When the age of these entries triggers a snapshot.
     fn deadline(&self, limits: SnapshotLimits) -> Option<Instant> {
         self.since.filter(|_| !limits.interval.is_zero()).map(|since| since + limits.interval)
     }

@@ -38,12 +38,12 @@ use crate::{
     },
 };
 
-/// A chunk of a snapshot takes no further record once it has so many bytes.
+/// A chunk of a snapshot is closed when it reaches this size.
 const CHUNK_BYTES: usize = 1 << 20;
-/// An entry of this size takes longer than a heartbeat may wait.
+/// Entries of at least this size are applied on another thread, because they would delay heartbeats.
 const SMALL_BYTES: usize = 64 * 1024;
 
-/// Where snapshots live. Cheap to clone.
+/// The snapshot files. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct SnapshotStore {
     disk: Arc<dyn Disk>,
@@ -83,7 +83,8 @@ impl SnapshotStore {
         .await
     }
 
-    /// Stores a snapshot that the leader has sent, so that there is room when Raft installs it: Raft stops if that fails. Returns false if the disk is full.
+    /// Stores a snapshot from the leader before Raft installs it, because Raft stops if the installation finds the disk
+    /// full. Returns false if the disk is full.
     pub(crate) async fn receive(&self, snapshot: &Snapshot) -> bool {
         let snapshot = snapshot.clone();
         let received = self.run(move |disk, dir, newest| {
@@ -100,7 +101,7 @@ impl SnapshotStore {
                 );
                 false
             }
-            // A disk that fails otherwise is Raft's to notice.
+            // Raft detects other disk errors when it installs the snapshot.
             _ => true,
         }
     }

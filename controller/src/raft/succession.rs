@@ -1,11 +1,11 @@
 //! Elects a leader sooner than Raft's own timeouts, which are long enough for slow networks and disks.
 //!
-//! A leader counts as dead as a broker does (`deaths`): it closed its connection, and its port refuses a new one. Raft
-//! lets a leader name its successor, for whom the others vote although they have heard from the leader a moment ago. A
-//! voter that finds the leader dead takes itself for named. A wrong guess costs a change of leaders.
+//! A leader counts as dead by the same rule as a broker (`deaths`): it has closed its connection, and its port refuses
+//! a new one. Raft lets a leader name its successor, for which the others vote although the leader's lease is still
+//! valid. A voter that finds the leader dead acts as that successor. A wrong guess only costs a change of the leader.
 //!
-//! After that, after a start and when the leader's lease has ended, a voter stands for election a few times, with
-//! pauses that double. Each attempt begins with a pre-vote, so it does not disturb a leader that a majority hears.
+//! After that, after startup, and when the leader's lease has ended, a voter starts a few elections, with pauses that
+//! double. Each attempt begins with a pre-vote, so it does not disturb a leader that has a majority.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     raft::RaftNode,
 };
 
-/// An election takes less, unless the network or the disks are slow.
+/// The time for one voter's attempt. An election takes less, unless the network or the disks are slow.
 const TURN: Duration = Duration::from_millis(100);
 
 /// Runs until it is dropped.
@@ -57,7 +57,7 @@ async fn campaign(node: &RaftNode, election_timeout: Duration) {
     while pause < election_timeout && node.members().0.voters.len() != 1 {
         let term = watch.term();
         sleep(rand::random_range(pause..pause * 2)).await;
-        // A new term shows an election under way, which gets the next pause to end.
+        // A new term shows an election in progress, which gets the next pause to complete.
         let stands = watch.term() == term && node.may_lead();
         if watch.led_term().is_some() || (stands && node.start_election().await.is_err()) {
             return;
@@ -91,8 +91,8 @@ async fn replace_dead_leader(node: &RaftNode, peers: &Arc<Peers>, disconnected: 
     }
 }
 
-/// When a voter stands for election, counted in [`TURN`]s: one after the other, or each would vote for itself. `None` for
-/// a node without a vote.
+/// The delay of a voter's election, in [`TURN`]s. The voters take turns, because otherwise each would vote for itself.
+/// `None` for a node without a vote.
 fn turn<'a>(voters: impl Iterator<Item = &'a NodeId>, leader: NodeId, own: NodeId) -> Option<u32> {
     voters.filter(|voter| **voter != leader).position(|voter| *voter == own)?.try_into().ok()
 }

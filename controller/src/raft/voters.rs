@@ -1,4 +1,4 @@
-//! Changes of the voters, made by the leader: an administrator adds and removes them, and they tell where they listen.
+//! The leader's changes of the voters: an administrator adds and removes them, and voters update their endpoints.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +29,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RaftNode {
-    /// Changes one voter. Answers when the change is committed.
+    /// Changes one voter. Responds when the change is committed.
     pub(crate) async fn change_voter(&self, request: &VoterRequest) -> Response {
         let Ok(_guard) = timeout(LOCK_TIMEOUT, self.membership_lock.lock()).await else {
             return Response::VoterChanged(Err(VoterRefusal::busy()));
@@ -97,7 +97,7 @@ impl RaftNode {
             return Response::VoterChanged(Err(VoterRefusal::new(VoterRefusalKind::InvalidRequest, reason)));
         }
 
-        // A voter that is removed goes on as an observer, unless its disk takes part as another member.
+        // A removed voter continues as an observer, unless its disk takes part as another member.
         let has_successor = notes.keys().any(|other| *other != member && key(other) == voter);
         match self.raft.change_membership(change, !has_successor).await {
             Ok(_) => {
@@ -112,10 +112,11 @@ impl RaftNode {
         }
     }
 
-    /// Has the metadata log name the voters of a static quorum from now on (`LeaderState.maybeAppendUpgradedKRaftVersion`).
+    /// Converts a static quorum to a dynamic one, whose voters are in the metadata log
+    /// (`LeaderState.maybeAppendUpgradedKRaftVersion`).
     ///
     /// # Errors
-    /// Why that cannot be, in Kafka's words.
+    /// The reason for a failure, with Kafka's message where it has one.
     pub(crate) async fn make_dynamic(&self, validate_only: bool) -> Result<(), String> {
         let busy = || format!("Unable to upgrade version for {KRAFT_VERSION} to {DYNAMIC} due to changing voters");
         let _guard = self.membership_lock.try_lock().map_err(|_| busy())?;
@@ -138,7 +139,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Checks that an observer has the log and answers at its endpoint. Otherwise the quorum could stall without its vote.
+    /// Checks that an observer has the log and responds at its endpoint. Otherwise the quorum could stall without its
+    /// vote.
     async fn may_vote(
         &self,
         (member, observer): (NodeId, NodeId),

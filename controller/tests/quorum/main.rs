@@ -190,7 +190,7 @@ async fn three_new_nodes_form_one_cluster_and_see_each_others_changes_at_once() 
         create_topic(&controllers[index % 3], &name).await;
         seen_at_once += usize::from(controllers.iter().all(|controller| has_topic(&controller.image(), &name)));
     }
-    // A success means visible, on every node. The answer does not wait for ever, so a busy machine misses some; without the wait it misses nearly all.
+    // A success means visible, on every node. The response does not wait for ever, so a busy machine misses some; without the wait it misses nearly all.
     assert!(seen_at_once >= 4, "{seen_at_once} of 12");
     let id = controllers[0].cluster_id().await;
     for controller in &controllers {
@@ -374,7 +374,7 @@ async fn a_leader_with_a_full_disk_lets_another_node_lead() {
     controller.shutdown().await;
     drop(controller);
 
-    // The metadata log finds no room for its reserve.
+    // The metadata log finds no disk space for its reserve.
     let reserve = Path::new("/data").join(METADATA_DIRECTORY).join("reserve");
     nodes.disks[0].remove_file(&reserve).unwrap();
     nodes.disks[0].create_dir_all(&reserve).unwrap();

@@ -22,7 +22,7 @@ fn exchange(socket: &mut TcpStream, message: &[u8]) -> Vec<u8> {
     response
 }
 
-/// The reason in an answer that refuses.
+/// The reason in a response that refuses.
 fn refusal(response: &[u8]) -> Option<String> {
     (response[0] == 0).then(|| String::from_utf8_lossy(&response[5..]).into_owned())
 }

@@ -1,21 +1,21 @@
-//! The request by which a leader asks the controller for another in-sync set (AlterPartition, key 56), and its outcomes.
+//! The AlterPartition request (key 56), with which a leader proposes a new ISR to the controller, and its outcomes.
 
 use milena_protocol::LeaderEpoch;
 
-/// One member of the wanted in-sync set.
+/// One member of the proposed ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InSyncReplica {
     pub broker_id: i32,
-    /// The broker's epoch when it last fetched; the controller refuses another one (KIP-903). -1 skips that check.
+    /// The broker epoch of its last fetch. The controller rejects a stale epoch (KIP-903); -1 skips that check.
     pub broker_epoch: i64,
 }
 
-/// The wanted in-sync set. Counts only against exactly these epochs.
+/// A proposed ISR. The controller accepts it only if both epochs match its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartition {
     /// The sender's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch on which it is based.
+    /// The partition epoch on which the proposal is based.
     pub partition_epoch: i32,
     /// The members, the leader included.
     pub new_isr: Vec<InSyncReplica>,
@@ -27,22 +27,16 @@ impl AlterPartition {
     }
 }
 
-/// What became of an [`AlterPartition`].
+/// The outcome of an [`AlterPartition`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AlterPartitionOutcome {
-    /// The controller's state after it, whether that has changed or not.
-    Committed {
-        /// The leader epoch in the answer.
-        leader_epoch: LeaderEpoch,
-        /// The partition epoch in the answer.
-        partition_epoch: i32,
-        /// The in-sync set in the answer.
-        isr: Vec<i32>,
-    },
+    /// The controller's state after the request, changed or not.
+    Committed { leader_epoch: LeaderEpoch, partition_epoch: i32, isr: Vec<i32> },
     /// INELIGIBLE_REPLICA, OPERATION_NOT_ATTEMPTED: both epochs were right, and nothing has changed.
     NotAttempted,
-    /// FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION, NEW_LEADER_ELECTED and others after which newer metadata is on its way.
+    /// FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION, NEW_LEADER_ELECTED and other errors which show that newer metadata
+    /// will arrive.
     Superseded,
-    /// No answer, NOT_CONTROLLER or a failure: it may have happened or may still happen.
+    /// No response, NOT_CONTROLLER or a failure. The change may have been committed, or may be committed later.
     Unknown,
 }

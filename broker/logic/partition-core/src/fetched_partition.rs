@@ -1,7 +1,7 @@
-//! One row of a leader's answer, sealed with the position that the leader read it for.
+//! One partition of a leader's Fetch response, together with the position for which the leader read it.
 //!
-//! A follower may have several fetches of a partition in flight, and the answer to the first changes its log. So a row opens only
-//! for a log that is still at the row's position.
+//! A follower may have several fetches of a partition in flight, and the first response changes its log. So the
+//! follower can open a response only while its log is still at that position.
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::{LeaderEpoch, Offset};
@@ -11,16 +11,16 @@ use crate::follower::{FetchOutcome, FollowerFetch};
 /// Where a follower's log ends, and which leader it follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
-    /// The leader epoch in which it follows.
+    /// The leader epoch that the follower knows.
     pub leader_epoch: LeaderEpoch,
-    /// Its log end.
+    /// The follower's log end offset.
     pub fetch_offset: Offset,
     /// The newest epoch of its log, -1 if it has none.
     pub last_fetched_epoch: LeaderEpoch,
 }
 
 impl FollowerFetch {
-    /// The position that an answer must name.
+    /// The position that the response to this fetch must have.
     pub fn position(&self) -> FetchPosition {
         let Self { leader_epoch, fetch_offset, last_fetched_epoch, .. } = *self;
         FetchPosition { leader_epoch, fetch_offset, last_fetched_epoch }
@@ -34,8 +34,8 @@ impl FollowerFetch {
     }
 }
 
-/// What a leader answered for one partition, with the batches `B`. Only
-/// [`PartitionCore::on_fetch_response`](crate::PartitionCore::on_fetch_answer) opens it.
+/// The leader's response for one partition, with the batches `B`. Only
+/// [`PartitionCore::on_fetch_response`](crate::PartitionCore::on_fetch_response) opens it.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchedPartition<B> {
     read_for: FetchPosition,
@@ -44,12 +44,12 @@ pub struct FetchedPartition<B> {
 }
 
 impl<B> FetchedPartition<B> {
-    /// A row that the leader read for the position `read_for`.
+    /// A response that the leader read for the position `read_for`.
     pub fn new(read_for: FetchPosition, outcome: FetchOutcome, batches: B) -> Self {
         Self { read_for, outcome, batches }
     }
 
-    /// The answer and its batches, if the row was read for a log at `position`.
+    /// Returns the outcome and the batches, if the leader read them for a log at `position`.
     pub(crate) fn open(self, position: FetchPosition) -> Option<(FetchOutcome, B)> {
         (self.read_for == position).then_some((self.outcome, self.batches))
     }

@@ -1,13 +1,15 @@
-//! A follower of a partition: what it asks its leader for, and what an answer does to its log.
+//! The follower of a partition: its Fetch requests, and how a response changes its log.
 //!
-//! A follower never truncates by its high watermark (KIP-101). Each fetch names the newest epoch in its log; a leader
-//! whose log disagrees answers with the end of the largest epoch that both may know (KIP-279, 595). The follower truncates
-//! and asks again until both agree. Source: `AbstractFetcherThread.truncateOnFetchResponse`, `fetchOffsetAndTruncate`.
+//! A follower never truncates to its high watermark (KIP-101). Each fetch has the newest epoch of the follower's log.
+//! If the logs diverge, the leader responds with the end of the largest epoch that both may know (KIP-279, 595). The
+//! follower truncates and fetches again until the logs agree. Source: `AbstractFetcherThread.truncateOnFetchResponse`,
+//! `fetchOffsetAndTruncate`.
 //!
-//! A leader forgets the epochs of deleted records. Where its log starts, it agrees with every older epoch, and the records
-//! before that may be others than it had. A follower therefore empties its log there, unless it has agreed with this leader
-//! on a record that the leader still had. Kafka keeps such records, and their producers: after the next election it would
-//! take a new batch for the duplicate of a record that was never committed.
+//! A leader forgets the epochs of deleted records. At its log start offset it therefore accepts every older epoch,
+//! although the follower's earlier records may differ from those that the leader had. So the follower empties its log
+//! at that offset, unless it has found a record in common with this leader's log. Kafka keeps such records and their
+//! producer state: after the next election it would treat a new batch as the duplicate of a record that was never
+//! committed.
 //!
 //! A replica that a reassignment adds may have a log from an earlier assignment, and a stale log may be older than the replica has
 //! reported. The other replicas did not keep their tombstones and markers for such a log, so it is not continued across a gap: the
@@ -20,53 +22,46 @@ use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{LogPosition, Replicated};
 
-/// What a follower asks its leader for.
+/// A follower's Fetch request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
     /// The follower's broker id.
     pub replica_id: i32,
-    /// Its broker epoch: an earlier incarnation is refused (KIP-903).
+    /// The follower's broker epoch. The leader rejects an earlier incarnation (KIP-903).
     pub broker_epoch: i64,
-    /// The leader epoch in which it follows; must be the leader's own.
+    /// The leader epoch that the follower knows. It must equal the leader's.
     pub leader_epoch: LeaderEpoch,
-    /// The first offset wanted: it has everything below.
+    /// The first offset to fetch. The follower has all records below it.
     pub fetch_offset: Offset,
     /// The newest epoch of its log, -1 if it has none.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Its first offset.
+    /// The follower's log start offset.
     pub log_start_offset: Offset,
-    /// It has compacted everything below.
+    /// The follower has compacted its log below this offset.
     pub cleaned: Offset,
 }
 
-/// What the leader answered.
+/// The leader's response to a [`FollowerFetch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchOutcome {
     /// The batches from the fetch offset on. The first one may begin before it.
     Records {
         /// The batches; `None` without one.
         batches: Option<FetchedBatches>,
-        /// The leader's high watermark.
         high_watermark: Offset,
-        /// The leader's first offset.
         log_start_offset: Offset,
         /// The leader's log has no batch from the fetch offset up to this one.
         gap_end: Offset,
-        /// Every replica has compacted everything below.
+        /// Every replica has compacted its log below this offset.
         cleaned_everywhere: Offset,
     },
-    /// The logs share no more than the records before this epoch's end.
+    /// The logs diverge at the end of this epoch, or before it.
     Diverging(EpochEndOffset),
-    /// OFFSET_OUT_OF_RANGE, and the bounds that the leader then named (ListOffsets).
-    OutOfRange {
-        /// The leader's first offset.
-        log_start_offset: Offset,
-        /// The leader's log end.
-        log_end_offset: Offset,
-    },
+    /// OFFSET_OUT_OF_RANGE, with the leader's offsets from a subsequent ListOffsets request.
+    OutOfRange { log_start_offset: Offset, log_end_offset: Offset },
 }
 
-/// What a follower must know of the batches before it appends them.
+/// A summary of fetched batches, from which the follower decides whether to append them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchedBatches {
     /// Offset of the first record.
@@ -86,14 +81,15 @@ impl FetchedBatches {
     }
 }
 
-/// What the answer does to the follower's log.
+/// The change that a Fetch response makes to the follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerAction {
-    /// Nothing: fetch again.
+    /// Leave the log unchanged, and fetch again.
     None,
     /// Append the batches.
     Append,
-    /// Let the empty log start here instead, then append the batches: the leader's log starts inside the first one.
+    /// Move the start of the empty log to this offset, then append the batches. The leader's log starts inside the
+    /// first batch.
     StartAtAndAppend(Offset),
     /// Truncate the log to this end.
     TruncateTo(Offset),
@@ -101,21 +97,22 @@ pub enum FollowerAction {
     StartAt(Offset),
 }
 
-/// A partition that another broker leads, or nobody.
+/// The state of a replica whose partition has another leader, or none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Follower {
     pub(crate) leader: i32,
-    /// The leader's high watermark at its last answer; holds as far as this log has come.
+    /// The high watermark in the leader's last response. It applies only up to the end of this log.
     pub(crate) leader_high_watermark: Offset,
     pub(crate) leader_log_start_offset: Offset,
-    /// Whether the two logs were found to have a record in common: then they are equal up to the end of this one.
+    /// Whether this log and the leader's are known to have a record in common. They are then equal up to the end of
+    /// this log.
     has_common_record: bool,
     /// Whether the log has been empty in this leader epoch, so that it has only this leader's batches.
     began_empty: bool,
     pub(crate) membership: Membership,
 }
 
-/// What a follower is to its partition.
+/// A follower's relation to the ISR of its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Membership {
     /// In sync or eligible: an election counts on its log.
@@ -137,7 +134,8 @@ impl Follower {
         }
     }
 
-    /// What an answer that was read for the end of `log` in `leader_epoch` does to that log, which may be stale.
+    /// Decides how a response changes `log`. The leader has read the response for the end of `log` in `leader_epoch`.
+    /// `is_stale` says that the log may be older than the replica has reported.
     pub(crate) fn on_response(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -153,7 +151,8 @@ impl Follower {
         let may_have_earlier_log = is_unconfirmed && !self.began_empty;
 
         match *outcome {
-            // The leader was deposed, truncated and written again while it sent: these are not the records it promised (KAFKA-18723).
+            // The leader lost its leadership, truncated and appended while it sent the response. These are the wrong
+            // records (KAFKA-18723).
             FetchOutcome::Records { batches: Some(batches), gap_end, .. }
                 if batches.newest_epoch > leader_epoch || batches.first_offset > log_end_offset.max(gap_end) =>
             {
@@ -176,7 +175,8 @@ impl Follower {
                 match batches.map(|batches| batches.first_offset) {
                     Some(first_offset) if first_offset >= log_end_offset => FollowerAction::Append,
                     Some(first_offset) if is_empty => FollowerAction::StartAtAndAppend(first_offset),
-                    // No batch, or one that overlaps a log that agrees: then it is not what was asked for.
+                    // There is no batch, or it overlaps the log although the logs agree. The follower did not request
+                    // that batch.
                     _ => FollowerAction::None,
                 }
             }
@@ -196,8 +196,8 @@ impl Follower {
     }
 }
 
-/// Where to truncate when the leader's `leaders.leader_epoch` ends at `leaders.end_offset`, and the largest epoch of this
-/// log that is not above it ends at `own`. If the epochs differ, the next fetch finds out more.
+/// The offset to truncate to. `leaders` is the leader's epoch and its end. `own` is the same for the largest epoch of
+/// this log that is not above the leader's. If the epochs differ, the next fetch continues the search.
 fn truncation_offset(leaders: EpochEndOffset, own: Option<EpochEndOffset>, log_end_offset: Offset) -> Offset {
     match own {
         Some(own) if own.leader_epoch == leaders.leader_epoch => {
@@ -227,7 +227,7 @@ mod tests {
         FetchedBatches { first_offset, newest_epoch: 4, has_gap: false }
     }
 
-    /// The answer of a leader whose log has nothing before these batches.
+    /// The response of a leader whose log has nothing before these batches.
     fn records(batches: Option<FetchedBatches>, log_start_offset: Offset) -> FetchOutcome {
         let gap_end = batches.map_or(0, |batches| batches.first_offset);
         FetchOutcome::Records { batches, high_watermark: 50, log_start_offset, gap_end, cleaned_everywhere: 0 }

@@ -1,17 +1,17 @@
-//! The in-sync replicas of a led partition: the committed set, and the change that is under way.
+//! The ISR as the leader knows it: the committed set, and the pending change.
 //!
-//! Until the controller has answered, the leader does not know which of the two sets is in force, and a new leader may be
+//! Until the controller responds, the leader does not know which of the two sets is valid, and a new leader may be
 //! elected from either. The high watermark therefore counts the *maximal* set, the union of both (KIP-497).
 
 use crate::alter_partition::AlterPartition;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RequestState {
-    /// No answer yet.
+    /// The controller has not responded yet.
     InFlight,
-    /// The outcome is unknown: it is sent again.
+    /// The outcome is unknown, so the request must be sent again.
     Due,
-    /// Refused because of newer metadata: that decides.
+    /// The controller has newer metadata. The change stays pending until that metadata arrives.
     Superseded,
 }
 
@@ -31,7 +31,6 @@ impl InSync {
         &self.committed
     }
 
-    /// The change that is under way.
     pub(crate) fn pending(&self) -> Option<&AlterPartition> {
         self.pending.as_ref().map(|(change, _)| change)
     }
@@ -40,13 +39,13 @@ impl InSync {
         self.pending.is_some()
     }
 
-    /// Whether the controller may hold this replica for one in sync.
+    /// Whether the controller may consider this replica in sync.
     pub(crate) fn may_contain(&self, broker_id: i32) -> bool {
         self.committed.contains(&broker_id)
             || self.pending.as_ref().is_some_and(|(change, _)| change.contains(broker_id))
     }
 
-    /// All for which [`InSync::may_contain`] holds, sorted.
+    /// The replicas for which [`InSync::may_contain`] holds, sorted.
     pub(crate) fn maximal(&self) -> Vec<i32> {
         let mut all = self.committed.clone();
         if let Some((change, _)) = &self.pending {
@@ -57,7 +56,7 @@ impl InSync {
         all
     }
 
-    /// A change is sent. There is one at a time.
+    /// Records that a change is sent. Only one change may be pending.
     pub(crate) fn propose(&mut self, change: AlterPartition) {
         debug_assert!(self.pending.is_none(), "one change at a time");
         self.pending = Some((change, RequestState::InFlight));
@@ -73,7 +72,7 @@ impl InSync {
         Some(change.clone())
     }
 
-    /// The change did not happen and never will.
+    /// Drops a change that the controller has not applied and never will.
     pub(crate) fn roll_back(&mut self) {
         self.pending = None;
     }

@@ -1,8 +1,10 @@
-//! The leader of a partition in one leader epoch: what its followers have, and so what is committed.
+//! The leader of a partition in one leader epoch. It tracks the progress of its followers, and derives the high
+//! watermark.
 //!
-//! The high watermark is the smallest log end among the maximal in-sync set, and among those eligible followers that are
-//! caught up and about to join it: otherwise it could run away from a follower that joins. Below `min.insync.replicas`
-//! it stands still. Source: `Partition.maybeIncrementLeaderHW`, `maybeExpandIsr`, `maybeShrinkIsr`.
+//! The high watermark is the smallest log end offset in the maximal ISR. Eligible followers that are caught up and
+//! about to join also count: otherwise a joining follower might never reach the high watermark. With fewer than
+//! `min.insync.replicas` it does not advance. Source: `Partition.maybeIncrementLeaderHW`, `maybeExpandIsr`,
+//! `maybeShrinkIsr`.
 
 mod nearest;
 
@@ -48,7 +50,7 @@ impl Leader {
         leader
     }
 
-    /// Takes over newer metadata of the same leader epoch. Its in-sync set replaces the known one and any pending change of it.
+    /// Applies newer metadata of the same leader epoch. Its ISR replaces the known ISR and any pending change.
     pub(crate) fn on_metadata(&mut self, registration: &PartitionRegistration, local: i32, context: &Context<'_>) {
         // The controller took these replicas out of sync. They may have lost records, so each must fetch before it can join again.
         for id in self.in_sync.maximal().iter().filter(|id| !registration.isr.contains(id)) {
@@ -76,7 +78,7 @@ impl Leader {
         }
     }
 
-    /// Forgets what a follower has said, unless it may be in sync. Returns whether it did.
+    /// Resets the state of a follower, unless it may be in sync. Returns whether it was reset.
     pub(crate) fn forget(&mut self, id: i32, context: &Context<'_>) -> bool {
         let Some(follower) = self.followers.get_mut(&id) else { return false };
         if self.in_sync.may_contain(id) {
@@ -87,7 +89,7 @@ impl Leader {
         true
     }
 
-    /// A follower names the bounds of its log, whether it agrees with this one or not.
+    /// Records the start and end offsets of a follower's log, even if that log diverges.
     pub(crate) fn on_offsets(&mut self, fetch: &FollowerFetch) {
         if let Some(follower) = self.followers.get_mut(&fetch.replica_id) {
             follower.offsets = Some((fetch.log_start_offset, fetch.fetch_offset));
@@ -131,7 +133,7 @@ impl Leader {
         self.followers.iter().all(|(id, follower)| follower.log_end_offset >= offset || !self.in_sync.may_contain(*id))
     }
 
-    /// The end of what every replica that counts has; `own_end_offset` is what this replica counts as its own.
+    /// The smallest log end offset of the replicas that hold back the high watermark. `own_end_offset` is the leader's.
     pub(crate) fn committed_end_offset(
         &self,
         own_end_offset: Offset,
@@ -151,7 +153,7 @@ impl Leader {
         committed
     }
 
-    /// Whether a follower that has just fetched may join: it has all that is committed, and all from before this epoch.
+    /// Whether a follower may join the ISR. It needs all committed records, and all records of earlier epochs.
     pub(crate) fn may_join(&self, id: i32, high_watermark: Offset, context: &Context<'_>) -> bool {
         let Some(follower) = self.followers.get(&id) else { return false };
         !self.in_sync.is_changing()
@@ -160,7 +162,7 @@ impl Leader {
             && Self::is_eligible(id, follower, context)
     }
 
-    /// All followers that may join and keep pace.
+    /// The followers that may join the ISR and are caught up.
     pub(crate) fn joining(
         &self,
         high_watermark: Offset,
@@ -191,10 +193,10 @@ impl Leader {
         lagging
     }
 
-    /// A member of a wanted in-sync set, with the broker epoch that its last fetch named.
+    /// A member of a proposed ISR, with the broker epoch of its last fetch.
     pub(crate) fn member(&self, broker_id: i32, context: &Context<'_>) -> InSyncReplica {
         let broker_epoch = match self.followers.get(&broker_id) {
-            // In the set since the metadata said so, and silent in this epoch: the metadata knows its epoch, too.
+            // The follower has not fetched in this leader epoch, so its broker epoch comes from the metadata.
             Some(follower) if follower.broker_epoch == -1 => {
                 context.brokers.get(broker_id).map_or(-1, |broker| broker.epoch)
             }
@@ -204,12 +206,12 @@ impl Leader {
         InSyncReplica { broker_id, broker_epoch }
     }
 
-    /// The offset below which this replica and all followers have compacted. Those that are away or new count, too.
+    /// The offset below which this replica and all followers have compacted. Offline and new followers count too.
     pub(crate) fn cleaned_everywhere(&self, cleaned: Offset) -> Offset {
         self.followers.values().map(|follower| follower.cleaned).fold(cleaned, Offset::min)
     }
 
-    /// The lowest log start among this replica and its followers on active brokers (DeleteRecords answers it).
+    /// The lowest log start offset of this replica and its followers on unfenced brokers. DeleteRecords returns it.
     pub(crate) fn low_watermark(&self, log_start_offset: Offset, context: &Context<'_>) -> Offset {
         let is_alive = |id: &i32| context.brokers.get(*id).is_some_and(|broker| !broker.fenced);
         let followers =

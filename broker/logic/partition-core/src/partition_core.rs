@@ -18,19 +18,19 @@ use crate::reading::{ReadPosition, read_position};
 use crate::remote_replica::FollowerLog;
 use crate::sequence_gaps::SequenceGaps;
 
-/// What the caller must do after an event, in this order, and then publish [`PartitionCore::published`].
+/// The actions that the caller must take after an event, in this order. It then publishes [`PartitionCore::published`].
 #[must_use]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
     /// This broker leads from now on: the log begins this epoch (`Log::start_leader_epoch`).
     pub start_leader_epoch: Option<LeaderEpoch>,
-    /// The high watermark has changed (`Log::on_high_watermark`); waiting fetches may go on.
+    /// The high watermark has changed (`Log::on_high_watermark`). Waiting fetches may complete.
     pub high_watermark: Option<Offset>,
     /// The leader's log starts here (`Log::increment_log_start_offset`).
     pub log_start_offset: Option<Offset>,
     /// Records wait for a sync of the log.
     pub sync: bool,
-    /// Ask the controller; report the outcome with [`PartitionCore::on_alter_partition`].
+    /// Send this request to the controller, and report the outcome with [`PartitionCore::on_alter_partition`].
     pub alter_partition: Option<AlterPartition>,
 }
 
@@ -63,15 +63,15 @@ pub struct PartitionCore {
     partition_epoch: i32,
     log: LogPosition,
     high_watermark: Offset,
-    /// It falls for a new replica, which may have copied records whose marker it has yet to get.
+    /// Decreases when a replica is added: that replica may have copied records, but not yet their marker.
     cleaned_everywhere: Offset,
-    /// The leadership has ended, though the metadata that says so has not been acted on.
+    /// The leadership has ended, but the metadata that says so has not been applied yet.
     has_resigned: bool,
 }
 
 impl PartitionCore {
-    /// A partition whose log is open on broker `local`; the metadata has not said yet who leads. `high_watermark` is the
-    /// checkpointed one.
+    /// Creates a partition whose log is open on broker `local`, and whose leader is not known yet. `high_watermark`
+    /// comes from the checkpoint.
     pub fn new(local: i32, settings: Settings, log: LogPosition, high_watermark: Offset) -> PartitionCore {
         PartitionCore {
             local,
@@ -86,7 +86,7 @@ impl PartitionCore {
         }
     }
 
-    /// The copy for readers and waiting requests.
+    /// The state that readers and waiting requests see.
     pub fn published(&self) -> Published {
         debug_assert!(matches!(self.role, Role::Failed | Role::Stopped | Role::Deleted) || self.check_order().is_ok());
         let standing = match &self.role {
@@ -110,7 +110,7 @@ impl PartitionCore {
         }
     }
 
-    /// What must hold after every event.
+    /// Checks the invariants that must hold after every event.
     ///
     /// # Errors
     /// The caller must call [`PartitionCore::on_broken`] before it publishes.
@@ -127,9 +127,9 @@ impl PartitionCore {
         self.check_role()
     }
 
-    /// The newest leader epoch of the log, if this broker is to lead in an older one: the log comes from another cluster, or the
-    /// metadata from a backup. Replicas could not tell new records from old ones, so it serves only when the controller has raised
-    /// the partition's epoch.
+    /// The newest leader epoch of the log, if this broker was elected in an older epoch. The log then comes from
+    /// another cluster, or the metadata from a backup. Replicas could not distinguish new records from old ones, so the
+    /// broker serves the partition only after the controller has raised its leader epoch.
     pub fn epoch_ahead(&self) -> Option<LeaderEpoch> {
         (matches!(self.role, Role::Led(_)) && self.log.last_epoch > self.leader_epoch).then_some(self.log.last_epoch)
     }
@@ -144,12 +144,12 @@ impl PartitionCore {
         self.log
     }
 
-    /// The maximal in-sync set: every replica that the controller may hold for one in sync. Empty unless this broker leads.
+    /// The maximal ISR: every replica that the controller may consider in sync. Empty unless this broker leads.
     pub fn maximal_in_sync(&self) -> Vec<i32> {
         if let Role::Led(leader) = &self.role { leader.in_sync.maximal() } else { Vec::new() }
     }
 
-    /// The metadata of this partition changed. Older metadata than what is known changes nothing.
+    /// Applies the partition's metadata. Ignores it unless its partition epoch is newer.
     pub fn on_metadata(&mut self, registration: &PartitionRegistration, context: &Context<'_>) -> Effects {
         let is_over = matches!(self.role, Role::Failed | Role::Stopped | Role::Deleted);
         if is_over || registration.partition_epoch <= self.partition_epoch {
@@ -237,19 +237,20 @@ impl PartitionCore {
         registration.leader_epoch > 0 && (registration.replicas.len() > 1 || has_followed)
     }
 
-    /// Lets [`PartitionCore::on_metadata`] act on the present partition epoch once more. An elected broker whose log conflicts with
-    /// the tier first reports a partition without a leader, and the true metadata after its log has restarted.
+    /// Lets [`PartitionCore::on_metadata`] apply the current partition epoch again. An elected broker whose log
+    /// conflicts with remote storage first reports a partition without a leader, and the real metadata after its log
+    /// has restarted.
     pub fn expect_metadata_again(&mut self) {
         self.partition_epoch = -1;
     }
 
-    /// Whether the leadership is known to be over before [`PartitionCore::on_metadata`] says so. Meanwhile the partition has no
-    /// leader for those who ask, and acknowledges nothing. This has no effect on the log, so it needs no append lock.
+    /// Sets whether the leadership has ended before [`PartitionCore::on_metadata`] reports it. Meanwhile requests see
+    /// no leader, and no append is acknowledged. This does not change the log, so it needs no append lock.
     pub fn set_resigned(&mut self, has_resigned: bool) {
         self.has_resigned = has_resigned;
     }
 
-    /// Another configuration acts from now on.
+    /// Applies new settings.
     pub fn on_settings(&mut self, settings: Settings, context: &Context<'_>) -> Effects {
         self.settings = settings;
         self.on_log(self.log, context)
@@ -260,7 +261,7 @@ impl PartitionCore {
         self.role = Role::Deleted;
     }
 
-    /// The log dir has failed, or the log is damaged. Only a restart ends this.
+    /// The log dir has failed, or the log is corrupt. Only a restart ends this state.
     pub fn on_failed(&mut self) {
         if !matches!(self.role, Role::Stopped | Role::Deleted) {
             self.role = Role::Failed;
@@ -273,7 +274,7 @@ impl PartitionCore {
         self.on_failed();
     }
 
-    /// This broker stops: it leads no more, and waiting requests are told so.
+    /// This broker is shutting down. It stops leading, and waiting requests fail.
     pub fn on_stopped(&mut self) {
         if self.role != Role::Deleted {
             self.role = Role::Stopped;
@@ -335,13 +336,14 @@ impl PartitionCore {
     }
 }
 
-/// What a leader does for producers.
+/// The leader's side of Produce.
 impl PartitionCore {
-    /// Whether records may be appended, and in which leader epoch. `expected_epoch` is the epoch in which a coordinator
-    /// decided them.
+    /// Checks that records may be appended, and returns the leader epoch. `expected_epoch` is the leader epoch in which
+    /// a coordinator created the records.
     ///
     /// # Errors
-    /// `NotLeader` and what else makes the partition unavailable; `NotEnoughReplicas` for `acks=-1`.
+    /// Those of [`Published::check_leader`]; `NotLeader` for another epoch than expected; `NotEnoughReplicas` for
+    /// `acks=-1`.
     pub fn check_append(&self, expected_epoch: Option<LeaderEpoch>, acks: i16) -> Result<LeaderEpoch, AccessError> {
         let published = self.published();
         let leader_epoch = published.check_leader(-1)?;
@@ -368,8 +370,9 @@ impl PartitionCore {
         if let Role::Led(leader) = &mut self.role { leader.sequence_gaps.check(writer, last, now) } else { Ok(()) }
     }
 
-    /// What the acknowledgement of records that end at `end_offset` waits for; `None` if it may leave now. Call it after
-    /// [`PartitionCore::on_log`], under the same append lock. Also a duplicate waits: its first append may not be safe yet.
+    /// The condition for acknowledging records that end at `end_offset`; `None` if they can be acknowledged now. Call
+    /// it after [`PartitionCore::on_log`], under the same append lock. A duplicate waits too, because its first append
+    /// may not be safe yet.
     pub fn acknowledgement(&self, acks: i16, end_offset: Offset) -> Option<AckWait> {
         let must_flush = self.log.flushed < end_offset && (self.settings.counts_flushed() || self.is_sync_due());
         let flushed = (acks != 0 && must_flush).then_some(end_offset);
@@ -386,14 +389,14 @@ impl PartitionCore {
     }
 }
 
-/// What a leader does for its followers and about them.
+/// The leader's side of replication.
 impl PartitionCore {
-    /// A follower fetches. `epoch_end` is what the log knows of its `last_fetched_epoch`. Only a follower whose log agrees
-    /// has what it says; it may then read up to the log end.
+    /// Handles a follower's fetch. `epoch_end` is this log's end offset for the `last_fetched_epoch`. The fetch offset
+    /// counts as progress only if the logs agree. The follower may then read up to the log end.
     ///
     /// # Errors
-    /// Those of the leader epoch; `NotLeader` also for a broker that is no replica, and for an earlier incarnation of one;
-    /// `OffsetOutOfRange`.
+    /// Those of [`Published::check_leader`]; `NotLeader` also if the broker is not a replica or has a stale broker
+    /// epoch; `OffsetOutOfRange`.
     pub fn on_follower_fetch(
         &mut self,
         fetch: &FollowerFetch,
@@ -428,8 +431,8 @@ impl PartitionCore {
         Ok((position, effects))
     }
 
-    /// The answer that makes a follower empty its log and copy this one from its start. `None` if the follower may be in sync:
-    /// an election counts on its records.
+    /// The response that makes a follower empty its log and copy this one from its start. `None` if the follower may be
+    /// in sync, because an election relies on its records.
     pub fn send_back(&mut self, fetch: &FollowerFetch, context: &Context<'_>) -> Option<ReadPosition> {
         self.published().check_leader(fetch.leader_epoch).ok()?;
         let Role::Led(leader) = &mut self.role else { return None };
@@ -448,13 +451,13 @@ impl PartitionCore {
         matches!(&self.role, Role::Led(leader) if leader.remembers_fetch_of(follower))
     }
 
-    /// What each follower has said of its log. Empty unless this broker leads.
+    /// The offsets that each follower has reported. Empty unless this broker leads.
     pub fn follower_logs(&self) -> Vec<FollowerLog> {
         if let Role::Led(leader) = &self.role { leader.follower_logs().collect() } else { Vec::new() }
     }
 
-    /// Time has passed. Call it at least every half `replica.lag.time.max.ms`, and when a broker comes or goes: followers that
-    /// fell behind leave the in-sync set, those that may join do, and a change with an unknown outcome is asked for again.
+    /// Shrinks and expands the ISR, and resends a change whose outcome is unknown. Call it at least every half
+    /// `replica.lag.time.max.ms`, and when a broker comes or goes.
     pub fn on_tick(&mut self, context: &Context<'_>) -> Effects {
         let mut effects = Effects::default();
         let Role::Led(leader) = &mut self.role else { return effects };
@@ -474,8 +477,8 @@ impl PartitionCore {
         effects
     }
 
-    /// Followers that could not join when they asked: their broker was fenced, or another change was under way. They do not
-    /// ask again if nobody writes.
+    /// Proposes followers that could not join at their last fetch, because their broker was fenced or another change
+    /// was pending. They do not fetch an idle partition again.
     fn expand_isr(&mut self, context: &Context<'_>, effects: &mut Effects) {
         let Role::Led(leader) = &self.role else { return };
         let joining = leader.joining(self.high_watermark, self.log.log_end_offset, &self.settings, context);
@@ -493,7 +496,7 @@ impl PartitionCore {
         effects.alter_partition = Some(change);
     }
 
-    /// What became of `change`. The outcome of a change that newer metadata has overtaken does not matter any more.
+    /// Applies the outcome of `change`. Ignores it if newer metadata has arrived since.
     pub fn on_alter_partition(
         &mut self,
         change: &AlterPartition,
@@ -534,7 +537,7 @@ impl PartitionCore {
         leader.preferred_read_replica(self.local, client, fetch_offset, context)
     }
 
-    /// The lowest log start among the replicas on living brokers: what DeleteRecords waits for and answers.
+    /// The lowest log start offset of the replicas on unfenced brokers. DeleteRecords waits for it and returns it.
     ///
     /// # Errors
     /// Those of [`Published::check_leader`].
@@ -545,7 +548,7 @@ impl PartitionCore {
     }
 }
 
-/// What a follower does.
+/// The follower's side of replication.
 impl PartitionCore {
     /// The next fetch, and the broker to send it to. `None` while this broker does not follow another, and while
     /// `flush.messages=1` holds back records that are not on stable storage: a fetch says that this replica has them.
@@ -568,13 +571,13 @@ impl PartitionCore {
         Some((leader, fetch))
     }
 
-    /// Whether the leader has committed records that this follower lacks, or has not answered yet.
+    /// Whether the leader has committed records that this follower lacks, or has not responded yet.
     pub fn lags(&self) -> bool {
         let Role::Followed(follower) = &self.role else { return false };
         !(0..=self.log.log_end_offset).contains(&follower.leader_high_watermark)
     }
 
-    /// How many committed records this follower lacks, as of the leader's last answer.
+    /// The number of committed records that this follower lacks, as of the leader's last response.
     pub fn lag(&self) -> i64 {
         let Role::Followed(follower) = &self.role else { return 0 };
         (follower.leader_high_watermark - self.log.log_end_offset).max(0)
@@ -587,9 +590,9 @@ impl PartitionCore {
         self.cleaned_everywhere = 0;
     }
 
-    /// The leader has sent `fetched`. `is_stale` says that the log may be older than this replica has reported, and `epoch_end` is the
-    /// log's own `end_offset_for_epoch`. Returns what to do with the row's batches, or
-    /// `None` if the row was read for another position or leader epoch: it then changes nothing. Report the log with
+    /// Handles the leader's response. `is_stale` says that the log may be older than this replica has reported, and
+    /// `epoch_end` is the log's `end_offset_for_epoch`. Returns the action for the batches. Returns `None`, and changes
+    /// nothing, if the response was read for another position or leader epoch. Report the log with
     /// [`PartitionCore::on_log`] after the action.
     pub fn on_fetch_response<B>(
         &mut self,

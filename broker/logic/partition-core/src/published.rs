@@ -1,10 +1,11 @@
-//! What everybody but the owner of the append lock sees of a partition: one small value, published after each change.
+//! The state of a partition that is visible without the append lock: one small value, published after each change.
 //!
-//! Requests that wait hold an [`AckWait`] and look at each published value: the wait ends with its leader epoch.
+//! A waiting request holds an [`AckWait`] and checks each published value. The wait ends at the latest with the
+//! leadership.
 
 use milena_protocol::{LeaderEpoch, Offset};
 
-/// Why a partition does not do what was asked. Each is one of Kafka's error codes.
+/// Why a partition rejects a request. Each variant maps to one of Kafka's error codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
     /// NOT_LEADER_OR_FOLLOWER.
@@ -28,7 +29,7 @@ pub enum AccessError {
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND.
     #[error("the record is appended, but fewer replicas than min.insync.replicas are in sync")]
     NotEnoughReplicasAfterAppend,
-    /// NOT_ENOUGH_REPLICAS, at which producers try again: the leader has changed, and an earlier batch may still come.
+    /// NOT_ENOUGH_REPLICAS, which producers retry: the leader has changed, and an earlier batch may still arrive.
     #[error("the batch is out of order: an earlier batch of the producer is expected first")]
     EarlierBatchExpected,
     /// OFFSET_OUT_OF_RANGE.
@@ -43,7 +44,7 @@ pub enum AccessError {
     /// POLICY_VIOLATION: only the mirror writes to the partition.
     #[error("the topic is mirrored from another cluster, and is read-only until its mirror is stopped")]
     Mirrored,
-    /// NOT_ENOUGH_REPLICAS, at which producers try again: the partition is about to take their records.
+    /// NOT_ENOUGH_REPLICAS, which producers retry: the partition will accept their records soon.
     #[error("the topic's mirror is being stopped")]
     MirrorStopping,
     /// POLICY_VIOLATION, for a mirror: the state of the topic does not allow this step, or the copy has ended.
@@ -51,19 +52,19 @@ pub enum AccessError {
     NotCopying,
 }
 
-/// Who serves the partition, as this broker knows it.
+/// This broker's role for the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// This broker leads.
     Led,
-    /// Another broker leads, or nobody: then `leader` is -1.
+    /// Another broker leads. `leader` is -1 if there is no leader.
     Followed {
         /// Its id.
         leader: i32,
     },
-    /// The log dir has failed, or the log is damaged.
+    /// The log dir has failed, or the log is corrupt.
     Failed,
-    /// This broker stops.
+    /// This broker is shutting down.
     Stopped,
     /// The topic is deleted.
     Deleted,
@@ -72,32 +73,32 @@ pub enum Standing {
 /// The published copy of a partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Published {
-    /// Who serves it.
     pub standing: Standing,
-    /// The newest leader epoch known here; also a follower has one (KIP-320).
+    /// The newest leader epoch that this broker knows. A follower has one too (KIP-320).
     pub leader_epoch: LeaderEpoch,
-    /// The leader epoch since which this broker leads without a break: the end of a reassignment begins a new one and may
-    /// leave the leader where it is.
+    /// The leader epoch since which this broker has led without interruption. The end of a reassignment begins a new
+    /// epoch, but may keep the leader.
     pub leads_since: LeaderEpoch,
     /// The log end at which this broker's leadership began.
     pub epoch_start_offset: Offset,
     /// First offset that is not known to be on every in-sync replica.
     pub high_watermark: Offset,
-    /// Everything below is on stable storage.
+    /// The log is on stable storage below this offset.
     pub flushed: Offset,
-    /// Every replica has compacted everything below, so tombstones and markers there may go.
+    /// Every replica has compacted its log below this offset, so tombstones and markers there may be removed.
     pub cleaned_everywhere: Offset,
-    /// Whether as many replicas are in sync as `min.insync.replicas` asks for.
+    /// Whether at least `min.insync.replicas` replicas are in sync.
     pub has_enough_in_sync: bool,
 }
 
 impl Published {
-    /// Whether this broker has led without a break since `leader_epoch`: what it appended then is still in its log.
+    /// Whether this broker has led without interruption since `leader_epoch`. If so, its log still has the records that
+    /// it appended in that epoch.
     pub fn has_led_since(&self, leader_epoch: LeaderEpoch) -> bool {
         self.standing == Standing::Led && (self.leads_since..=self.leader_epoch).contains(&leader_epoch)
     }
 
-    /// Whether this broker has given the partition up for good: its log may be closed.
+    /// Whether the partition is stopped or deleted, so that its log may be closed.
     pub fn is_given_up(&self) -> bool {
         matches!(self.standing, Standing::Stopped | Standing::Deleted)
     }
@@ -110,16 +111,17 @@ impl Published {
         }
     }
 
-    /// The broker that leads; `local` is this one. `None` if nobody does, or if this replica no longer knows.
+    /// The id of the leader; `local` is this broker's id. `None` if there is no leader, or if this replica no longer
+    /// knows it.
     pub fn leader(&self, local: i32) -> Option<i32> {
         if self.standing == Standing::Led { Some(local) } else { self.followed_leader() }
     }
 
-    /// Compares the leader epoch that a request names with the one known here; -1 skips the check. Kafka asks this before
-    /// it asks who leads (`Partition.checkCurrentLeaderEpoch`).
+    /// Compares a request's leader epoch with the current one; -1 skips the check. Kafka checks this before the
+    /// leadership (`Partition.checkCurrentLeaderEpoch`).
     ///
     /// # Errors
-    /// `FencedLeaderEpoch`, `UnknownLeaderEpoch`, and what makes the partition unavailable altogether.
+    /// `Deleted`, `Offline`, `FencedLeaderEpoch`, `UnknownLeaderEpoch`.
     pub fn check_epoch(&self, current_leader_epoch: LeaderEpoch) -> Result<(), AccessError> {
         match self.standing {
             Standing::Deleted => Err(AccessError::Deleted),
@@ -149,7 +151,7 @@ impl Published {
         if self.standing == Standing::Stopped { Err(AccessError::NotLeader) } else { Ok(()) }
     }
 
-    /// The high watermark, once it cannot be lower than what an earlier leader has shown.
+    /// The high watermark, once it cannot be lower than that of an earlier leader.
     ///
     /// # Errors
     /// `OffsetNotAvailable` until it has reached the start of this leader epoch.
@@ -175,13 +177,13 @@ pub struct AckWait {
 }
 
 impl AckWait {
-    /// Waits until everything below `end` is committed, as coordinators do before they answer with it.
+    /// Waits until the log is committed below `end`. Coordinators do so before they respond.
     pub fn until_committed(leader_epoch: LeaderEpoch, end: Offset) -> AckWait {
         AckWait { leader_epoch, high_watermark: Some(end), flushed: None, needs_in_sync: false }
     }
 
-    /// The outcome as of `now`; `None` while it still waits. Another leader ends every wait, whatever the high watermark is:
-    /// below it, another record may stand where this one was appended.
+    /// The outcome as of `now`; `None` while the wait continues. A change of the leader ends every wait with an error,
+    /// whatever the high watermark is: another record may have replaced this one.
     pub fn outcome(&self, now: &Published) -> Option<Result<(), AccessError>> {
         match now.standing {
             Standing::Failed => return Some(Err(AccessError::Offline)),

@@ -1,8 +1,7 @@
-//! Where a reader of the log stands: checked for followers and consumers alike, before a record is read.
+//! Validates the position of a follower or a consumer before any record is read.
 //!
-//! The order decides: the log start comes before diverging epochs (KAFKA-12996). A reader below the log start that was sent
-//! to the end of an older epoch would truncate to an offset which the leader cannot serve.
-//! Source: `Partition.readRecords`.
+//! The log start offset is checked before diverging epochs (KAFKA-12996). Otherwise a reader below the log start would
+//! truncate to the end of an older epoch, an offset that the leader cannot serve. Source: `Partition.readRecords`.
 
 use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset};
@@ -15,15 +14,15 @@ use crate::published::AccessError;
 pub enum ReadPosition {
     /// Records may be read from the fetch offset on.
     Agrees,
-    /// The reader's log and this one share no more than the records before this epoch's end (KIP-595).
+    /// The logs diverge at the end of this epoch, or before it (KIP-595).
     Diverges(EpochEndOffset),
 }
 
-/// Compares a reader with a log that starts at `log_start_offset`. `epoch_end` is what the log knows of
-/// `last_fetched_epoch` (`LogReader::end_offset_for_epoch`); it is ignored if the reader names no epoch.
+/// Compares a reader's position with a log that starts at `log_start_offset`. `epoch_end` is the log's end offset for
+/// `last_fetched_epoch` (`LogReader::end_offset_for_epoch`). It is ignored if the reader sends no epoch.
 ///
 /// # Errors
-/// `OffsetOutOfRange` below the log start, or if the log has never heard of the epoch.
+/// `OffsetOutOfRange` below the log start offset, or if the log does not know the epoch.
 pub fn read_position(
     fetch_offset: Offset,
     last_fetched_epoch: LeaderEpoch,

@@ -1,14 +1,15 @@
 //! Keeps the batches of a producer in order across the cut-over of a mirror.
 //!
-//! A producer has up to five batches under way, and a log that does not know it accepts any sequence number. If the first batch is
-//! refused and the second arrives after the cut-over, the first would be lost. So the second is refused, too.
+//! A producer has up to five batches in flight, and a log that does not know the producer accepts any sequence number.
+//! If the first batch is refused and the second arrives after the cut-over, the first would be lost. So the second is
+//! refused too.
 
 use std::collections::BTreeMap;
 
 use milena_protocol::types::{ProducerEpoch, ProducerId, Timestamp};
 use milena_storage::TransactionalWriter;
 
-/// How long a refused batch holds later ones back after it was last sent. Its producer has given it up then.
+/// How long a refused batch blocks later batches, from its last attempt. After that time its producer has given up.
 const HELD_MS: Timestamp = 60_000;
 /// Maximum producers remembered. A client can invent any number of these.
 const PRODUCERS_MAX: usize = 4096;
@@ -20,7 +21,7 @@ struct FirstBatch {
     until: Timestamp,
 }
 
-/// The first batch of each producer that a partition has told to try again.
+/// The first batch of each producer that a partition has refused with a retriable error.
 #[derive(Debug, Default)]
 pub struct RefusedBatches {
     first: BTreeMap<ProducerId, FirstBatch>,

@@ -1,8 +1,8 @@
-//! What a leader knows of one follower: how far its log reaches, and when it last had everything.
+//! The leader's state for one follower: its log end offset, and when it was last caught up.
 //!
-//! A follower counts as caught up at the time of a fetch in two cases: it asks for the leader's log end, or it asks for at
-//! least what was the log end at its fetch before. Without the second rule a follower that keeps pace under constant load,
-//! always one batch behind, would leave the in-sync set. Source: `kafka.cluster.Replica.updateFetchStateOrThrow`.
+//! A follower counts as caught up in two cases: it fetches at the leader's log end, or it has reached the log end that
+//! the leader had at its previous fetch. Without the second rule, a follower that is always one batch behind under
+//! constant load would leave the ISR. Source: `kafka.cluster.Replica.updateFetchStateOrThrow`.
 //!
 //! In a stream, a follower reports many times in a round trip, and is always several reports behind. So the leader also keeps an
 //! earlier log end until the follower has reached it.
@@ -13,19 +13,18 @@ use milena_protocol::{Offset, Timestamp};
 
 use crate::follower::FollowerFetch;
 
-/// What a leader has heard of a follower's log in this leader epoch.
+/// The offsets that a follower has reported in this leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerLog {
     /// The follower's broker id.
     pub id: i32,
-    /// Whether it is in sync.
     pub is_in_sync: bool,
     /// From its log start to its log end; `None` before its first fetch.
     pub offsets: Option<Range<Offset>>,
 }
 
 impl FollowerLog {
-    /// Whether it may have one of these offsets.
+    /// Whether the follower may have any of these offsets.
     pub fn may_have(&self, wanted: &Range<Offset>) -> bool {
         self.offsets.as_ref().is_none_or(|own| own.start.max(wanted.start) < own.end.min(wanted.end))
     }
@@ -37,11 +36,11 @@ pub(crate) struct RemoteReplica {
     /// The broker's epoch at that fetch; -1 before the first.
     pub(crate) broker_epoch: i64,
     pub(crate) log_start_offset: Offset,
-    /// It has everything below; -1 before the first fetch.
+    /// -1 before the first fetch.
     pub(crate) log_end_offset: Offset,
-    /// It has compacted everything below.
+    /// The follower has compacted its log below this offset.
     pub(crate) cleaned: Offset,
-    /// Its log start and log end by its last fetch, also if that was refused.
+    /// The log start and end offsets in the follower's last fetch, even if that fetch failed.
     pub(crate) offsets: Option<(Offset, Offset)>,
     pub(crate) last_caught_up_ms: Timestamp,
     /// The leader's log end at that fetch.
@@ -62,7 +61,8 @@ impl CatchUpTarget {
 }
 
 impl RemoteReplica {
-    /// A follower that has not fetched yet. One that is in sync gets time to begin; another must not hold the high watermark.
+    /// A follower that has not fetched yet. An in-sync follower counts as caught up now, so it has time for its first
+    /// fetch. Any other follower must not hold back the high watermark.
     pub(crate) fn new(is_in_sync: bool, now: Timestamp) -> RemoteReplica {
         RemoteReplica {
             broker_epoch: -1,
@@ -107,7 +107,7 @@ impl RemoteReplica {
         }
     }
 
-    /// Whether it has everything, or had so within `replica.lag.time.max.ms`.
+    /// Whether the follower is at the leader's log end, or was caught up within `replica.lag.time.max.ms`.
     pub(crate) fn is_caught_up(&self, leader_end_offset: Offset, now: Timestamp, lag_time_max_ms: i64) -> bool {
         self.log_end_offset == leader_end_offset || now.saturating_sub(self.last_caught_up_ms) <= lag_time_max_ms
     }

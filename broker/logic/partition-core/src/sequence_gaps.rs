@@ -1,12 +1,13 @@
 //! Keeps the batches of an idempotent producer in order across a change of the leader.
 //!
-//! A producer has up to five batches under way. The old leader may refuse or lose one while a later one reaches the new leader.
-//! Kafka answers the later one with OUT_OF_ORDER_SEQUENCE_NUMBER: librdkafka then raises its epoch, and duplicates the batches that
-//! were replicated but not acknowledged. If the log does not know the producer, Kafka accepts the later batch: the earlier one is
-//! lost, and librdkafka reports it as delivered.
+//! A producer has up to five batches in flight. The old leader may refuse or lose one while a later one reaches the new
+//! leader. Kafka rejects the later batch with OUT_OF_ORDER_SEQUENCE_NUMBER: librdkafka then bumps its epoch, and
+//! duplicates the batches that were replicated but not acknowledged. If the log does not know the producer, Kafka
+//! accepts the later batch: the earlier one is lost, and librdkafka reports it as delivered.
 //!
-//! A new leader tells the producer to try again instead, and the producer then begins with its oldest batch. The decision needs no
-//! knowledge of what another leader or connection has refused. It only delays Kafka's answer, and never replaces it by a fatal one.
+//! A new leader returns a retriable error instead, and the producer then resends its oldest batch first. The decision
+//! does not depend on what another leader or connection has refused. It only delays Kafka's response, and never
+//! replaces it with a fatal error.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +16,11 @@ use milena_storage::TransactionalWriter;
 
 use crate::published::AccessError;
 
-/// How long a new leader expects earlier batches: the default of `request.timeout.ms`, for which one may wait at the old leader.
+/// How long a new leader expects earlier batches. This is the default of `request.timeout.ms`: a batch may wait that
+/// long at the old leader.
 pub const SEQUENCE_GAPS_MS: Timestamp = 30_000;
-/// How long an unknown producer must offer no earlier batch. Its state may have expired, so this must not use up its retries:
-/// Sarama has three by default, 100 ms apart.
+/// How long the leader waits for an earlier batch of an unknown producer. The producer's state may only have expired,
+/// so the wait must not use up its retries: Sarama has three by default, 100 ms apart.
 const FIRST_BATCH_MS: Timestamp = 150;
 /// Maximum unknown producers remembered. A client can invent any number of these. Others wait for [`SEQUENCE_GAPS_MS`].
 const PRODUCERS_MAX: usize = 4096;

@@ -1,14 +1,15 @@
-//! From which replica a consumer should read: a follower in its rack is nearer than a leader elsewhere (KIP-392).
+//! Selects the replica from which a consumer should read. A follower in its rack is nearer than a leader in another
+//! rack (KIP-392).
 //!
-//! A follower that is out of sync is never named: a consumer could fall behind with it for ever.
-//! Source: `ReplicaManager.findPreferredReadReplica`, `RackAwareReplicaSelector`.
+//! A follower that is out of sync is never selected, because its consumers could lag without limit. Source:
+//! `ReplicaManager.findPreferredReadReplica`, `RackAwareReplicaSelector`.
 
 use milena_protocol::Offset;
 
 use super::Leader;
 use crate::context::Context;
 
-/// What a consumer says of itself.
+/// The properties of a consumer that decide its preferred read replica.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientMetadata<'a> {
     /// `client.rack`

@@ -1,4 +1,4 @@
-//! What must hold for a partition's role, its ISR changes and its high watermark. No metadata and no fetch can break it.
+//! The invariants of a partition's role, ISR changes and high watermark. No metadata and no fetch can break them.
 
 use milena_protocol::{BrokenInvariant, Offset, invariant};
 
@@ -24,7 +24,7 @@ impl PartitionCore {
             "the high watermark falls from {before} to {after} although the log ends at {end}"
         );
 
-        // A rising log start takes the high watermark with it, whatever the other replicas have.
+        // A higher log start offset also raises the high watermark, whatever the other replicas have.
         if after <= before || after == self.log.log_start_offset {
             return Ok(());
         }

@@ -67,7 +67,7 @@ fn log(log_end_offset: Offset, flushed: Offset) -> LogPosition {
     LogPosition { log_start_offset: 0, log_end_offset, last_epoch, flushed, cleaned: 0 }
 }
 
-/// The answer of a leader that has committed 12 records, and has nothing before `first_offset`.
+/// The response of a leader that has committed 12 records, and has nothing before `first_offset`.
 fn records(first_offset: Option<Offset>, log_start_offset: Offset) -> FetchOutcome {
     let batches = first_offset.map(|first_offset| FetchedBatches { first_offset, newest_epoch: 3, has_gap: false });
     let gap_end = first_offset.unwrap_or(0);
@@ -85,7 +85,7 @@ impl Test {
         (opened.map(|(action, ())| action), effects)
     }
 
-    /// Answers the follower's next fetch.
+    /// Responds to the follower's next fetch.
     fn respond_to_next(&mut self, outcome: FetchOutcome) -> Option<FollowerAction> {
         let position = self.position();
         self.respond(position, outcome).0
@@ -342,7 +342,7 @@ fn a_follower_fetches_from_its_log_end_and_follows_the_leaders_bounds() {
     assert_eq!(test.run(|core, context| core.on_log(log(15, 5), context)).high_watermark, Some(12));
 }
 
-/// A new replica emptied its log, took the row for its former log end as the answer for offset 0, and joined with a hole.
+/// A new replica emptied its log, took the response for its former log end as the response for offset 0, and joined with a hole.
 #[test]
 fn a_row_for_another_position_changes_nothing() {
     let mut test = Test::new(i64::MAX);

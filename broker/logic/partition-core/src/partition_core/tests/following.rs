@@ -1,4 +1,4 @@
-//! What a follower asks, and what the answers and its own log do to it.
+//! A follower's fetches, and how responses and its own log change its state.
 
 use super::*;
 
