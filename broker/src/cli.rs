@@ -196,7 +196,7 @@ pub fn run(
             config.file = config.file.or_else(|| kubernetes::file_of_pod(&environment));
             check::run(&config.sources(environment).0, &[])
         }
-        Some(Command::Health) => health::ask(&environment),
+        Some(Command::Health) => health::run(&environment),
         Some(Command::Zookeeper(arguments)) => zookeeper::start(&arguments),
         Some(Command::ZookeeperStop(_)) => zookeeper::stop(),
         Some(Command::Dev(arguments)) => dev::run(&arguments),
@@ -226,22 +226,22 @@ pub fn run(
                     arguments.into_iter().skip(1).filter(|argument| !is_daemon(argument)).collect();
                 return daemon::start(&others, &environment);
             }
-            let place = if background { Place::Background } else { Place::Foreground };
-            let place = launched.map_or(place, Place::Launched);
+            let mode = if background { RunMode::Background } else { RunMode::Foreground };
+            let mode = launched.map_or(mode, RunMode::Launched);
             let (sources, ports) = config.sources(environment);
             let lacks_console = || given(&sources).is_ok_and(|keys| !keys.contains_key("console.listener"));
             let is_closed_by_key = sources.file.is_none() && ports == Defaults::Closed && lacks_console();
             let note = "The console is disabled, because it starts automatically only when no config key is set. To \
                 enable it, set console.listener=http://127.0.0.1:9480";
             let notes = is_closed_by_key.then(|| note.to_owned()).into_iter().collect();
-            serve::run(&sources, &place, serve::Extras { notes, ports, ..serve::Extras::default() })
+            serve::run(&sources, &mode, serve::Extras { notes, ports, ..serve::Extras::default() })
         }
     }
 }
 
 /// Where a broker runs.
 #[derive(Debug, PartialEq, Eq)]
-enum Place {
+enum RunMode {
     /// Under the command that was typed.
     Foreground,
     /// On its own, started by `--daemon`.

@@ -21,13 +21,13 @@ pub(crate) enum Defaults {
 
 /// Whether the node has SASL, client certificates or an authorizer anywhere.
 pub(crate) fn is_secured(config: &ServerConfig) -> bool {
-    let asks_for_certificates = |keys: BTreeMap<String, String>| {
-        keys.get("ssl.client.auth").is_some_and(|wish| !wish.trim().eq_ignore_ascii_case("none"))
+    let requests_certificates = |keys: BTreeMap<String, String>| {
+        keys.get("ssl.client.auth").is_some_and(|value| !value.trim().eq_ignore_ascii_case("none"))
     };
     let mut with_tls = config.listeners.iter().chain(&config.controller_listeners).filter(|it| it.protocol.uses_tls());
     config.authorizer.is_some()
         || config.sasl_listeners().next().is_some()
-        || with_tls.any(|listener| asks_for_certificates(of_listener(&config.static_config, &listener.name)))
+        || with_tls.any(|listener| requests_certificates(of_listener(&config.static_config, &listener.name)))
 }
 
 /// Builds the TLS settings for an `https` address from the `ssl.*` keys. Returns `None` for an `http` address.

@@ -6,9 +6,9 @@
 mod gate;
 mod load;
 mod logins;
+mod memory;
 mod policy;
 mod rights;
-mod room;
 mod state;
 mod store;
 
@@ -29,8 +29,8 @@ use tokio::runtime::Handle;
 use crate::port_keys::{self, choice, invalid, is_secured, value};
 use gate::Gate;
 use logins::Logins;
+use memory::{Budget, RegistryMemory};
 use policy::{Anonymous, Entry};
-use room::{Budget, Room};
 use store::Store;
 
 /// The key that turns the registry on.
@@ -110,8 +110,8 @@ impl RegistryPort {
         let server = bound.serve("schemas", limits, move || {
             let store = Rc::new(Store::new(Arc::clone(&node), runtime, compatibility, budget));
             tokio::task::spawn_local(Rc::clone(&store).follow());
-            let gate = Rc::new(Gate { logins: Logins::new(node), entry, store, room: Room::new(budget) });
-            move |request| Rc::clone(&gate).answer(request)
+            let gate = Rc::new(Gate { logins: Logins::new(node), entry, store, memory: RegistryMemory::new(budget) });
+            move |request| Rc::clone(&gate).respond(request)
         })?;
         tracing::info!(target: "milena", "Schema registry: {address}");
         Ok(server)

@@ -144,16 +144,16 @@ mod tests {
             ("server.properties", None),
             ("config/server", None),
         ] {
-            let answer = on_missing_file(name);
-            assert_eq!(answer.is_some(), expected.is_some(), "{name}");
-            assert!(answer.unwrap_or_default().starts_with(expected.unwrap_or_default()), "{name}");
+            let advice = on_missing_file(name);
+            assert_eq!(advice.is_some(), expected.is_some(), "{name}");
+            assert!(advice.unwrap_or_default().starts_with(expected.unwrap_or_default()), "{name}");
         }
     }
 
     #[test]
     fn a_second_file_and_a_bare_property_are_told_apart() {
         check("node.id=2", "a node.id=2", Some("node.id=2 is not a file: use --override node.id=2"));
-        let answer = unexpected_argument("b", &["a", "b"]).unwrap();
-        assert!(answer.starts_with("a broker reads only one file, and b is a second file: "), "{answer}");
+        let advice = unexpected_argument("b", &["a", "b"]).unwrap();
+        assert!(advice.starts_with("a broker reads only one file, and b is a second file: "), "{advice}");
     }
 }

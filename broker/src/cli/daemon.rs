@@ -64,34 +64,34 @@ fn spawn(arguments: &[OsString], output: &PathBuf) -> io::Result<Started> {
     let stdout = File::options().create(true).append(true).open(output)?;
     let printed_before = stdout.metadata()?.len();
     let stderr = stdout.try_clone()?;
-    let (ready, to_say_so) = io::pipe()?;
+    let (ready, ready_writer) = io::pipe()?;
     // The command keeps its end of the pipe open, so it must be gone before this process reads.
     let mut broker = Command::new(std::env::current_exe()?)
         .arg("--background")
         .args(arguments)
-        .stdin(Stdio::from(to_say_so))
+        .stdin(Stdio::from(ready_writer))
         .stdout(stdout)
         .stderr(stderr)
         .process_group(0)
         .spawn()?;
 
-    let (mut seen, mut said) = (String::new(), String::new());
+    let (mut seen, mut last_printed) = (String::new(), String::new());
     for _ in 0..WAIT_SECONDS {
         match wait(&ready, SECOND)? {
-            Told::Serves => return Ok(Started::Serves(broker.id())),
-            Told::Ended => {
+            PipeEvent::Serves => return Ok(Started::Serves(broker.id())),
+            PipeEvent::Ended => {
                 let status = broker.wait()?;
                 let printed = printed(output, printed_before)?;
                 let last = printed.lines().rfind(|line| !line.trim().is_empty());
                 return Ok(Started::Failed(last.map_or_else(|| format!("it exited with {status}"), str::to_owned)));
             }
-            Told::Nothing => {
+            PipeEvent::Nothing => {
                 let printed = printed(output, printed_before).unwrap_or_default();
-                let awaited = awaited(&printed).unwrap_or_default();
+                let awaited = wait_reason(&printed).unwrap_or_default();
                 // A reason that lasts less than a second is not worth a line.
-                if !awaited.is_empty() && awaited == seen && awaited != said {
+                if !awaited.is_empty() && awaited == seen && awaited != last_printed {
                     let _ = writeln!(io::stderr(), "{awaited}");
-                    awaited.clone_into(&mut said);
+                    awaited.clone_into(&mut last_printed);
                 }
                 awaited.clone_into(&mut seen);
             }
@@ -101,7 +101,7 @@ fn spawn(arguments: &[OsString], output: &PathBuf) -> io::Result<Started> {
 }
 
 /// Why a start does not go on: the last log line if it is a warning, or else the last that begins with "Waiting".
-fn awaited(printed: &str) -> Option<&str> {
+fn wait_reason(printed: &str) -> Option<&str> {
     let mut lines = printed.lines().rev().filter_map(|line| Some(line.split_once("] ")?.1.rsplit_once(" (")?.0));
     let warning = lines.clone().next()?.strip_prefix("WARN ");
     warning.or_else(|| lines.find(|line| line.starts_with("INFO Waiting "))?.strip_prefix("INFO "))
@@ -109,17 +109,17 @@ fn awaited(printed: &str) -> Option<&str> {
 
 /// What the pipe from the broker has told.
 #[derive(Debug, PartialEq, Eq)]
-enum Told {
+enum PipeEvent {
     Serves,
     Ended,
     Nothing,
 }
 
-fn wait(mut ready: &io::PipeReader, limit: Timespec) -> io::Result<Told> {
+fn wait(mut ready: &io::PipeReader, limit: Timespec) -> io::Result<PipeEvent> {
     if poll(&mut [PollFd::new(&ready, PollFlags::IN)], Some(&limit))? == 0 {
-        return Ok(Told::Nothing);
+        return Ok(PipeEvent::Nothing);
     }
-    Ok(if ready.read(&mut [0])? == 1 { Told::Serves } else { Told::Ended })
+    Ok(if ready.read(&mut [0])? == 1 { PipeEvent::Serves } else { PipeEvent::Ended })
 }
 
 fn printed(output: &Path, from: u64) -> io::Result<String> {
@@ -145,23 +145,23 @@ mod tests {
     fn a_start_waits_for_what_the_log_names() {
         let log =
             |lines: &[&str]| lines.iter().map(|line| format!("[time] {line} (logger)\n")).collect::<Vec<_>>().concat();
-        assert_eq!(awaited(&log(&["WARN A key is unknown", "INFO Starting"])), None);
-        assert_eq!(awaited(&log(&["INFO Waiting for 2", "INFO Other"])), Some("Waiting for 2"));
-        assert_eq!(awaited(&log(&["INFO Waiting for 2", "WARN No leader (refused)"])), Some("No leader (refused)"));
+        assert_eq!(wait_reason(&log(&["WARN A key is unknown", "INFO Starting"])), None);
+        assert_eq!(wait_reason(&log(&["INFO Waiting for 2", "INFO Other"])), Some("Waiting for 2"));
+        assert_eq!(wait_reason(&log(&["INFO Waiting for 2", "WARN No leader (refused)"])), Some("No leader (refused)"));
     }
 
     #[test]
     fn a_broker_that_neither_serves_nor_fails_in_time_is_still_starting() {
         let (ready, broker) = io::pipe().unwrap();
-        assert_eq!(wait(&ready, Timespec { tv_sec: 0, tv_nsec: 0 }).unwrap(), Told::Nothing);
+        assert_eq!(wait(&ready, Timespec { tv_sec: 0, tv_nsec: 0 }).unwrap(), PipeEvent::Nothing);
         drop(broker);
 
         let (ready, mut broker) = io::pipe().unwrap();
         broker.write_all(b"\n").unwrap();
-        assert_eq!(wait(&ready, SECOND).unwrap(), Told::Serves);
+        assert_eq!(wait(&ready, SECOND).unwrap(), PipeEvent::Serves);
 
         let (ready, broker) = io::pipe().unwrap();
         drop(broker);
-        assert_eq!(wait(&ready, SECOND).unwrap(), Told::Ended);
+        assert_eq!(wait(&ready, SECOND).unwrap(), PipeEvent::Ended);
     }
 }

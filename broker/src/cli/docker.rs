@@ -22,7 +22,7 @@ use clap::{Args, Subcommand};
 use milena_config::internal_topics::{FittedKeys, OFFSETS_FACTOR, STATE_TOPICS};
 use milena_config::{Sources, given, properties};
 
-use super::{Place, check, fail, property, say, serve};
+use super::{RunMode, check, fail, property, say, serve};
 use setup::Setup;
 
 #[derive(Debug, Args)]
@@ -75,7 +75,7 @@ pub(super) fn run(arguments: Arguments, environment: Vec<(String, String)>) -> E
         {
             format(&setup, cluster_id, controllers)?;
         }
-        Ok(serve::run(&sources, &Place::Foreground, setup.extras))
+        Ok(serve::run(&sources, &RunMode::Foreground, setup.extras))
     };
     run().unwrap_or_else(|message| fail(&message))
 }
@@ -93,7 +93,7 @@ fn translate(variables: impl Iterator<Item = (String, String)>, root: &Path) -> 
     listeners::complete(&mut setup);
     log_dirs::choose(&mut setup)?;
     log_dirs::check_user(&mut setup)?;
-    log_dirs::name_the_cluster(&mut setup);
+    log_dirs::choose_cluster_id(&mut setup);
     replicate_internal_topics(&mut setup);
     if setup.file.is_none() {
         // The files of the images do not set this key to 0, as Kafka's shipped file does.

@@ -27,23 +27,23 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// `milena health`.
-pub(super) fn ask(variables: &[(String, String)]) -> ExitCode {
+pub(super) fn run(variables: &[(String, String)]) -> ExitCode {
     let Some(path) = environment::value(variables, SOCKET) else {
         return fail(&format!(
             "the environment variable {SOCKET} is not set. Set it to the same socket path for the \
             broker and for this command"
         ));
     };
-    let answer = UnixStream::connect(path).and_then(|node| {
+    let response = UnixStream::connect(path).and_then(|node| {
         node.set_read_timeout(Some(TIMEOUT))?;
         io::read_to_string(node.take(100))
     });
-    match answer.as_deref() {
+    match response.as_deref() {
         Ok(HEALTHY) => {
             say(HEALTHY);
             ExitCode::SUCCESS
         }
-        Ok(trouble) => fail(trouble),
+        Ok(problem) => fail(problem),
         Err(error) => fail(&format!("no running node responds on the health check socket {path}: {error}")),
     }
 }
@@ -60,15 +60,15 @@ pub(super) fn listen(variables: &[(String, String)]) -> Option<UnixListener> {
 }
 
 /// Answers until it is dropped.
-pub(super) async fn answer(listener: UnixListener, node: &Node) {
+pub(super) async fn serve(listener: UnixListener, node: &Node) {
     loop {
-        let Ok((mut asking, _)) = listener.accept().await else {
+        let Ok((mut client, _)) = listener.accept().await else {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        let answer = is_unfenced(node).err().unwrap_or(HEALTHY);
+        let response = is_unfenced(node).err().unwrap_or(HEALTHY);
         // The command may have given up.
-        let _ = asking.write_all(answer.as_bytes()).await;
+        let _ = client.write_all(response.as_bytes()).await;
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) use start::file_of_pod;
 /// The id of the first broker without a vote.
 const FIRST_BROKER_ID: i32 = 100;
 /// Pause between two looks at the cluster.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {

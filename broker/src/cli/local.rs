@@ -162,8 +162,8 @@ impl Cluster {
         let printed = fs::read(log).unwrap_or_default();
         let printed = String::from_utf8_lossy(&printed);
         let last = printed.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("its log is empty");
-        let place = if self.directory.is_temporary() { String::new() } else { format!(" (see {})", log.display()) };
-        io::Error::other(format!("node {id} {what}: {last}{place}"))
+        let log_hint = if self.directory.is_temporary() { String::new() } else { format!(" (see {})", log.display()) };
+        io::Error::other(format!("node {id} {what}: {last}{log_hint}"))
     }
 
     /// Returns the index of a node, and its news. Cancel-safe.

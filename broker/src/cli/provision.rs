@@ -18,7 +18,7 @@ use milena_server::node::Node;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often to look whether enough brokers have started.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// No `Debug`: it holds a password.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ pub(super) async fn create_scram_user(node: &Node, mechanism: ScramMechanism, us
         .with_salted_password(mechanism.salted_password(user.password.as_bytes(), &salt, iterations).into());
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]);
     let error = match node.submit(Call::from((0, request)).sent_by(Sender::Broker), CONTROLLER_TIMEOUT).await {
-        Ok(answer) => answer.results.iter().find_map(|row| ResponseError::try_from_code(row.error_code)),
+        Ok(response) => response.results.iter().find_map(|result| ResponseError::try_from_code(result.error_code)),
         Err(error) => Some(error),
     };
     if let Some(error) = error {
@@ -119,7 +119,7 @@ pub(super) async fn create_topics_later(node: &Node, mut waiting: Vec<CreatableT
         );
     }
     while !waiting.is_empty() {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         waiting = create_topics(node, waiting).await;
     }
 }
@@ -147,12 +147,12 @@ pub(super) async fn try_to_create(node: &Node, topic: &CreatableTopic) -> Result
         milena_server::registry::complete_topic(node, &mut topic);
     }
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-    let Ok(answer) = node.submit(Call::from((7, request)).sent_by(Sender::Broker), CONTROLLER_TIMEOUT).await else {
+    let Ok(response) = node.submit(Call::from((7, request)).sent_by(Sender::Broker), CONTROLLER_TIMEOUT).await else {
         return Ok(false);
     };
-    for row in answer.topics {
-        let (name, message) = (row.name.0, row.error_message.unwrap_or_default());
-        match ResponseError::try_from_code(row.error_code) {
+    for result in response.topics {
+        let (name, message) = (result.name.0, result.error_message.unwrap_or_default());
+        match ResponseError::try_from_code(result.error_code) {
             None => tracing::info!(target: "milena", "Created topic {name}."),
             Some(ResponseError::TopicAlreadyExists) => {}
             Some(_) => return Err(message.to_string()),

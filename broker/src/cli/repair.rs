@@ -83,7 +83,7 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
 }
 
 fn describe(Loss { path, bytes, offsets, .. }: &Loss) -> String {
-    let damage = match bytes.end - bytes.start {
+    let corruption = match bytes.end - bytes.start {
         0 => format!("batches are missing at byte {}", bytes.start),
         count => format!("{count} bytes starting at byte {} are corrupt", bytes.start),
     };
@@ -92,5 +92,5 @@ fn describe(Loss { path, bytes, offsets, .. }: &Loss) -> String {
         1 => format!("offset {} is lost", offsets.start),
         _ => format!("offsets {} to {} are lost", offsets.start, offsets.end - 1),
     };
-    format!("{}: {damage}; {lost}.", path.display())
+    format!("{}: {corruption}; {lost}.", path.display())
 }

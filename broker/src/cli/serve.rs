@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::monitoring::{Defaults, Monitoring, Ports};
 
 use super::{
-    Place, addresses, daemon, fail, health,
+    RunMode, addresses, daemon, fail, health,
     local::launched::watch_launcher,
     provision::{self, User},
     signals::{Signals, survive_as_jvm},
@@ -38,8 +38,8 @@ pub(super) struct Extras {
 }
 
 /// Starts, serves, stops. The exit code is that of Kafka's JVM: 143, 130 or 129 after TERM, INT or HUP, 1 on a failure.
-pub(super) fn run(sources: &Sources, place: &Place, extras: Extras) -> ExitCode {
-    if let Place::Launched(_) = place
+pub(super) fn run(sources: &Sources, mode: &RunMode, extras: Extras) -> ExitCode {
+    if let RunMode::Launched(_) = mode
         && let Err(error) = watch_launcher()
     {
         return fail(&format!("cannot start threads: {error}"));
@@ -67,7 +67,7 @@ pub(super) fn run(sources: &Sources, place: &Place, extras: Extras) -> ExitCode 
         Ok(runtime) => runtime,
         Err(error) => return fail(&format!("cannot start threads: {error}")),
     };
-    let served = runtime.block_on(serve(config, place, &sources.environment, &extras));
+    let served = runtime.block_on(serve(config, mode, &sources.environment, &extras));
     // What still runs is a recovery that a signal has made pointless; the next start begins it anew.
     runtime.shutdown_background();
     served.unwrap_or_else(|message| fail(&message))
@@ -75,14 +75,14 @@ pub(super) fn run(sources: &Sources, place: &Place, extras: Extras) -> ExitCode 
 
 async fn serve(
     config: ServerConfig,
-    place: &Place,
+    mode: &RunMode,
     variables: &[(String, String)],
     extras: &Extras,
 ) -> Result<ExitCode, String> {
     let (node_id, roles) = (config.node_id, config.process_roles);
     let signals = survive_as_jvm().and_then(|()| Signals::install());
     let mut signals = signals.map_err(|error| format!("cannot register signal handlers: {error}"))?;
-    if *place == Place::Background {
+    if *mode == RunMode::Background {
         signals.outlive_the_terminal();
     }
     end_on_panic();
@@ -120,7 +120,7 @@ async fn serve(
     };
     let (code, failure) = tokio::select! {
         biased;
-        never = Box::pin(announce(&broker, &monitoring, place, variables, extras)) => match never {},
+        never = Box::pin(announce(&broker, &monitoring, mode, variables, extras)) => match never {},
         ended = ended => {
             lifecycle::terminating(node_id, roles, ended.name);
             (ExitCode::from(ended.exit_code), None)
@@ -143,7 +143,7 @@ async fn serve(
 async fn announce(
     broker: &Broker,
     monitoring: &Monitoring,
-    place: &Place,
+    mode: &RunMode,
     variables: &[(String, String)],
     extras: &Extras,
 ) -> Infallible {
@@ -168,13 +168,13 @@ async fn announce(
     lifecycle::started(node.id, roles, broker.addresses(), is_secured, build);
     addresses::log(node, monitoring.console_url());
     health::notify_systemd(variables);
-    match place {
-        Place::Foreground => {}
-        Place::Background => daemon::report(""),
-        Place::Launched(launched) => daemon::report(&launched.prepare(node).await.err().unwrap_or_default()),
+    match mode {
+        RunMode::Foreground => {}
+        RunMode::Background => daemon::report(""),
+        RunMode::Launched(launched) => daemon::report(&launched.prepare(node).await.err().unwrap_or_default()),
     }
-    let answers = OptionFuture::from(checks.map(|checks| health::answer(checks, node)));
-    tokio::join!(provision::create_topics_later(node, waiting), answers);
+    let health_checks = OptionFuture::from(checks.map(|checks| health::serve(checks, node)));
+    tokio::join!(provision::create_topics_later(node, waiting), health_checks);
     pending().await
 }
 

@@ -19,8 +19,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::{Cli, daemon, fail, normalized, property, say};
 
 /// Longer than a broker takes to end requests, sync its logs and close them.
-const PATIENCE: Duration = Duration::from_mins(5);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const STOP_TIMEOUT: Duration = Duration::from_mins(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -71,13 +71,13 @@ pub(super) fn run(arguments: &Arguments, environment: &[(String, String)]) -> Ex
             return fail(&format!("cannot stop process id {}: {error}", pid.as_raw_nonzero()));
         }
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + STOP_TIMEOUT;
     for pid in brokers {
         while broker(pid).is_some() {
             if Instant::now() > deadline {
                 return fail(&format!("process id {} was sent SIGTERM but is still running", pid.as_raw_nonzero()));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         say(&format!("stopped process id {}", pid.as_raw_nonzero()));
     }

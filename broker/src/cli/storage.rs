@@ -25,7 +25,7 @@ use milena_tools::feature_versions::{FEATURES, LATEST, MetadataVersion};
 use uuid::Uuid;
 
 use super::{fail, say};
-use beginning::Beginning;
+use beginning::QuorumStart;
 use levels::Levels;
 use meta_properties::MetaProperties;
 pub(super) use words::rewritten;
@@ -207,7 +207,7 @@ fn info(file: &Path) -> ExitCode {
 fn format(arguments: &FormatArguments) -> Result<(), String> {
     let config = load_file_without_tls(&arguments.config)?;
     let version = arguments.release_version.as_deref().map_or(Ok(LATEST), MetadataVersion::parse_stable)?;
-    let beginning = Beginning::new(arguments, &config)?;
+    let beginning = QuorumStart::new(arguments, &config)?;
     let users = arguments.add_scram.iter().map(|argument| add_scram::parse(argument)).collect::<Result<Vec<_>, _>>()?;
     let levels = Levels::new(version, &arguments.feature)?;
     let records = [levels.records(), users].concat();

@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Watched;
 
 /// How long a runtime or the active controller may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the other voters have to show that they are alive.
-const VOTER_PATIENCE: Duration = Duration::from_secs(3);
+const VOTER_TIMEOUT: Duration = Duration::from_secs(3);
 
 const NO_LEADER: &str = "the quorum has no leader";
 const BEHIND: &str = "the node is behind the leader of the quorum";
@@ -22,7 +22,7 @@ const BEHIND: &str = "the node is behind the leader of the quorum";
 pub(super) async fn makes_progress(watched: &Watched) -> Result<(), String> {
     let controller = watched.node.get().filter(|_| !watched.is_stopping()).map(|node| node.controller.runtime());
     for (name, runtime) in [("broker", &watched.runtime)].into_iter().chain(controller.map(|it| ("controller", it))) {
-        if timeout(PATIENCE, runtime.spawn(async {})).await.is_err() {
+        if timeout(RESPONSE_TIMEOUT, runtime.spawn(async {})).await.is_err() {
             return Err(format!("the {name} is not responding: its threads make no progress"));
         }
     }
@@ -49,7 +49,7 @@ pub(crate) fn is_unfenced(node: &Node) -> Result<(), &'static str> {
 /// `min.insync.replicas`.
 pub(super) async fn is_safe_to_stop(watched: &Watched) -> Result<(), String> {
     let node = watched.node.get().ok_or("the node is starting")?;
-    hear_voters(node, |voters| voters.can_spare(node.id).is_ok()).await?.can_spare(node.id)?;
+    wait_for_voters(node, |voters| voters.can_spare(node.id).is_ok()).await?.can_spare(node.id)?;
 
     let image = node.controller.image();
     let mut needing = image.topics.iter().flat_map(|topic| {
@@ -85,16 +85,16 @@ impl Voters {
     }
 }
 
-/// Waits until the leader hears from enough voters, but at most for [`VOTER_PATIENCE`]. Earlier contact does not count,
+/// Waits until the leader hears from enough voters, but at most for [`VOTER_TIMEOUT`]. Earlier contact does not count,
 /// because the previous node of a rolling restart may have stopped a moment ago.
 ///
 /// On success, this node's metadata is as new as the leader's was when the check began.
-pub(super) async fn hear_voters(node: &Node, is_enough: impl Fn(&Voters) -> bool) -> Result<Voters, String> {
-    let (give_up, mut asked) = (Instant::now() + VOTER_PATIENCE, None);
+pub(super) async fn wait_for_voters(node: &Node, is_enough: impl Fn(&Voters) -> bool) -> Result<Voters, String> {
+    let (deadline, mut at_start) = (Instant::now() + VOTER_TIMEOUT, None);
     loop {
-        let quorum = node.controller.describe_quorum(Instant::now() + PATIENCE).await.ok_or(NO_LEADER)?;
+        let quorum = node.controller.describe_quorum(Instant::now() + RESPONSE_TIMEOUT).await.ok_or(NO_LEADER)?;
         let (leader, now) = quorum.leader.zip(leaders_clock(&quorum)).ok_or(NO_LEADER)?;
-        let (since, high_watermark) = *asked.get_or_insert((now, quorum.high_watermark));
+        let (since, high_watermark) = *at_start.get_or_insert((now, quorum.high_watermark));
         // Timestamps are rounded, so two reports of the same event may differ by a millisecond.
         let is_alive = |voter: &&QuorumReplica| voter.last_fetch_timestamp > since + 1 && keeps_up(node, voter, since);
         let alive = quorum.voters.iter().filter(is_alive).map(|voter| voter.node.id).collect();
@@ -104,10 +104,10 @@ pub(super) async fn hear_voters(node: &Node, is_enough: impl Fn(&Voters) -> bool
         if is_current && is_enough(&voters) {
             return Ok(voters);
         }
-        if Instant::now() >= give_up {
+        if Instant::now() >= deadline {
             return if is_current { Ok(voters) } else { Err(BEHIND.to_owned()) };
         }
-        sleep(VOTER_PATIENCE / 30).await;
+        sleep(VOTER_TIMEOUT / 30).await;
     }
 }
 
@@ -117,7 +117,7 @@ pub(super) async fn follows_quorum(node: &Node) -> Result<(), String> {
     if !node.config.process_roles.controller {
         return Ok(());
     }
-    let quorum = node.controller.describe_quorum(Instant::now() + VOTER_PATIENCE).await.ok_or(NO_LEADER)?;
+    let quorum = node.controller.describe_quorum(Instant::now() + VOTER_TIMEOUT).await.ok_or(NO_LEADER)?;
     let now = leaders_clock(&quorum).filter(|_| is_active_controller(node, &quorum)).ok_or(NO_LEADER)?;
     let own = quorum.voters.iter().chain(&quorum.observers).find(|member| member.node.id == node.id);
     if own.is_some_and(|own| keeps_up(node, own, now)) { Ok(()) } else { Err(BEHIND.to_owned()) }

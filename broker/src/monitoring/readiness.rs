@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::{Watched, health};
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Notices that the node has caught up, even if no check asks at that time.
 pub(super) async fn watch(node: Arc<Node>, watched: Arc<Watched>) {
@@ -24,7 +24,7 @@ pub(super) async fn watch(node: Arc<Node>, watched: Arc<Watched>) {
             return;
         }
         has_waited = true;
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     if has_waited {
         tracing::info!(target: "milena", "This node has caught up with the cluster");

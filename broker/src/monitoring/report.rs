@@ -49,7 +49,7 @@ async fn is_ready(watched: &Watched) -> Result<(), String> {
 }
 
 async fn cluster(node: &Node) -> Option<Cluster> {
-    let voters = health::hear_voters(node, |voters| voters.alive.len() == voters.count).await.ok()?;
+    let voters = health::wait_for_voters(node, |voters| voters.alive.len() == voters.count).await.ok()?;
     if voters.alive.len() * 2 <= voters.count {
         return None;
     }

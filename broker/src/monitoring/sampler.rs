@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum samples in the history, which then covers 15 minutes.
 const SAMPLES_MAX: usize = 180;
 /// Samples between two counts of what lies aside. A count lists the whole log dir.
-const ASIDE_ROUNDS: u64 = 6;
+const QUARANTINE_COUNT_ROUNDS: u64 = 6;
 
 /// The values that the sampler measures itself.
 #[derive(Debug, Default)]
@@ -39,17 +39,17 @@ pub(super) struct Sampled {
 
 /// Takes samples until the node stops.
 pub(super) async fn run(node: Arc<Node>, watched: Arc<Watched>, has_metrics_port: bool) {
-    let mut asking: BTreeMap<usize, JoinHandle<()>> = BTreeMap::new();
+    let mut queries: BTreeMap<usize, JoinHandle<()>> = BTreeMap::new();
     let (mut then, mut was_busy, mut offset) = (Instant::now(), busy(&watched.runtime), node.controller.image().offset);
     let mut round = 0_u64;
     while !watched.is_stopping() {
         for (log_dir, directory) in node.replicas.directories().iter().enumerate() {
             // The operator may have removed something.
-            let counts_aside = directory.has_new_quarantined()
-                || (directory.quarantined().0 > 0 && round.is_multiple_of(ASIDE_ROUNDS));
+            let counts_quarantined = directory.has_new_quarantined()
+                || (directory.quarantined().0 > 0 && round.is_multiple_of(QUARANTINE_COUNT_ROUNDS));
             // Wait for the previous query, so that a hanging disk blocks only one thread.
-            if (has_metrics_port || counts_aside) && asking.get(&log_dir).is_none_or(JoinHandle::is_finished) {
-                asking.insert(log_dir, ask_disk(&node, &watched, log_dir, counts_aside));
+            if (has_metrics_port || counts_quarantined) && queries.get(&log_dir).is_none_or(JoinHandle::is_finished) {
+                queries.insert(log_dir, query_disk(&node, &watched, log_dir, counts_quarantined));
             }
         }
         round += 1;
@@ -77,7 +77,7 @@ pub(super) async fn run(node: Arc<Node>, watched: Arc<Watched>, has_metrics_port
     }
 }
 
-fn ask_disk(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize, counts_aside: bool) -> JoinHandle<()> {
+fn query_disk(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize, counts_quarantined: bool) -> JoinHandle<()> {
     let (node, watched) = (Arc::clone(node), Arc::clone(watched));
     tokio::spawn(async move {
         let space = node.replicas.directories().space(log_dir).await;
@@ -85,7 +85,7 @@ fn ask_disk(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize, counts_asi
             Some(space) => _ = watched.sampled.space.lock().insert(log_dir, space),
             None => _ = watched.sampled.space.lock().remove(&log_dir),
         }
-        if counts_aside {
+        if counts_quarantined {
             _ = milena_replica::env::spawn_blocking(move || node.replicas.directories().count_quarantined(log_dir))
                 .await;
         }
@@ -119,9 +119,14 @@ fn tick(node: &Node, interval: Duration) -> Sample {
     let [messages_in, bytes_in, bytes_out] = [Counted::MessagesIn, Counted::BytesIn, Counted::BytesOut]
         .map(|counted| traffic.total.of(counted).rates().last);
     let mut sample = Sample { time_ms: node.now(), messages_in, bytes_in, bytes_out, ..Sample::default() };
-    for (name, answered) in counters.requests.all() {
-        answered.versions.iter().chain([&answered.without_error]).chain(answered.errors.lock().values()).for_each(tick);
-        let durations = answered.durations.tick();
+    for (name, completed) in counters.requests.all() {
+        completed
+            .versions
+            .iter()
+            .chain([&completed.without_error])
+            .chain(completed.errors.lock().values())
+            .for_each(tick);
+        let durations = completed.durations.tick();
         if !["Fetch", "FetchFollower"].contains(&name) {
             sample.requests += durations.count() as f64 / interval.as_secs_f64();
         }

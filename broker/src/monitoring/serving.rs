@@ -46,7 +46,7 @@ pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watch
         let bound = bound
             .or_else(|error| if origin == Origin::Default { Bound::new(&address.host, 0, None) } else { Err(error) });
         let served =
-            bound.and_then(|it| it.serve("metrics", limits, || move |request| Arc::clone(&port).answer(request)));
+            bound.and_then(|it| it.serve("metrics", limits, || move |request| Arc::clone(&port).respond(request)));
         served.map_err(|error| format!("the metrics server cannot listen on {address}: {error}"))
     });
 
@@ -70,7 +70,7 @@ impl Port {
         Self { watched, dialect: Arc::new(Mutex::new(dialect)), detail, origin, reports: Semaphore::new(REPORTS_MAX) }
     }
 
-    async fn answer(self: Arc<Self>, request: Request) -> Response {
+    async fn respond(self: Arc<Self>, request: Request) -> Response {
         if !["GET", "HEAD"].contains(&request.method.as_str()) {
             return Response::text(405, "only GET is supported\n").with_header("allow", "GET, HEAD");
         }

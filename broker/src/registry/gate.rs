@@ -7,21 +7,21 @@ use milena_registry::{Request, Response};
 use milena_server::registry::Caller;
 
 use super::logins::Logins;
+use super::memory::RegistryMemory;
 use super::policy::{self, Entry};
-use super::room::Room;
 use super::store::{Call, Store, unavailable};
 
 pub(super) struct Gate {
     pub(super) entry: Entry,
     pub(super) logins: Logins,
     pub(super) store: Rc<Store>,
-    pub(super) room: Room,
+    pub(super) memory: RegistryMemory,
 }
 
 impl Gate {
-    pub(super) async fn answer(self: Rc<Self>, http: milena_http::Request) -> milena_http::Response {
+    pub(super) async fn respond(self: Rc<Self>, http: milena_http::Request) -> milena_http::Response {
         let (Ok(Response { status, body }) | Err(Response { status, body })) = Box::pin(self.admit(&http)).await;
-        let (status, body) = if let Some(body) = self.room.for_answer(body) {
+        let (status, body) = if let Some(body) = self.memory.for_response(body) {
             (status, body)
         } else {
             let refusal = unavailable("other large responses are still being sent");
@@ -38,8 +38,8 @@ impl Gate {
         self.entry.check(http)?;
         let caller = Caller { principal: self.log_in(http).await?, host: http.peer.ip() };
 
-        let _room = self
-            .room
+        let _permit = self
+            .memory
             .for_request(Request::weight(&http.body))
             .ok_or_else(|| unavailable("too many large requests are waiting"))?;
         let method = if http.method == "HEAD" { "GET" } else { http.method.as_str() };
@@ -56,7 +56,7 @@ impl Gate {
                 return Ok(response);
             }
         }
-        Ok(self.store.answer(&call).await)
+        Ok(self.store.respond(&call).await)
     }
 
     async fn log_in(&self, http: &milena_http::Request) -> Result<Principal, Response> {

@@ -21,8 +21,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::LOGGER;
+use super::memory::Budget;
 use super::rights::authorize;
-use super::room::Budget;
 use super::state::State;
 
 /// Time limit for a request that changes nothing.
@@ -36,7 +36,7 @@ const WAITING_MAX: usize = super::CONNECTIONS_MAX * 3 / 4;
 /// Maximum pause between two attempts of a request.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How long the leader keeps this broker's place among the writers, in addition to the time for a new decision.
-const PLACE_KEPT_FOR: Duration = Duration::from_millis(250);
+const TURN_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often the topic is read without a request.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// The number of failed reads in a row after which a warning is logged. An election causes fewer.
@@ -70,7 +70,7 @@ pub(super) struct Store {
 
 /// The result of one attempt to answer.
 enum Attempt {
-    Answered(Response),
+    Done(Response),
     /// The request changes something, and has not waited for the earlier changes of this node.
     OutOfTurn,
     /// The log has changed, so the request must be decided again.
@@ -113,26 +113,26 @@ impl Store {
     }
 
     /// Answers from the end of the topic. Cancel-safe, but a change may still take effect.
-    pub(super) async fn answer(&self, call: &Call<'_>) -> Response {
-        let Ok(_place) = self.waiting.try_acquire() else { return unavailable("too many requests are waiting") };
+    pub(super) async fn respond(&self, call: &Call<'_>) -> Response {
+        let Ok(_permit) = self.waiting.try_acquire() else { return unavailable("too many requests are waiting") };
         let limit = if call.request.is_write() { WRITE_TIMEOUT } else { READ_TIMEOUT };
         let mut obstacle =
             "the registry is still reading its topic, or earlier schema changes are still being written".to_owned();
-        let settled = timeout(limit, Box::pin(self.settle(call, &mut obstacle))).await;
+        let settled = timeout(limit, Box::pin(self.retry_until_done(call, &mut obstacle))).await;
         settled.unwrap_or_else(|_| unavailable(&obstacle))
     }
 
     /// Tries until there is an answer. `obstacle` has the reason for the last attempt's failure.
-    async fn settle(&self, call: &Call<'_>, obstacle: &mut String) -> Response {
+    async fn retry_until_done(&self, call: &Call<'_>, obstacle: &mut String) -> Response {
         let mut turn = if call.request.is_write() { self.writing.try_lock().ok() } else { None };
         let (mut pause, mut is_in_doubt) = (Duration::from_millis(1), false);
         loop {
             match self.attempt(call, turn.is_some()).await {
                 // The earlier append may be the cause of this refusal.
-                Ok(Attempt::Answered(response)) if is_in_doubt && response.status >= 400 => {
+                Ok(Attempt::Done(response)) if is_in_doubt && response.status >= 400 => {
                     return unavailable(obstacle);
                 }
-                Ok(Attempt::Answered(response)) => return response,
+                Ok(Attempt::Done(response)) => return response,
                 Ok(Attempt::OutOfTurn) => {
                     turn = Some(self.writing.lock().await);
                     continue;
@@ -145,7 +145,7 @@ impl Store {
                     }
                     is_in_doubt = true;
                 }
-                Err(failure) if !failure.may_pass => {
+                Err(failure) if !failure.is_retriable => {
                     return Response::error(500, 50001, format!("The schema registry failed: {}.", failure.message));
                 }
                 _ if is_in_doubt => {}
@@ -165,9 +165,9 @@ impl Store {
         self.catch_up().await?;
         let (began, position) = (Instant::now(), self.state.borrow().position);
         let Outcome { response, records } = self.decide(call, None);
-        let patience = PLACE_KEPT_FOR + began.elapsed() * 3;
+        let turn_timeout = TURN_TIMEOUT + began.elapsed() * 3;
         if records.is_empty() {
-            return Ok(Attempt::Answered(response));
+            return Ok(Attempt::Done(response));
         }
         if !has_turn {
             return Ok(Attempt::OutOfTurn);
@@ -178,23 +178,23 @@ impl Store {
             return Ok(Attempt::Again);
         }
         if read_only.is_some() {
-            return Ok(Attempt::Answered(self.decide(call, read_only).response));
+            return Ok(Attempt::Done(self.decide(call, read_only).response));
         }
         let Some(at) = position else {
             let node = Arc::clone(&self.node);
             return self.on_broker(async move { topic::create_topic(&node).await }).await.map(|()| Attempt::Again);
         };
 
-        match self.append(at, records, patience).await? {
+        match self.append(at, records, turn_timeout).await? {
             Appended::Committed(_) => {
                 let Call { caller: Caller { principal, host }, method, target, .. } = call;
                 let principal = principal.as_str().escape_debug().to_string();
                 tracing::info!(target: LOGGER, "{principal:.200} at {host} has changed the schemas: {method} {target:.400}");
-                Ok(Attempt::Answered(response))
+                Ok(Attempt::Done(response))
             }
             Appended::Conflict => Ok(Attempt::Again),
             Appended::Unknown(reason) => Ok(Attempt::Unknown(reason)),
-            Appended::TooLarge(reason) => Ok(Attempt::Answered(Response::error(413, 413, reason))),
+            Appended::TooLarge(reason) => Ok(Attempt::Done(Response::error(413, 413, reason))),
         }
     }
 
@@ -202,11 +202,11 @@ impl Store {
         &self,
         at: Position,
         records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-        patience: Duration,
+        turn_timeout: Duration,
     ) -> Result<Appended, Failure> {
         let (node, records) = (Arc::clone(&self.node), Arc::new(records));
         let sent = Arc::clone(&records);
-        let appended = self.on_broker(async move { topic::append(&node, at, &sent, patience).await }).await?;
+        let appended = self.on_broker(async move { topic::append(&node, at, &sent, turn_timeout).await }).await?;
         if let Appended::Committed(end) = appended {
             self.state.borrow_mut().add_own(at, &records, end);
         }
@@ -222,7 +222,7 @@ impl Store {
         if let Some(at) = position.filter(|_| !records.is_empty())
             && self.why_read_only().await?.is_none()
         {
-            self.append(at, records, PLACE_KEPT_FOR).await?;
+            self.append(at, records, TURN_TIMEOUT).await?;
         }
         Ok(())
     }
@@ -239,7 +239,7 @@ impl Store {
             forced_stop_ms,
             may_describe: &may_describe,
             authorize: &|need: &Need| authorize(&self.node, call.caller, need),
-            list_bytes_max: self.budget.answers,
+            list_bytes_max: self.budget.responses,
         };
         self.state.borrow().image.answer(call.request, &settings, self.node.now())
     }
@@ -255,7 +255,9 @@ impl Store {
         }
         // A later read may have been cancelled in the middle of a new load.
         let is_loaded = self.state.borrow().is_loaded;
-        last.1.clone().and_then(|()| is_loaded.then_some(()).ok_or_else(|| Failure::passing("it is reading its topic")))
+        last.1
+            .clone()
+            .and_then(|()| is_loaded.then_some(()).ok_or_else(|| Failure::retriable("it is reading its topic")))
     }
 
     async fn read_to_end(&self) -> Result<(), Failure> {
@@ -354,7 +356,7 @@ impl Store {
         task.join_next()
             .await
             .and_then(Result::ok)
-            .unwrap_or_else(|| Err(Failure::passing("the node is shutting down")))
+            .unwrap_or_else(|| Err(Failure::retriable("the node is shutting down")))
     }
 }
 

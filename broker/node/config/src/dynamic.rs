@@ -424,8 +424,8 @@ fn check_rules(
     };
     let (old, new) = parsed().map_err(|error| invalid_request(&error))?;
     // A file may hold them, with a warning; a change must not add one.
-    let known = rules::oddities(&old);
-    if let Some(reason) = rules::oddities(&new).into_iter().find(|reason| !known.contains(reason)) {
+    let known = rules::tolerated_violations(&old);
+    if let Some(reason) = rules::tolerated_violations(&new).into_iter().find(|reason| !known.contains(reason)) {
         return Err(InvalidAlteration::InvalidRequest(reason));
     }
     Ok((old, new))
@@ -478,7 +478,7 @@ fn check_whole(
 /// `DynamicLogConfig.validateReconfiguration`: local retention must not exceed total retention, and the lag of uploads must
 /// not exceed local retention. A file may break these rules, so only a change of the logs' settings is checked.
 fn check_local_retention(old: &Values, new: &Values) -> Result<(), InvalidAlteration> {
-    const AS_THE_WHOLE: i64 = -2;
+    const SAME_AS_TOTAL: i64 = -2;
     let log = log_config::of_broker(new);
     if log == log_config::of_broker(old) {
         return Ok(());
@@ -492,7 +492,7 @@ fn check_local_retention(old: &Values, new: &Values) -> Result<(), InvalidAltera
         ("log.local.retention.bytes", log.local_retention_bytes, "log.retention.bytes", log.retention_bytes),
     ] {
         let reason = match local {
-            _ if whole < 0 || local == AS_THE_WHOLE => continue,
+            _ if whole < 0 || local == SAME_AS_TOTAL => continue,
             -1 => format!("Value must not be -1 as {key} value is set as {whole}."),
             _ if local > whole => format!("Value must not be more than {key} property value: {whole}"),
             _ => continue,

@@ -35,7 +35,7 @@ pub enum ConfigError {
         reason: &'static str,
     },
     /// The file has keys, and none that a broker knows: starting would mean defaults that nobody chose.
-    #[error("{path} contains no broker configuration (line {line} sets {key}): {cure}")]
+    #[error("{path} contains no broker configuration (line {line} sets {key}): {remedy}")]
     NoBrokerKeys {
         /// The file as it was named.
         path: PathBuf,
@@ -43,7 +43,7 @@ pub enum ConfigError {
         line: usize,
         key: String,
         /// What to do about it.
-        cure: &'static str,
+        remedy: &'static str,
     },
     /// The file has no keys, and nothing else sets one.
     #[error(
@@ -52,12 +52,12 @@ pub enum ConfigError {
     )]
     EmptyFile(PathBuf),
     /// Another error, with the places of the keys that it names.
-    #[error("{error} ({places})")]
+    #[error("{error} ({locations})")]
     Located {
         /// What is wrong.
         error: Box<ConfigError>,
         /// Where the keys are set.
-        places: String,
+        locations: String,
     },
     /// A value that Kafka refuses too, in Kafka's words.
     #[error("{0}")]

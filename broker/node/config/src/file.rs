@@ -34,7 +34,7 @@ pub(super) struct ConfigFile {
 /// Reads a file that may be empty, but not one that has keys and none of a broker.
 pub(super) fn read(path: &Path) -> Result<ConfigFile, ConfigError> {
     let bytes = std::fs::read(path).map_err(|source| ConfigError::Unreadable { path: path.to_path_buf(), source })?;
-    understand(path, &bytes)
+    parse_file(path, &bytes)
 }
 
 /// Reads the properties of a client or a mirror. Also returns a warning if Java would read them differently.
@@ -49,7 +49,7 @@ pub fn read_client_properties(
     Ok((keys.collect(), encoding.warning("A properties file")))
 }
 
-fn understand(path: &Path, bytes: &[u8]) -> Result<ConfigFile, ConfigError> {
+fn parse_file(path: &Path, bytes: &[u8]) -> Result<ConfigFile, ConfigError> {
     let shown = path.display();
     let mut file = ConfigFile { path: path.to_path_buf(), ..ConfigFile::default() };
     let (text, encoding) = decode(bytes);
@@ -83,7 +83,7 @@ fn understand(path: &Path, bytes: &[u8]) -> Result<ConfigFile, ConfigError> {
                 path: path.to_path_buf(),
                 line: first.line,
                 key: first.key.escape_debug().take(60).collect(),
-                cure: cure_of_foreign_file(&entries),
+                remedy: remedy_for_foreign_file(&entries),
             });
         }
     }
@@ -141,7 +141,7 @@ fn exported(entry: &Entry) -> Option<(String, String)> {
     Some((key, value.to_owned()))
 }
 
-fn cure_of_foreign_file(entries: &[Entry]) -> &'static str {
+fn remedy_for_foreign_file(entries: &[Entry]) -> &'static str {
     let any = |what: fn(&Entry) -> bool| entries.iter().any(what);
     if any(|entry| entry.key.contains('\0') || entry.value.contains('\0')) {
         "it looks like UTF-16 without a byte-order mark; save it as UTF-8"
@@ -191,7 +191,7 @@ fn decode(bytes: &[u8]) -> (Vec<u16>, Encoding) {
 /// the text and the numbers of those lines, or the number of the first line that is not clear.
 fn continue_lines(text: &[u16]) -> Result<(Vec<u16>, Vec<usize>), usize> {
     let lines: Vec<_> = properties::natural_lines(text).collect();
-    let mut mended = Vec::with_capacity(text.len());
+    let mut joined = Vec::with_capacity(text.len());
     let mut copied = 0;
     let mut continued = Vec::new();
     for (pair, number) in lines.windows(2).zip(1..) {
@@ -207,15 +207,15 @@ fn continue_lines(text: &[u16]) -> Result<(Vec<u16>, Vec<usize>), usize> {
         match role(&text[pair[1].clone()]) {
             Role::Entry => {}
             Role::Continuation => {
-                mended.extend_from_slice(&text[copied..end]);
+                joined.extend_from_slice(&text[copied..end]);
                 copied = pair[0].end;
                 continued.push(number);
             }
             Role::Unclear => return Err(number),
         }
     }
-    mended.extend_from_slice(&text[copied..]);
-    Ok((mended, continued))
+    joined.extend_from_slice(&text[copied..]);
+    Ok((joined, continued))
 }
 
 /// The role of a line that follows a backslash and a blank.

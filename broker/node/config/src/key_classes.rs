@@ -150,7 +150,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
 ];
 
 /// Keys that an earlier warning has spoken about (`legacy`), or that are honoured though Kafka's table lacks them.
-const SPOKEN_FOR: [&str; 16] = [
+const HANDLED_ELSEWHERE: [&str; 16] = [
     legacy::TIMESTAMP_DIFFERENCE,
     "adoption.from.zookeeper",
     "adoption.gone.nodes",
@@ -218,7 +218,7 @@ pub(super) fn check(
     let mut unknown = Vec::new();
     for (name, value) in set {
         let is_reporter = name.ends_with(".reporters") && value.contains(STRIMZIS_REPORTER);
-        if SPOKEN_FOR.contains(&name.as_str()) || OF_MONITORING.contains(&name.as_str()) || is_reporter {
+        if HANDLED_ELSEWHERE.contains(&name.as_str()) || OF_MONITORING.contains(&name.as_str()) || is_reporter {
             continue;
         }
         if OF_REGISTRY.contains(&name.as_str()) {
@@ -260,7 +260,9 @@ pub(super) fn check(
             unknown.join(", ")
         ));
     }
-    warnings.extend(rules::oddities(values).iter().map(|reason| format!("Kafka refuses this configuration: {reason}")));
+    warnings.extend(
+        rules::tolerated_violations(values).iter().map(|reason| format!("Kafka refuses this configuration: {reason}")),
+    );
     Ok(warnings)
 }
 
@@ -341,7 +343,7 @@ pub fn is_known(name: &str) -> bool {
     broker_key(name).is_some()
         || reason(name).is_some()
         || OF_REGISTRY.contains(&name)
-        || SPOKEN_FOR.contains(&name)
+        || HANDLED_ELSEWHERE.contains(&name)
         || OF_MONITORING.contains(&name)
         || is_listener_limit(name)
         || [

@@ -141,7 +141,7 @@ pub fn of_listener(set: &BTreeMap<String, String>, listener: &str) -> BTreeMap<S
 
 /// Sets a missing `controller.listener.names` if one of several listeners is clearly the controller's: it is called so,
 /// or the quorum has its port and it is not advertised. Clients must not reach it.
-pub(super) fn name_the_controllers(set: &mut BTreeMap<String, String>) -> Option<String> {
+pub(super) fn infer_controller_listener(set: &mut BTreeMap<String, String>) -> Option<String> {
     let list = |key: &str| split_list(set.get(key).map_or("", String::as_str));
     if set.contains_key("controller.listener.names") {
         return None;

@@ -10,7 +10,7 @@ use milena_metadata::config_def::ConfigType;
 
 use super::{
     broker_keys::broker_key,
-    origins::{Origins, oddity},
+    origins::{Origins, remedy_for_literal},
 };
 
 const DIRECTORIES: [&str; 3] = ["log.dir", "log.dirs", "metadata.log.dir"];
@@ -19,36 +19,36 @@ const DIRECTORIES: [&str; 3] = ["log.dir", "log.dirs", "metadata.log.dir"];
 pub(super) fn warnings(set: &BTreeMap<String, String>, origins: &Origins) -> Vec<String> {
     let mut warnings = Vec::new();
     for (key, value) in set {
-        let place = origins.place(key);
+        let location = origins.location(key);
         if DIRECTORIES.contains(&key.as_str()) {
             let odd: Vec<(String, String)> = value
                 .split(',')
-                .filter_map(|dir| Some((absolute(Path::new(dir.trim())), cure(dir.trim_matches(' '))?)))
+                .filter_map(|dir| Some((absolute(Path::new(dir.trim())), remedy(dir.trim_matches(' '))?)))
                 .collect();
-            if let Some((_, cure)) = odd.first() {
+            if let Some((_, remedy)) = odd.first() {
                 let paths: Vec<&str> = odd.iter().map(|(path, _)| path.as_str()).collect();
                 warnings.push(format!(
-                    "{key}{place} is taken literally, as in Kafka: the directory is {}; {cure}",
+                    "{key}{location} is taken literally, as in Kafka: the directory is {}; {remedy}",
                     paths.join(" and ")
                 ));
             }
         } else if broker_key(key).is_some_and(|key| key.definition.kind != ConfigType::Password)
             && let Some(text) = misread(value)
         {
-            warnings.push(format!("{key}{place} is {value}, since {}", escapes(&text)));
+            warnings.push(format!("{key}{location} is {value}, since {}", escapes(&text)));
         }
     }
     warnings
 }
 
 /// What to write instead of a directory that is probably not meant as it stands.
-fn cure(dir: &str) -> Option<String> {
+fn remedy(dir: &str) -> Option<String> {
     if let Some(text) = misread(dir) {
         return Some(escapes(&text));
     }
     let has_drive = dir.as_bytes().get(1) == Some(&b':') && dir.as_bytes()[0].is_ascii_alphabetic();
-    let cure = if let Some(cure) = oddity(dir) {
-        cure
+    let remedy = if let Some(remedy) = remedy_for_literal(dir) {
+        remedy
     } else if dir.starts_with('~') {
         "write the home directory in full"
     } else if dir.contains('$') {
@@ -62,7 +62,7 @@ fn cure(dir: &str) -> Option<String> {
     } else {
         return None;
     };
-    Some(cure.to_owned())
+    Some(remedy.to_owned())
 }
 
 fn escapes(text: &str) -> String {
@@ -133,7 +133,7 @@ mod tests {
             ("/\u{ec}\u{b9}\u{b4}", "write /\\uce74 for /\u{ce74}"),
             ("/\u{ec}\u{b9}\u{85}", "write /\\uce45 for /\u{ce45}"),
         ] {
-            assert!(cure(dir).unwrap().contains(expected), "{dir}: {:?}", cure(dir));
+            assert!(remedy(dir).unwrap().contains(expected), "{dir}: {:?}", remedy(dir));
         }
     }
 }

@@ -6,10 +6,11 @@ use milena_jvm::JvmOptions;
 
 use super::{
     BrokerSettings, ConfigError, ProcessRoles, QuorumConfig, RemoteConfig, ServerConfig, TlsListeners, environment,
-    file, forgiven, jvm, key_classes, key_names, legacy, listeners, literal,
+    file, jvm, key_classes, key_names, legacy, listeners, literal,
     origins::{Origins, public_value},
     providers, rules, session,
     shipped::{self, Unset},
+    tolerated,
     values::Values,
     zookeeper::ZooKeeperConfig,
 };
@@ -96,9 +97,9 @@ pub fn given(sources: &Sources) -> Result<BTreeMap<String, String>, ConfigError>
 pub fn explain(sources: &Sources, config: Option<&ServerConfig>) -> Vec<(String, String)> {
     let Ok(Layers { set, origins, shipped, .. }) = layers(sources) else { return Vec::new() };
     let explained = config.map_or(&set, |config| &config.static_config).iter().map(|(key, value)| {
-        let place = origins.place(key);
+        let location = origins.location(key);
         let ours = if shipped.contains_key(key) { "the default without a file" } else { "implied" };
-        (format!("{key}={}", public_value(key, value)), place.strip_prefix(" in ").unwrap_or(ours).to_owned())
+        (format!("{key}={}", public_value(key, value)), location.strip_prefix(" in ").unwrap_or(ours).to_owned())
     });
     explained.collect()
 }
@@ -123,7 +124,7 @@ fn load_and(sources: &Sources, finish: fn(Loaded) -> Result<Loaded, ConfigError>
     }
     let providers = providers::resolve(&mut set).map_err(|error| origins.locate(error, &set))?;
     let name = sources.file.as_ref().map(|file| file.display().to_string());
-    warnings.extend(forgiven::forgive(&mut set, &origins, name.as_deref())?);
+    warnings.extend(tolerated::tolerate(&mut set, &origins, name.as_deref())?);
     warnings.extend(literal::warnings(&set, &origins));
     let variables = origins.variables(&set);
     let jvm = JvmOptions::of_node(&sources.environment).map_err(|error| ConfigError::Invalid(error.to_string()))?;

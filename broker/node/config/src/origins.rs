@@ -38,7 +38,7 @@ impl Origins {
     }
 
     /// The place of a key, as printed after the key: ` in line 3 of server.properties`.
-    pub(super) fn place(&self, key: &str) -> String {
+    pub(super) fn location(&self, key: &str) -> String {
         match self.0.get(key) {
             Some(Origin::Line { number, file }) => format!(" in line {number} of {file}"),
             Some(Origin::Variable(name)) => format!(" in the variable {name}"),
@@ -57,18 +57,18 @@ impl Origins {
             .map(|word| if word == "node.id" && !self.0.contains_key(word) { "broker.id" } else { word })
             .filter(|word| self.0.get(*word).is_some_and(|origin| *origin != Origin::Override))
             .collect();
-        let mut places: Vec<String> = Vec::new();
+        let mut locations: Vec<String> = Vec::new();
         for key in named {
-            let place = format!("{key} is set{}", self.place(key));
-            if !places.contains(&place) {
-                let hint = set.get(key).and_then(|value| oddity(value)).map(|cure| format!("; {cure}"));
-                places.push(place + &hint.unwrap_or_default());
+            let location = format!("{key} is set{}", self.location(key));
+            if !locations.contains(&location) {
+                let hint = set.get(key).and_then(|value| remedy_for_literal(value)).map(|remedy| format!("; {remedy}"));
+                locations.push(location + &hint.unwrap_or_default());
             }
         }
-        if places.is_empty() {
+        if locations.is_empty() {
             error
         } else {
-            ConfigError::Located { error: Box::new(error), places: places.join(", ") }
+            ConfigError::Located { error: Box::new(error), locations: locations.join(", ") }
         }
     }
 
@@ -117,7 +117,7 @@ pub(super) fn is_public(key: &str) -> bool {
 }
 
 /// What people write into values and Kafka takes literally, as the cure.
-pub(super) fn oddity(value: &str) -> Option<&'static str> {
+pub(super) fn remedy_for_literal(value: &str) -> Option<&'static str> {
     let value = value.trim();
     if value.contains(" #") || value.contains("\t#") {
         Some("move the comment to its own line")

@@ -50,7 +50,7 @@ struct Provider {
 }
 
 /// The target of a reference.
-enum Place<'a> {
+enum Target<'a> {
     /// `${name:VARIABLE}`
     Variable(&'a str),
     /// `${name:file:key}`
@@ -71,8 +71,8 @@ pub fn resolve(set: &mut Keys) -> Result<Providers, ConfigError> {
     set.retain(|key, _| !key.starts_with("config.providers."));
     let mut objects = Objects::default();
     for (key, value) in set {
-        *value = providers.replace(key, value, &mut objects, |_, place| match place {
-            Place::Kubernetes(Reference { kind: Kind::Secret, .. }) if is_public(key) => {
+        *value = providers.replace(key, value, &mut objects, |_, target| match target {
+            Target::Kubernetes(Reference { kind: Kind::Secret, .. }) if is_public(key) => {
                 Err("logs and DescribeConfigs show the value of this key, so it cannot come from a Secret in \
                      Kubernetes"
                     .to_owned())
@@ -99,16 +99,16 @@ impl Providers {
     /// # Errors
     /// Mirrors may not read that place, or it is empty. A password may look like a reference, so an unknown name is not repeated.
     pub fn resolve_for_mirror(&self, value: &str) -> Result<Option<String>, String> {
-        let Some((name, place)) = whole_reference(value) else { return Ok(None) };
+        let Some((name, target)) = whole_reference(value) else { return Ok(None) };
         let Some(provider) = self.0.get(name).filter(|provider| provider.allows_mirrors) else {
             return Err(format!(
                 "the config provider does not exist, or mirrors may not use it. To let mirrors use a provider, set \
                  {KEY}.NAME.param.allow.mirrors=true on the broker"
             ));
         };
-        let place = provider.place(name, place)?;
-        provider.check_allows_mirror(&place)?;
-        place.read(&mut Objects::default()).map(Some)
+        let target = provider.parse_target(name, target)?;
+        provider.check_allows_mirror(&target)?;
+        target.read(&mut Objects::default()).map(Some)
     }
 
     /// Checks a path that a mirror names.
@@ -116,8 +116,8 @@ impl Providers {
     /// # Errors
     /// It is not a file that mirrors may read. The error does not tell whether it exists.
     pub fn check_file_of_mirror(&self, path: &str) -> Result<(), String> {
-        let place = Place::File(path.into());
-        if self.0.values().any(|provider| provider.allows_mirrors && provider.check_allows_mirror(&place).is_ok()) {
+        let target = Target::File(path.into());
+        if self.0.values().any(|provider| provider.allows_mirrors && provider.check_allows_mirror(&target).is_ok()) {
             return Ok(());
         }
         Err(format!(
@@ -136,9 +136,9 @@ impl Providers {
                 continue;
             }
             let is_secret = broker_key(base_name(key)).is_some_and(|key| key.definition.kind == ConfigType::Password);
-            *value = self.replace(key, value, &mut Objects::default(), |provider, place| {
+            *value = self.replace(key, value, &mut Objects::default(), |provider, target| {
                 if is_secret {
-                    provider.check_allows(place)
+                    provider.check_allows(target)
                 } else {
                     Err("a dynamic config may use a config provider reference only for a password, a private key or \
                          certificates"
@@ -149,22 +149,22 @@ impl Providers {
         Ok(set)
     }
 
-    /// Replaces each `${name:place}` that passes `check`. Inserted values are not searched for references.
+    /// Replaces each `${name:target}` that passes `check`. Inserted values are not searched for references.
     fn replace(
         &self,
         key: &str,
         mut rest: &str,
         objects: &mut Objects,
-        check: impl Fn(&Provider, &Place<'_>) -> Result<(), String>,
+        check: impl Fn(&Provider, &Target<'_>) -> Result<(), String>,
     ) -> Result<String, ConfigError> {
-        let mut lookup = |name: &str, place: &str| {
+        let mut lookup = |name: &str, target: &str| {
             let provider = self
                 .0
                 .get(name)
                 .ok_or_else(|| format!("{KEY} in the configuration file does not list {name} as a provider"))?;
-            let place = provider.place(name, place)?;
-            check(provider, &place)?;
-            place.read(objects)
+            let target = provider.parse_target(name, target)?;
+            check(provider, &target)?;
+            target.read(objects)
         };
         let mut text = String::new();
         while let Some((before, opened)) = rest.split_once("${")
@@ -172,7 +172,7 @@ impl Providers {
         {
             let whole = format!("${{{reference}}}");
             let found =
-                reference.split_once(':').map_or_else(|| Ok(whole.clone()), |(name, place)| lookup(name, place));
+                reference.split_once(':').map_or_else(|| Ok(whole.clone()), |(name, target)| lookup(name, target));
             text += before;
             text +=
                 &found.map_err(|reason| ConfigError::Invalid(format!("cannot replace {whole} in {key}: {reason}")))?;
@@ -194,13 +194,13 @@ impl Provider {
         }
     }
 
-    fn place<'a>(&'a self, name: &str, text: &'a str) -> Result<Place<'a>, String> {
+    fn parse_target<'a>(&'a self, name: &str, text: &'a str) -> Result<Target<'a>, String> {
         let (path, key) = text.split_once(':').unwrap_or(("", text));
-        let object = |kind| Place::Kubernetes(Reference { kind, object: path, keys: key, separator: &self.separator });
+        let object = |kind| Target::Kubernetes(Reference { kind, object: path, keys: key, separator: &self.separator });
         match self.class.strip_prefix("org.apache.kafka.common.config.provider.").unwrap_or(&self.class) {
-            "EnvVarConfigProvider" | "io.strimzi.kafka.EnvVarConfigProvider" => Ok(Place::Variable(key)),
-            "FileConfigProvider" => Ok(Place::Key(path.into(), key)),
-            "DirectoryConfigProvider" => Ok(Place::File(Path::new(path).join(key))),
+            "EnvVarConfigProvider" | "io.strimzi.kafka.EnvVarConfigProvider" => Ok(Target::Variable(key)),
+            "FileConfigProvider" => Ok(Target::Key(path.into(), key)),
+            "DirectoryConfigProvider" => Ok(Target::File(Path::new(path).join(key))),
             "io.strimzi.kafka.KubernetesSecretConfigProvider" => Ok(object(Kind::Secret)),
             "io.strimzi.kafka.KubernetesConfigMapConfigProvider" => Ok(object(Kind::ConfigMap)),
             _ => Err(format!(
@@ -211,32 +211,32 @@ impl Provider {
     }
 
     /// As [`Self::check_allows`], but a provider without a limit allows nothing.
-    fn check_allows_mirror(&self, place: &Place<'_>) -> Result<(), String> {
-        match place {
-            Place::Variable(_) if self.allowed_variables.is_none() => {
+    fn check_allows_mirror(&self, target: &Target<'_>) -> Result<(), String> {
+        match target {
+            Target::Variable(_) if self.allowed_variables.is_none() => {
                 Err("a mirror may use this config provider only if the provider limits the environment variables that \
                      it reads. Set config.providers.NAME.param.allowlist.pattern on the broker"
                     .to_owned())
             }
-            Place::Key(..) | Place::File(_) if self.allowed_paths.is_empty() => {
+            Target::Key(..) | Target::File(_) if self.allowed_paths.is_empty() => {
                 Err("a mirror may use this config provider only if the provider limits the files that it reads. Set \
                      config.providers.NAME.param.allowed.paths on the broker"
                     .to_owned())
             }
-            Place::Kubernetes(_) => Err(
+            Target::Kubernetes(_) => Err(
                 "a mirror may not refer to Kubernetes objects in its configuration: mount the Secret as a file, and \
                  refer to that file"
                     .to_owned(),
             ),
-            _ => self.check_allows(place),
+            _ => self.check_allows(target),
         }
     }
 
     /// Checks a place that a request has named. It refuses devices and pipes, because reading them may never end.
-    fn check_allows(&self, place: &Place<'_>) -> Result<(), String> {
-        let path = match (place, &self.allowed_variables) {
-            (Place::Variable(_), None) => return Ok(()),
-            (Place::Variable(name), Some(pattern)) => {
+    fn check_allows(&self, target: &Target<'_>) -> Result<(), String> {
+        let path = match (target, &self.allowed_variables) {
+            (Target::Variable(_), None) => return Ok(()),
+            (Target::Variable(name), Some(pattern)) => {
                 let is_allowed = milena_jvm::Pattern::new(pattern).and_then(|it| it.matches(name)) == Ok(true);
                 return if is_allowed {
                     Ok(())
@@ -244,9 +244,9 @@ impl Provider {
                     Err("the config provider's allowlist.pattern does not allow this environment variable".to_owned())
                 };
             }
-            (Place::Key(path, _) | Place::File(path), _) => path,
+            (Target::Key(path, _) | Target::File(path), _) => path,
             // No key limits these providers, so a request could use every Secret that the pod may read.
-            (Place::Kubernetes(_), _) => {
+            (Target::Kubernetes(_), _) => {
                 return Err("a dynamic config may not refer to Kubernetes Secrets or ConfigMaps".to_owned());
             }
         };
@@ -261,7 +261,7 @@ impl Provider {
     }
 }
 
-impl Place<'_> {
+impl Target<'_> {
     /// Fails if the value is missing. Kafka keeps the reference as text, which makes a password that anybody can guess.
     fn read(&self, objects: &mut Objects) -> Result<String, String> {
         let (found, name) = match self {

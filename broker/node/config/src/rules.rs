@@ -1,6 +1,6 @@
 //! Rules that hold between keys: `KafkaConfig.validateValues` and the group coordinator's, of 4.4.0 and in its words.
 //!
-//! [`check`] refuses what would harm. [`oddities`] are values that Kafka refuses and that harm nobody here.
+//! [`check`] refuses what would harm. [`tolerated_violations`] are values that Kafka refuses and that harm nobody here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,7 +102,7 @@ fn contradictions(values: &Values, kind: &str) -> Vec<String> {
 }
 
 /// Kafka's reasons to refuse values with which this broker can still run.
-pub(super) fn oddities(values: &Values) -> Vec<String> {
+pub(super) fn tolerated_violations(values: &Values) -> Vec<String> {
     let mut reasons: Vec<String> = ["share", "streams"].iter().flat_map(|kind| contradictions(values, kind)).collect();
     reasons.extend(
         [

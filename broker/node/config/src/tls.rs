@@ -91,10 +91,10 @@ impl TlsListeners {
             warnings
                 .push(format!("these keys are accepted without effect, since no listener{which} uses TLS: {unused}"));
         }
-        let asks = set.get("ssl.client.auth").is_some_and(|value| value.trim() != "none");
+        let requests_certificates = set.get("ssl.client.auth").is_some_and(|value| value.trim() != "none");
         for (name, listener) in &self.0 {
             let own = format!("{}ssl.client.auth", prefix(name));
-            if asks && listener.protocol.uses_sasl() && !set.contains_key(&own) {
+            if requests_certificates && listener.protocol.uses_sasl() && !set.contains_key(&own) {
                 warnings.push(format!("ssl.client.auth does not apply to a listener with SASL; set {own} instead"));
             }
             if listener.tls.settings().checks_clients_by_system() {

@@ -30,12 +30,12 @@ pub struct ZooKeeperConfig {
     /// `zookeeper.ssl.client.enable`.
     pub needs_tls: bool,
     /// Set if the file belongs to a cluster of several brokers.
-    pub company: Option<Company>,
+    pub size_hint: Option<ClusterSizeHint>,
 }
 
 /// The sign in a file that its node has others beside it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Company {
+pub struct ClusterSizeHint {
     /// The minimum number of brokers; at least 2.
     pub brokers: usize,
     /// The line of the file that implies them.
@@ -64,13 +64,13 @@ impl ZooKeeperConfig {
         let of_replicas = REPLICA_KEYS.into_iter().filter_map(|key| Some((value(key)?.parse().ok()?, key)));
         // Of equal numbers, the first key is named.
         let most = of_replicas.chain([(servers.min(2), "zookeeper.connect")]).rev().max_by_key(|(brokers, _)| *brokers);
-        let company = most
+        let size_hint = most
             .filter(|(brokers, _)| *brokers > 1)
-            .and_then(|(brokers, key)| Some(Company { brokers, line: format!("{key}={}", value(key)?) }));
+            .and_then(|(brokers, key)| Some(ClusterSizeHint { brokers, line: format!("{key}={}", value(key)?) }));
 
         Some(Self {
             connect,
-            company,
+            size_hint,
             connection_timeout: duration("zookeeper.connection.timeout.ms").unwrap_or(session_timeout),
             session_timeout,
             needs_tls: value("zookeeper.ssl.client.enable").is_some_and(|value| value.eq_ignore_ascii_case("true")),
@@ -94,8 +94,8 @@ mod tests {
             ),
         ] {
             let set = lines.split(' ').filter_map(|line| line.split_once('=')).map(|(key, it)| (key.into(), it.into()));
-            let company = ZooKeeperConfig::read(&set.collect(), &mut Vec::new()).unwrap().company;
-            assert_eq!(company.as_ref().map(|it| (it.brokers, &*it.line)), implied, "{lines}");
+            let size_hint = ZooKeeperConfig::read(&set.collect(), &mut Vec::new()).unwrap().size_hint;
+            assert_eq!(size_hint.as_ref().map(|it| (it.brokers, &*it.line)), implied, "{lines}");
         }
     }
 }

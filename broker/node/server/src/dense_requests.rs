@@ -10,7 +10,7 @@ const SERVED_BYTES_MAX: usize = 8 << 20;
 /// The frames that may wait for their turn.
 const WAITING_BYTES_MAX: usize = 32 << 20;
 /// How long a request waits for the others.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A permit for each byte.
 #[derive(Debug)]
@@ -38,12 +38,13 @@ impl DenseRequests {
             return Err("the broker allows none for this request type, because a client could hold that memory \
                 indefinitely");
         }
-        let _place = self
+        let _waiting = self
             .waiting
             .try_acquire_many(frame_bytes as u32)
             .map_err(|_| "too many such requests are already waiting for extra memory")?;
         let permit =
-            tokio::time::timeout(PATIENCE, self.served.acquire_many(decoded_bytes.min(SERVED_BYTES_MAX) as u32)).await;
+            tokio::time::timeout(WAIT_TIMEOUT, self.served.acquire_many(decoded_bytes.min(SERVED_BYTES_MAX) as u32))
+                .await;
         permit
             .ok()
             .and_then(Result::ok)

@@ -3,7 +3,7 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Where there is no limit: more than anybody needs.
-const ENOUGH: u64 = 1 << 20;
+const LIMIT_MAX: u64 = 1 << 20;
 /// The most that is kept for neither: the metadata log, listeners, files that are being read or written.
 const RESERVE_MAX: u64 = 1_024;
 /// macOS has no hard limit, but may refuse a soft limit above this.
@@ -11,7 +11,7 @@ const MACOS_OPEN_MAX: u64 = 10_240;
 
 /// How many descriptors there are for what.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Shares {
+pub(crate) struct DescriptorBudget {
     /// Files of logs that stay open between two uses.
     pub(crate) files: usize,
     pub(crate) connections: usize,
@@ -28,15 +28,15 @@ pub fn raise_limit() {
 }
 
 /// The shares under the limit in force.
-pub(crate) fn shares() -> Shares {
-    share(milena_system::open_files_max().min(ENOUGH))
+pub(crate) fn budget() -> DescriptorBudget {
+    divide(milena_system::open_files_max().min(LIMIT_MAX))
 }
 
 /// A third for files, which can be opened again; an eighth in reserve; the rest for connections, which cannot wait.
-fn share(limit: u64) -> Shares {
+fn divide(limit: u64) -> DescriptorBudget {
     let files = limit / 3;
     let reserve = (limit / 8).min(RESERVE_MAX);
-    Shares { files: files as usize, connections: (limit - files - reserve) as usize }
+    DescriptorBudget { files: files as usize, connections: (limit - files - reserve) as usize }
 }
 
 #[cfg(test)]
@@ -45,10 +45,10 @@ mod tests {
 
     #[test]
     fn connections_leave_descriptors_to_the_logs() {
-        assert_eq!(share(256), Shares { files: 85, connections: 139 });
-        assert_eq!(share(20_000), Shares { files: 6_666, connections: 12_310 });
+        assert_eq!(divide(256), DescriptorBudget { files: 85, connections: 139 });
+        assert_eq!(divide(20_000), DescriptorBudget { files: 6_666, connections: 12_310 });
         for limit in 0..5_000 {
-            let Shares { files, connections } = share(limit);
+            let DescriptorBudget { files, connections } = divide(limit);
             assert!((files + connections) as u64 <= limit);
         }
     }

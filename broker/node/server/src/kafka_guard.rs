@@ -18,14 +18,14 @@ pub(crate) const RELEASED: &str = "milena-released";
 
 /// The metadata log dir of a running node.
 #[derive(Debug)]
-pub(crate) struct Home {
+pub(crate) struct MetadataLogDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     /// Locks it, if it is none of the log dirs.
     separate: Mutex<Option<LogDir>>,
 }
 
-impl Home {
+impl MetadataLogDir {
     pub(crate) fn new(disk: &Arc<dyn Disk>, path: &Path, separate: Option<LogDir>) -> Self {
         Self { disk: Arc::clone(disk), path: path.to_owned(), separate: Mutex::new(separate) }
     }

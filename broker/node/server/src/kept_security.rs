@@ -136,8 +136,8 @@ fn is_secured(config: &ServerConfig) -> bool {
 }
 
 fn path(config: &ServerConfig) -> PathBuf {
-    let home = &config.metadata_log_dir;
-    if config.joins_kafka() { home.join(JOINED_FILE) } else { home.join(METADATA_DIRECTORY).join(FILE) }
+    let metadata_dir = &config.metadata_log_dir;
+    if config.joins_kafka() { metadata_dir.join(JOINED_FILE) } else { metadata_dir.join(METADATA_DIRECTORY).join(FILE) }
 }
 
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Keys> {

@@ -54,14 +54,14 @@ use node::Node;
 pub struct Broker {
     node: Arc<Node>,
     stop: watch::Sender<bool>,
-    stop_following: watch::Sender<bool>,
+    stop_metadata_task: watch::Sender<bool>,
     server: JoinHandle<()>,
-    follower: JoinHandle<()>,
+    metadata_task: JoinHandle<()>,
     /// What the node does beside answering.
-    duties: JoinSet<()>,
+    background_tasks: JoinSet<()>,
     addresses: Vec<std::net::SocketAddr>,
     /// Keeps a separate metadata log dir locked.
-    _home: Arc<kafka_guard::Home>,
+    _metadata_dir: Arc<kafka_guard::MetadataLogDir>,
 }
 
 impl Broker {
@@ -128,9 +128,9 @@ impl Broker {
             );
             server.abort();
         }
-        while self.duties.join_next().await.is_some() {}
-        self.stop_following.send_replace(true);
-        let _ = self.follower.await;
+        while self.background_tasks.join_next().await.is_some() {}
+        self.stop_metadata_task.send_replace(true);
+        let _ = self.metadata_task.await;
         // Nobody asks this broker any more. The active controller would wait for it with every change while the logs are closed.
         self.node.controller.put_in_force(i64::MAX);
         let (node, now) = (Arc::clone(&self.node), self.node.now());

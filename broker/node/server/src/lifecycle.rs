@@ -2,8 +2,8 @@
 //!
 //! A lone broker needs neither: its controller lives and dies with it. Source: `BrokerLifecycleManager`.
 
+mod desired_state;
 mod pauses;
-mod wish;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,19 +20,19 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::logging::lifecycle;
-use wish::{Fullness, Lag, Wish};
+use desired_state::{DesiredState, DiskFullness, MetadataLag};
 
 /// How long a stop waits for an answer of the controller, and how long in all for it to take over what this broker led.
-const LEAVE_PATIENCE: Duration = Duration::from_secs(5);
+const LEAVE_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Between two questions whether this broker may go.
-const ASK_AGAIN: Duration = Duration::from_millis(10);
+const LEAVE_RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// How long a broker still answers after it has handed everything over. An answer sends a client to the next leader at once;
 /// after a closed connection the client backs off first.
 const LINGER: Duration = Duration::from_millis(200);
 
 /// The controller's answer to a heartbeat.
-struct Answer {
+struct HeartbeatResult {
     /// How far the controller's metadata reached.
     offset: i64,
     should_shut_down: bool,
@@ -49,7 +49,7 @@ pub(crate) async fn keep_alive(node: Arc<ReplicaNode>, mut stop: watch::Receiver
     };
     tokio::select! {
         _ = stop.wait_for(|stop| *stop) => {}
-        never = beat(&node, &wants_fence) => match never {},
+        never = send_heartbeats(&node, &wants_fence) => match never {},
         never = watch_for_pauses => match never {},
     }
     mandate.renew(None);
@@ -57,33 +57,33 @@ pub(crate) async fn keep_alive(node: Arc<ReplicaNode>, mut stop: watch::Receiver
 
 /// Each heartbeat waits a whole session for its answer, as a healthy quorum may be slow. It may also have gone to a controller
 /// that stands still, so another one follows after a third of that time.
-async fn beat(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
+async fn send_heartbeats(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
     let (interval, session) = (node.quorum.heartbeat_interval, node.quorum.session_timeout);
-    let (mut fullness, mut lag, mut is_replaced) = (Fullness::default(), Lag::default(), false);
-    let (mut under_way, mut leases, mut next) = (FuturesUnordered::new(), FuturesUnordered::new(), Instant::now());
+    let (mut fullness, mut lag, mut is_replaced) = (DiskFullness::default(), MetadataLag::default(), false);
+    let (mut in_flight, mut leases, mut next) = (FuturesUnordered::new(), FuturesUnordered::new(), Instant::now());
     loop {
         let due = async move {
             sleep_until(next).await;
             node.controller.in_company().await;
         };
-        let outcome: Result<Answer, _> = tokio::select! {
-            Some(outcome) = under_way.next() => outcome,
+        let outcome: Result<HeartbeatResult, _> = tokio::select! {
+            Some(outcome) = in_flight.next() => outcome,
             Some(()) = leases.next() => continue,
             () = due => {
                 let now = Instant::now();
-                let is_full = fullness.look(node.replicas.directories().refused(), now);
+                let is_full = fullness.is_full(node.replicas.directories().refused(), now);
                 // A large change takes long to act on. With a log dir that hangs it may take for ever.
                 let image = if node.replicas.host().any_hangs() { node.image() } else { node.controller.image() };
-                let is_cut_off = lag.look(image.offset, now) > session;
-                let gives_way = (is_full || is_cut_off) && node.image().topics.stay_available_without(node.id);
-                if !wants_fence.swap(gives_way, Ordering::Relaxed) && gives_way && is_cut_off {
+                let is_cut_off = lag.measure(image.offset, now) > session;
+                let should_be_fenced = (is_full || is_cut_off) && node.image().topics.stay_available_without(node.id);
+                if !wants_fence.swap(should_be_fenced, Ordering::Relaxed) && should_be_fenced && is_cut_off {
                     tracing::warn!(
                         target: "kafka.server.BrokerLifecycleManager",
                         "This broker is not receiving the controller's metadata, so other brokers lead its partitions \
                          until it catches up. Check its disk and network"
                     );
                 }
-                under_way.push(heartbeat(node, wish(node, wants_fence), session));
+                in_flight.push(heartbeat(node, desired_state(node, wants_fence), session));
                 next = now + interval.max(session / 3);
                 continue;
             }
@@ -91,9 +91,9 @@ async fn beat(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
 
         next = next.min(Instant::now() + interval);
         match outcome {
-            Ok(answer) => {
-                lag.heard(answer.offset, Instant::now());
-                leases.push(take_lease(node, answer));
+            Ok(result) => {
+                lag.on_controller_offset(result.offset, Instant::now());
+                leases.push(extend_lease(node, result));
             }
             // As Kafka's it goes on, and returns to the cluster when it is restarted.
             Err(ResponseError::StaleBrokerEpoch) if is_replaced => {}
@@ -112,22 +112,22 @@ async fn beat(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
 }
 
 /// Extends the lease as soon as this broker acts on the metadata that the controller had at its answer.
-async fn take_lease(node: &ReplicaNode, answer: Answer) {
-    if let Some(end) = answer.lease_end
-        && timeout(node.certain_session(), node.replicas.applied(answer.offset)).await.is_ok()
+async fn extend_lease(node: &ReplicaNode, result: HeartbeatResult) {
+    if let Some(end) = result.lease_end
+        && timeout(node.certain_session(), node.replicas.applied(result.offset)).await.is_ok()
     {
         node.replicas.host().mandate.extend_lease(end);
     }
 }
 
-fn wish(node: &ReplicaNode, wants_fence: &AtomicBool) -> Wish {
+fn desired_state(node: &ReplicaNode, wants_fence: &AtomicBool) -> DesiredState {
     if node.replicas.host().is_leaving.load(Ordering::SeqCst) {
         // Any other wish would unfence the broker again.
-        Wish::Leave
+        DesiredState::Leave
     } else if wants_fence.load(Ordering::Relaxed) {
-        Wish::Fenced
+        DesiredState::Fenced
     } else {
-        Wish::Serve
+        DesiredState::Serve
     }
 }
 
@@ -143,8 +143,8 @@ async fn catch_up(node: &ReplicaNode, wants_fence: &AtomicBool, pause: Duration)
         pause.as_millis()
     );
     loop {
-        match heartbeat(node, wish(node, wants_fence), pauses::PATIENCE).await {
-            Ok(answer) => return node.replicas.applied(answer.offset).await,
+        match heartbeat(node, desired_state(node, wants_fence), pauses::CATCH_UP_TIMEOUT).await {
+            Ok(result) => return node.replicas.applied(result.offset).await,
             Err(_) => sleep(node.quorum.heartbeat_interval).await,
         }
     }
@@ -158,26 +158,26 @@ pub(crate) async fn leave(node: &ReplicaNode) {
     let host = node.replicas.host();
     // This ends the lease, and has the same ordering: readers must see it before another broker can lead.
     host.is_leaving.store(true, Ordering::SeqCst);
-    let answered = || async {
+    let request_leave = || async {
         loop {
             // The controller answers when the next leaders act on the change.
             let handover = host.handovers.begin();
-            if let Ok(answer) = heartbeat(node, Wish::Leave, LEAVE_PATIENCE).await {
+            if let Ok(result) = heartbeat(node, DesiredState::Leave, LEAVE_REQUEST_TIMEOUT).await {
                 // Clients are sent to the next leaders only if this broker knows them.
-                _ = timeout(LINGER, node.replicas.applied(answer.offset)).await;
-                return answer;
+                _ = timeout(LINGER, node.replicas.applied(result.offset)).await;
+                return result;
             }
             drop(handover);
-            sleep(ASK_AGAIN).await;
+            sleep(LEAVE_RETRY_BACKOFF).await;
         }
     };
 
-    let give_up = Instant::now() + LEAVE_TIMEOUT;
-    while let Ok(answer) = timeout_at(give_up.min(Instant::now() + LEAVE_PATIENCE), answered()).await {
-        if answer.should_shut_down {
+    let deadline = Instant::now() + LEAVE_TIMEOUT;
+    while let Ok(result) = timeout_at(deadline.min(Instant::now() + LEAVE_REQUEST_TIMEOUT), request_leave()).await {
+        if result.should_shut_down {
             return sleep(LINGER).await;
         }
-        sleep(ASK_AGAIN).await;
+        sleep(LEAVE_RETRY_BACKOFF).await;
     }
     tracing::warn!(
         target: "kafka.server.BrokerLifecycleManager",
@@ -186,25 +186,29 @@ pub(crate) async fn leave(node: &ReplicaNode) {
     );
 }
 
-async fn heartbeat(node: &ReplicaNode, wish: Wish, patience: Duration) -> Result<Answer, ResponseError> {
+async fn heartbeat(
+    node: &ReplicaNode,
+    state: DesiredState,
+    request_timeout: Duration,
+) -> Result<HeartbeatResult, ResponseError> {
     let request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
         .with_current_metadata_offset(node.image().offset)
-        .with_want_fence(wish == Wish::Fenced)
-        .with_want_shut_down(wish == Wish::Leave);
+        .with_want_fence(state == DesiredState::Fenced)
+        .with_want_shut_down(state == DesiredState::Leave);
     let sent = node.replicas.host().mandate.now();
     // Not `Node::submit`: a broker that is slow to get new metadata lives all the same, and must hear that it is fenced.
-    let asked = node.controller.call((1, request), Instant::now() + patience).await;
-    let Submitted { response, offset } = asked.map_err(|error| code_of(&error))?;
+    let submitted = node.controller.call((1, request), Instant::now() + request_timeout).await;
+    let Submitted { response, offset } = submitted.map_err(|error| code_of(&error))?;
     if let Some(error) = ResponseError::try_from_code(response.error_code) {
         return Err(error);
     }
 
     // A broker that leaves gives up each partition when it can name the next leader.
-    if wish != Wish::Leave {
+    if state != DesiredState::Leave {
         node.replicas.on_heartbeat_response(response.is_fenced.then_some(offset));
     }
-    let lease_end = (wish == Wish::Serve && !response.is_fenced).then(|| sent + node.certain_session());
-    Ok(Answer { offset, should_shut_down: response.should_shut_down, lease_end })
+    let lease_end = (state == DesiredState::Serve && !response.is_fenced).then(|| sent + node.certain_session());
+    Ok(HeartbeatResult { offset, should_shut_down: response.should_shut_down, lease_end })
 }

@@ -12,7 +12,7 @@ use milena_storage::disk::Disk;
 use tokio::sync::watch;
 
 use crate::client_metrics::ClientMetrics;
-use crate::kafka_guard::Home;
+use crate::kafka_guard::MetadataLogDir;
 use crate::kept_security;
 use crate::logging::isr::IsrLog;
 use crate::logging::{leaders, lifecycle};
@@ -20,14 +20,14 @@ use crate::node::Node;
 use crate::replaced_metadata;
 
 /// How often to retry partitions whose log could not be created because the disk was full or blocked, or has been healed.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until `stop` is true or the controller has ended. First the dynamic configuration takes effect, then the
 /// partitions follow; `Replicas::apply` publishes the new image to the handlers last.
 pub(crate) async fn apply_all(
     node: Arc<Node>,
     disk: Arc<dyn Disk>,
-    home: Arc<Home>,
+    metadata_dir: Arc<MetadataLogDir>,
     mut changes: Changes,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -38,7 +38,8 @@ pub(crate) async fn apply_all(
     loop {
         let retry = async {
             node.replicas.has_waiting_logs().await;
-            tokio::time::sleep_until(*retry_at.get_or_insert_with(|| tokio::time::Instant::now() + RETRY)).await;
+            tokio::time::sleep_until(*retry_at.get_or_insert_with(|| tokio::time::Instant::now() + RETRY_INTERVAL))
+                .await;
             retry_at = None;
         };
         let change = tokio::select! {
@@ -60,7 +61,7 @@ pub(crate) async fn apply_all(
             milena_replica::env::blocking(|| kept_security::update(&*disk, &node.config, &change.image));
         }
         if change.image.is_joined() && !change.delta.configs.is_empty() {
-            log_new_refusals(&node.image(), &change.image);
+            log_new_join_blockers(&node.image(), &change.image);
         }
         if change.delta.mirrors {
             milena_replica::env::blocking(|| kept_security::hide_mirrors(&*disk, &node.config, &change.image));
@@ -78,7 +79,7 @@ pub(crate) async fn apply_all(
             node.quotas.configure(&change.image.client_quotas);
         }
         if change.image.is_guarded && !node.image().is_guarded {
-            milena_replica::env::blocking(|| home.guard(&node));
+            milena_replica::env::blocking(|| metadata_dir.guard(&node));
         }
         node.counters.on_metadata(node.id, &change.delta);
         leaders::log_changes(node.id, &change.delta.topics);
@@ -94,7 +95,7 @@ pub(crate) async fn apply_all(
 }
 
 /// Kafka's controller accepts configs with which a joined broker would not have started.
-fn log_new_refusals(before: &MetadataImage, after: &MetadataImage) {
+fn log_new_join_blockers(before: &MetadataImage, after: &MetadataImage) {
     let (known, found) = (join::check(before).refusals, join::check(after).refusals);
     for refusal in found.iter().filter(|refusal| !known.contains(refusal)) {
         tracing::error!(

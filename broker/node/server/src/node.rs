@@ -58,7 +58,7 @@ pub struct Node {
     /// Fetch sessions of all connections.
     pub fetch_sessions: Mutex<FetchSessions>,
     /// The memory for consumers without a session.
-    pub hidden_room: HiddenSessionMemory,
+    pub session_memory: HiddenSessionMemory,
     /// The sessions and windows of share groups.
     pub shares: Arc<Shares>,
     /// The internal topics of streams groups that are being created.
@@ -94,7 +94,7 @@ pub struct Node {
     /// What the schema registry of this broker reports. `None` without a registry.
     pub schema_registry: Mutex<Option<SchemaRegistry>>,
     /// The second in which a failed automatic topic creation was last logged.
-    pub last_complaint: AtomicI64,
+    pub last_creation_warning: AtomicI64,
 }
 
 impl std::ops::Deref for Node {
@@ -174,9 +174,9 @@ impl Node {
     }
 
     /// Clients ask thousands of times a second for a topic that cannot be: one line a second is enough.
-    fn complain(&self, topic: &AutoCreatedTopic) {
+    fn warn_of_failed_creation(&self, topic: &AutoCreatedTopic) {
         let now = self.clock.monotonic().as_secs() as i64;
-        if self.last_complaint.swap(now, Ordering::Relaxed) < now {
+        if self.last_creation_warning.swap(now, Ordering::Relaxed) < now {
             let message = topic.error_message.as_deref().unwrap_or_default();
             tracing::warn!(
                 target: "kafka.server.DefaultAutoTopicCreationManager",
@@ -206,7 +206,7 @@ impl Node {
         names.retain(|name| {
             let Err(reason) = self.mirrors.check_name_is_free(&image, name) else { return true };
             let (topic_id, error_code) = (Uuid::nil(), ResponseError::PolicyViolation.code());
-            self.complain(&AutoCreatedTopic {
+            self.warn_of_failed_creation(&AutoCreatedTopic {
                 name: name.as_str().into(),
                 topic_id,
                 error_code,
@@ -222,7 +222,7 @@ impl Node {
             names.retain(|other| *other != name);
             if let Err(reason) = Box::pin(crate::registry_topic::create(self, &name)).await {
                 let (topic_id, error_code) = (Uuid::nil(), ResponseError::UnknownServerError.code());
-                self.complain(&AutoCreatedTopic {
+                self.warn_of_failed_creation(&AutoCreatedTopic {
                     name: name.into(),
                     topic_id,
                     error_code,
@@ -235,7 +235,10 @@ impl Node {
         let wanted = self.auto_creation.request(names).await;
         match self.submit(Call::from(wanted).sent_by(sender).charged_to(payer), CONTROLLER_TIMEOUT).await {
             Ok(topics) => {
-                topics.iter().filter(|topic| topic.error_code != 0).for_each(|topic| self.complain(topic));
+                topics
+                    .iter()
+                    .filter(|topic| topic.error_code != 0)
+                    .for_each(|topic| self.warn_of_failed_creation(topic));
                 topics
             }
             Err(error) => {

@@ -28,8 +28,8 @@ use tokio::time::sleep;
 
 pub use crate::registry_topic::complete as complete_topic;
 use crate::{node::Node, registry_topic};
-use api::{Answer, Question};
 pub use api::{Failure, Position};
+use api::{SchemaLogRequest, SchemaLogResponse};
 pub use batches::{Batches, Replayed};
 
 /// Time limit for every request other than an append.
@@ -78,7 +78,7 @@ pub async fn read(node: &Node, from: Option<Position>) -> Result<Read, Failure> 
         let nothing = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
         let submitted = Box::pin(node.submit((0, nothing), TIMEOUT)).await;
         submitted
-            .map_err(|error| Failure::passing(format!("the controller returned {}", errors::name(error.code()))))?;
+            .map_err(|error| Failure::retriable(format!("the controller returned {}", errors::name(error.code()))))?;
     }
     let Some(topic_id) = node.image().topics.by_name(name).map(|topic| topic.id.as_u128()) else {
         return Ok(Read::NoTopic);
@@ -87,15 +87,15 @@ pub async fn read(node: &Node, from: Option<Position>) -> Result<Read, Failure> 
         return Ok(Read::Diverged);
     }
 
-    match ask(node, || leader_of(node), Question::Read { topic_id, from }, &[], TIMEOUT).await? {
-        (Answer::Read(span), bytes) => Ok(Read::Batches(Batches { span, bytes })),
-        (Answer::Diverged, _) => Ok(Read::Diverged),
+    match call(node, || leader_of(node), SchemaLogRequest::Read { topic_id, from }, &[], TIMEOUT).await? {
+        (SchemaLogResponse::Read(span), bytes) => Ok(Read::Batches(Batches { span, bytes })),
+        (SchemaLogResponse::Diverged, _) => Ok(Read::Diverged),
         (other, _) => Err(other.into_failure()),
     }
 }
 
 /// Appends keys and values as one batch with `acks=all`, if the log ends `at` this position. After a conflict the leader keeps
-/// this broker's place among the writers for `patience`.
+/// this broker's place among the writers for `turn_timeout`.
 ///
 /// # Errors
 /// Nothing was appended.
@@ -103,7 +103,7 @@ pub async fn append(
     node: &Node,
     at: Position,
     records: &[(Vec<u8>, Option<Vec<u8>>)],
-    patience: Duration,
+    turn_timeout: Duration,
 ) -> Result<Appended, Failure> {
     leader_of(node)?;
     let (name, now) = (node.config.schema_topic(), node.now());
@@ -111,7 +111,7 @@ pub async fn append(
         for (key, value) in records {
             batch.append(now, Some(key.as_slice()), value.as_deref(), []);
         }
-        batch.build().map_err(|error| Failure::lasting(error.to_string()))
+        batch.build().map_err(|error| Failure::fatal(error.to_string()))
     };
     // A record escapes its schema, which can double its size. Every client can read gzip.
     let limit = node.log_config(&node.image(), name).max_message_bytes as usize;
@@ -120,29 +120,30 @@ pub async fn append(
         batch = build(BatchBuilder::new().compression(Codec::Gzip, Level::DEFAULT))?;
     }
     if batch.len() > limit {
-        let cure = format!("Raise max.message.bytes of the topic {name} (currently {limit})");
+        let remedy = format!("Raise max.message.bytes of the topic {name} (currently {limit})");
         return Ok(Appended::TooLarge(format!(
-            "The change to the schema registry needs {} bytes in the topic. {cure}.",
+            "The change to the schema registry needs {} bytes in the topic. {remedy}.",
             batch.len()
         )));
     }
 
-    let question = Question::Append { at, broker: node.id, patience_ms: patience.as_millis() as u64 };
-    match ask(node, || leader_of(node), question, &batch, APPEND_TIMEOUT).await {
-        Ok((Answer::Committed(end), _)) => Ok(Appended::Committed(end)),
-        Ok((Answer::Conflict, _)) => Ok(Appended::Conflict),
-        Ok((Answer::Unknown(reason), _)) => Ok(Appended::Unknown(reason)),
+    let schema_request =
+        SchemaLogRequest::Append { at, broker: node.id, turn_timeout_ms: turn_timeout.as_millis() as u64 };
+    match call(node, || leader_of(node), schema_request, &batch, APPEND_TIMEOUT).await {
+        Ok((SchemaLogResponse::Committed(end), _)) => Ok(Appended::Committed(end)),
+        Ok((SchemaLogResponse::Conflict, _)) => Ok(Appended::Conflict),
+        Ok((SchemaLogResponse::Unknown(reason), _)) => Ok(Appended::Unknown(reason)),
         Ok((other, _)) => Err(other.into_failure()),
-        Err(failure) if failure.may_pass => Ok(Appended::Unknown(failure.message)),
+        Err(failure) if failure.is_retriable => Ok(Appended::Unknown(failure.message)),
         Err(failure) => Err(failure),
     }
 }
 
 /// Creates the topic unless it exists.
 pub async fn create_topic(node: &Node) -> Result<(), Failure> {
-    node.mirrors.check_name_is_free(&node.image(), node.config.schema_topic()).map_err(Failure::lasting)?;
+    node.mirrors.check_name_is_free(&node.image(), node.config.schema_topic()).map_err(Failure::fatal)?;
     let created = Box::pin(registry_topic::create(node, node.config.schema_topic())).await;
-    created.map_err(|reason| Failure::passing(format!("the schema registry's topic cannot be created: {reason}")))
+    created.map_err(|reason| Failure::retriable(format!("the schema registry's topic cannot be created: {reason}")))
 }
 
 /// Why the topic could lose schemas, and how to fix that. `None` if the topic is suitable or does not exist.
@@ -177,21 +178,22 @@ pub async fn other_writer(node: &Node) -> Result<Option<String>, Failure> {
 
     let coordinator = || {
         let coordinator = node.coordinators.groups.coordinator_of(group);
-        coordinator.ok_or_else(|| Failure::passing("the group has no coordinator"))
+        coordinator.ok_or_else(|| Failure::retriable("the group has no coordinator"))
     };
-    let failure = match ask(node, coordinator, Question::Members { group: group.to_owned() }, &[], TIMEOUT).await {
-        Ok((Answer::Members(0), _)) => return Ok(None),
-        Ok((Answer::Members(_), _)) => {
-            return Ok(Some(format!(
-                "another schema registry is running in the group {group}. Stop it to allow writes to this registry"
-            )));
-        }
-        Ok((other, _)) => other.into_failure(),
-        Err(failure) => failure,
-    };
+    let failure =
+        match call(node, coordinator, SchemaLogRequest::Members { group: group.to_owned() }, &[], TIMEOUT).await {
+            Ok((SchemaLogResponse::Members(0), _)) => return Ok(None),
+            Ok((SchemaLogResponse::Members(_), _)) => {
+                return Ok(Some(format!(
+                    "another schema registry is running in the group {group}. Stop it to allow writes to this registry"
+                )));
+            }
+            Ok((other, _)) => other.into_failure(),
+            Err(failure) => failure,
+        };
     let message =
         format!("cannot check whether another schema registry is running in the group {group}: {}", failure.message);
-    Err(Failure { message, may_pass: failure.may_pass })
+    Err(Failure { message, is_retriable: failure.is_retriable })
 }
 
 impl Caller {
@@ -218,48 +220,48 @@ impl Caller {
 fn leader_of(node: &Node) -> Result<i32, Failure> {
     let (image, name) = (node.image(), node.config.schema_topic());
     let leader = image.topics.partition(name, 0).filter(|partition| partition.has_leader()).map(|it| it.leader);
-    leader.ok_or_else(|| Failure::passing(format!("the partition {name}-0 has no leader")))
+    leader.ok_or_else(|| Failure::retriable(format!("the partition {name}-0 has no leader")))
 }
 
 /// Asks the broker that `find` returns. Gives up when `find` returns another broker, because a broker that hangs never answers.
-async fn ask(
+async fn call(
     node: &Node,
     find: impl Fn() -> Result<i32, Failure> + Send + Sync,
-    question: Question,
+    schema_request: SchemaLogRequest,
     payload: &[u8],
     timeout: Duration,
-) -> Result<(Answer, Bytes), Failure> {
+) -> Result<(SchemaLogResponse, Bytes), Failure> {
     let mut changes = node.replicas.changes();
     let broker = find()?;
-    let asked = async {
+    let pending = async {
         if broker == node.id {
-            Ok(Box::pin(leader::answer(node, question, payload)).await)
+            Ok(Box::pin(leader::handle(node, schema_request, payload)).await)
         } else {
-            Box::pin(ask_other(node, broker, &api::encode(&question, payload))).await
+            Box::pin(call_remote(node, broker, &api::encode(&schema_request, payload))).await
         }
     };
     let is_replaced = |_: &i64| find().ok() != Some(broker);
     tokio::select! {
         biased;
-        answer = asked => answer,
-        _ = changes.wait_for(is_replaced) => Err(Failure::passing(format!("broker {broker} is no longer the leader"))),
-        () = sleep(timeout) => Err(Failure::passing(format!("broker {broker} did not respond"))),
+        response = pending => response,
+        _ = changes.wait_for(is_replaced) => Err(Failure::retriable(format!("broker {broker} is no longer the leader"))),
+        () = sleep(timeout) => Err(Failure::retriable(format!("broker {broker} did not respond"))),
     }
 }
 
-async fn ask_other(node: &Node, broker: i32, body: &[u8]) -> Result<(Answer, Bytes), Failure> {
-    let mut answer = node.brokers.call(broker, SCHEMA_LOG, 0, body).await.map_err(|error| {
-        Failure::passing(match error.kind() {
+async fn call_remote(node: &Node, broker: i32, body: &[u8]) -> Result<(SchemaLogResponse, Bytes), Failure> {
+    let mut response = node.brokers.call(broker, SCHEMA_LOG, 0, body).await.map_err(|error| {
+        Failure::retriable(match error.kind() {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => format!(
                 "broker {broker} closed the connection. If it runs a release without a schema registry, upgrade it"
             ),
             _ => format!("broker {broker} cannot be reached: {error}"),
         })
     })?;
-    let code = answer.try_get_i16().unwrap_or(-1);
+    let code = response.try_get_i16().unwrap_or(-1);
     if code != 0 {
-        return Err(Failure::lasting(format!("broker {broker} returned {}", errors::name(code))));
+        return Err(Failure::fatal(format!("broker {broker} returned {}", errors::name(code))));
     }
-    let (head, payload) = api::decode(&answer).ok_or_else(|| Failure::lasting("the response is malformed"))?;
-    Ok((head, answer.slice_ref(payload)))
+    let (head, payload) = api::decode(&response).ok_or_else(|| Failure::fatal("the response is malformed"))?;
+    Ok((head, response.slice_ref(payload)))
 }

@@ -94,12 +94,14 @@ pub(crate) async fn create(node: &ReplicaNode, name: &str) -> Result<(), String>
     let response = submitted.map_err(|error| errors::name(error.code()).to_owned())?;
 
     let exists = [0, ResponseError::TopicAlreadyExists.code()];
-    match response.topics.iter().find(|row| !exists.contains(&row.error_code)) {
-        Some(row) if row.error_code == ResponseError::InvalidReplicationFactor.code() => Err(format!(
+    match response.topics.iter().find(|result| !exists.contains(&result.error_code)) {
+        Some(result) if result.error_code == ResponseError::InvalidReplicationFactor.code() => Err(format!(
             "the schema topic needs {factor} brokers for its replicas. Start more brokers, or lower \
              offsets.topic.replication.factor and default.replication.factor, which determine the number of replicas"
         )),
-        Some(row) => Err(row.error_message.as_deref().unwrap_or_else(|| errors::name(row.error_code)).to_owned()),
+        Some(result) => {
+            Err(result.error_message.as_deref().unwrap_or_else(|| errors::name(result.error_code)).to_owned())
+        }
         None => Ok(()),
     }
 }

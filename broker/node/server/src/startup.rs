@@ -56,14 +56,14 @@ use adoption::join;
 pub use check::{check, check_security};
 pub use error::StartError;
 use meeting::Presence;
-use registration::{give_up_metadata, register, unfence, unless_contradicted, unless_refused};
+use registration::{quarantine_own_metadata, register, unfence, unless_contradicted, unless_refused};
 pub use stopped::StoppedNode;
 
 use crate::authorizer_log::AuthorizerLog;
 use crate::auto_creation::AutoCreation;
 use crate::client_metrics::ClientMetrics;
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
-use crate::kafka_guard::Home;
+use crate::kafka_guard::MetadataLogDir;
 use crate::lifecycle::keep_alive;
 use crate::logging::lifecycle;
 use crate::metrics::Counters;
@@ -110,66 +110,75 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let mut listeners = bind(&config)?;
     let entering = config.joins_kafka().then(|| Box::pin(join::enter(&mut config, &sasl, &disk)));
     let kafka = OptionFuture::from(entering).await.transpose().map_err(StartError::Moving)?;
-    let shares = descriptors::shares();
-    let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
+    let descriptor_budget = descriptors::budget();
+    let descriptors = Descriptors::new(descriptor_budget.files, INDEX_CACHE_BYTES);
     let found = log_dirs::open(&mut config, &disk, &descriptors).await?;
     let recovery_threads = config.settings.num_recovery_threads_per_data_dir.max(1) as usize;
     let directories = Arc::new(Directories::new(found.dirs, &config.metadata_log_dir, recovery_threads, &env)?);
 
-    let own_disk = found.quorum_id;
+    let quorum_directory_id = found.quorum_id;
     let presence = match found.meeting {
-        Some(meeting) => Some(meeting.attend(&mut config, &listeners, own_disk, found.cluster_id.clone()).await?),
+        Some(meeting) => {
+            Some(meeting.attend(&mut config, &listeners, quorum_directory_id, found.cluster_id.clone()).await?)
+        }
         None => None,
     };
     let bound: Vec<_> = listeners.iter().flat_map(BoundListener::addresses_of_one_family).collect();
     for binding in Binding::of_listeners(&config) {
         binding.with_only(&bound).log();
     }
-    let mut of_quorum = describe_quorum(&config, found.cluster_id, own_disk, found.home_meta.as_ref(), &*disk)?;
-    let of_controller = security::of_controller(&mut of_quorum, &config, &sasl)?;
-    of_quorum.has_lost_log = found.has_lost_metadata;
+    let mut controller_config =
+        describe_quorum(&config, found.cluster_id, quorum_directory_id, found.metadata_dir_meta.as_ref(), &*disk)?;
+    let of_controller = security::of_controller(&mut controller_config, &config, &sasl)?;
+    controller_config.has_lost_log = found.has_lost_metadata;
     if let Some(presence) = &presence {
-        presence.describe(&mut of_quorum);
+        presence.describe(&mut controller_config);
     }
 
     let (stop, stopped) = watch::channel(false);
-    let mut duties = JoinSet::new();
+    let mut background_tasks = JoinSet::new();
     let opened = Opened { config, disk: Arc::clone(&disk), directories, env, store, kafka };
-    let joined = opened.join(&of_quorum, presence.as_ref(), &listeners, &mut duties, &stopped).await?;
+    let joined =
+        opened.join(&controller_config, presence.as_ref(), &listeners, &mut background_tasks, &stopped).await?;
     let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir)?;
     let node = opened.into_node(&joined, sasl, to_brokers)?;
 
-    let home = Arc::new(Home::new(&disk, &node.config.metadata_log_dir, found.separate_home));
-    home.learn_cluster_id(&joined.cluster_id)?;
+    let metadata_dir = Arc::new(MetadataLogDir::new(&disk, &node.config.metadata_log_dir, found.separate_metadata_dir));
+    metadata_dir.learn_cluster_id(&joined.cluster_id)?;
     if joined.changes.start().is_guarded {
-        home.guard(&node);
+        metadata_dir.guard(&node);
     }
 
-    let (stop_following, following_stopped) = watch::channel(false);
+    let (stop_metadata_task, metadata_task_stopped) = watch::channel(false);
     let updates = metadata_updates::apply_all(
         Arc::clone(&node),
         Arc::clone(&disk),
-        Arc::clone(&home),
+        Arc::clone(&metadata_dir),
         joined.changes,
-        following_stopped,
+        metadata_task_stopped,
     );
-    let follower = tokio::spawn(updates);
-    begin_duties(&node, disk, &mut duties, &stopped).await?;
+    let metadata_task = tokio::spawn(updates);
+    start_background_tasks(&node, disk, &mut background_tasks, &stopped).await?;
     if let Some(remote) = node.replicas.host().remote.get() {
-        duties.spawn(tiering::run(Arc::clone(&node.scrubber), Arc::clone(remote), is_replaced, stopped.clone()));
+        background_tasks.spawn(tiering::run(
+            Arc::clone(&node.scrubber),
+            Arc::clone(remote),
+            is_replaced,
+            stopped.clone(),
+        ));
     }
 
     let addresses = listeners.iter().flat_map(BoundListener::addresses).collect();
     listeners.extend(of_controller);
     Ok(Broker {
-        server: tokio::spawn(server::serve(Arc::clone(&node), listeners, shares.connections, stopped)),
-        duties,
-        follower,
+        server: tokio::spawn(server::serve(Arc::clone(&node), listeners, descriptor_budget.connections, stopped)),
+        background_tasks,
+        metadata_task,
         node,
         stop,
-        stop_following,
+        stop_metadata_task,
         addresses,
-        _home: home,
+        _metadata_dir: metadata_dir,
     })
 }
 
@@ -197,24 +206,24 @@ impl Opened {
     /// Starts the controller, and registers the broker.
     async fn join(
         &self,
-        of_quorum: &ControllerConfig,
+        controller_config: &ControllerConfig,
         presence: Option<&Arc<Presence>>,
         listeners: &[BoundListener],
-        duties: &mut JoinSet<()>,
+        background_tasks: &mut JoinSet<()>,
         stopped: &watch::Receiver<bool>,
     ) -> Result<Joined, StartError> {
         let Self { config, disk, directories, env, kafka, .. } = self;
-        let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
+        let (is_broker, metadata_dir) = (config.process_roles.broker, &config.metadata_log_dir);
         let usable = directories.iter().filter(|directory| !directory.health.is_offline());
         let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
 
         let (controller, cluster_id, broker_epoch) = loop {
             let controller = match kafka {
                 Some(kafka) => kafka.clone(),
-                None => Controller::start(of_quorum.clone(), Arc::clone(disk), env.clone()).await?,
+                None => Controller::start(controller_config.clone(), Arc::clone(disk), env.clone()).await?,
             };
             if let Some(presence) = presence {
-                duties.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
+                background_tasks.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
             }
             let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
             directories.learn_cluster_id(&cluster_id)?;
@@ -222,7 +231,7 @@ impl Opened {
                 break (controller, cluster_id, NO_BROKER);
             }
 
-            let is_replaced = of_quorum.has_lost_log || replaced_metadata::is_noted(&**disk, home)?;
+            let is_replaced = controller_config.has_lost_log || replaced_metadata::is_noted(&**disk, metadata_dir)?;
             let lacks_log =
                 kafka.is_some() && join::lacks_eligible_log(&controller.image(), config.node_id, directories);
             let previous_epoch = directories.previous_broker_epoch().filter(|_| !is_replaced && !lacks_log);
@@ -231,12 +240,12 @@ impl Opened {
                 lifecycle::registered(config.node_id, broker_epoch);
                 break (controller, cluster_id, broker_epoch);
             }
-            duties.shutdown().await;
-            give_up_metadata(&controller, &**disk, home).await?;
+            background_tasks.shutdown().await;
+            quarantine_own_metadata(&controller, &**disk, metadata_dir).await?;
         };
-        crate::kafka_guard::remove_file(&**disk, &home.join(log_dirs::LOST))?;
+        crate::kafka_guard::remove_file(&**disk, &metadata_dir.join(log_dirs::METADATA_LOST_FILE))?;
         if let Some(presence) = presence {
-            presence.conclude(config, &controller, of_quorum.directory_id).await?;
+            presence.conclude(config, &controller, controller_config.directory_id).await?;
         }
 
         let mut changes = controller.changes();
@@ -255,7 +264,7 @@ impl Opened {
     fn into_node(self, joined: &Joined, sasl: Sasl, to_brokers: Connector) -> Result<Arc<Node>, StartError> {
         let Self { config, disk, directories, env, store, .. } = self;
         let (controller, broker_epoch) = (joined.controller.clone(), joined.broker_epoch);
-        let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
+        let (is_broker, metadata_dir) = (config.process_roles.broker, &config.metadata_log_dir);
         let live = Arc::new(LiveConfig::new(&config));
         let image = joined.changes.start();
         if let Some(reason) = stored_listeners::opened(&config, &image) {
@@ -281,14 +290,14 @@ impl Opened {
             directories.cordon(&live.settings().cordoned_log_dirs);
         }
 
-        let is_replaced = replaced_metadata::is_noted(&*disk, home)?;
-        let settings = Arc::new(LiveTopicSettings(Arc::clone(&live), Paused::open(&*disk, home, &image)?));
+        let is_replaced = replaced_metadata::is_noted(&*disk, metadata_dir)?;
+        let settings = Arc::new(LiveTopicSettings(Arc::clone(&live), Paused::open(&*disk, metadata_dir, &image)?));
         let now = env.clock.now();
         let replicas = {
             let (directories, clock) = (Arc::clone(&directories), Arc::clone(&env.clock));
             let host = Host::new(config.node_id, broker_epoch, directories.shared(), clock, image);
             if let Some((store, remote)) = store.zip(config.remote.as_ref()) {
-                let cache = (Arc::clone(&disk), directories.path(0).to_owned(), descriptors::shares().files / 4);
+                let cache = (Arc::clone(&disk), directories.path(0).to_owned(), descriptors::budget().files / 4);
                 host.remote.get_or_init(|| {
                     Remote::new(store, remote, &joined.cluster_id, Arc::clone(&live), Arc::clone(&env.clock), cache)
                 });
@@ -296,7 +305,7 @@ impl Opened {
             Arc::new(milena_replica::env::blocking(|| Replicas::open(host, settings, directories, now)))
         };
         if is_replaced && replicas.doubt_all_logs() {
-            replaced_metadata::forget(&*disk, home)?;
+            replaced_metadata::forget(&*disk, metadata_dir)?;
         }
 
         let fetch_sessions =
@@ -346,7 +355,7 @@ impl Opened {
             coordinators,
             auto_creation,
             fetch_sessions: Mutex::new(fetch_sessions),
-            hidden_room: HiddenSessionMemory::default(),
+            session_memory: HiddenSessionMemory::default(),
             shares,
             followers: FollowerSessions::default(),
             successors,
@@ -363,40 +372,40 @@ impl Opened {
             mirrors: Default::default(),
             registry_turns: Mutex::default(),
             schema_registry: Mutex::default(),
-            last_complaint: AtomicI64::new(-1),
+            last_creation_warning: AtomicI64::new(-1),
         }))
     }
 }
 
 /// Starts what a node does beside answering. A broker leads its partitions when this returns.
-async fn begin_duties(
+async fn start_background_tasks(
     node: &Arc<Node>,
     disk: Arc<dyn Disk>,
-    duties: &mut JoinSet<()>,
+    background_tasks: &mut JoinSet<()>,
     stopped: &watch::Receiver<bool>,
 ) -> Result<(), StartError> {
     if node.config.process_roles.broker {
         node.coordinators.run(&node.controller, stopped);
-        duties.spawn(Arc::clone(&node.shares).run(stopped.clone()));
-        duties.spawn(replication::run(Arc::clone(&node.base), Arc::clone(&node.brokers), stopped.clone()));
+        background_tasks.spawn(Arc::clone(&node.shares).run(stopped.clone()));
+        background_tasks.spawn(replication::run(Arc::clone(&node.base), Arc::clone(&node.brokers), stopped.clone()));
         unfence(node).await?;
-        duties.spawn(hang_detection::watch(
+        background_tasks.spawn(hang_detection::watch(
             Arc::clone(&node.replicas),
             node.config.quorum.session_timeout,
             stopped.clone(),
         ));
-        duties.spawn(keep_alive(Arc::clone(&node.base), stopped.clone()));
+        background_tasks.spawn(keep_alive(Arc::clone(&node.base), stopped.clone()));
         // A sync that takes longer than this must not keep the other partitions from their clients.
         let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;
         let image = node.image();
         let has_topic = |topic: &str| image.topics.by_name(topic).is_some();
         warn_of_missing_brokers(&node.config, image.brokers.alive().count(), has_topic);
-        duties.spawn(milena_replica::maintenance::run(Arc::clone(&node.base), disk, stopped.clone()));
-        duties.spawn(reports::report(Arc::clone(&node.base), stopped.clone()));
-        duties.spawn(scrubbing::run(Arc::clone(&node.scrubber), stopped.clone()));
-        duties.spawn(mirroring::run(Arc::clone(node), stopped.clone()));
+        background_tasks.spawn(milena_replica::maintenance::run(Arc::clone(&node.base), disk, stopped.clone()));
+        background_tasks.spawn(reports::report(Arc::clone(&node.base), stopped.clone()));
+        background_tasks.spawn(scrubbing::run(Arc::clone(&node.scrubber), stopped.clone()));
+        background_tasks.spawn(mirroring::run(Arc::clone(node), stopped.clone()));
     } else if node.config.authorizer.is_some() {
-        duties.spawn(crate::current_acls::catch_up(
+        background_tasks.spawn(crate::current_acls::catch_up(
             Arc::clone(&node.base),
             Arc::clone(&node.has_current_acls),
             stopped.clone(),
@@ -424,7 +433,7 @@ fn describe_quorum(
     config: &ServerConfig,
     cluster_id: Option<String>,
     directory_id: Uuid,
-    home_meta: Option<&MetaProperties>,
+    metadata_dir_meta: Option<&MetaProperties>,
     disk: &dyn Disk,
 ) -> Result<ControllerConfig, StartError> {
     let mut controller =
@@ -445,7 +454,7 @@ fn describe_quorum(
     let voter = |voter: &Voter| VoterAddress { node_id: voter.node_id, host: voter.host.clone(), port: voter.port };
     controller.voters = config.quorum.voters.iter().map(voter).collect();
     if config.quorum.voters.is_empty() {
-        quorum::describe(&mut controller, config, home_meta, disk)?;
+        quorum::describe(&mut controller, config, metadata_dir_meta, disk)?;
     } else {
         controller.endpoints = quorum::configured(config);
     }

@@ -28,9 +28,9 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// How long a replica may take to answer. A distant one may first need a connection, TLS and a login.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum requests in flight to one broker, each on its own connection.
-const UNDER_WAY_MAX: usize = 4;
+const IN_FLIGHT_MAX: usize = 4;
 const VERSION: i16 = 4;
 /// Time between warnings about refused reads.
 const WARN_EVERY: Duration = Duration::from_mins(1);
@@ -87,9 +87,9 @@ impl Successors {
             return BTreeSet::new();
         }
 
-        let deadline = Instant::now() + PATIENCE;
-        let asking = Box::pin(async {
-            let doubtful = self.ask_replicas(partitions()).await;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let checking = Box::pin(async {
+            let doubtful = self.query_replicas(partitions()).await;
             // A broker that has just started gets its first lease any moment.
             if !doubtful.is_empty() && !host.mandate.has_had_lease() {
                 sleep_until(deadline).await;
@@ -98,16 +98,16 @@ impl Successors {
         });
         let doubtful = tokio::select! {
             biased;
-            doubtful = asking => doubtful,
+            doubtful = checking => doubtful,
             () = host.mandate.leased(), if !is_leaving => BTreeSet::new(),
         };
         if !doubtful.is_empty() && !is_leaving {
-            self.warn_of_refusal();
+            self.warn_of_rejected_reads();
         }
         doubtful
     }
 
-    fn warn_of_refusal(&self) {
+    fn warn_of_rejected_reads(&self) {
         let mut warned_at = self.warned_at.lock();
         if warned_at.is_some_and(|at| at.elapsed() < WARN_EVERY) {
             return;
@@ -122,8 +122,8 @@ impl Successors {
         );
     }
 
-    async fn ask_replicas(&self, partitions: BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
-        let (mut doubtful, mut questions) = (BTreeSet::new(), BTreeMap::<i32, Vec<Term>>::new());
+    async fn query_replicas(&self, partitions: BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
+        let (mut doubtful, mut by_follower) = (BTreeSet::new(), BTreeMap::<i32, Vec<Term>>::new());
         for partition in partitions.into_iter().filter_map(|(topic_id, index)| self.replicas.get(topic_id, index).ok())
         {
             let published = partition.published();
@@ -134,41 +134,43 @@ impl Successors {
                 continue;
             }
             for follower in partition.maximal_in_sync().into_iter().filter(|id| *id != self.brokers.id) {
-                questions.entry(follower).or_default().push((Arc::clone(&partition), leader_epoch));
+                by_follower.entry(follower).or_default().push((Arc::clone(&partition), leader_epoch));
             }
         }
 
-        let answers = questions.iter().map(|(follower, terms)| self.unconfirmed(*follower, terms));
-        doubtful.extend(join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten());
+        let responses = by_follower.iter().map(|(follower, terms)| self.unconfirmed(*follower, terms));
+        doubtful.extend(join_all(responses.collect::<Vec<_>>()).await.into_iter().flatten());
         doubtful
     }
 
     /// The partitions of which a follower knows a later leader epoch, or says nothing in time.
     async fn unconfirmed(&self, follower: i32, terms: &[Term]) -> Vec<PartitionId> {
-        let answer = timeout(PATIENCE, self.call(follower, terms)).await.ok().and_then(Result::ok).unwrap_or_default();
+        let response =
+            timeout(REQUEST_TIMEOUT, self.call(follower, terms)).await.ok().and_then(Result::ok).unwrap_or_default();
         // It compares the epochs first. Only then does it say that it does not lead.
         let confirmations = [NotLeaderOrFollower.code(), UnknownLeaderEpoch.code()];
-        let mut rows = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        let unconfirmed =
-            terms.iter().filter(|_| !rows.next().is_some_and(|row| confirmations.contains(&row.error_code)));
+        let mut partition_responses = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let unconfirmed = terms
+            .iter()
+            .filter(|_| !partition_responses.next().is_some_and(|it| confirmations.contains(&it.error_code)));
         unconfirmed.map(|(partition, _)| id_of(partition)).collect()
     }
 
     /// The rows of the answer are in the order of `terms`.
     async fn call(&self, follower: i32, terms: &[Term]) -> io::Result<OffsetForLeaderEpochResponse> {
         let turns =
-            Arc::clone(self.turns.lock().entry(follower).or_insert_with(|| Semaphore::new(UNDER_WAY_MAX).into()));
+            Arc::clone(self.turns.lock().entry(follower).or_insert_with(|| Semaphore::new(IN_FLIGHT_MAX).into()));
         let _turn = turns.acquire().await.map_err(io::Error::other)?;
 
         let mut body = BytesMut::new();
         request(self.brokers.id, terms).encode(&mut body, VERSION).map_err(io::Error::other)?;
-        let mut answer = self.brokers.call(follower, ApiKey::OffsetForLeaderEpoch as i16, VERSION, &body).await?;
-        OffsetForLeaderEpochResponse::decode(&mut answer, VERSION).map_err(io::Error::other)
+        let mut response = self.brokers.call(follower, ApiKey::OffsetForLeaderEpoch as i16, VERSION, &body).await?;
+        OffsetForLeaderEpochResponse::decode(&mut response, VERSION).map_err(io::Error::other)
     }
 }
 
 fn request(sender: i32, terms: &[Term]) -> OffsetForLeaderEpochRequest {
-    let row = |(partition, leader_epoch): &Term| {
+    let partition_request = |(partition, leader_epoch): &Term| {
         OffsetForLeaderPartition::default()
             .with_partition(partition.topic_partition.partition)
             .with_current_leader_epoch(*leader_epoch)
@@ -176,7 +178,9 @@ fn request(sender: i32, terms: &[Term]) -> OffsetForLeaderEpochRequest {
     };
     let topics = terms.chunk_by(|(one, _), (next, _)| one.topic_id == next.topic_id).map(|of_topic| {
         let name = StrBytes::from_string(of_topic[0].0.topic_partition.topic.to_string());
-        OffsetForLeaderTopic::default().with_topic(name.into()).with_partitions(of_topic.iter().map(row).collect())
+        OffsetForLeaderTopic::default()
+            .with_topic(name.into())
+            .with_partitions(of_topic.iter().map(partition_request).collect())
     });
     OffsetForLeaderEpochRequest::default().with_replica_id(sender.into()).with_topics(topics.collect())
 }

@@ -73,7 +73,7 @@ pub(super) async fn serve(
             introduce(&cluster.nodes, layout);
             say(&format!("Type {COMMANDS}. Ctrl-C stops all nodes."));
         }
-        obey(&mut cluster, lines, style).await;
+        execute_commands(&mut cluster, lines, style).await;
         Ok(())
     };
     let is_abandoned = async {
@@ -86,7 +86,7 @@ pub(super) async fn serve(
     }
 }
 
-async fn obey(cluster: &mut Cluster, mut lines: mpsc::Receiver<String>, style: Style) {
+async fn execute_commands(cluster: &mut Cluster, mut lines: mpsc::Receiver<String>, style: Style) {
     loop {
         let line = tokio::select! {
             line = lines.recv(), if style == Style::Json || !(lines.is_closed() && lines.is_empty()) => line,

@@ -20,12 +20,12 @@ const OLDER_NAMES: [(&str, &str); 6] = [
     ("KAFKA_ZOOKEEPER_CONNECT_TIMEOUT_MS", "KAFKA_CFG_ZOOKEEPER_CONNECTION_TIMEOUT_MS"),
 ];
 
-/// The keys among those that [`is_delicate`] for which bitnami's image also reads `KAFKA_X`.
+/// The keys among those that [`is_critical`] for which bitnami's image also reads `KAFKA_X`.
 const READ_IN_BOTH_FORMS: [&str; 5] =
     ["listeners", "listener.security.protocol.map", "log.dirs", "log.retention.bytes", "log.retention.hours"];
 
 /// Whether a key controls access, the log dirs, or retention.
-fn is_delicate(key: &str) -> bool {
+fn is_critical(key: &str) -> bool {
     const ENDINGS: [&str; 8] = [
         "allow.everyone.if.no.acl.found",
         "authorizer.class.name",
@@ -62,11 +62,11 @@ pub(super) fn rename(setup: &mut Setup) -> Result<(), String> {
 
 /// Release 0.6.0 did not know the older name, and has kept the node's data elsewhere.
 fn check_leaves_no_data(setup: &Setup, name: &str, dirs: &str) -> Result<(), String> {
-    let earlier = log_dirs::places().into_iter().chain(setup.list("log.dirs"));
-    for place in earlier.filter(|place| !dirs.split(',').any(|dir| dir.trim() == *place)) {
-        if setup.find(&format!("{place}/{METADATA_DIRECTORY}"))?.is_some() {
+    let earlier = log_dirs::known_dirs().into_iter().chain(setup.list("log.dirs"));
+    for earlier_dir in earlier.filter(|earlier_dir| !dirs.split(',').any(|dir| dir.trim() == *earlier_dir)) {
+        if setup.find(&format!("{earlier_dir}/{METADATA_DIRECTORY}"))?.is_some() {
             return Err(format!(
-                "{place} contains this node's data, but {name} is set to {dirs}. {}",
+                "{earlier_dir} contains this node's data, but {name} is set to {dirs}. {}",
                 log_dirs::REMEDY
             ));
         }
@@ -100,7 +100,7 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
     let keys: Vec<_> = keys.collect();
     let has_plain_form = keys.iter().any(|(name, ..)| !name.starts_with(CFG));
 
-    for (name, key, value) in keys.iter().filter(|(_, key, _)| is_delicate(key)) {
+    for (name, key, value) in keys.iter().filter(|(_, key, _)| is_critical(key)) {
         // The values of other keys may be secrets.
         let with = |name: &str, value: &str| {
             if key.trim_start_matches("metadata.").starts_with("log.") && !value.is_empty() {

@@ -69,7 +69,7 @@ pub(super) fn forbids_formatting(setup: &Setup) -> bool {
 }
 
 /// Gives new directories a cluster id. Nodes that meet in ZooKeeper agree on one there.
-pub(super) fn name_the_cluster(setup: &mut Setup) {
+pub(super) fn choose_cluster_id(setup: &mut Setup) {
     if setup.variable("CLUSTER_ID").is_some() || !formatted(setup).is_empty() {
         return;
     }
@@ -134,13 +134,13 @@ fn keeps_only_tmp(setup: &Setup, mounts: &[(String, String)]) -> bool {
 }
 
 /// The log dirs of the images, beside those in `/kafka`.
-pub(super) fn places() -> BTreeSet<&'static str> {
+pub(super) fn known_dirs() -> BTreeSet<&'static str> {
     VOLUMES.iter().map(|(_, dir)| *dir).chain([DEFAULT]).collect()
 }
 
 /// The one place of an image that has data. With `is_configured`, the user has named new log dirs, and data elsewhere is refused.
 fn search(setup: &Setup, is_configured: bool) -> Result<Option<String>, String> {
-    let mut found: Vec<Formatted> = places().into_iter().filter_map(|dir| Formatted::read(setup, dir)).collect();
+    let mut found: Vec<Formatted> = known_dirs().into_iter().filter_map(|dir| Formatted::read(setup, dir)).collect();
     found.extend(of_wurstmeister(setup)?);
     found.retain(|found| !is_configured || found.kind != Kind::Other);
 

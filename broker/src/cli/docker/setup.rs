@@ -21,7 +21,7 @@ const IN_KAFKAS_FOLDER: &str = "/opt/kafka/config/server.properties";
 const DEFAULT_OF_APACHE: &str = "/etc/kafka/docker/server.properties";
 
 /// Every set-up for bitnami's image that uses `KAFKA_CFG_*` has one of these keys in that form.
-const TELLING_KEYS: [&str; 8] = [
+const INDICATOR_KEYS: [&str; 8] = [
     "advertised.listeners",
     "broker.id",
     "controller.listener.names",
@@ -52,7 +52,7 @@ impl Setup {
                 setup.file = Some(setup.path(file));
             }
         }
-        setup.refuse_unread_places()?;
+        setup.refuse_unread_locations()?;
         if setup.file.is_some() {
             let alone = Sources { file: setup.file.clone(), ..Sources::default() };
             setup.of_file = given(&alone).map_err(|error| error.to_string())?;
@@ -61,8 +61,9 @@ impl Setup {
     }
 
     /// The node would otherwise start with the open defaults.
-    fn refuse_unread_places(&self) -> Result<(), String> {
-        let refusal = |place: &str, instead: &str| Err(format!("Milena does not read {place}. Mount it as {instead}"));
+    fn refuse_unread_locations(&self) -> Result<(), String> {
+        let refusal =
+            |location: &str, instead: &str| Err(format!("Milena does not read {location}. Mount it as {instead}"));
         let usual = "/bitnami/kafka/config";
         if let Some(dir) = self.variable("KAFKA_MOUNTED_CONF_DIR").filter(|dir| Path::new(dir) != Path::new(usual)) {
             return refusal(&format!("the directory {dir} in KAFKA_MOUNTED_CONF_DIR"), usual);
@@ -103,7 +104,7 @@ impl Setup {
 
     /// The file, if bitnami's image would take it and skip all variables.
     pub(super) fn file_of_bitnami(&self) -> Option<&Path> {
-        let is_at = |place: &str| self.file == Some(self.path(place));
+        let is_at = |location: &str| self.file == Some(self.path(location));
         self.file.as_deref().filter(|_| is_at(OF_BITNAMI) || (is_at(IN_KAFKAS_FOLDER) && self.is_for_bitnami()))
     }
 
@@ -185,12 +186,12 @@ impl Setup {
 
 /// One stray `KAFKA_CFG_*` among those of another image does not count.
 fn is_for_bitnami(variables: &BTreeMap<String, String>) -> bool {
-    let is_telling = |key: &String| TELLING_KEYS.contains(&key.as_str());
+    let is_indicator = |key: &String| INDICATOR_KEYS.contains(&key.as_str());
     let keys = variables.iter().map(|(name, value)| (environment::is_of_bitnami(name), environment::key(name, value)));
     let (own, others): (Vec<_>, Vec<_>) = keys.partition(|(is_of_bitnami, _)| *is_of_bitnami);
     variables.contains_key("ALLOW_PLAINTEXT_LISTENER")
-        || own.iter().any(|(_, key)| key.as_ref().is_none_or(is_telling))
-        || !(own.is_empty() || others.iter().any(|(_, key)| key.as_ref().is_some_and(is_telling)))
+        || own.iter().any(|(_, key)| key.as_ref().is_none_or(is_indicator))
+        || !(own.is_empty() || others.iter().any(|(_, key)| key.as_ref().is_some_and(is_indicator)))
 }
 
 fn sets(name: &str, value: &str, key: &str) -> bool {

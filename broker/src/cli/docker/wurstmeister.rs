@@ -24,7 +24,7 @@ const HOST_AND_PORT: [&str; 4] = ["host.name", "port", "advertised.host.name", "
 
 const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
-const DOCKER_ANSWER_BYTES_MAX: u64 = 4 << 20;
+const DOCKER_RESPONSE_BYTES_MAX: u64 = 4 << 20;
 
 /// Runs the commands. Their output also replaces `_{HOSTNAME_COMMAND}` and its like in all variables.
 pub(super) fn run_commands(setup: &mut Setup) -> Result<(), String> {
@@ -99,10 +99,10 @@ fn inspect(setup: &Setup) -> io::Result<serde_json::Value> {
     let id = id.or(setup.variable("HOSTNAME")).unwrap_or_default();
     // An answer of HTTP/1.0 has no chunks, and ends with the connection.
     docker.write_all(format!("GET /containers/{id}/json HTTP/1.0\r\nHost: docker\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    docker.take(DOCKER_ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
-    match answer.split_once("\r\n\r\n") {
+    let mut response = String::new();
+    docker.take(DOCKER_RESPONSE_BYTES_MAX).read_to_string(&mut response)?;
+    match response.split_once("\r\n\r\n") {
         Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(serde_json::from_str(body)?),
-        _ => Err(io::Error::other(format!("Docker returned {}", answer.lines().next().unwrap_or("nothing")))),
+        _ => Err(io::Error::other(format!("Docker returned {}", response.lines().next().unwrap_or("nothing")))),
     }
 }

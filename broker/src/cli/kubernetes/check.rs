@@ -13,7 +13,7 @@ use milena_net::kubernetes::Api;
 use serde_json::Value;
 
 use super::{
-    FIRST_BROKER_ID, LOOK_EVERY,
+    FIRST_BROKER_ID, POLL_INTERVAL,
     release::{self, Objects, name},
 };
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
 /// The annotation of StatefulSets and pods that holds their fixed values, as a JSON object of strings.
 const FIXED: &str = "milena/fixed";
 /// How long to wait for an answer of the API server, and for a quorum.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -45,17 +45,18 @@ pub(in crate::cli) struct Arguments {
 /// `helm_release` differs from the name in `arguments` if the chart has `fullnameOverride`.
 pub(super) fn run(arguments: &Arguments, helm_release: Option<&str>) -> Result<(), String> {
     let api = Api::in_pod()?;
-    let objects = patiently(|| Objects::read(&api, &arguments.release))?;
+    let objects = with_retries(|| Objects::read(&api, &arguments.release))?;
     if let Some(helm_release) = helm_release.filter(|_| objects.sets.is_empty()) {
-        keeps_name(&patiently(|| release::all_sets(&api))?, helm_release)?;
+        keeps_name(&with_retries(|| release::all_sets(&api))?, helm_release)?;
     }
     objects.sets.iter().chain(&objects.pods).try_for_each(|object| keeps_fixed_values(object, &arguments.fixed))?;
 
     let ids = objects.nodes(&arguments.release).into_iter().map(|pod| pod.id);
     let leaving: Vec<i32> = ids.filter(|id| *id >= FIRST_BROKER_ID + i32::from(arguments.brokers)).collect();
     if !leaving.is_empty() {
-        let clusters = patiently(|| {
-            let clusters = release::ask(&mut Objects::read(&api, &arguments.release)?.nodes(&arguments.release));
+        let clusters = with_retries(|| {
+            let clusters =
+                release::fetch_reports(&mut Objects::read(&api, &arguments.release)?.nodes(&arguments.release));
             if clusters.is_empty() {
                 return Err("Cannot lower brokers.replicas: no controller reports a working quorum.".to_owned());
             }
@@ -67,14 +68,14 @@ pub(super) fn run(arguments: &Arguments, helm_release: Option<&str>) -> Result<(
     Ok(())
 }
 
-fn patiently<T>(attempt: impl Fn() -> Result<T, String>) -> Result<T, String> {
-    let give_up = Instant::now() + PATIENCE;
+fn with_retries<T>(attempt: impl Fn() -> Result<T, String>) -> Result<T, String> {
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         let result = attempt();
-        if result.is_ok() || Instant::now() >= give_up {
+        if result.is_ok() || Instant::now() >= deadline {
             return result;
         }
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -23,22 +23,22 @@ pub(super) enum Step<'a> {
 
 /// `pods` is in the order of node ids. `clusters` has the reports of the controllers, and is empty without a quorum.
 pub(super) fn next_step<'a>(pods: &'a [Pod], clusters: &[Cluster]) -> Step<'a> {
-    let troubled: Vec<(&Pod, String)> = pods.iter().filter_map(|pod| Some((pod, error(pod)?))).collect();
+    let unhealthy: Vec<(&Pod, String)> = pods.iter().filter_map(|pod| Some((pod, error(pod)?))).collect();
     let blocks = |pod: &Pod| match pod.state {
         State::Missing | State::Leaving => true,
-        State::Starting | State::Troubled(_) if clusters.is_empty() => false,
+        State::Starting | State::Unready(_) if clusters.is_empty() => false,
         _ => !pod.is_outdated,
     };
-    if let Some((_, reason)) = troubled.iter().find(|(pod, _)| blocks(pod)) {
+    if let Some((_, reason)) = unhealthy.iter().find(|(pod, _)| blocks(pod)) {
         return Step::Wait(reason.clone());
     }
 
-    let mut candidates: Vec<&Pod> = troubled.iter().map(|(pod, _)| *pod).collect();
+    let mut candidates: Vec<&Pod> = unhealthy.iter().map(|(pod, _)| *pod).collect();
     if candidates.is_empty() {
         candidates.extend(pods);
         candidates.sort_by_key(|pod| (clusters.iter().any(|it| it.active_controller == pod.id), Reverse(pod.id)));
     }
-    let mut reasons: Vec<String> = troubled.into_iter().map(|(_, reason)| reason).collect();
+    let mut reasons: Vec<String> = unhealthy.into_iter().map(|(_, reason)| reason).collect();
     for pod in candidates.into_iter().filter(|pod| pod.is_outdated) {
         match may_stop(pod, pods, clusters) {
             Ok(()) => return Step::Replace(pod),
@@ -56,7 +56,7 @@ fn error(pod: &Pod) -> Option<String> {
         State::Down(reason) => format!("is not running: {reason}"),
         State::Silent(reason) => format!("does not respond: {reason}"),
         State::Starting => "is starting".to_owned(),
-        State::Troubled(reason) => format!("is not ready: {reason}"),
+        State::Unready(reason) => format!("is not ready: {reason}"),
         State::Serving if pod.is_ready => return None,
         State::Serving => "is not ready yet".to_owned(),
     };
@@ -78,7 +78,7 @@ fn may_stop(pod: &Pod, pods: &[Pod], clusters: &[Cluster]) -> Result<(), String>
     // A dead broker stays in the ISRs until it is fenced.
     let is_in_doubt = |other: &&Pod| {
         other.id != pod.id
-            && !matches!(other.state, State::Troubled(_) | State::Serving)
+            && !matches!(other.state, State::Unready(_) | State::Serving)
             && clusters.iter().any(|cluster| cluster.unfenced.contains(&other.id))
     };
     pods.iter().find(is_in_doubt).map_or(Ok(()), |other| {
@@ -101,7 +101,7 @@ mod tests {
                 "down" => State::Down("Error".to_owned()),
                 "silent" => State::Silent("timeout".to_owned()),
                 "starting" => State::Starting,
-                "slow" => State::Troubled("slow".to_owned()),
+                "slow" => State::Unready("slow".to_owned()),
                 _ => panic!("{word}"),
             };
             Pod {

@@ -53,7 +53,7 @@ pub(super) enum State {
     Silent(String),
     Starting,
     /// The node has started, and is not ready for this reason.
-    Troubled(String),
+    Unready(String),
     Serving,
 }
 
@@ -78,7 +78,7 @@ impl Objects {
         })
     }
 
-    /// Returns the pods in the order of their node ids. A running one is [`State::Silent`] until [`ask`] has its report.
+    /// Returns the pods in the order of their node ids. A running one is [`State::Silent`] until [`fetch_reports`] has its report.
     pub(super) fn nodes(&self, release: &str) -> Vec<Pod> {
         let mut revisions = BTreeMap::new();
         for set in &self.sets {
@@ -138,19 +138,19 @@ fn pod(name: &str, id: i32, object: &Value, revision: Option<&Value>) -> Pod {
 }
 
 /// Asks all running nodes at once and sets their states. Returns what the controllers among them say of the cluster.
-pub(super) fn ask(pods: &mut [Pod]) -> Vec<Cluster> {
+pub(super) fn fetch_reports(pods: &mut [Pod]) -> Vec<Cluster> {
     let config = Agent::config_builder().proxy(None).max_redirects(0).timeout_global(Some(REPORT_TIMEOUT));
     let agent = &config.build().new_agent();
     thread::scope(|scope| {
-        let mut asking = Vec::new();
+        let mut threads = Vec::new();
         for pod in pods.iter_mut().filter(|pod| matches!(pod.state, State::Silent(_))) {
-            asking.push(scope.spawn(move || ask_one(agent, pod)));
+            threads.push(scope.spawn(move || fetch_report(agent, pod)));
         }
-        asking.into_iter().filter_map(|thread| thread.join().expect("asking does not panic")).collect()
+        threads.into_iter().filter_map(|thread| thread.join().expect("asking does not panic")).collect()
     })
 }
 
-fn ask_one(agent: &Agent, pod: &mut Pod) -> Option<Cluster> {
+fn fetch_report(agent: &Agent, pod: &mut Pod) -> Option<Cluster> {
     let url = format!("http://{}/report", SocketAddr::new(pod.address?, POD_PORT));
     let body = agent.get(url).call().and_then(|mut response| response.body_mut().read_to_vec());
     let report = body
@@ -160,7 +160,7 @@ fn ask_one(agent: &Agent, pod: &mut Pod) -> Option<Cluster> {
     let (state, cluster) = match report {
         Err(reason) => (State::Silent(reason), None),
         Ok(Report { has_started: false, .. }) => (State::Starting, None),
-        Ok(Report { problem, cluster, .. }) => (problem.map_or(State::Serving, State::Troubled), cluster),
+        Ok(Report { problem, cluster, .. }) => (problem.map_or(State::Serving, State::Unready), cluster),
     };
     pod.state = state;
     cluster

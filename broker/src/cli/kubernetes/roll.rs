@@ -10,7 +10,7 @@ use milena_net::kubernetes::Api;
 use serde_json::json;
 
 use super::{
-    LOOK_EVERY,
+    POLL_INTERVAL,
     next_step::{Step, next_step},
     release::{self, Objects, Pod},
 };
@@ -53,7 +53,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), String> {
                 last_reason = reason;
             }
         }
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -62,7 +62,7 @@ fn step(api: &Api, release: &str) -> Result<Progress, String> {
     let objects = Objects::read(api, release)?;
     objects.check_observed()?;
     let mut pods = objects.nodes(release);
-    let clusters = release::ask(&mut pods);
+    let clusters = release::fetch_reports(&mut pods);
 
     match next_step(&pods, &clusters) {
         Step::Replace(pod) => {
@@ -79,7 +79,7 @@ fn step(api: &Api, release: &str) -> Result<Progress, String> {
 /// pod, which the budget may hold for ever. The preconditions spare a successor, and a pod that becomes ready meanwhile.
 fn remove(api: &Api, pod: &Pod) -> Result<(), String> {
     let path = format!("/api/v1/namespaces/{}/pods/{}", api.namespace(), pod.name);
-    let answer = if pod.is_ready {
+    let response = if pod.is_ready {
         // No resourceVersion: an eviction itself changes the pod before it deletes it.
         let eviction = json!({
             "apiVersion": "policy/v1",
@@ -97,5 +97,5 @@ fn remove(api: &Api, pod: &Pod) -> Result<(), String> {
         let preconditions = json!({"uid": pod.uid, "resourceVersion": current["metadata"]["resourceVersion"]});
         api.delete(&path, &json!({"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": preconditions}))
     };
-    answer.map(drop).map_err(|error| format!("cannot remove {}: {error}", pod.name))
+    response.map(drop).map_err(|error| format!("cannot remove {}: {error}", pod.name))
 }

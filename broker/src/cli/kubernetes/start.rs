@@ -22,7 +22,7 @@ use milena_net::kubernetes::Api;
 
 use super::node_id;
 use crate::{
-    cli::{Place, provision::User, serve},
+    cli::{RunMode, provision::User, serve},
     monitoring::Defaults,
 };
 
@@ -92,7 +92,7 @@ pub(super) fn run(arguments: &Arguments, environment: Vec<(String, String)>) -> 
     let file = files.join(SERVER_FILE);
     write(&file, &properties::write(&server))?;
     write(&files.join("client.properties"), &properties::write(&client))?;
-    Ok(serve::run(&Sources { file: Some(file), environment, overrides: Vec::new() }, &Place::Foreground, extras))
+    Ok(serve::run(&Sources { file: Some(file), environment, overrides: Vec::new() }, &RunMode::Foreground, extras))
 }
 
 /// The file of the node, if this process runs in a pod of the chart.

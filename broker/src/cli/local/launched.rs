@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::cli::provision;
 
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What the launcher waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -39,7 +39,7 @@ impl Launched {
     /// Waits for the other brokers, creates the topics, and waits for their leaders.
     pub(in crate::cli) async fn prepare(&self, node: &Node) -> Result<(), String> {
         while node.image().brokers.alive().count() < self.brokers {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
 
         let topics: Vec<_> = self.topics.iter().filter_map(|entry| provision::topic(entry)).collect();
@@ -50,14 +50,14 @@ impl Launched {
                 return Err(refused(format!("its replication factor needs {replicas} nodes")));
             }
             while !provision::try_to_create(node, topic).await.map_err(refused)? {
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
         let has_leaders = |name: &str| {
             node.image().topics.by_name(name).is_some_and(|topic| topic.partitions.values().all(|it| it.has_leader()))
         };
         while !topics.iter().all(|topic| has_leaders(&topic.name)) {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

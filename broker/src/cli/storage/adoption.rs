@@ -7,7 +7,7 @@ use milena_config::{Loaded, Sources, load};
 use milena_controller::adoption::Error;
 use milena_server::startup::{
     self, Binding,
-    adoption::{self, Checks, GONE_NODES, Rehearsal},
+    adoption::{self, Checks, DryRunResult, GONE_NODES},
 };
 use milena_storage::OsDisk;
 
@@ -44,13 +44,12 @@ pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
         );
     }
     run(arguments, async |Loaded { config, warnings, .. }| {
-        let mut rehearsal =
-            adoption::rehearse_adoption(config.clone(), milena_replica::env::system().clock.now()).await?;
+        let mut result = adoption::dry_run_adoption(config.clone(), milena_replica::env::system().clock.now()).await?;
         let differing = Binding::of_listeners(&config).into_iter().filter(Binding::differs_from_kafka);
-        rehearsal.findings.warnings.extend(differing.map(|binding| binding.describe()));
+        result.findings.warnings.extend(differing.map(|binding| binding.describe()));
         startup::check_security(config)?;
-        rehearsal.findings.warnings.extend(warnings);
-        show(&rehearsal, "Milena")
+        result.findings.warnings.extend(warnings);
+        show(&result, "Milena")
     })
 }
 
@@ -61,9 +60,9 @@ pub(super) fn release(
     run(arguments, async |Loaded { config, .. }| {
         let env = milena_replica::env::system();
         if arguments.dry_run {
-            return show(&adoption::rehearse_release(config, &env, checks).await?, "Apache Kafka");
+            return show(&adoption::dry_run_release(config, &env, checks).await?, "Apache Kafka");
         }
-        if let Some(owner) = adoption::owner_below_root(&config) {
+        if let Some(owner) = adoption::non_root_owner(&config) {
             let dir = config.metadata_log_dir.display();
             let remedy = format!("If Milena has run as root, run \"chown -R {owner}\" on the directories first");
             return Err(format!("{dir} belongs to user {owner}. Run this command as that user. {remedy}").into());
@@ -87,7 +86,7 @@ fn run(arguments: &Arguments, command: impl AsyncFnOnce(Loaded) -> Result<(), Er
     ran().map_err(|error| format!("refused: {error}"))
 }
 
-fn show(Rehearsal { report, findings }: &Rehearsal, target: &str) -> Result<(), Error> {
+fn show(DryRunResult { report, findings }: &DryRunResult, target: &str) -> Result<(), Error> {
     let refusals: Vec<String> = findings.refusals.iter().map(ToString::to_string).collect();
     let taken = format!("{target} takes over:");
     for (title, lines) in

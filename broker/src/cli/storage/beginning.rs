@@ -6,9 +6,9 @@ use uuid::Uuid;
 use super::FormatArguments;
 
 /// What the metadata log dir is formatted for.
-pub(super) enum Beginning {
+pub(super) enum QuorumStart {
     /// `controller.quorum.voters` names the voters, or this node observes the quorum.
-    Unsaid,
+    Unspecified,
     /// A quorum of one.
     Standalone,
     /// A quorum of these controllers.
@@ -17,7 +17,7 @@ pub(super) enum Beginning {
     Joining,
 }
 
-impl Beginning {
+impl QuorumStart {
     /// Checks the options beside the configuration.
     pub(super) fn new(arguments: &FormatArguments, config: &ServerConfig) -> Result<Self, String> {
         if !config.quorum.voters.is_empty() {
@@ -30,7 +30,7 @@ impl Beginning {
                 );
             }
             // The file may name the controllers by the other key later.
-            return Ok(if arguments.no_initial_controllers { Self::Joining } else { Self::Unsaid });
+            return Ok(if arguments.no_initial_controllers { Self::Joining } else { Self::Unspecified });
         }
         let is_controller = config.process_roles.controller;
         if arguments.standalone {
@@ -51,13 +51,13 @@ impl Beginning {
                         following: --standalone, --initial-controllers, or --no-initial-controllers."
                 .to_owned());
         }
-        Ok(Self::Unsaid)
+        Ok(Self::Unspecified)
     }
 
     /// What Kafka calls the metadata log dir.
     pub(super) fn directory(&self, node_id: i32) -> &'static str {
         match self {
-            Self::Unsaid | Self::Joining => "metadata directory",
+            Self::Unspecified | Self::Joining => "metadata directory",
             Self::With(_) if self.directory_id(node_id).is_none() => "dynamic metadata directory",
             Self::Standalone | Self::With(_) => "dynamic metadata voter directory",
         }
@@ -72,7 +72,7 @@ impl Beginning {
     /// What the first start must know. A node without this begins alone.
     pub(super) fn initial_controllers(&self) -> Option<String> {
         match self {
-            Self::Unsaid | Self::Standalone => None,
+            Self::Unspecified | Self::Standalone => None,
             Self::With(controllers) => Some(controllers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")),
             Self::Joining => Some(String::new()),
         }

@@ -71,8 +71,8 @@ fn join(arguments: &Arguments, node: &StoppedNode) -> Outcome {
         return Ok(());
     }
 
-    let place = node.join()?;
-    say(&format!("The old metadata log was moved to {}. Start node {id}.", place.display()));
+    let quarantine_path = node.join()?;
+    say(&format!("The old metadata log was moved to {}. Start node {id}.", quarantine_path.display()));
     Ok(())
 }
 
@@ -97,13 +97,13 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
     }
     gone.retain(|voter| *voter != id && !arguments.keep.contains(voter));
 
-    let answering = recovery.answering(env).await?;
-    if !answering.is_empty() {
+    let running = recovery.answering(env).await?;
+    if !running.is_empty() {
         return Err(format!(
             "Other controllers are running: {}. If they form a majority with node {id}, no recovery is needed: start \
              this node, and nothing is lost. Otherwise stop those controllers, and run this command again with their \
              ids in --keep.",
-            list(&answering)
+            list(&running)
         )
         .into());
     }

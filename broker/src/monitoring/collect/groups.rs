@@ -22,7 +22,7 @@ use super::Out;
 use crate::monitoring::ports::{Detail, Partitions};
 
 /// Time limit for the answer of a shard or a leader. Prometheus waits ten seconds for the whole scrape.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum series for all groups, because clients can create any number of groups. Groups beyond it get no series.
 pub(super) const SERIES_MAX: usize = 100_000;
 /// Each time this many bytes fit into a group's name, its series count once more towards `SERIES_MAX`.
@@ -42,7 +42,7 @@ pub(super) struct Groups {
 
 impl Groups {
     pub(super) async fn gather(node: &Node, detail: Detail) -> Self {
-        let mut all = node.coordinators.groups.look_at_all(PATIENCE, GroupShard::summaries).await.concat();
+        let mut all = node.coordinators.groups.look_at_all(REQUEST_TIMEOUT, GroupShard::summaries).await.concat();
         if !detail.has_exporter {
             return Self { all, ..Self::default() };
         }
@@ -131,11 +131,11 @@ async fn share_offsets(
     group: &GroupSummary,
 ) -> Option<Vec<(Arc<str>, i32, Offset)>> {
     let existing = group.share_partitions.iter().filter_map(|(id, index)| Some((image.topics.by_id(*id)?, *index)));
-    let asked = existing.map(|(topic, partition)| async move {
+    let requests = existing.map(|(topic, partition)| async move {
         let key = SharePartitionKey { group: Arc::clone(&group.name), topic_id: topic.id, partition };
         node.coordinators.share_states.summary(&key).await.map(|state| (&topic.name, partition, state))
     });
-    let states = timeout(PATIENCE, try_join_all(asked.collect::<Vec<_>>())).await.ok()?.ok()?;
+    let states = timeout(REQUEST_TIMEOUT, try_join_all(requests.collect::<Vec<_>>())).await.ok()?.ok()?;
 
     let begun = states.into_iter().filter(|(.., state)| state.start_offset >= 0);
     let offsets = begun.map(|(topic, index, state)| {
@@ -166,19 +166,19 @@ async fn high_watermarks(
         }
     }
 
-    let asked = by_leader.into_iter().map(|(leader, partitions)| async move {
+    let requests = by_leader.into_iter().map(|(leader, partitions)| async move {
         let partitions = Vec::from_iter(partitions);
         let offsets = if leader == node.id {
             partitions.iter().map(|(topic_id, index)| node.led_high_watermark(*topic_id, *index)).collect()
         } else {
-            let answer = timeout(PATIENCE, node.brokers.high_watermarks(leader, &partitions)).await;
-            answer.ok().and_then(Result::ok).unwrap_or_default()
+            let response = timeout(REQUEST_TIMEOUT, node.brokers.high_watermarks(leader, &partitions)).await;
+            response.ok().and_then(Result::ok).unwrap_or_default()
         };
         partitions.into_iter().zip(offsets)
     });
 
     let mut known: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    for ((topic_id, index), offset) in join_all(asked).await.into_iter().flatten() {
+    for ((topic_id, index), offset) in join_all(requests).await.into_iter().flatten() {
         if let Some((topic, offset)) = image.topics.by_id(topic_id).zip(offset) {
             known.entry(Arc::clone(&topic.name)).or_default().insert(index, offset);
         }

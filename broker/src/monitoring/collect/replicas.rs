@@ -18,7 +18,7 @@ use crate::monitoring::ports::{Detail, Partitions};
 use crate::monitoring::sampler::Sampled;
 
 /// One replica at the time of the scrape.
-struct Row<'a> {
+struct Replica<'a> {
     partition: Arc<Partition>,
     index: String,
     /// The partition's metadata, if this broker leads it.
@@ -26,7 +26,7 @@ struct Row<'a> {
     min_in_sync: usize,
 }
 
-impl Row<'_> {
+impl Replica<'_> {
     fn labels(&self) -> [&str; 2] {
         [&self.partition.topic_partition.topic, &self.index]
     }
@@ -41,20 +41,20 @@ impl Row<'_> {
 }
 
 /// A per-replica metric, with the lowest level of `metrics.partitions` that includes it.
-type OfReplica = (Partitions, &'static Metric, fn(&Row<'_>) -> i64);
+type OfReplica = (Partitions, &'static Metric, fn(&Replica<'_>) -> i64);
 
 static OF_REPLICAS: [OfReplica; 9] = [
-    (Partitions::Dashboard, &table::REPLICAS, |row| row.led.map_or(0, |led| led.replicas.len() as i64)),
-    (Partitions::Dashboard, &table::AT_MIN_ISR, |row| row.is_at_min_isr().into()),
-    (Partitions::Dashboard, &table::UNDER_MIN_ISR, |row| row.is_under_min_isr().into()),
-    (Partitions::Dashboard, &table::LOG_SIZE, |row| row.partition.reader().size_in_bytes() as i64),
-    (Partitions::All, &table::UNDER_REPLICATED, |row| row.led.is_some_and(is_under_replicated).into()),
-    (Partitions::All, &table::IN_SYNC_REPLICAS, |row| row.led.map_or(0, |led| led.isr.len() as i64)),
-    (Partitions::All, &table::STABLE_OFFSET_LAG, |row| {
-        (row.partition.high_watermark() - row.partition.last_stable_offset()).max(0)
+    (Partitions::Dashboard, &table::REPLICAS, |replica| replica.led.map_or(0, |led| led.replicas.len() as i64)),
+    (Partitions::Dashboard, &table::AT_MIN_ISR, |replica| replica.is_at_min_isr().into()),
+    (Partitions::Dashboard, &table::UNDER_MIN_ISR, |replica| replica.is_under_min_isr().into()),
+    (Partitions::Dashboard, &table::LOG_SIZE, |replica| replica.partition.reader().size_in_bytes() as i64),
+    (Partitions::All, &table::UNDER_REPLICATED, |replica| replica.led.is_some_and(is_under_replicated).into()),
+    (Partitions::All, &table::IN_SYNC_REPLICAS, |replica| replica.led.map_or(0, |led| led.isr.len() as i64)),
+    (Partitions::All, &table::STABLE_OFFSET_LAG, |replica| {
+        (replica.partition.high_watermark() - replica.partition.last_stable_offset()).max(0)
     }),
-    (Partitions::All, &table::LOG_START, |row| row.partition.log_start_offset()),
-    (Partitions::All, &table::LOG_END, |row| row.partition.reader().log_end_offset()),
+    (Partitions::All, &table::LOG_START, |replica| replica.partition.log_start_offset()),
+    (Partitions::All, &table::LOG_END, |replica| replica.partition.reader().log_end_offset()),
 ];
 
 static OF_TOPICS: [(Counted, &Metric); 7] = [
@@ -68,54 +68,63 @@ static OF_TOPICS: [(Counted, &Metric); 7] = [
 ];
 
 pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, image: &MetadataImage, detail: Detail) {
-    let rows = rows(node, image);
-    write_sums(out, node, image, &rows);
+    let replicas = online_replicas(node, image);
+    write_sums(out, node, image, &replicas);
     write_traffic(out, node, image);
     for (_, metric, value) in OF_REPLICAS.iter().filter(|(from, ..)| *from <= detail.partitions) {
-        for row in &rows {
-            out.put(metric, &row.labels(), value(row));
+        for replica in &replicas {
+            out.put(metric, &replica.labels(), value(replica));
         }
     }
 
     if detail.has_exporter && detail.partitions > Partitions::None {
-        for row in rows.iter().filter(|row| row.led.is_some()) {
-            out.put(&table::PARTITION_CURRENT_OFFSET, &row.labels(), row.partition.high_watermark());
+        for replica in replicas.iter().filter(|replica| replica.led.is_some()) {
+            out.put(&table::PARTITION_CURRENT_OFFSET, &replica.labels(), replica.partition.high_watermark());
         }
-        for row in rows.iter().filter(|row| row.led.is_some()) {
-            out.put(&table::PARTITION_OLDEST_OFFSET, &row.labels(), row.partition.log_start_offset());
+        for replica in replicas.iter().filter(|replica| replica.led.is_some()) {
+            out.put(&table::PARTITION_OLDEST_OFFSET, &replica.labels(), replica.partition.log_start_offset());
         }
     }
 }
 
 /// Returns the replicas that have not failed.
-fn rows<'a>(node: &Node, image: &'a MetadataImage) -> Vec<Row<'a>> {
+fn online_replicas<'a>(node: &Node, image: &'a MetadataImage) -> Vec<Replica<'a>> {
     let mut min_in_sync = BTreeMap::new();
-    let rows = node.replicas.all().into_iter().filter(|partition| !partition.is_offline()).filter_map(|partition| {
-        let (topic, index) = (image.topics.by_id(partition.topic_id)?, partition.topic_partition.partition);
-        let led = topic.partitions.get(&index).map(Arc::as_ref).filter(|_| partition.leader_epoch().is_some());
-        let min_in_sync = *min_in_sync.entry(topic.id).or_insert_with(|| node.min_in_sync(image, &topic.name));
-        Some(Row { partition, index: index.to_string(), led, min_in_sync })
-    });
-    rows.collect()
+    let replicas =
+        node.replicas.all().into_iter().filter(|partition| !partition.is_offline()).filter_map(|partition| {
+            let (topic, index) = (image.topics.by_id(partition.topic_id)?, partition.topic_partition.partition);
+            let led = topic.partitions.get(&index).map(Arc::as_ref).filter(|_| partition.leader_epoch().is_some());
+            let min_in_sync = *min_in_sync.entry(topic.id).or_insert_with(|| node.min_in_sync(image, &topic.name));
+            Some(Replica { partition, index: index.to_string(), led, min_in_sync })
+        });
+    replicas.collect()
 }
 
-fn write_sums<'a>(out: &mut Out<'_, '_>, node: &Node, image: &MetadataImage, rows: &[Row<'a>]) {
-    let count = |counts: fn(&Row<'a>) -> bool| rows.iter().filter(|row| counts(row)).count();
+fn write_sums<'a>(out: &mut Out<'_, '_>, node: &Node, image: &MetadataImage, replicas: &[Replica<'a>]) {
+    let count = |counts: fn(&Replica<'a>) -> bool| replicas.iter().filter(|replica| counts(replica)).count();
     let assigned = image.topics.iter().flat_map(|topic| topic.partitions.values());
     let assigned = assigned.filter(|partition| partition.replicas.contains(&node.id)).count();
     out.put(&table::PARTITION_COUNT, &[], assigned);
-    out.put(&table::OFFLINE_REPLICA_COUNT, &[], assigned.saturating_sub(rows.len()));
-    out.put(&table::LEADER_COUNT, &[], count(|row| row.led.is_some()));
-    out.put(&table::UNDER_REPLICATED_COUNT, &[], count(|row| row.led.is_some_and(is_under_replicated)));
-    out.put(&table::UNDER_MIN_ISR_COUNT, &[], count(Row::is_under_min_isr));
-    out.put(&table::AT_MIN_ISR_COUNT, &[], count(Row::is_at_min_isr));
-    out.put(&table::REASSIGNING_COUNT, &[], count(|row| row.led.is_some_and(PartitionRegistration::is_reassigning)));
+    out.put(&table::OFFLINE_REPLICA_COUNT, &[], assigned.saturating_sub(replicas.len()));
+    out.put(&table::LEADER_COUNT, &[], count(|replica| replica.led.is_some()));
+    out.put(&table::UNDER_REPLICATED_COUNT, &[], count(|replica| replica.led.is_some_and(is_under_replicated)));
+    out.put(&table::UNDER_MIN_ISR_COUNT, &[], count(Replica::is_under_min_isr));
+    out.put(&table::AT_MIN_ISR_COUNT, &[], count(Replica::is_at_min_isr));
+    out.put(
+        &table::REASSIGNING_COUNT,
+        &[],
+        count(|replica| replica.led.is_some_and(PartitionRegistration::is_reassigning)),
+    );
     out.put(&table::ISR_SHRINKS, &[], node.counters.isr_shrinks.rates());
     out.put(&table::ISR_EXPANDS, &[], node.counters.isr_expands.rates());
-    out.put(&table::FOLLOWER_LAG, &["Replica"], rows.iter().map(|row| row.partition.lag()).max().unwrap_or(0));
+    out.put(
+        &table::FOLLOWER_LAG,
+        &["Replica"],
+        replicas.iter().map(|replica| replica.partition.lag()).max().unwrap_or(0),
+    );
 
-    for of_topic in rows.chunk_by(|one, next| one.partition.topic_id == next.partition.topic_id) {
-        let bytes: u64 = of_topic.iter().map(|row| row.partition.reader().size_in_bytes()).sum();
+    for of_topic in replicas.chunk_by(|one, next| one.partition.topic_id == next.partition.topic_id) {
+        let bytes: u64 = of_topic.iter().map(|replica| replica.partition.reader().size_in_bytes()).sum();
         out.put(&table::TOPIC_SIZE, &of_topic[0].labels()[..1], bytes);
     }
 }

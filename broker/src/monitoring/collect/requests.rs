@@ -15,23 +15,23 @@ const SOFTWARE_MAX: usize = 100;
 
 pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled) {
     let counters = &node.counters;
-    for (api, answered) in counters.requests.all() {
-        for (version, meter) in answered.versions.iter().enumerate().filter(|(_, meter)| meter.count() > 0) {
+    for (api, completed) in counters.requests.all() {
+        for (version, meter) in completed.versions.iter().enumerate().filter(|(_, meter)| meter.count() > 0) {
             out.put(&table::REQUESTS, &[api, &version.to_string()], meter.rates());
         }
     }
-    for (api, answered) in counters.requests.all() {
+    for (api, completed) in counters.requests.all() {
         // Copy the rates first, because writing may wait for the scraper while requests need this lock.
-        let errors: Vec<_> = answered.errors.lock().iter().map(|(code, meter)| (*code, meter.rates())).collect();
+        let errors: Vec<_> = completed.errors.lock().iter().map(|(code, meter)| (*code, meter.rates())).collect();
         for (code, rates) in
-            [(0, answered.without_error.rates())].into_iter().chain(errors).filter(|(_, it)| it.count > 0)
+            [(0, completed.without_error.rates())].into_iter().chain(errors).filter(|(_, it)| it.count > 0)
         {
             out.put(&table::ERRORS, &[api, error_name(code)], rates);
         }
     }
     for metric in [&table::REQUEST_TIME, &table::REQUEST_DURATION] {
-        for (api, answered) in counters.requests.all() {
-            out.put(metric, &[api], Value::Durations(&answered.durations.total(), &answered.durations.recent()));
+        for (api, completed) in counters.requests.all() {
+            out.put(metric, &[api], Value::Durations(&completed.durations.total(), &completed.durations.recent()));
         }
     }
     out.put(&table::REQUEST_MEMORY, &[], counters.memory.get().map_or(0, |memory| memory.used()));
@@ -56,8 +56,8 @@ fn write_clients(out: &mut Out<'_, '_>, node: &Node) {
     let mut by_software: BTreeMap<String, usize> = BTreeMap::new();
     for connected in &open {
         let name = connected.software().map_or_else(|| "unknown".to_owned(), |words| words.join(" "));
-        let has_room = by_software.len() < SOFTWARE_MAX || by_software.contains_key(&name);
-        *by_software.entry(if has_room { name } else { "other".to_owned() }).or_default() += 1;
+        let is_within_limit = by_software.len() < SOFTWARE_MAX || by_software.contains_key(&name);
+        *by_software.entry(if is_within_limit { name } else { "other".to_owned() }).or_default() += 1;
     }
     for (software, count) in by_software {
         out.put(&table::CLIENT_SOFTWARE, &[&software], count);

@@ -191,7 +191,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
     }
 
     match kind {
-        Kind::Sessionless => context.connection.state.fetch_session.lock().keep(slots, &context.node.hidden_room),
+        Kind::Sessionless => context.connection.state.fetch_session.lock().keep(slots, &context.node.session_memory),
         Kind::New { .. } if response.throttle_time_ms > 0 => {}
         _ => response.session_id = context.node.fetch_sessions.lock().finish(kind, slots, context.node.now()),
     }

@@ -11,9 +11,9 @@ use milena_replica::replica::host::Mandate;
 use tokio::time::{sleep, timeout};
 
 /// How long appends wait for the controller. An election fits into it, and it fits into a producer's `request.timeout.ms`.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Looks at the clock during the shortest pause that counts.
-const LOOKS: u32 = 4;
+const CHECKS_PER_PAUSE: u32 = 4;
 
 /// Renews the mandate for `pause_max` again and again. After a longer pause it runs `catch_up` first.
 pub(super) async fn watch<F: Future>(
@@ -22,20 +22,20 @@ pub(super) async fn watch<F: Future>(
     catch_up: impl Fn(Duration) -> F,
 ) -> Infallible {
     let mut catching_up = pin!(Fuse::terminated());
-    let mut last_look = mandate.now();
+    let mut last_check = mandate.now();
     loop {
         let now = mandate.now();
-        let pause = now.saturating_sub(std::mem::replace(&mut last_look, now));
+        let pause = now.saturating_sub(std::mem::replace(&mut last_check, now));
         if pause > pause_max {
             // An answer from before the pause says nothing about the time after it.
-            catching_up.set(timeout(PATIENCE, catch_up(pause)).fuse());
+            catching_up.set(timeout(CATCH_UP_TIMEOUT, catch_up(pause)).fuse());
         }
         if catching_up.is_terminated() {
             mandate.renew(Some(now + pause_max));
         }
 
         tokio::select! {
-            () = sleep(pause_max / LOOKS) => {}
+            () = sleep(pause_max / CHECKS_PER_PAUSE) => {}
             _ = &mut catching_up => {}
         }
     }
@@ -68,10 +68,10 @@ mod tests {
     }
 
     /// A broker that has run for a minute, and whose controller takes so long to answer.
-    async fn running(answer_time: Duration) -> Arc<Mandate> {
+    async fn running(response_time: Duration) -> Arc<Mandate> {
         let mandate = Arc::new(Mandate::new(Arc::new(RuntimeClock(Instant::now()))));
         let watched = Arc::clone(&mandate);
-        tokio::spawn(async move { watch(&watched, PAUSE_MAX, |_| sleep(answer_time)).await });
+        tokio::spawn(async move { watch(&watched, PAUSE_MAX, |_| sleep(response_time)).await });
         sleep(60 * SECOND).await;
         assert!(!mandate.has_lapsed());
         mandate
@@ -95,7 +95,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_broker_goes_on_when_no_controller_answers() {
         let mandate = running(3600 * SECOND).await;
-        assert_eq!(wait_after(25 * SECOND, &mandate).await, PATIENCE);
+        assert_eq!(wait_after(25 * SECOND, &mandate).await, CATCH_UP_TIMEOUT);
         sleep(60 * SECOND).await;
         assert!(!mandate.has_lapsed());
     }

@@ -17,7 +17,7 @@ pub(super) const TEXT_BYTES_MAX: usize = 256;
 const REFUSALS_MAX: usize = 256;
 
 /// The errors that a client's owner must cure. They count as refusals.
-const REFUSED: [ResponseError; 18] = [
+const REFUSAL_ERRORS: [ResponseError; 18] = [
     ResponseError::CorruptMessage,
     ResponseError::FencedInstanceId,
     ResponseError::GroupMaxSizeReached,
@@ -77,19 +77,19 @@ pub struct Connected {
 }
 
 /// Lists a connection as open until it is dropped.
-pub(crate) struct Listed<'a>(&'a Clients, usize);
+pub(crate) struct ConnectionGuard<'a>(&'a Clients, usize);
 
-impl Drop for Listed<'_> {
+impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
         self.0.open.lock().remove(&self.1);
     }
 }
 
 impl Clients {
-    pub(crate) fn list(&self, connected: &Arc<Connected>) -> Listed<'_> {
+    pub(crate) fn list(&self, connected: &Arc<Connected>) -> ConnectionGuard<'_> {
         let key = Arc::as_ptr(connected).addr();
         self.open.lock().insert(key, Arc::clone(connected));
-        Listed(self, key)
+        ConnectionGuard(self, key)
     }
 
     /// The connections that are open now.
@@ -101,7 +101,7 @@ impl Clients {
     pub(crate) fn refuse(
         &self,
         now: Timestamp,
-        who: &Connected,
+        connection: &Connected,
         kind: RefusalKind,
         reason: &str,
         denied: Option<Denied>,
@@ -109,7 +109,7 @@ impl Clients {
         let denied = denied.map(|denied| Denied { name: shortened(&denied.name).into(), ..denied });
         self.add(
             now,
-            who,
+            connection,
             RefusedClient { kind, reason: shortened(reason).into(), denied, ..RefusedClient::default() },
         );
     }
@@ -118,27 +118,27 @@ impl Clients {
     pub(crate) fn on_error(
         &self,
         now: Timestamp,
-        who: &Connected,
+        connection: &Connected,
         (key, code): (i16, i16),
         about: impl FnOnce() -> (Option<Subject>, String),
     ) {
-        if REFUSED.iter().any(|error| error.code() == code) {
+        if REFUSAL_ERRORS.iter().any(|error| error.code() == code) {
             let reason =
                 format!("{} failed with {}", api::find(key).map_or("A request", |api| api.name), error_name(code));
             let (subject, detail) = about();
             self.add(
                 now,
-                who,
+                connection,
                 RefusedClient { reason, subject, detail: shortened(&detail).into(), ..RefusedClient::default() },
             );
         }
     }
 
-    fn add(&self, now: Timestamp, who: &Connected, refusal: RefusedClient) {
+    fn add(&self, now: Timestamp, connection: &Connected, refusal: RefusedClient) {
         if let Some(index) = REFUSAL_KINDS.iter().position(|(known, _)| *known == refusal.kind) {
             self.refused[index].add(1);
         }
-        let mut new = RefusedClient { time_ms: now, count: 1, peer: who.peer(), ..refusal };
+        let mut new = RefusedClient { time_ms: now, count: 1, peer: connection.peer(), ..refusal };
 
         let mut refusals = self.refusals.lock();
         let same = refusals.iter().position(|old| {
@@ -228,8 +228,8 @@ mod tests {
 
     #[test]
     fn a_repeated_refusal_displaces_no_other_and_many_take_bounded_memory() {
-        let (clients, who) = (Clients::default(), Connected::default());
-        let refuse = |reason: &str| clients.refuse(7, &who, RefusalKind::Protocol, reason, None);
+        let (clients, connection) = (Clients::default(), Connected::default());
+        let refuse = |reason: &str| clients.refuse(7, &connection, RefusalKind::Protocol, reason, None);
         refuse("rare");
         (0..1000).for_each(|_| refuse("frequent"));
         let seen: Vec<_> = clients.refusals().into_iter().map(|it| (it.reason, it.count)).collect();

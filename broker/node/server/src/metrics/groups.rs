@@ -25,19 +25,19 @@ struct Table {
 
 impl Groups {
     /// A client commits. `digest` stands for its offsets.
-    pub(crate) fn on_commit(&self, now: Timestamp, who: &Connected, group: &str, digest: u64) {
-        let previous = who.last_commit.lock().replace((now, digest));
+    pub(crate) fn on_commit(&self, now: Timestamp, connection: &Connected, group: &str, digest: u64) {
+        let previous = connection.last_commit.lock().replace((now, digest));
         if previous.is_none_or(|(_, before)| before != digest) {
-            let pace_ms = now - previous.map_or(who.opened, |(time, _)| time);
+            let pace_ms = now - previous.map_or(connection.opened, |(time, _)| time);
             self.change(now, group, |past| (past.moved_ms, past.pace_ms) = (now, pace_ms));
         }
     }
 
     /// A member has lost its place, because it did not poll or send heartbeats in time.
-    pub(crate) fn on_expulsion(&self, now: Timestamp, who: &Connected, group: &str) {
+    pub(crate) fn on_expulsion(&self, now: Timestamp, connection: &Connected, group: &str) {
         self.change(now, group, |past| {
             past.expulsions = if now - past.expelled_ms < QUIET_MS { past.expulsions + 1 } else { 1 };
-            (past.expelled_ms, past.expelled_client) = (now, who.peer().client_id);
+            (past.expelled_ms, past.expelled_client) = (now, connection.peer().client_id);
         });
     }
 
@@ -67,19 +67,19 @@ mod tests {
 
     #[test]
     fn a_repeated_commit_is_no_move() {
-        let (groups, who) = (Groups::default(), Connected::default());
+        let (groups, connection) = (Groups::default(), Connected::default());
         for (now, digest) in [(5_000, 1), (10_000, 1), (15_000, 2), (20_000, 2)] {
-            groups.on_commit(now, &who, "shop", digest);
+            groups.on_commit(now, &connection, "shop", digest);
         }
         assert_eq!(groups.all().iter().map(|it| (it.moved_ms, it.pace_ms)).collect::<Vec<_>>(), [(15_000, 5_000)]);
     }
 
     #[test]
     fn a_full_table_takes_a_new_group_only_in_the_place_of_quiet_ones() {
-        let (groups, who) = (Groups::default(), Connected::default());
-        (0..2 * GROUPS_MAX).for_each(|number| groups.on_expulsion(1, &who, &number.to_string()));
+        let (groups, connection) = (Groups::default(), Connected::default());
+        (0..2 * GROUPS_MAX).for_each(|number| groups.on_expulsion(1, &connection, &number.to_string()));
         assert_eq!(groups.all().len(), GROUPS_MAX);
-        groups.on_expulsion(1 + QUIET_MS, &who, "new");
+        groups.on_expulsion(1 + QUIET_MS, &connection, "new");
         assert_eq!(groups.all().len(), 1);
     }
 }

@@ -39,26 +39,26 @@ impl Default for Requests {
 impl Requests {
     /// Counts an answered request. A key that Kafka does not have is ignored.
     pub(crate) fn add(&self, key: i16, version: i16, is_replication: bool, errors: &[(i16, u32)], took: Duration) {
-        let Some(answered) = self.0[..KEYS].get(key as usize) else { return };
-        let answered = answered.get_or_init(Box::default);
-        answered.add(version, took);
+        let Some(completed) = self.0[..KEYS].get(key as usize) else { return };
+        let completed = completed.get_or_init(Box::default);
+        completed.add(version, took);
         if key == ApiKey::Fetch as i16 {
             self.0[KEYS + usize::from(is_replication)].get_or_init(Box::default).add(version, took);
         }
 
         if errors.is_empty() {
-            answered.without_error.add(1);
+            completed.without_error.add(1);
         }
         for (code, count) in errors {
-            answered.errors.lock().entry(*code).or_default().add((*count).into());
+            completed.errors.lock().entry(*code).or_default().add((*count).into());
         }
     }
 
     /// The APIs that were asked, under Kafka's names for their metrics.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &CompletedRequests)> {
-        self.0.iter().enumerate().filter_map(|(key, answered)| {
+        self.0.iter().enumerate().filter_map(|(key, completed)| {
             let name = if key < KEYS { api::find(key as i16)?.name } else { PARTS_OF_FETCH[key - KEYS] };
-            Some((name, &**answered.get()?))
+            Some((name, &**completed.get()?))
         })
     }
 }

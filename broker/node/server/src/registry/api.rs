@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of the JSON text of a request.
-pub(super) const QUESTION_BYTES_MAX: usize = 64 * 1024;
+pub(super) const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// The end of what a registry has read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,11 +29,12 @@ pub struct Failure {
     /// The reason, for a person.
     pub message: String,
     /// Whether another attempt may succeed soon.
-    pub may_pass: bool,
+    #[serde(rename = "may_pass")]
+    pub is_retriable: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Question {
+pub(super) enum SchemaLogRequest {
     Read {
         topic_id: u128,
         from: Option<Position>,
@@ -42,7 +43,8 @@ pub(super) enum Question {
     Append {
         at: Position,
         broker: i32,
-        patience_ms: u64,
+        #[serde(rename = "patience_ms")]
+        turn_timeout_ms: u64,
     },
     /// Asks the coordinator of a classic group, whatever its protocol type is.
     Members {
@@ -51,7 +53,7 @@ pub(super) enum Question {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(super) enum SchemaLogResponse {
     /// The batches follow.
     Read(Span),
     Diverged,
@@ -78,22 +80,22 @@ pub(super) struct Span {
 
 impl Failure {
     /// A failure that may end by itself.
-    pub fn passing(message: impl Into<String>) -> Self {
-        Self { message: message.into(), may_pass: true }
+    pub fn retriable(message: impl Into<String>) -> Self {
+        Self { message: message.into(), is_retriable: true }
     }
 
-    pub(super) fn lasting(message: impl Into<String>) -> Self {
-        Self { message: message.into(), may_pass: false }
+    pub(super) fn fatal(message: impl Into<String>) -> Self {
+        Self { message: message.into(), is_retriable: false }
     }
 }
 
-impl Answer {
+impl SchemaLogResponse {
     /// The failure in an answer that is not the expected one.
     pub(super) fn into_failure(self) -> Failure {
         if let Self::Failed(failure) = self {
             failure
         } else {
-            Failure::lasting("the response does not match the request")
+            Failure::fatal("the response does not match the request")
         }
     }
 }
@@ -125,10 +127,12 @@ mod tests {
     #[test]
     fn a_question_survives_its_encoding_unless_it_is_cut() {
         let at = Position { topic_id: u128::MAX, offset: 7, record_epoch: -1, leader_epoch: 3 };
-        let body = encode(&Question::Append { at, broker: 2, patience_ms: 9 }, b"batch");
-        let (question, batch) = decode::<Question>(&body).unwrap();
-        assert!(matches!(question, Question::Append { at: same, broker: 2, patience_ms: 9 } if same == at));
+        let body = encode(&SchemaLogRequest::Append { at, broker: 2, turn_timeout_ms: 9 }, b"batch");
+        let (schema_request, batch) = decode::<SchemaLogRequest>(&body).unwrap();
+        assert!(
+            matches!(schema_request, SchemaLogRequest::Append { at: same, broker: 2, turn_timeout_ms: 9 } if same == at)
+        );
         assert_eq!(batch, b"batch");
-        assert!((0..body.len() - batch.len()).all(|length| decode::<Question>(&body[..length]).is_none()));
+        assert!((0..body.len() - batch.len()).all(|length| decode::<SchemaLogRequest>(&body[..length]).is_none()));
     }
 }

@@ -22,7 +22,7 @@ use milena_storage::AppendError;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::api::{self, Answer, Failure, Position, Question, Span};
+use super::api::{self, Failure, Position, SchemaLogRequest, SchemaLogResponse, Span};
 use super::batches;
 use crate::node::Node;
 
@@ -35,25 +35,25 @@ const READ_BYTES_MAX: i32 = 1 << 20;
 
 /// Answers the body of a request. The caller has checked CLUSTER_ACTION.
 pub(crate) async fn serve(node: &Node, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
-    let is_small = api::split(body).is_some_and(|(json, _)| json.len() <= api::QUESTION_BYTES_MAX);
-    let (question, batch) = is_small.then(|| api::decode(body)).flatten().ok_or(ResponseError::InvalidRequest)?;
-    let (head, payload) = answer(node, question, batch).await;
+    let is_small = api::split(body).is_some_and(|(json, _)| json.len() <= api::REQUEST_BYTES_MAX);
+    let (schema_request, batch) = is_small.then(|| api::decode(body)).flatten().ok_or(ResponseError::InvalidRequest)?;
+    let (head, payload) = handle(node, schema_request, batch).await;
     Ok(api::encode(&head, &payload))
 }
 
-pub(super) async fn answer(node: &Node, question: Question, batch: &[u8]) -> (Answer, Bytes) {
-    let alone = |answer: Answer| (answer, Bytes::new());
-    let answered = match question {
-        Question::Read { topic_id, from } => Box::pin(read(node, topic_id, from)).await,
-        Question::Append { at, broker, patience_ms } => {
-            Box::pin(append(node, at, broker, Duration::from_millis(patience_ms), batch)).await.map(alone)
+pub(super) async fn handle(node: &Node, schema_request: SchemaLogRequest, batch: &[u8]) -> (SchemaLogResponse, Bytes) {
+    let without_batches = |response: SchemaLogResponse| (response, Bytes::new());
+    let result = match schema_request {
+        SchemaLogRequest::Read { topic_id, from } => Box::pin(read(node, topic_id, from)).await,
+        SchemaLogRequest::Append { at, broker, turn_timeout_ms } => {
+            Box::pin(append(node, at, broker, Duration::from_millis(turn_timeout_ms), batch)).await.map(without_batches)
         }
-        Question::Members { group } => Box::pin(members(node, &group)).await.map(alone),
+        SchemaLogRequest::Members { group } => Box::pin(members(node, &group)).await.map(without_batches),
     };
-    answered.unwrap_or_else(|failure| alone(Answer::Failed(failure)))
+    result.unwrap_or_else(|failure| without_batches(SchemaLogResponse::Failed(failure)))
 }
 
-async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(Answer, Bytes), Failure> {
+async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(SchemaLogResponse, Bytes), Failure> {
     let partition = hosted(node, topic_id)?;
     let leader_epoch = partition.check_leader(-1).map_err(|error| failed(node, &error))?;
     let place = (partition.topic_id, 0);
@@ -79,7 +79,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
     };
     let fetched = match partition.fetch(spec).await {
         Err(PartitionError::Refused(AccessError::OffsetOutOfRange)) if from.is_some() => {
-            return Ok((Answer::Diverged, Bytes::new()));
+            return Ok((SchemaLogResponse::Diverged, Bytes::new()));
         }
         fetched => fetched.map_err(|error| failed(node, &error))?,
     };
@@ -92,7 +92,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
             let end = batches::end_of(&bytes, stable).filter(|end| *end > start);
             (bytes, end.ok_or_else(|| failed(node, &format!("the batch at offset {start} is corrupt")))?)
         }
-        Found::Diverging(_) => return Ok((Answer::Diverged, Bytes::new())),
+        Found::Diverging(_) => return Ok((SchemaLogResponse::Diverged, Bytes::new())),
         Found::Downloading | Found::OtherReplica(_) => {
             return Err(failed(node, &"the records of the schema topic are in remote storage"));
         }
@@ -103,18 +103,27 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
     partition.check_leader(leader_epoch).map_err(|error| failed(node, &error))?;
     let aborted =
         fetched.aborted.iter().flatten().map(|it| (it.producer_id, it.first_offset, it.last_offset)).collect();
-    Ok((Answer::Read(Span { start, end, log_start: Some(log_start), is_at_end: offset >= stable, aborted }), bytes))
+    Ok((
+        SchemaLogResponse::Read(Span { start, end, log_start: Some(log_start), is_at_end: offset >= stable, aborted }),
+        bytes,
+    ))
 }
 
-async fn append(node: &Node, at: Position, broker: i32, patience: Duration, batch: &[u8]) -> Result<Answer, Failure> {
+async fn append(
+    node: &Node,
+    at: Position,
+    broker: i32,
+    turn_timeout: Duration,
+    batch: &[u8],
+) -> Result<SchemaLogResponse, Failure> {
     let partition = hosted(node, at.topic_id)?;
-    let has_turn = node.registry_turns.lock().request_turn(broker, node.clock.monotonic(), patience);
+    let has_turn = node.registry_turns.lock().request_turn(broker, node.clock.monotonic(), turn_timeout);
     if !has_turn {
-        return Ok(Answer::Conflict);
+        return Ok(SchemaLogResponse::Conflict);
     }
     let result = partition.append_at(at.leader_epoch, at.offset, BytesMut::from(batch), node.now()).await;
     if matches!(result, Err(AppendFailure::Log(AppendError::UnexpectedAppendOffset(_)))) {
-        return Ok(Answer::Conflict);
+        return Ok(SchemaLogResponse::Conflict);
     }
     node.registry_turns.lock().end(broker);
 
@@ -122,25 +131,27 @@ async fn append(node: &Node, at: Position, broker: i32, patience: Duration, batc
         Ok(appended) => appended,
         Err(AppendFailure::Partition(error)) => return Err(failed(node, &error)),
         Err(AppendFailure::Log(AppendError::Validation(error))) => {
-            return Err(Failure::lasting(format!("the schema topic rejected the records: {error}")));
+            return Err(Failure::fatal(format!("the schema topic rejected the records: {error}")));
         }
-        Err(AppendFailure::Log(error)) => return Ok(Answer::Unknown(failed(node, &error).message)),
+        Err(AppendFailure::Log(error)) => return Ok(SchemaLogResponse::Unknown(failed(node, &error).message)),
     };
     let end = Position { offset: appended.info.last_offset + 1, record_epoch: at.leader_epoch, ..at };
-    let Some(wait) = appended.wait else { return Ok(Answer::Committed(end)) };
+    let Some(wait) = appended.wait else { return Ok(SchemaLogResponse::Committed(end)) };
     Ok(match timeout(COMMIT_TIMEOUT, wait.done()).await {
-        Ok(Ok(())) => Answer::Committed(end),
-        Ok(Err(error)) => Answer::Unknown(failed(node, &error).message),
-        Err(_) => Answer::Unknown(failed(node, &"the replicas did not acknowledge the records in time").message),
+        Ok(Ok(())) => SchemaLogResponse::Committed(end),
+        Ok(Err(error)) => SchemaLogResponse::Unknown(failed(node, &error).message),
+        Err(_) => {
+            SchemaLogResponse::Unknown(failed(node, &"the replicas did not acknowledge the records in time").message)
+        }
     })
 }
 
-async fn members(node: &Node, group: &str) -> Result<Answer, Failure> {
+async fn members(node: &Node, group: &str) -> Result<SchemaLogResponse, Failure> {
     // Version 0 describes an unknown group without an error.
     let client = Client { id: Arc::from(""), host: Arc::from(""), version: 0, requester: None };
     let request = GroupRequest::DescribeGroup { client, group: Arc::from(group) };
     match node.coordinators.groups.call(group, request).await.settled().await {
-        Ok(GroupReply::DescribeGroup(described)) => Ok(Answer::Members(described.members.len())),
+        Ok(GroupReply::DescribeGroup(described)) => Ok(SchemaLogResponse::Members(described.members.len())),
         Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
         Err(error) => Err(failed(node, &errors::name(error.code()))),
     }
@@ -150,7 +161,7 @@ fn hosted(node: &Node, topic_id: u128) -> Result<Arc<Partition>, Failure> {
     let partition = node.replicas.get(Uuid::from_u128(topic_id), 0).map_err(|error| failed(node, &error))?;
     let (id, topic) = (node.id, &*partition.topic_partition.topic);
     if topic != node.config.schema_topic() {
-        return Err(Failure::lasting(format!(
+        return Err(Failure::fatal(format!(
             "broker {id} leads the schema topic, and needs schema.registry.topic={topic} in its configuration"
         )));
     }
@@ -172,5 +183,5 @@ async fn in_memory(chunk: Chunk) -> std::io::Result<Bytes> {
 }
 
 fn failed(node: &Node, reason: &dyn Display) -> Failure {
-    Failure::passing(format!("broker {} reported: {reason}", node.id))
+    Failure::retriable(format!("broker {} reported: {reason}", node.id))
 }

@@ -9,23 +9,23 @@ use std::time::Duration;
 /// Maximum brokers that wait.
 const WAITING_MAX: usize = 1000;
 /// Maximum time for which a silent broker keeps its place.
-const PATIENCE_MAX: Duration = Duration::from_secs(5);
+const TURN_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 /// The brokers that want to append, oldest first, each with the time at which it loses its place.
 #[derive(Debug, Default)]
 pub(crate) struct Turns(VecDeque<(i32, Duration)>);
 
 impl Turns {
-    /// Gives a broker a place, or renews its place for `patience`. Returns whether it is the first.
-    pub(crate) fn request_turn(&mut self, broker: i32, now: Duration, patience: Duration) -> bool {
+    /// Gives a broker a place, or renews its place for `timeout`. Returns whether it is the first.
+    pub(crate) fn request_turn(&mut self, broker: i32, now: Duration, timeout: Duration) -> bool {
         self.0.retain(|(id, until)| *id == broker || now < *until);
-        let place = (broker, now + patience.min(PATIENCE_MAX));
+        let entry = (broker, now + timeout.min(TURN_TIMEOUT_MAX));
         match self.0.iter().position(|(id, _)| *id == broker) {
-            Some(index) => self.0[index] = place,
-            None if self.0.len() < WAITING_MAX => self.0.push_back(place),
+            Some(index) => self.0[index] = entry,
+            None if self.0.len() < WAITING_MAX => self.0.push_back(entry),
             None => {}
         }
-        self.0.front() == Some(&place)
+        self.0.front() == Some(&entry)
     }
 
     /// Ends the turn of a broker.
@@ -38,28 +38,28 @@ impl Turns {
 mod tests {
     use super::*;
 
-    fn ask(turns: &mut Turns, broker: i32, now_ms: u64) -> bool {
+    fn request(turns: &mut Turns, broker: i32, now_ms: u64) -> bool {
         turns.request_turn(broker, Duration::from_millis(now_ms), Duration::from_millis(100))
     }
 
     #[test]
     fn a_broker_that_has_appended_waits_for_the_others() {
         let mut turns = Turns::default();
-        assert_eq!([1, 2, 3].map(|broker| ask(&mut turns, broker, 0)), [true, false, false]);
+        assert_eq!([1, 2, 3].map(|broker| request(&mut turns, broker, 0)), [true, false, false]);
         turns.end(1);
-        assert_eq!([1, 3, 2].map(|broker| ask(&mut turns, broker, 1)), [false, false, true]);
+        assert_eq!([1, 3, 2].map(|broker| request(&mut turns, broker, 1)), [false, false, true]);
         turns.end(2);
-        assert_eq!([1, 3].map(|broker| ask(&mut turns, broker, 2)), [false, true]);
+        assert_eq!([1, 3].map(|broker| request(&mut turns, broker, 2)), [false, true]);
     }
 
     #[test]
     fn a_silent_broker_loses_its_place() {
         let mut turns = Turns::default();
-        assert!(ask(&mut turns, 1, 0) && ask(&mut turns, 1, 50));
-        assert_eq!([149, 150].map(|now_ms| ask(&mut turns, 2, now_ms)), [false, true]);
+        assert!(request(&mut turns, 1, 0) && request(&mut turns, 1, 50));
+        assert_eq!([149, 150].map(|now_ms| request(&mut turns, 2, now_ms)), [false, true]);
 
         turns.end(2);
         assert!(turns.request_turn(1, Duration::ZERO, Duration::MAX));
-        assert!(turns.request_turn(2, PATIENCE_MAX, Duration::ZERO));
+        assert!(turns.request_turn(2, TURN_TIMEOUT_MAX, Duration::ZERO));
     }
 }

@@ -14,12 +14,12 @@ const OTHER_USERS_MAX: usize = 8;
 
 /// The SCRAM credentials of the last search, and whether each has the default password.
 #[derive(Debug, Default)]
-pub(super) struct Tried(Mutex<Vec<(ScramCredential, bool)>>);
+pub(super) struct CheckedCredentials(Mutex<Vec<(ScramCredential, bool)>>);
 
 impl Sasl {
     /// The names of the listeners on which a user has the default password.
     pub(crate) fn with_default_password(&self, image: &MetadataImage) -> Vec<String> {
-        let open = self.tried.open_mechanisms(image);
+        let open = self.checked.mechanisms_with_default_password(image);
         let listeners = self.servers.iter().filter(|(_, server)| {
             server.has_plain_password(DEFAULT_PASSWORD) || server.mechanisms().any(|name| open.contains(&name))
         });
@@ -27,16 +27,16 @@ impl Sasl {
     }
 }
 
-impl Tried {
-    fn open_mechanisms(&self, image: &MetadataImage) -> Vec<&'static str> {
-        let mut tried = self.0.lock();
-        let (before, mut open) = (std::mem::take(&mut *tried), Vec::new());
+impl CheckedCredentials {
+    fn mechanisms_with_default_password(&self, image: &MetadataImage) -> Vec<&'static str> {
+        let mut checked = self.0.lock();
+        let (before, mut open) = (std::mem::take(&mut *checked), Vec::new());
         for user in image.scram.users().take(OTHER_USERS_MAX).chain(DEFAULT_USERS) {
             for mechanism in [ScramMechanism::Sha256, ScramMechanism::Sha512] {
                 let Some(credential) = image.scram.get(user, mechanism) else { continue };
-                let known = before.iter().chain(&*tried).find(|(other, _)| other == credential);
+                let known = before.iter().chain(&*checked).find(|(other, _)| other == credential);
                 let is_open = known.map_or_else(|| has_default_password(mechanism, credential), |(_, it)| *it);
-                tried.push((credential.clone(), is_open));
+                checked.push((credential.clone(), is_open));
                 open.extend(is_open.then(|| mechanism.name()));
             }
         }

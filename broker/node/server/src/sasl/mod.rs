@@ -18,7 +18,7 @@ pub use default_password::DEFAULT_PASSWORD;
 #[derive(Debug)]
 pub struct Sasl {
     servers: BTreeMap<String, Arc<Server>>,
-    tried: default_password::Tried,
+    checked: default_password::CheckedCredentials,
 }
 
 impl Sasl {
@@ -31,7 +31,7 @@ impl Sasl {
         if servers.is_empty() && config.static_config.keys().any(|key| key.ends_with("sasl.enabled.mechanisms")) {
             tracing::warn!("sasl.enabled.mechanisms has no effect, since no listener uses SASL_PLAINTEXT or SASL_SSL");
         }
-        Ok(Self { servers, tried: default_password::Tried::default() })
+        Ok(Self { servers, checked: default_password::CheckedCredentials::default() })
     }
 
     /// `None` for a listener without SASL.

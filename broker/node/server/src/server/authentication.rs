@@ -13,7 +13,7 @@ use milena_protocol::file_range::Chunk;
 use milena_sasl::{Server, ServerExchange, ServerStep, Session};
 use tokio::time::Instant;
 
-use super::connection::End;
+use super::connection::CloseReason;
 use crate::handlers::context::ConnectionInfo;
 use crate::handlers::{self, Reply};
 use crate::node::Node;
@@ -27,13 +27,13 @@ const LINGER: Duration = Duration::from_secs(1);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A session that ends unless the peer authenticates again (KIP-368).
-pub(super) struct Lease {
+pub(super) struct ExpiringSession {
     pub(super) session: Session,
     began: Instant,
     is_renewed: bool,
 }
 
-impl Lease {
+impl ExpiringSession {
     /// `None` for a session without an end.
     pub(super) fn new(session: Session, previous: Option<&Self>) -> Option<Self> {
         session.lifetime?;
@@ -62,12 +62,12 @@ pub(super) struct Authentication<'a> {
 
 impl Authentication<'_> {
     /// Runs one exchange. A `renewal` is the session so far and the SaslHandshake that was read already.
-    pub(super) async fn run(mut self, renewal: Option<(Session, Frame)>) -> Result<Session, End> {
-        let late = |_| Err(End::Unauthenticated(format!("authentication took more than {DEADLINE:?}")));
+    pub(super) async fn run(mut self, renewal: Option<(Session, Frame)>) -> Result<Session, CloseReason> {
+        let late = |_| Err(CloseReason::Unauthenticated(format!("authentication took more than {DEADLINE:?}")));
         tokio::time::timeout(DEADLINE, self.exchange(renewal)).await.unwrap_or_else(late)
     }
 
-    async fn exchange(&mut self, renewal: Option<(Session, Frame)>) -> Result<Session, End> {
+    async fn exchange(&mut self, renewal: Option<(Session, Frame)>) -> Result<Session, CloseReason> {
         let server = Arc::clone(self.server);
         let (mut exchange, mut frame) = match renewal {
             Some((session, handshake)) => (ServerExchange::renewing(server, session), handshake),
@@ -84,52 +84,54 @@ impl Authentication<'_> {
                     milena_net::identity_provider::await_keys(self.server).await;
                     continue;
                 }
-                ServerStep::Send(answer) => {
+                ServerStep::Send(response) => {
                     drop(frame);
-                    self.send(&answer).await?;
+                    self.send(&response).await?;
                 }
                 ServerStep::Done { answer: None, session } => return Ok(session),
-                ServerStep::Done { answer: Some(answer), session } => {
-                    return self.send(&answer).await.map(|()| session);
+                ServerStep::Done { answer: Some(response), session } => {
+                    return self.send(&response).await.map(|()| session);
                 }
-                ServerStep::Failed { answer, reason } => {
+                ServerStep::Failed { answer: response, reason } => {
                     drop(frame);
                     tokio::time::sleep(self.server.failure_delay()).await;
-                    if let Some(answer) = answer {
+                    if let Some(response) = response {
                         // The failure is logged even if the peer has left.
-                        let _ = self.send(&answer).await;
+                        let _ = self.send(&response).await;
                         let _ = tokio::time::timeout(LINGER, self.receive()).await;
                     }
-                    return Err(End::Unauthenticated(reason));
+                    return Err(CloseReason::Unauthenticated(reason));
                 }
             }
             frame = match self.receive().await {
-                Err(end @ End::Size(_)) if exchange.allows_empty_frame() => self.frames.take_empty().ok_or(end)?,
+                Err(end @ CloseReason::InvalidFrameSize(_)) if exchange.allows_empty_frame() => {
+                    self.frames.take_empty().ok_or(end)?
+                }
                 frame => frame?,
             };
         }
     }
 
-    async fn api_versions(&mut self, frame: Frame) -> Result<(), End> {
-        let Reply::Response(answer, _) = handlers::dispatch(self.node, self.info, frame.bytes).await else {
-            return Err(End::Unauthenticated("the ApiVersions request is malformed".to_owned()));
+    async fn api_versions(&mut self, frame: Frame) -> Result<(), CloseReason> {
+        let Reply::Response(response, _) = handlers::dispatch(self.node, self.info, frame.bytes).await else {
+            return Err(CloseReason::Unauthenticated("the ApiVersions request is malformed".to_owned()));
         };
-        self.write(answer).await
+        self.write(response).await
     }
 
-    async fn receive(&mut self) -> Result<Frame, End> {
+    async fn receive(&mut self) -> Result<Frame, CloseReason> {
         match self.frames.next(i32::try_from(self.server.receive_bytes_max()).unwrap_or(i32::MAX)).await {
             Ok(Some(frame)) => Ok(frame),
-            Err(error @ FrameError::Size { .. }) => Err(End::Size(error)),
-            Ok(None) | Err(FrameError::Io(_)) => Err(End::Quiet),
+            Err(error @ FrameError::Size { .. }) => Err(CloseReason::InvalidFrameSize(error)),
+            Ok(None) | Err(FrameError::Io(_)) => Err(CloseReason::Normal),
         }
     }
 
-    async fn send(&mut self, frame: &[u8]) -> Result<(), End> {
+    async fn send(&mut self, frame: &[u8]) -> Result<(), CloseReason> {
         self.write([&(frame.len() as u32).to_be_bytes(), frame].concat().into()).await
     }
 
-    async fn write(&mut self, bytes: Bytes) -> Result<(), End> {
-        self.sender.send(vec![Chunk::Bytes(bytes)]).await.map_err(|_| End::Quiet)
+    async fn write(&mut self, bytes: Bytes) -> Result<(), CloseReason> {
+        self.sender.send(vec![Chunk::Bytes(bytes)]).await.map_err(|_| CloseReason::Normal)
     }
 }

@@ -12,12 +12,12 @@ use milena_net::memory::Held;
 use milena_net::{Accepted, Ended, Frame, FrameError, FrameReader};
 use tokio::sync::watch;
 
-use super::answers::{Answers, Ready, Waiting};
-use super::authentication::{Authentication, Lease};
-use super::counting::Counting;
+use super::authentication::{Authentication, ExpiringSession};
+use super::counting::ConnectionMetrics;
 use super::log;
-use super::seldom::{Seldom, Stop};
-use super::weight::{Weight, ends_with_peer, reads_offsets, weight};
+use super::poll_on_wake::{PollOnWake, Stop};
+use super::responses::{QueuedResponse, ReadyResponse, ResponseQueue};
+use super::weight::{Weight, is_cancelled_on_disconnect, reads_offsets, weight};
 use crate::handlers;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
@@ -26,17 +26,17 @@ use crate::node::Node;
 const STOP_GRACE: Duration = Duration::from_millis(500);
 
 /// Why a connection ends.
-pub(super) enum End {
+pub(super) enum CloseReason {
     /// The peer left, or we stop.
-    Quiet,
+    Normal,
     /// The peer announced a frame of a size that is not allowed.
-    Size(FrameError),
+    InvalidFrameSize(FrameError),
     /// A request that Kafka answers by closing the connection.
-    Said(String),
+    Rejected(String),
     /// The peer failed to authenticate.
     Unauthenticated(String),
     /// Closed to free resources for other connections.
-    Told(Ended),
+    ResourceLimit(Ended),
 }
 
 /// Serves one connection until either side ends it.
@@ -55,41 +55,41 @@ pub(super) async fn run(
         info.state.connected.set_principal(&info.principal);
     }
 
-    let counting = Counting { counters: Arc::clone(&counters), connected: Arc::clone(&info.state.connected) };
+    let counting = ConnectionMetrics { counters: Arc::clone(&counters), connected: Arc::clone(&info.state.connected) };
     let mut connection = Connection {
         max_frame: node.config.settings.socket_request_max_bytes,
-        answers: Answers::new(sender, counting, account, node.config.settings.is_send_buffer_unset),
+        responses: ResponseQueue::new(sender, counting, account, node.config.settings.is_send_buffer_unset),
         node,
         info,
-        lease: None,
+        expiring_session: None,
         frames,
-        ahead: None,
+        read_ahead: None,
         stop: Stop::new(stop),
     };
-    let closed = Seldom::new(async move {
+    let closed = PollOnWake::new(async move {
         tokio::select! {
             biased;
-            () = activity.ceased(max_idle) => End::Quiet,
-            Ok(why) = ended => End::Told(why),
+            () = activity.ceased(max_idle) => CloseReason::Normal,
+            Ok(cause) = ended => CloseReason::ResourceLimit(cause),
         }
     });
-    let end = tokio::select! {
+    let reason = tokio::select! {
         // First, so that a connection that has become quiet is looked at once more and gives its buffer back.
         biased;
-        end = closed => end,
-        end = connection.serve() => end,
+        reason = closed => reason,
+        reason = connection.serve() => reason,
     };
-    log::closed(&connection.node, &connection.info, &end);
+    log::closed(&connection.node, &connection.info, &reason);
 }
 
 struct Connection {
     node: Arc<Node>,
     info: ConnectionInfo,
-    lease: Option<Lease>,
+    expiring_session: Option<ExpiringSession>,
     frames: FrameReader,
     /// The next frame, if it came while we watched for the end of the stream.
-    ahead: Option<Box<Frame>>,
-    answers: Answers,
+    read_ahead: Option<Box<Frame>>,
+    responses: ResponseQueue,
     stop: Stop,
     max_frame: i32,
 }
@@ -97,7 +97,7 @@ struct Connection {
 /// What happens next on a connection.
 enum Event {
     /// The oldest waiting answer is ready.
-    Answered(Ready),
+    ResponseReady(ReadyResponse),
     /// A frame, or the end of the stream.
     Received(Result<Option<Frame>, FrameError>),
     /// The broker stops.
@@ -105,120 +105,121 @@ enum Event {
 }
 
 impl Connection {
-    async fn serve(&mut self) -> End {
+    async fn serve(&mut self) -> CloseReason {
         // Boxed, so that the state of an exchange takes no memory afterwards.
         if self.node.sasl.server(&self.info.listener).is_some()
-            && let Err(end) = Box::pin(self.authenticate(None)).await
+            && let Err(reason) = Box::pin(self.authenticate(None)).await
         {
-            return end;
+            return reason;
         }
         loop {
             let frame = match self.next_event().await {
-                Event::Answered(ready) => match self.answers.write(ready).await {
+                Event::ResponseReady(ready) => match self.responses.write(ready).await {
                     Ok(()) => continue,
-                    Err(end) => return end,
+                    Err(reason) => return reason,
                 },
                 Event::Received(Ok(Some(frame))) => frame,
-                Event::Received(Ok(None) | Err(FrameError::Io(_))) => return End::Quiet,
-                Event::Stopping => return self.answers.drain().await.err().unwrap_or(End::Quiet),
-                Event::Received(Err(error @ FrameError::Size { .. })) => return End::Size(error),
+                Event::Received(Ok(None) | Err(FrameError::Io(_))) => return CloseReason::Normal,
+                Event::Stopping => return self.responses.drain().await.err().unwrap_or(CloseReason::Normal),
+                Event::Received(Err(error @ FrameError::Size { .. })) => return CloseReason::InvalidFrameSize(error),
             };
-            match &self.lease {
-                Some(lease) if lease.is_renewed_by(&frame.bytes) => {
+            match &self.expiring_session {
+                Some(expiring_session) if expiring_session.is_renewed_by(&frame.bytes) => {
                     match Box::pin(self.authenticate(Some(frame))).await {
                         Ok(()) => continue,
-                        Err(end) => return end,
+                        Err(reason) => return reason,
                     }
                 }
-                Some(lease) if lease.has_ended() => {
-                    let expired = End::Said("the SASL session has expired".to_owned());
-                    return self.answers.drain().await.err().unwrap_or(expired);
+                Some(expiring_session) if expiring_session.has_ended() => {
+                    let expired = CloseReason::Rejected("the SASL session has expired".to_owned());
+                    return self.responses.drain().await.err().unwrap_or(expired);
                 }
                 _ => {}
             }
             if reads_offsets(&frame.bytes)
-                && let Err(end) = Box::pin(self.answers.drain()).await
+                && let Err(reason) = Box::pin(self.responses.drain()).await
             {
-                return end;
+                return reason;
             }
             let reply = match self.dispatch(frame).await {
                 Ok(reply) => reply,
-                Err(end) => return end,
+                Err(reason) => return reason,
             };
-            if let Err(end) = self.answers.add(reply).await {
-                return end;
+            if let Err(reason) = self.responses.add(reply).await {
+                return reason;
             }
             if let Some(time) = self.info.state.mute.take()
-                && let Err(end) = Box::pin(self.mute(time)).await
+                && let Err(reason) = Box::pin(self.mute(time)).await
             {
-                return end;
+                return reason;
             }
         }
     }
 
     /// Authenticates the peer if the listener uses SASL. With a `handshake` the peer renews its session.
-    async fn authenticate(&mut self, handshake: Option<Frame>) -> Result<(), End> {
-        let Self { node, info, lease, frames, answers, stop, .. } = self;
+    async fn authenticate(&mut self, handshake: Option<Frame>) -> Result<(), CloseReason> {
+        let Self { node, info, expiring_session, frames, responses, stop, .. } = self;
         let Some(server) = node.sasl.server(&info.listener) else { return Ok(()) };
-        answers.drain().await?;
-        let renewal = lease.as_ref().map(|lease| lease.session.clone()).zip(handshake);
-        let authentication = Authentication { node, server, info, frames, sender: &mut answers.sender };
+        responses.drain().await?;
+        let renewal = expiring_session.as_ref().map(|expiring_session| expiring_session.session.clone()).zip(handshake);
+        let authentication = Authentication { node, server, info, frames, sender: &mut responses.sender };
         let session = tokio::select! {
             biased;
-            () = stop.begun() => return Err(End::Quiet),
+            () = stop.begun() => return Err(CloseReason::Normal),
             session = authentication.run(renewal) => session?,
         };
         (info.principal, info.by_token) = (session.principal.clone(), session.by_token);
         info.state.connected.set_principal(&info.principal);
-        *lease = Lease::new(session, lease.as_ref());
+        *expiring_session = ExpiringSession::new(session, expiring_session.as_ref());
         Ok(())
     }
 
     /// Reads no request during a throttle time. Answers that become ready are still written.
-    async fn mute(&mut self, time: Duration) -> Result<(), End> {
-        self.answers.write_while(pin!(tokio::time::timeout(time, self.stop.begun()))).await.map(drop)
+    async fn mute(&mut self, time: Duration) -> Result<(), CloseReason> {
+        self.responses.write_while(pin!(tokio::time::timeout(time, self.stop.begun()))).await.map(drop)
     }
 
     async fn next_event(&mut self) -> Event {
-        let room = self.answers.has_room();
-        if let Some(frame) = self.ahead.take_if(|_| room) {
+        let has_capacity = self.responses.has_capacity();
+        if let Some(frame) = self.read_ahead.take_if(|_| has_capacity) {
             return Event::Received(Ok(Some(*frame)));
         }
         tokio::select! {
             biased;
             () = self.stop.begun() => Event::Stopping,
-            answer = self.answers.oldest() => Event::Answered(answer),
-            frame = self.frames.next(self.max_frame), if room => Event::Received(frame),
+            response = self.responses.oldest() => Event::ResponseReady(response),
+            frame = self.frames.next(self.max_frame), if has_capacity => Event::Received(frame),
         }
     }
 
     /// Dispatches one frame and meanwhile writes answers that become ready. The frame's memory is given back when the
     /// request stands in its logs, whoever reads its answer.
-    async fn dispatch(&mut self, Frame { bytes, held }: Frame) -> Result<Waiting, End> {
+    async fn dispatch(&mut self, Frame { bytes, held }: Frame) -> Result<QueuedResponse, CloseReason> {
         let (node, info, stop) = (&self.node, &self.info, &mut self.stop);
-        let (account, request) = (Arc::clone(&self.answers.account), self.answers.counting.received(&bytes));
-        let gone = ends_with_peer(&bytes).then(|| Box::pin(gone(&mut self.frames, self.max_frame, &mut self.ahead)));
+        let (account, request) = (Arc::clone(&self.responses.account), self.responses.counting.received(&bytes));
+        let peer_closed = is_cancelled_on_disconnect(&bytes)
+            .then(|| Box::pin(peer_closed(&mut self.frames, self.max_frame, &mut self.read_ahead)));
         let dispatched = pin!(async {
-            let answered = async {
+            let handled = async {
                 match weight(&bytes) {
                     // It is slow only if the disk is, which is not the client's doing.
                     Weight::Append => held.iter().for_each(Held::mark_processing),
                     Weight::Light => {}
-                    Weight::Answer => account.wait_for_response_memory().await,
+                    Weight::LargeResponse => account.wait_for_response_memory().await,
                 }
                 handlers::dispatch(node, info, bytes).await
             };
             let reply = tokio::select! {
                 biased;
                 // Counted from now on: an answer before it may wait for a peer that does not read.
-                reply = answered => Ok(Waiting::new(&account, request, reply)),
-                () = overdue(stop) => Err(End::Quiet),
-                Some(()) = OptionFuture::from(gone) => Err(End::Quiet),
+                reply = handled => Ok(QueuedResponse::new(&account, request, reply)),
+                () = stop_grace_elapsed(stop) => Err(CloseReason::Normal),
+                Some(()) = OptionFuture::from(peer_closed) => Err(CloseReason::Normal),
             };
             drop(held);
             reply
         });
-        self.answers.write_while(dispatched).await?
+        self.responses.write_while(dispatched).await?
     }
 }
 
@@ -227,11 +228,11 @@ pub(super) async fn pause(time: Duration, mut stop: watch::Receiver<bool>) {
     let _ = tokio::time::timeout(time, stop.wait_for(|stop| *stop)).await;
 }
 
-/// Ends when the peer closes the connection without another request. Such a request is kept in `ahead`.
-async fn gone(frames: &mut FrameReader, max_frame: i32, ahead: &mut Option<Box<Frame>>) {
+/// Ends when the peer closes the connection without another request. Such a request is kept in `read_ahead`.
+async fn peer_closed(frames: &mut FrameReader, max_frame: i32, read_ahead: &mut Option<Box<Frame>>) {
     match frames.next(max_frame).await {
         Ok(None) | Err(FrameError::Io(_)) => return,
-        Ok(Some(frame)) => *ahead = Some(Box::new(frame)),
+        Ok(Some(frame)) => *read_ahead = Some(Box::new(frame)),
         // The next read reports it again.
         Err(FrameError::Size { .. }) => {}
     }
@@ -239,7 +240,7 @@ async fn gone(frames: &mut FrameReader, max_frame: i32, ahead: &mut Option<Box<F
 }
 
 /// Ends some time after the broker began to stop: a long poll must not hold it up.
-async fn overdue(stop: &mut Stop) {
+async fn stop_grace_elapsed(stop: &mut Stop) {
     stop.begun().await;
     tokio::time::sleep(STOP_GRACE).await;
 }

@@ -12,11 +12,11 @@ use crate::metrics::Counters;
 use crate::metrics::clients::Connected;
 
 /// The requests that are about the group which the client has joined.
-const OF_MEMBERS: [ApiKey; 5] =
+const GROUP_MEMBER_APIS: [ApiKey; 5] =
     [ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::Heartbeat, ApiKey::OffsetCommit, ApiKey::ConsumerGroupHeartbeat];
 
 /// The counters of the node and of one connection.
-pub(super) struct Counting {
+pub(super) struct ConnectionMetrics {
     pub(super) counters: Arc<Counters>,
     pub(super) connected: Arc<Connected>,
 }
@@ -29,7 +29,7 @@ pub(super) struct Received {
     at: Duration,
 }
 
-impl Counting {
+impl ConnectionMetrics {
     pub(super) fn received(&self, frame: &[u8]) -> Received {
         self.connected.requests.add(1);
         self.connected.bytes_in.add(frame.len() as u64);
@@ -48,12 +48,12 @@ impl Counting {
 
         // The handler of Produce notes its own errors, with their topics.
         for &(code, _) in outcome.errors.iter().filter(|_| key != ApiKey::Produce as i16) {
-            let (now, who) = (self.counters.clock.now(), &self.connected);
-            let group = OF_MEMBERS.iter().any(|api| *api as i16 == key).then(|| who.group()).flatten();
+            let (now, connection) = (self.counters.clock.now(), &self.connected);
+            let group = GROUP_MEMBER_APIS.iter().any(|api| *api as i16 == key).then(|| connection.group()).flatten();
             if let Some(group) = group.as_ref().filter(|_| is_expulsion(key, code)) {
-                self.counters.groups.on_expulsion(now, who, group);
+                self.counters.groups.on_expulsion(now, connection, group);
             }
-            self.counters.clients.on_error(now, who, (key, code), || (group.map(Subject::Group), String::new()));
+            self.counters.clients.on_error(now, connection, (key, code), || (group.map(Subject::Group), String::new()));
         }
     }
 }

@@ -4,7 +4,7 @@ use milena_config::TlsListener;
 use milena_net::{Accepted, TlsFailure};
 use tokio::sync::watch;
 
-use super::connection::End;
+use super::connection::CloseReason;
 use super::log;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
@@ -34,6 +34,6 @@ pub(super) async fn succeeds(
         // Health checks connect and leave.
         Err(_) => return false,
     };
-    log::closed(node, info, &End::Unauthenticated(refusal));
+    log::closed(node, info, &CloseReason::Unauthenticated(refusal));
     false
 }

@@ -9,7 +9,7 @@ use milena_net::{Ended, FrameError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::connection::End;
+use super::connection::CloseReason;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
 
@@ -20,17 +20,17 @@ const WINDOW: Duration = Duration::from_secs(10);
 const REASON_CHARS_MAX: usize = 300;
 
 /// Lines of one kind.
-pub(super) struct Limited(Mutex<State>);
+pub(super) struct LogRateLimiter(Mutex<State>);
 
 struct State {
     began: Option<Instant>,
     lines: u32,
-    left_out: u64,
+    suppressed: u64,
 }
 
-impl Limited {
+impl LogRateLimiter {
     pub(super) const fn new() -> Self {
-        Self(Mutex::new(State { began: None, lines: 0, left_out: 0 }))
+        Self(Mutex::new(State { began: None, lines: 0, suppressed: 0 }))
     }
 
     /// Writes a line, unless there were too many; the first one afterwards says how many are missing.
@@ -46,63 +46,63 @@ impl Limited {
             (state.began, state.lines) = (Some(now), 0);
         }
         if state.lines == LINES_MAX {
-            state.left_out += 1;
+            state.suppressed += 1;
             return None;
         }
         state.lines += 1;
-        Some(match std::mem::take(&mut state.left_out) {
+        Some(match std::mem::take(&mut state.suppressed) {
             0 => String::new(),
-            left_out => format!(" ({left_out} similar lines were suppressed)"),
+            suppressed => format!(" ({suppressed} similar lines were suppressed)"),
         })
     }
 }
 
 /// Logs why this node has closed a connection, and remembers it as a refusal.
-pub(super) fn closed(node: &Node, info: &ConnectionInfo, end: &End) {
+pub(super) fn closed(node: &Node, info: &ConnectionInfo, end: &CloseReason) {
     let (kind, reason) = match end {
-        End::Quiet => return,
-        End::Size(error) => (RefusalKind::Protocol, format!("{error}{}", protocol(error))),
-        End::Said(reason) => (RefusalKind::Protocol, reason.clone()),
-        End::Unauthenticated(reason) => (RefusalKind::Authentication, reason.clone()),
-        End::Told(Ended::Stalled) => {
+        CloseReason::Normal => return,
+        CloseReason::InvalidFrameSize(error) => (RefusalKind::Protocol, format!("{error}{}", protocol_hint(error))),
+        CloseReason::Rejected(reason) => (RefusalKind::Protocol, reason.clone()),
+        CloseReason::Unauthenticated(reason) => (RefusalKind::Authentication, reason.clone()),
+        CloseReason::ResourceLimit(Ended::Stalled) => {
             (RefusalKind::Limit, "the connection stalled while holding memory that other connections needed".to_owned())
         }
-        End::Told(Ended::Evicted) => (RefusalKind::Limit, "max.connections is exceeded".to_owned()),
+        CloseReason::ResourceLimit(Ended::Evicted) => (RefusalKind::Limit, "max.connections is exceeded".to_owned()),
     };
     node.counters.clients.refuse(node.now(), &info.state.connected, kind, &reason, None);
     write_line(info.peer, end);
 }
 
-fn write_line(peer: SocketAddr, end: &End) {
-    static SIZE: Limited = Limited::new();
-    static SAID: Limited = Limited::new();
-    static FAILED: Limited = Limited::new();
-    static TOLD: Limited = Limited::new();
+fn write_line(peer: SocketAddr, end: &CloseReason) {
+    static SIZE: LogRateLimiter = LogRateLimiter::new();
+    static REJECTED: LogRateLimiter = LogRateLimiter::new();
+    static FAILED: LogRateLimiter = LogRateLimiter::new();
+    static RESOURCE_LIMIT: LogRateLimiter = LogRateLimiter::new();
     match end {
-        End::Quiet => {}
-        End::Size(error) => SIZE.line(|note| {
+        CloseReason::Normal => {}
+        CloseReason::InvalidFrameSize(error) => SIZE.line(|note| {
             tracing::warn!(
                 target: "org.apache.kafka.common.network.Selector",
-                "Unexpected error from {peer}; closing connection: {error}{}{note}", protocol(error)
+                "Unexpected error from {peer}; closing connection: {error}{}{note}", protocol_hint(error)
             );
         }),
-        End::Said(reason) => SAID.line(|note| {
-            let reason = shown(reason);
+        CloseReason::Rejected(reason) => REJECTED.line(|note| {
+            let reason = escaped(reason);
             tracing::info!(target: "kafka.network.Processor", "Closing connection from {peer}: {reason}{note}");
         }),
-        End::Unauthenticated(reason) => FAILED.line(|note| {
+        CloseReason::Unauthenticated(reason) => FAILED.line(|note| {
             tracing::info!(
                 target: "org.apache.kafka.common.network.Selector",
-                "Failed authentication with /{} ({}){note}", peer.ip().to_canonical(), shown(reason)
+                "Failed authentication with /{} ({}){note}", peer.ip().to_canonical(), escaped(reason)
             );
         }),
-        End::Told(Ended::Stalled) => TOLD.line(|note| {
+        CloseReason::ResourceLimit(Ended::Stalled) => RESOURCE_LIMIT.line(|note| {
             tracing::warn!(
                 target: "kafka.network.Processor",
                 "Closing connection from {peer}: it stalled while holding memory that other connections needed{note}"
             );
         }),
-        End::Told(Ended::Evicted) => TOLD.line(|note| {
+        CloseReason::ResourceLimit(Ended::Evicted) => RESOURCE_LIMIT.line(|note| {
             tracing::info!(
                 target: "kafka.network.Processor",
                 "Closing connection from {peer}, the least recently used one: max.connections is exceeded{note}"
@@ -112,7 +112,7 @@ fn write_line(peer: SocketAddr, end: &End) {
 }
 
 /// What speaks a protocol whose first bytes make such a length.
-fn protocol(error: &FrameError) -> &'static str {
+fn protocol_hint(error: &FrameError) -> &'static str {
     let FrameError::Size { size, .. } = error else { return "" };
     match size.to_be_bytes() {
         [0x16, 3, ..] => "; the client appears to use TLS on a listener without TLS",
@@ -123,7 +123,7 @@ fn protocol(error: &FrameError) -> &'static str {
     }
 }
 
-fn shown(text: &dyn Display) -> String {
+fn escaped(text: &dyn Display) -> String {
     text.to_string().chars().take(REASON_CHARS_MAX).flat_map(char::escape_debug).collect()
 }
 
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_flood_is_thinned_out_and_counted() {
-        let (limited, now) = (Limited::new(), Instant::now());
+        let (limited, now) = (LogRateLimiter::new(), Instant::now());
         for _ in 0..LINES_MAX {
             assert_eq!(limited.at(now).as_deref(), Some(""));
         }
@@ -144,13 +144,13 @@ mod tests {
 
     #[test]
     fn what_a_client_wrote_stays_on_its_line() {
-        assert_eq!(shown(&"a\nb\u{1b}[31m"), "a\\nb\\u{1b}[31m");
-        assert_eq!(shown(&"x".repeat(5000)).len(), REASON_CHARS_MAX);
+        assert_eq!(escaped(&"a\nb\u{1b}[31m"), "a\\nb\\u{1b}[31m");
+        assert_eq!(escaped(&"x".repeat(5000)).len(), REASON_CHARS_MAX);
     }
 
     #[test]
     fn other_protocols_are_recognised_by_the_length_they_make() {
-        let hint = |bytes: [u8; 4]| protocol(&FrameError::Size { size: i32::from_be_bytes(bytes), max: 1 });
+        let hint = |bytes: [u8; 4]| protocol_hint(&FrameError::Size { size: i32::from_be_bytes(bytes), max: 1 });
         assert_eq!(hint(*b"GET "), "; the client appears to use HTTP");
         assert_eq!(hint([0x16, 3, 1, 2]), "; the client appears to use TLS on a listener without TLS");
         assert_eq!(hint([0xff; 4]), "");

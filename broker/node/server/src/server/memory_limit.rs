@@ -11,7 +11,7 @@ const QUEUED_MAX: &str = "queued.max.request.bytes";
 const PART: u64 = 4;
 
 /// The room that a configuration gives, on this machine.
-pub(super) fn room(config: &ServerConfig) -> MemoryLimits {
+pub(super) fn from_config(config: &ServerConfig) -> MemoryLimits {
     let request_max = config.settings.socket_request_max_bytes.max(1) as usize;
     if config.static_config.contains_key(QUEUED_MAX) {
         return match usize::try_from(config.settings.queued_max_request_bytes) {
@@ -49,13 +49,13 @@ mod tests {
 
     #[test]
     fn a_value_that_was_set_counts_and_minus_one_is_no_limit() {
-        let room_of = |values: &[(&str, &str)]| {
-            room(&ServerConfig::from_properties(values.iter().copied().chain([("log.dirs", "x")])).unwrap())
+        let limits_of = |values: &[(&str, &str)]| {
+            from_config(&ServerConfig::from_properties(values.iter().copied().chain([("log.dirs", "x")])).unwrap())
         };
-        assert_eq!(room_of(&[(QUEUED_MAX, "-1")]), MemoryLimits::UNLIMITED);
-        assert_eq!(room_of(&[(QUEUED_MAX, "400000000")]), MemoryLimits::of(400_000_000, 104_857_600));
+        assert_eq!(limits_of(&[(QUEUED_MAX, "-1")]), MemoryLimits::UNLIMITED);
+        assert_eq!(limits_of(&[(QUEUED_MAX, "400000000")]), MemoryLimits::of(400_000_000, 104_857_600));
         let quarter = (memory_of_this_process() / PART) as usize;
-        assert_eq!(room_of(&[("socket.request.max.bytes", "2147483647")]), MemoryLimits::of(quarter, 2_147_483_647));
-        assert!(room_of(&[]) != MemoryLimits::UNLIMITED);
+        assert_eq!(limits_of(&[("socket.request.max.bytes", "2147483647")]), MemoryLimits::of(quarter, 2_147_483_647));
+        assert!(limits_of(&[]) != MemoryLimits::UNLIMITED);
     }
 }

@@ -1,15 +1,15 @@
 //! Accepting and serving connections: the only module that imports handlers.
 
-mod answers;
 mod authentication;
 mod connection;
+mod connection_limiter;
 mod counting;
-mod doors;
 mod handshake;
 mod log;
 mod memory_limit;
+mod poll_on_wake;
 mod quotas;
-mod seldom;
+mod responses;
 mod weight;
 
 use std::io;
@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 
 use crate::handlers::context::EndpointType;
 use crate::node::Node;
-use doors::Doors;
+use connection_limiter::ConnectionLimiter;
 pub(crate) use memory_limit::warn_of_large_requests;
 
 /// One configured listener, bound: a name and where its connections come from.
@@ -32,18 +32,18 @@ pub(crate) use memory_limit::warn_of_large_requests;
 pub struct BoundListener {
     /// The listener's name, such as `PLAINTEXT`.
     pub name: Arc<str>,
-    entrances: Vec<Entrance>,
+    sources: Vec<ConnectionSource>,
 }
 
 /// Where connections come from.
 #[derive(Debug)]
-enum Entrance {
+enum ConnectionSource {
     Socket(Listener),
     /// The controller listens and passes Kafka's clients on.
     Controller(Mutex<mpsc::Receiver<HandedOver>>),
 }
 
-impl Entrance {
+impl ConnectionSource {
     fn endpoint_type(&self) -> EndpointType {
         match self {
             Self::Socket(_) => EndpointType::Broker,
@@ -74,26 +74,26 @@ impl BoundListener {
         options: SocketOptions,
     ) -> Result<Self, ListenerError> {
         let sockets = Listener::bind_for(purpose, hosts, port, options)?;
-        Ok(Self { name: name.into(), entrances: sockets.into_iter().map(Entrance::Socket).collect() })
+        Ok(Self { name: name.into(), sources: sockets.into_iter().map(ConnectionSource::Socket).collect() })
     }
 
     /// A listener that the controller has bound.
     pub fn of_controller(name: &str, clients: mpsc::Receiver<HandedOver>) -> Self {
-        Self { name: name.into(), entrances: vec![Entrance::Controller(Mutex::new(clients))] }
+        Self { name: name.into(), sources: vec![ConnectionSource::Controller(Mutex::new(clients))] }
     }
 
     /// The addresses that are listened on; none of a controller's listener.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> + '_ {
-        self.entrances.iter().filter_map(|entrance| match entrance {
-            Entrance::Socket(socket) => Some(socket.address()),
-            Entrance::Controller(_) => None,
+        self.sources.iter().filter_map(|source| match source {
+            ConnectionSource::Socket(socket) => Some(socket.address()),
+            ConnectionSource::Controller(_) => None,
         })
     }
 
     /// The addresses of those sockets that serve only one IP family.
     pub(crate) fn addresses_of_one_family(&self) -> impl Iterator<Item = SocketAddr> + '_ {
-        self.entrances.iter().filter_map(|entrance| match entrance {
-            Entrance::Socket(socket) if !socket.has_both_families() => Some(socket.address()),
+        self.sources.iter().filter_map(|source| match source {
+            ConnectionSource::Socket(socket) if !socket.has_both_families() => Some(socket.address()),
             _ => None,
         })
     }
@@ -115,32 +115,32 @@ pub fn serve(
     stop: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> {
     // Before the task runs, so that the limit is logged before the last line of the start.
-    let room = memory_limit::room(&node.config);
-    accept_all(node, room, listeners, connections_max, stop)
+    let memory_limits = memory_limit::from_config(&node.config);
+    accept_all(node, memory_limits, listeners, connections_max, stop)
 }
 
 async fn accept_all(
     node: Arc<Node>,
-    room: milena_net::MemoryLimits,
+    memory_limits: milena_net::MemoryLimits,
     listeners: Vec<BoundListener>,
     connections_max: usize,
     stop: watch::Receiver<bool>,
 ) {
-    let memory = Memory::new(room);
+    let memory = Memory::new(memory_limits);
     node.counters.memory.get_or_init(|| Arc::clone(&memory));
     let names: Vec<Arc<str>> = listeners.iter().map(|listener| Arc::clone(&listener.name)).collect();
-    let doors = Doors::new(&node, &memory, &names, connections_max);
+    let limiter = ConnectionLimiter::new(&node, &memory, &names, connections_max);
     let changes = node.live.changes();
-    doors.take_settings(&names).await;
+    limiter.apply_settings(&names).await;
     let mut acceptors = JoinSet::new();
     for listener in listeners {
-        for entrance in listener.entrances {
-            acceptors.spawn(Arc::clone(&doors).accept(Arc::clone(&listener.name), entrance, stop.clone()));
+        for source in listener.sources {
+            acceptors.spawn(Arc::clone(&limiter).accept(Arc::clone(&listener.name), source, stop.clone()));
         }
     }
     tokio::select! {
         () = async { while acceptors.join_next().await.is_some() {} } => {}
         () = memory.watch() => {}
-        () = doors.follow_settings(&names, changes) => {}
+        () = limiter.follow_settings(&names, changes) => {}
     }
 }

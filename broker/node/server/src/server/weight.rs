@@ -3,7 +3,7 @@
 use kafka_protocol::messages::ApiKey;
 
 /// First version of Fetch whose answer is file ranges only; older ones are converted.
-const FETCH_AS_STORED: i16 = 4;
+const FIRST_UNCONVERTED_FETCH_VERSION: i16 = 4;
 
 /// What a request may cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub(super) enum Weight {
     /// Its answer takes little memory.
     Light,
     /// Its answer may be far larger than itself.
-    Answer,
+    LargeResponse,
 }
 
 /// The weight of a frame that holds at least an API key and a version; of any other it does not matter.
@@ -36,9 +36,9 @@ pub(super) fn weight(frame: &[u8]) -> Weight {
         Ok(ApiKey::ApiVersions | ApiKey::Heartbeat | ApiKey::WriteTxnMarkers | ApiKey::AddPartitionsToTxn) => {
             Weight::Light
         }
-        Ok(ApiKey::Fetch) if version >= FETCH_AS_STORED => Weight::Light,
+        Ok(ApiKey::Fetch) if version >= FIRST_UNCONVERTED_FETCH_VERSION => Weight::Light,
         Ok(ApiKey::ShareFetch | ApiKey::ShareAcknowledge) => Weight::Light,
-        _ => Weight::Answer,
+        _ => Weight::LargeResponse,
     }
 }
 
@@ -49,7 +49,7 @@ pub(super) fn reads_offsets(frame: &[u8]) -> bool {
 }
 
 /// Whether the request must end as soon as its peer has gone. A ShareFetch would otherwise lock records for nobody.
-pub(super) fn ends_with_peer(frame: &[u8]) -> bool {
+pub(super) fn is_cancelled_on_disconnect(frame: &[u8]) -> bool {
     key(frame) == Some(ApiKey::ShareFetch)
 }
 

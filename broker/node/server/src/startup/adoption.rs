@@ -34,15 +34,15 @@ use milena_metadata::MetadataImage;
 use milena_storage::disk::Disk;
 use milena_storage::error::DiskError;
 
-pub(super) use adopt::{adopt, tidy};
-pub use dirs::owner_below_root;
+pub(super) use adopt::{adopt, finish_cleanup};
+pub use dirs::non_root_owner;
 pub use leave::Checks;
-pub use release::rehearse_release;
+pub use release::dry_run_release;
 pub use release::release;
 pub(super) use survey::await_adoption_by_others;
-pub use survey::{Rehearsal, rehearse_adoption};
+pub use survey::{DryRunResult, dry_run_adoption};
 
-use super::log_dirs::LOST;
+use super::log_dirs::METADATA_LOST_FILE;
 
 const ADOPTING: &str = "milena-adopting";
 const RELEASING: &str = "milena-releasing";
@@ -88,29 +88,33 @@ pub(super) fn source_at_start(config: &ServerConfig, disk: &dyn Disk) -> io::Res
 
 /// Refuses the start of a node whose release has begun, or that has an empty log from a start without Kafka's metadata.
 pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), Error> {
-    let home = &config.metadata_log_dir;
-    let has = |name: &str| disk.exists(&home.join(name));
+    let metadata_dir = &config.metadata_log_dir;
+    let has = |name: &str| disk.exists(&metadata_dir.join(name));
     if has(RELEASING)?
-        || (has(crate::kafka_guard::RELEASED)? && dirs::read_meta(disk, home).is_some_and(|it| it.is_guarded))
+        || (has(crate::kafka_guard::RELEASED)? && dirs::read_meta(disk, metadata_dir).is_some_and(|it| it.is_guarded))
     {
         let reason = format!(
             "The release of {} to Apache Kafka (a rollback from Milena) has begun but is not finished",
-            home.display()
+            metadata_dir.display()
         );
         let remedy =
             "Run \"milena storage release\" on all nodes until it completes. Then you can start Kafka or Milena";
         return Err(Blocker::new(reason, remedy).into());
     }
 
-    let has_waited = |dir: &&PathBuf| disk.metadata(&dir.join(LOST)).is_ok();
-    if let Some(dir) = config.log_dirs.iter().chain([home]).find(has_waited)
+    let has_waited = |dir: &&PathBuf| disk.metadata(&dir.join(METADATA_LOST_FILE)).is_ok();
+    if let Some(dir) = config.log_dirs.iter().chain([metadata_dir]).find(has_waited)
         && has(kraft::DIRECTORY)?
     {
         let reason = format!(
             "An earlier startup did not find the metadata of Apache Kafka, and left files in {}",
             dir.display()
         );
-        return Err(Blocker::new(reason, format!("Remove {METADATA_DIRECTORY} and {LOST} from that directory")).into());
+        return Err(Blocker::new(
+            reason,
+            format!("Remove {METADATA_DIRECTORY} and {METADATA_LOST_FILE} from that directory"),
+        )
+        .into());
     }
     Ok(())
 }

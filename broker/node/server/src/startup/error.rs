@@ -156,7 +156,7 @@ pub enum StartError {
     Meeting(#[from] milena_zookeeper::Error),
     /// A new node of several cannot find the others. Each would begin a cluster of its own.
     #[error(
-        "{source}. This new node needs ZooKeeper to find the other nodes, because {company} implies a cluster of \
+        "{source}. This new node needs ZooKeeper to find the other nodes, because {size_hint} implies a cluster of \
          several nodes. Do one of the following. (1) Start ZooKeeper, or run Milena's zookeeper-server-start.sh if \
          all nodes are on this machine. (2) For a single broker, set the replication factors and minimum in-sync \
          replicas to 1, and list at most one ZooKeeper server. (3) To form a new cluster without ZooKeeper, \
@@ -166,7 +166,7 @@ pub enum StartError {
         /// Why ZooKeeper is of no use.
         source: milena_zookeeper::Error,
         /// The line of the file that implies other nodes.
-        company: String,
+        size_hint: String,
         /// For this node's file.
         lines: String,
     },

@@ -23,7 +23,7 @@ use super::{StartError, adoption, quorum_id};
 
 /// In the metadata log dir of a node that has found partitions without metadata, until its broker has registered. The empty
 /// log that it creates meanwhile must not let its next start begin a new cluster.
-pub(super) const LOST: &str = "milena-metadata.lost";
+pub(super) const METADATA_LOST_FILE: &str = "milena-metadata.lost";
 
 /// What a start finds on its disks.
 pub(super) struct Opened {
@@ -36,9 +36,9 @@ pub(super) struct Opened {
     /// Set if the node finds the others through ZooKeeper.
     pub(super) meeting: Option<Meeting>,
     /// The locked metadata log dir, if it is none of the log dirs.
-    pub(super) separate_home: Option<LogDir>,
+    pub(super) separate_metadata_dir: Option<LogDir>,
     /// `meta.properties` of the metadata log dir.
-    pub(super) home_meta: Option<MetaProperties>,
+    pub(super) metadata_dir_meta: Option<MetaProperties>,
     /// The node's directory id in the quorum.
     pub(super) quorum_id: Uuid,
 }
@@ -56,33 +56,37 @@ pub(super) async fn open(
     let opened = paths.iter().try_for_each(|path| {
         match open_readable(disk, Arc::clone(descriptors), path) {
             Ok(dir) => dirs.push(dir),
-            Err(error) if may_be_left_out(config, path, &error) => unusable.push((path, error)),
+            Err(error) if may_go_offline(config, path, &error) => unusable.push((path, error)),
             Err(error) => return Err(StartError::from(error)),
         }
         Ok(())
     });
-    let open_home = || LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir);
-    let is_home_separate = !config.log_dirs.contains(&config.metadata_log_dir);
-    let has_home = opened.is_ok() && disk.exists(&config.metadata_log_dir)?;
-    let mut separate_home = (is_home_separate && has_home).then(open_home).transpose()?;
+    let open_metadata_dir = || LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir);
+    let is_metadata_dir_separate = !config.log_dirs.contains(&config.metadata_log_dir);
+    let has_metadata_dir = opened.is_ok() && disk.exists(&config.metadata_log_dir)?;
+    let mut separate_metadata_dir =
+        (is_metadata_dir_separate && has_metadata_dir).then(open_metadata_dir).transpose()?;
     take_generated_id(config, &dirs);
     let checked = opened
-        .and_then(|()| Ok(adoption::tidy(config, &**disk)?))
+        .and_then(|()| Ok(adoption::finish_cleanup(config, &**disk)?))
         .and_then(
             |()| if dirs.is_empty() { unusable.pop().map_or(Ok(()), |(_, error)| Err(error.into())) } else { Ok(()) },
         )
-        .and_then(|()| check_places(config, &**disk, &dirs))
+        .and_then(|()| check_metadata_location(config, &**disk, &dirs))
         .and_then(|has_lost_metadata| {
             finish_moves(&dirs)?;
             check_directory_ids(&dirs)?;
-            Ok((has_lost_metadata, check_identity(config, dirs.iter().chain(&separate_home))?))
+            Ok((has_lost_metadata, check_identity(config, dirs.iter().chain(&separate_metadata_dir))?))
         });
     let (has_lost_metadata, known) = checked?;
     check_quorum(config, &**disk, &dirs, has_lost_metadata)?;
     let first_id =
         dirs.first().filter(|dir| dir.path() == paths[0]).and_then(|dir| quorum_id::offered_by(dir.meta_properties()?));
-    let is_of_first =
-        quorum_id::is_of_first_log_dir(config, &**disk, separate_home.as_ref().and_then(LogDir::meta_properties))?;
+    let is_of_first = quorum_id::is_of_first_log_dir(
+        config,
+        &**disk,
+        separate_metadata_dir.as_ref().and_then(LogDir::meta_properties),
+    )?;
     // Version 0 was left by a Kafka with ZooKeeper.
     let is_formatted = dirs.iter().filter_map(LogDir::meta_properties).any(|meta| meta.version > 0);
     let meeting = Meeting::find(config, disk, is_formatted).await?;
@@ -111,17 +115,18 @@ pub(super) async fn open(
         let adjust = if is_of_first && dir.meta_properties().is_none() { quorum_id::disclaim } else { |_: &mut _| {} };
         match format(&mut dir, config, cluster_id.as_deref(), adjust).map_err(LogDirError::from) {
             Ok(id) => found.push(FoundDir { path: path.clone(), dir: Some((dir, id)) }),
-            Err(error) if may_be_left_out(config, path, &error) => {
+            Err(error) if may_go_offline(config, path, &error) => {
                 unusable.push((path, error));
                 found.push(FoundDir { path: path.clone(), dir: None });
             }
             Err(error) => return Err(error.into()),
         }
     }
-    for damage in found.iter().filter_map(|found| found.dir.as_ref()).flat_map(|(dir, _)| dir.corrupt_checkpoints()) {
+    for corruption in found.iter().filter_map(|found| found.dir.as_ref()).flat_map(|(dir, _)| dir.corrupt_checkpoints())
+    {
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "{damage}; the file's contents are rebuilt from the logs. Check the disk"
+            "{corruption}; the file's contents are rebuilt from the logs. Check the disk"
         );
     }
     for (path, error) in &unusable {
@@ -131,11 +136,12 @@ pub(super) async fn open(
             path.display()
         );
     }
-    if is_home_separate && separate_home.is_none() {
-        separate_home = Some(LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)?);
+    if is_metadata_dir_separate && separate_metadata_dir.is_none() {
+        separate_metadata_dir =
+            Some(LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)?);
     }
-    if let Some(home) = &mut separate_home {
-        format(home, config, cluster_id.as_deref(), |meta| match first_id {
+    if let Some(metadata_dir) = &mut separate_metadata_dir {
+        format(metadata_dir, config, cluster_id.as_deref(), |meta| match first_id {
             _ if !is_of_first => {
                 if (has_lost_metadata || (has_run && config.is_one_of_several())) && meta.directory_id != first_id {
                     // As `--no-initial-controllers`. With this key, an earlier release takes the same id.
@@ -158,13 +164,22 @@ pub(super) async fn open(
              If this node should have its own metadata log, check metadata.log.dir and the mounts",
             config.metadata_log_dir.display()
         );
-        disk.replace(&config.metadata_log_dir.join(LOST), b"")?;
+        disk.replace(&config.metadata_log_dir.join(METADATA_LOST_FILE), b"")?;
     }
     let usable = found.iter().filter_map(|found| Some(&found.dir.as_ref()?.0));
-    let home = usable.chain(&separate_home).find(|dir| dir.path() == config.metadata_log_dir);
-    let home_meta = home.and_then(LogDir::meta_properties).cloned();
-    let quorum_id = home_meta.as_ref().and_then(|meta| meta.directory_id).expect("the metadata log dir is formatted");
-    Ok(Opened { dirs: found, cluster_id, has_lost_metadata, meeting, separate_home, home_meta, quorum_id })
+    let metadata_dir = usable.chain(&separate_metadata_dir).find(|dir| dir.path() == config.metadata_log_dir);
+    let metadata_dir_meta = metadata_dir.and_then(LogDir::meta_properties).cloned();
+    let quorum_id =
+        metadata_dir_meta.as_ref().and_then(|meta| meta.directory_id).expect("the metadata log dir is formatted");
+    Ok(Opened {
+        dirs: found,
+        cluster_id,
+        has_lost_metadata,
+        meeting,
+        separate_metadata_dir,
+        metadata_dir_meta,
+        quorum_id,
+    })
 }
 
 /// Checks the log dirs that exist as [`open`] does. A running broker may be moving partitions, so copies are not looked for.
@@ -182,14 +197,14 @@ pub(super) fn inspect(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result
         }
         match open_readable(disk, Descriptors::new(1, 0), path) {
             Ok(dir) => dirs.push(dir),
-            Err(error) if may_be_left_out(config, path, &error) => {
+            Err(error) if may_go_offline(config, path, &error) => {
                 tracing::warn!("The log dir {} will be offline: {error}", path.display());
             }
             Err(error) => return Err(error.into()),
         }
     }
     take_generated_id(config, &dirs);
-    let has_lost_metadata = check_places(config, &**disk, &dirs)?;
+    let has_lost_metadata = check_metadata_location(config, &**disk, &dirs)?;
     check_identity(config, &dirs)?;
     // A script may check the file before it formats.
     if let Err(error) = check_quorum(config, &**disk, &dirs, has_lost_metadata) {
@@ -226,8 +241,8 @@ fn check_quorum(
 ) -> Result<(), StartError> {
     let names_several = config.quorum.voters.is_empty() && config.quorum.bootstrap_servers.len() > 1;
     let has = |name: &str| disk.exists(&config.metadata_log_dir.join(name));
-    let has_empty_home = !(has_lost_metadata || has("meta.properties")? || has(METADATA_DIRECTORY)?);
-    let is_unformatted = has_empty_home || dirs.iter().all(|dir| dir.meta_properties().is_none());
+    let is_metadata_dir_empty = !(has_lost_metadata || has("meta.properties")? || has(METADATA_DIRECTORY)?);
+    let is_unformatted = is_metadata_dir_empty || dirs.iter().all(|dir| dir.meta_properties().is_none());
     if names_several && config.process_roles.controller && is_unformatted {
         return Err(StartError::Unformatted);
     }
@@ -236,13 +251,13 @@ fn check_quorum(
 
 /// A disk that fails or a damaged file concern one log dir. Without the one of the metadata log no broker starts, and a lock
 /// that another process holds means that two were started.
-fn may_be_left_out(config: &ServerConfig, path: &Path, error: &LogDirError) -> bool {
+fn may_go_offline(config: &ServerConfig, path: &Path, error: &LogDirError) -> bool {
     let is_needed = config.log_dirs.len() == 1 || *path == config.metadata_log_dir;
     !is_needed && !matches!(error, LogDirError::Locked(_))
 }
 
 /// Metadata of an Apache Kafka, ours in the wrong place, or partitions without any. Returns whether these are found, on a node that can ask others.
-fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Result<bool, StartError> {
+fn check_metadata_location(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Result<bool, StartError> {
     if config.joins_kafka() {
         // Kafka's controllers have the metadata.
         return Ok(false);
@@ -255,13 +270,13 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
             return Err(StartError::MetadataElsewhere { found, expected });
         }
     }
-    let home = disk.exists(&expected)?.then_some(&*config.metadata_log_dir);
+    let metadata_dir = disk.exists(&expected)?.then_some(&*config.metadata_log_dir);
     for dir in dirs {
         let Some(of_kafka) = dir.partitions()?.into_iter().find(|dir| dir.kind == PartitionDirKind::ClusterMetadata)
         else {
             continue;
         };
-        if !home.is_some_and(|home| is_of_the_same_cluster(dir, home, dirs)) {
+        if !metadata_dir.is_some_and(|metadata_dir| is_of_the_same_cluster(dir, metadata_dir, dirs)) {
             return Err(StartError::KafkaMetadata(dir.path().display().to_string()));
         }
         tracing::warn!(
@@ -271,8 +286,8 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
             of_kafka.path.display()
         );
     }
-    if home.is_some() {
-        return Ok(disk.exists(&config.metadata_log_dir.join(LOST))?);
+    if metadata_dir.is_some() {
+        return Ok(disk.exists(&config.metadata_log_dir.join(METADATA_LOST_FILE))?);
     }
     let mut has_lost_metadata = false;
     for dir in dirs {
@@ -294,12 +309,12 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
     Ok(has_lost_metadata)
 }
 
-/// Whether a log dir belongs to the cluster whose metadata log lies in `home`. If that is outside of all log dirs, [`check_identity`]
+/// Whether a log dir belongs to the cluster whose metadata log lies in `metadata_dir`. If that is outside of all log dirs, [`check_identity`]
 /// finds out.
-fn is_of_the_same_cluster(dir: &LogDir, home: &Path, dirs: &[LogDir]) -> bool {
+fn is_of_the_same_cluster(dir: &LogDir, metadata_dir: &Path, dirs: &[LogDir]) -> bool {
     let cluster_id = |dir: &LogDir| dir.meta_properties().and_then(|meta| meta.cluster_id.clone());
-    let home = dirs.iter().find(|dir| dir.path() == home);
-    home.is_none_or(|home| cluster_id(home) == cluster_id(dir))
+    let metadata_dir = dirs.iter().find(|dir| dir.path() == metadata_dir);
+    metadata_dir.is_none_or(|metadata_dir| cluster_id(metadata_dir) == cluster_id(dir))
 }
 
 /// Refuses copies of a log dir.

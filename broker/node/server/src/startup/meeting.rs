@@ -11,7 +11,7 @@ mod presence;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_config::{Company, SecurityProtocol, ServerConfig, ZooKeeperConfig};
+use milena_config::{ClusterSizeHint, SecurityProtocol, ServerConfig, ZooKeeperConfig};
 use milena_controller::METADATA_DIRECTORY;
 use milena_protocol::kafka_uuid;
 use milena_storage::disk::Disk;
@@ -33,8 +33,8 @@ const LOG: &str = "kafka.zookeeper.ZooKeeperClient";
 const EXPIRY_DELAY: Duration = Duration::from_secs(4);
 /// How long the node of a single broker waits for a loopback port that refuses. A `zookeeper-server-start.sh` may have
 /// been started in the background a moment ago.
-const REFUSAL_GRACE: Duration = Duration::from_millis(500);
-const TRY_AGAIN: Duration = Duration::from_millis(200);
+const CONNECTION_REFUSED_GRACE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A node that meets the others in ZooKeeper, or did so at an earlier start.
 pub(super) struct Meeting {
@@ -76,12 +76,12 @@ impl Meeting {
             "This new node is looking for the other nodes in ZooKeeper at {}",
             zookeeper.connect
         );
-        let mut point = match (reach(zookeeper).await, &zookeeper.company) {
+        let mut point = match (reach(zookeeper).await, &zookeeper.size_hint) {
             (Ok(point), _) => point,
             (Err(error @ Error::KafkaRuns { .. }), _) => return Err(error.into()),
-            (Err(source), Some(Company { line, .. })) => {
+            (Err(source), Some(ClusterSizeHint { line, .. })) => {
                 let lines = address::lines_to_add(config);
-                return Err(StartError::NoMeetingPoint { source, company: line.clone(), lines });
+                return Err(StartError::NoMeetingPoint { source, size_hint: line.clone(), lines });
             }
             (Err(error), None) => {
                 tracing::warn!(
@@ -116,7 +116,7 @@ impl Meeting {
         warn_of_changed_security(config, &kept);
         let mut note = kept.clone();
         let (controller, _reserved_port) =
-            milena_replica::env::blocking(|| address::place_controller(config, &mut note))?;
+            milena_replica::env::blocking(|| address::configure_controller_listener(config, &mut note))?;
         let log_dir = std::path::absolute(&config.metadata_log_dir)?;
         let me = Member {
             node_id: config.node_id,
@@ -164,11 +164,11 @@ fn warn_of_changed_security(config: &ServerConfig, note: &Note) {
 
 /// Opens a session in which a new node may enter the roster.
 async fn reach(zookeeper: &ZooKeeperConfig) -> Result<MeetingPoint, Error> {
-    let brokers = zookeeper.company.as_ref().map_or(1, |company| company.brokers);
+    let brokers = zookeeper.size_hint.as_ref().map_or(1, |size_hint| size_hint.brokers);
     loop {
         let mut point = prepare(zookeeper).await?;
         match point.await_roster(brokers, zookeeper.session_timeout).await {
-            Err(Error::Broken(_)) => sleep(TRY_AGAIN).await,
+            Err(Error::Broken(_)) => sleep(RETRY_BACKOFF).await,
             awaited => return awaited.map(|()| point),
         }
     }
@@ -177,11 +177,11 @@ async fn reach(zookeeper: &ZooKeeperConfig) -> Result<MeetingPoint, Error> {
 /// Opens a session and prepares the znodes, within `zookeeper.connection.timeout.ms`.
 async fn prepare(zookeeper: &ZooKeeperConfig) -> Result<MeetingPoint, Error> {
     let silent = Instant::now() + zookeeper.connection_timeout;
-    let refusing = if zookeeper.company.is_some() { silent } else { Instant::now() + REFUSAL_GRACE };
+    let refusing = if zookeeper.size_hint.is_some() { silent } else { Instant::now() + CONNECTION_REFUSED_GRACE };
     loop {
         let mut point = open(zookeeper, Deadlines { silent, refusing }).await?;
         match point.prepare(zookeeper.session_timeout + EXPIRY_DELAY).await {
-            Err(Error::Broken(_)) if Instant::now() < silent => sleep(TRY_AGAIN).await,
+            Err(Error::Broken(_)) if Instant::now() < silent => sleep(RETRY_BACKOFF).await,
             prepared => return prepared.map(|()| point),
         }
     }
@@ -205,7 +205,7 @@ async fn enter(
             None => reach(zookeeper).await.map_err(StartError::UnfinishedMeeting)?,
         };
         match point.enter(newcomer).await {
-            Err(Error::Broken(_)) => sleep(TRY_AGAIN).await,
+            Err(Error::Broken(_)) => sleep(RETRY_BACKOFF).await,
             entered => return Ok((point, entered?)),
         }
     }

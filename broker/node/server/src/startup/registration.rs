@@ -24,7 +24,7 @@ use crate::replaced_metadata;
 use crate::server::BoundListener;
 
 /// Before the controller is asked again whether the session of this broker's last process is over.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const DUPLICATE_RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// How long a controller that has stopped may take to say why.
 const FAILURE_WAIT: Duration = Duration::from_secs(1);
 
@@ -51,11 +51,15 @@ pub(super) async fn unless_contradicted(
 }
 
 /// Stops a controller that was contradicted, and sets its log in `dir` aside: the next one receives the leader's.
-pub(super) async fn give_up_metadata(controller: &Controller, disk: &dyn Disk, dir: &Path) -> Result<(), StartError> {
+pub(super) async fn quarantine_own_metadata(
+    controller: &Controller,
+    disk: &dyn Disk,
+    dir: &Path,
+) -> Result<(), StartError> {
     controller.shutdown().await;
     let image = controller.image();
     replaced_metadata::note(disk, dir, &image)?;
-    let place = quarantine_metadata(disk, dir).map_err(std::io::Error::other)?;
+    let quarantine_path = quarantine_metadata(disk, dir).map_err(std::io::Error::other)?;
     tracing::warn!(
         target: "kafka.server.BrokerLifecycleManager",
         "This broker's metadata, up to offset {}, conflicts with the metadata of the active controller, which was \
@@ -63,7 +67,7 @@ pub(super) async fn give_up_metadata(controller: &Controller, disk: &dyn Disk, d
          metadata in {}. If \"milena storage recover\" was not run after the restore, the restored controller reuses \
          producer ids and leader epochs. See docs/recovery.md",
         image.offset,
-        place.display()
+        quarantine_path.display()
     );
     Ok(())
 }
@@ -121,7 +125,7 @@ pub(super) async fn register(
                         lifecycle::waits_for_session(config.node_id);
                     }
                     is_duplicate = true;
-                    tokio::time::sleep(ASK_AGAIN).await;
+                    tokio::time::sleep(DUPLICATE_RETRY_BACKOFF).await;
                 }
                 Some(error) => return Err(failed(&error.to_string())),
             },

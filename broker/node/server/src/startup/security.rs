@@ -95,7 +95,7 @@ pub(super) fn of_controller(
         controller.connector = connector(config, listener, CONTROLLER_MECHANISM)?;
     }
     let formatted = Arc::new(MetadataImage::from_records(&controller.bootstrap_records, 0, 0));
-    let mut entrances = Vec::new();
+    let mut bound_listeners = Vec::new();
     for listener @ Listener { name, protocol, bind, port, .. } in &config.controller_listeners {
         let (clients, arriving) = mpsc::channel(WAITING_CLIENTS_MAX);
         let access = Access {
@@ -115,9 +115,9 @@ pub(super) fn of_controller(
         }
         let hosts = hosts(bind).into_iter().map(str::to_owned).collect();
         controller.listeners.push(ListenAddress { hosts, port: *port, purpose: purpose(config, listener), access });
-        entrances.push(BoundListener::of_controller(name, arriving));
+        bound_listeners.push(BoundListener::of_controller(name, arriving));
     }
-    Ok(entrances)
+    Ok(bound_listeners)
 }
 
 fn is_open(access: &Access) -> bool {

@@ -32,9 +32,9 @@ impl StoppedNode {
         let found = log_dirs::open(&mut config, &disk, &Descriptors::new(1, 0)).await?;
         let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, env)?;
         let mut controller =
-            describe_quorum(&config, found.cluster_id, found.quorum_id, found.home_meta.as_ref(), &*disk)?;
+            describe_quorum(&config, found.cluster_id, found.quorum_id, found.metadata_dir_meta.as_ref(), &*disk)?;
         security::of_controller(&mut controller, &config, &sasl)?;
-        Ok(Self { controller, disk, _locks: (directories, found.separate_home) })
+        Ok(Self { controller, disk, _locks: (directories, found.separate_metadata_dir) })
     }
 
     /// Reads its metadata log.

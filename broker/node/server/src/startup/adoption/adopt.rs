@@ -212,7 +212,7 @@ impl Party for Adoption {
         if let Some(image) = choice.map(|choice| &choice.image).or(self.own.as_ref().map(|(_, image)| image)) {
             kept_security::update(&*dirs.disk, config, image);
         }
-        tidy(config, &*dirs.disk)?;
+        finish_cleanup(config, &*dirs.disk)?;
 
         let how = choice.map_or_else(
             || "from the other nodes, which migrated earlier".to_owned(),
@@ -235,24 +235,24 @@ impl Party for Adoption {
 }
 
 /// The last step of an adoption, which a start repeats: Kafka's log moves out of the way, and the mark goes.
-pub(in crate::startup) fn tidy(config: &ServerConfig, disk: &dyn Disk) -> io::Result<()> {
-    let (home, ours) = (&config.metadata_log_dir, config.metadata_log_dir.join(METADATA_DIRECTORY));
-    if !disk.exists(&home.join(ADOPTING))? || !disk.exists(&ours)? {
+pub(in crate::startup) fn finish_cleanup(config: &ServerConfig, disk: &dyn Disk) -> io::Result<()> {
+    let (metadata_dir, ours) = (&config.metadata_log_dir, config.metadata_log_dir.join(METADATA_DIRECTORY));
+    if !disk.exists(&metadata_dir.join(ADOPTING))? || !disk.exists(&ours)? {
         return Ok(());
     }
-    disk.sync_dir(home)?;
+    disk.sync_dir(metadata_dir)?;
     for name in KAFKAS_FILES {
-        if !disk.exists(&home.join(name))? {
+        if !disk.exists(&metadata_dir.join(name))? {
             continue;
         }
         // After a power cut it may have both names.
         let numbered = (1_u32..).map(|number| ours.join(format!("{name}.{number}")));
         let free = [ours.join(name)].into_iter().chain(numbered).find(|path| disk.metadata(path).is_err());
-        disk.rename(&home.join(name), &free.ok_or(io::ErrorKind::AlreadyExists)?)?;
+        disk.rename(&metadata_dir.join(name), &free.ok_or(io::ErrorKind::AlreadyExists)?)?;
     }
     disk.sync_dir(&ours)?;
-    disk.sync_dir(home)?;
+    disk.sync_dir(metadata_dir)?;
     [JOINED, kept_security::JOINED_FILE, ADOPTING]
         .into_iter()
-        .try_for_each(|name| kafka_guard::remove_file(disk, &home.join(name)))
+        .try_for_each(|name| kafka_guard::remove_file(disk, &metadata_dir.join(name)))
 }

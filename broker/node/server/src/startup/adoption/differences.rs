@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The `config_source` of a value that nobody has set.
 const DEFAULT: i8 = 5;
 /// Each broker has its own values.
-const OF_ONE_NODE: &str = "node.id broker.id broker.rack process.roles listeners advertised.listeners log.dir log.dirs \
+const PER_NODE_KEYS: &str = "node.id broker.id broker.rack process.roles listeners advertised.listeners log.dir log.dirs \
                            metadata.log.dir cordoned.log.dirs";
 
 /// A line for each key that has another value here, or a line that says why the values cannot be compared.
@@ -43,12 +43,12 @@ pub(super) async fn from_kafka(config: &ServerConfig, image: &MetadataImage) -> 
     let ours: BTreeMap<_, _> =
         ours.iter().filter(|it| !it.sensitive).map(|it| (&*it.name, it.value.as_deref())).collect();
     let (mut lines, mut hidden) = (Vec::new(), Vec::new());
-    for row in theirs.iter().filter(|row| !OF_ONE_NODE.split(' ').any(|key| key == &*row.name)) {
-        let (key, there) = (&*row.name, row.value.as_deref().unwrap_or_default());
+    for entry in theirs.iter().filter(|entry| !PER_NODE_KEYS.split(' ').any(|key| key == &*entry.name)) {
+        let (key, there) = (&*entry.name, entry.value.as_deref().unwrap_or_default());
         match ours.get(key).map(|value| value.unwrap_or_default()) {
-            _ if row.is_sensitive => hidden.extend((row.config_source != DEFAULT).then_some(key)),
+            _ if entry.is_sensitive => hidden.extend((entry.config_source != DEFAULT).then_some(key)),
             Some(here) if here != there => {
-                let is_default = row.config_source == DEFAULT && !config.static_config.contains_key(key);
+                let is_default = entry.config_source == DEFAULT && !config.static_config.contains_key(key);
                 let what = if is_default { "The default of " } else { "" };
                 lines.push(format!("{what}{key} is {here:?} here, but {there:?} on Kafka's broker {}", broker.id));
             }

@@ -26,14 +26,14 @@ pub(super) fn read_meta(disk: &dyn Disk, dir: &Path) -> Option<MetaProperties> {
 }
 
 /// The owner of the metadata log dir, if this process runs as root and the owner is another user.
-pub fn owner_below_root(config: &ServerConfig) -> Option<u32> {
+pub fn non_root_owner(config: &ServerConfig) -> Option<u32> {
     let owner = config.metadata_log_dir.metadata().ok()?.uid();
     (rustix::process::geteuid().is_root() && owner != 0).then_some(owner)
 }
 
 /// The warning for an adoption as root.
 pub(super) fn warning_of_root(config: &ServerConfig) -> Option<String> {
-    let owner = owner_below_root(config)?;
+    let owner = non_root_owner(config)?;
     Some(format!(
         "The directories belong to user {owner}. If Milena runs as root, its new files belong to root, so you must \
          run \"chown -R {owner}\" on them before a rollback to Kafka"
@@ -45,21 +45,21 @@ pub(super) struct Dirs {
     pub(super) disk: Arc<dyn Disk>,
     /// The metadata log dir comes first.
     all: Vec<LogDir>,
-    /// For each directory, what [`Dirs::guard`] and [`Dirs::lift`] write.
+    /// For each directory, what [`Dirs::guard`] and [`Dirs::remove_guards`] write.
     pub(super) metas: Vec<MetaProperties>,
-    is_home_separate: bool,
+    is_metadata_dir_separate: bool,
 }
 
 impl Dirs {
     /// Locks and checks the directories. A node without an id in its file takes the stored one.
     pub(super) fn lock(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result<Self, Error> {
-        let home = config.metadata_log_dir.clone();
-        let is_home_separate = !config.log_dirs.contains(&home);
+        let metadata_dir = config.metadata_log_dir.clone();
+        let is_metadata_dir_separate = !config.log_dirs.contains(&metadata_dir);
         let mut all = Vec::new();
-        for path in [&home].into_iter().chain(config.log_dirs.iter().filter(|path| **path != home)) {
+        for path in [&metadata_dir].into_iter().chain(config.log_dirs.iter().filter(|path| **path != metadata_dir)) {
             let is_missing = |path: &Path| disk.metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound);
             // Earlier releases did not format a separate metadata log dir.
-            let may_be_unformatted = *path == home && is_home_separate && !is_missing(path);
+            let may_be_unformatted = *path == metadata_dir && is_metadata_dir_separate && !is_missing(path);
             if !is_missing(&path.join("meta.properties")) || may_be_unformatted {
                 all.push(LogDir::open(Arc::clone(disk), Descriptors::new(1, 0), path).map_err(
                     |error| match error {
@@ -70,7 +70,7 @@ impl Dirs {
                         error => error.into(),
                     },
                 )?);
-            } else if *path == home || config.process_roles.broker {
+            } else if *path == metadata_dir || config.process_roles.broker {
                 let reason = format!("{} has no meta.properties", path.display());
                 let remedy =
                     "Mount its disk. If the directory is new or lost, remove it from log.dirs for the migration";
@@ -84,7 +84,7 @@ impl Dirs {
             config.is_node_id_set = true;
         }
         let cluster_id = check_identity(config, &all)?;
-        let log_dirs = &all[usize::from(is_home_separate)..];
+        let log_dirs = &all[usize::from(is_metadata_dir_separate)..];
         check_copies(log_dirs)?;
 
         let first_id = log_dirs.first().and_then(|dir| dir.meta_properties()?.directory_id);
@@ -98,7 +98,7 @@ impl Dirs {
         };
         let mut metas: Vec<_> =
             all.iter().map(|dir| dir.meta_properties().cloned().unwrap_or_else(unformatted)).collect();
-        if is_home_separate {
+        if is_metadata_dir_separate {
             if let Some(shared) = first_id.filter(|id| metas[0].directory_id == Some(*id)) {
                 // Kafka refuses two directories with one id. Without the key, the id in the quorum stays the same.
                 metas[0].directory_id = Some(Uuid::from_u128(shared.as_u128() ^ 1));
@@ -108,7 +108,7 @@ impl Dirs {
                 quorum_id::claim(&mut metas[0]);
             }
         }
-        Ok(Self { disk: Arc::clone(disk), all, metas, is_home_separate })
+        Ok(Self { disk: Arc::clone(disk), all, metas, is_metadata_dir_separate })
     }
 
     /// Refuses directories that this user cannot change.
@@ -130,7 +130,7 @@ impl Dirs {
     }
 
     pub(super) fn log_dirs(&self) -> &[LogDir] {
-        &self.all[usize::from(self.is_home_separate)..]
+        &self.all[usize::from(self.is_metadata_dir_separate)..]
     }
 
     /// A path in the metadata log dir.
@@ -153,8 +153,8 @@ impl Dirs {
 
     /// Describes the controller as a start would.
     pub(super) fn controller(&self, config: &ServerConfig) -> Result<ControllerConfig, Error> {
-        let place = usize::from(quorum_id::is_of_first_log_dir(config, &*self.disk, Some(&self.metas[0]))?);
-        let directory_id = self.metas.get(place).and_then(|meta| meta.directory_id).unwrap_or_else(random_uuid);
+        let index = usize::from(quorum_id::is_of_first_log_dir(config, &*self.disk, Some(&self.metas[0]))?);
+        let directory_id = self.metas.get(index).and_then(|meta| meta.directory_id).unwrap_or_else(random_uuid);
         Ok(describe_quorum(config, self.cluster_id(), directory_id, Some(&self.metas[0]), &*self.disk)?)
     }
 
@@ -189,7 +189,7 @@ impl Dirs {
     }
 
     /// Lifts every guard. A guarded log dir alone would only be offline for Kafka, so the metadata log dir comes last.
-    pub(super) fn lift(&mut self) -> Result<(), Error> {
+    pub(super) fn remove_guards(&mut self) -> Result<(), Error> {
         (0..self.all.len()).rev().try_for_each(|index| self.write(index, false))
     }
 
@@ -221,10 +221,10 @@ impl Dirs {
     /// Renames an entry of the metadata log dir, durably.
     pub(super) fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
         self.disk.rename(&self.path(from), &self.path(to))?;
-        self.sync_home()
+        self.sync_metadata_dir()
     }
 
-    pub(super) fn sync_home(&self) -> Result<(), Error> {
+    pub(super) fn sync_metadata_dir(&self) -> Result<(), Error> {
         Ok(self.disk.sync_dir(self.all[0].path())?)
     }
 }

@@ -20,7 +20,7 @@ use milena_storage::log_dir::PartitionDirKind;
 use uuid::Uuid;
 
 use super::dirs::{Dirs, read_meta, warning_of_root};
-use super::{ADOPTING, LOG, Rehearsal, accept, check_node, endpoints, refuse, security};
+use super::{ADOPTING, DryRunResult, LOG, accept, check_node, endpoints, refuse, security};
 use crate::kept_security;
 use crate::sasl::Sasl;
 use crate::startup::check::ReadOnly;
@@ -32,10 +32,10 @@ pub(super) const JOINED: &str = "milena-joined";
 
 /// Whether Milena has run on these directories as a joined broker, and has neither released nor adopted them since.
 pub(in crate::startup) fn has_joined(config: &ServerConfig, disk: &dyn Disk) -> io::Result<bool> {
-    let home = &config.metadata_log_dir;
-    Ok(disk.exists(&home.join(JOINED))?
-        && read_meta(disk, home).is_some_and(|meta| meta.is_guarded)
-        && !disk.exists(&home.join(METADATA_DIRECTORY))?)
+    let metadata_dir = &config.metadata_log_dir;
+    Ok(disk.exists(&metadata_dir.join(JOINED))?
+        && read_meta(disk, metadata_dir).is_some_and(|meta| meta.is_guarded)
+        && !disk.exists(&metadata_dir.join(METADATA_DIRECTORY))?)
 }
 
 /// Checks what needs no controller. Before the first start, it puts the keystores in force that Kafka's broker has used.
@@ -58,9 +58,9 @@ pub(in crate::startup) fn prepare(config: &mut ServerConfig, disk: &dyn Disk) ->
 }
 
 fn check_config(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Vec<Blocker>> {
-    let home = &config.metadata_log_dir;
+    let metadata_dir = &config.metadata_log_dir;
     let has_own_metadata =
-        config.log_dirs.iter().chain([home]).any(|dir| disk.metadata(&dir.join(METADATA_DIRECTORY)).is_ok());
+        config.log_dirs.iter().chain([metadata_dir]).any(|dir| disk.metadata(&dir.join(METADATA_DIRECTORY)).is_ok());
     let has_controllers = !(config.quorum.voters.is_empty() && config.quorum.bootstrap_servers.is_empty());
     let problems = [
         (
@@ -84,7 +84,7 @@ fn check_config(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Vec<Blocke
             "Remove the schema.registry.* keys from this broker's configuration",
         ),
         (
-            has_own_metadata || disk.exists(&home.join(ADOPTING))?,
+            has_own_metadata || disk.exists(&metadata_dir.join(ADOPTING))?,
             "This node has Milena's own metadata, from a migration or from a start without adoption.join",
             "After a migration, remove adoption.join from the configuration. If this is a new broker without partitions, \
              give it empty log dirs",
@@ -102,14 +102,14 @@ async fn observe(
     purpose: Purpose,
 ) -> Result<Controller, Error> {
     let cluster_id = check_identity_of(config, disk)?;
-    let mut of_quorum = describe_quorum(config, cluster_id, Uuid::nil(), None, disk)?;
-    startup::security::of_controller(&mut of_quorum, config, sasl)?;
-    if let Some(sasl) = &mut of_quorum.connector.sasl {
+    let mut controller_config = describe_quorum(config, cluster_id, Uuid::nil(), None, disk)?;
+    startup::security::of_controller(&mut controller_config, config, sasl)?;
+    if let Some(sasl) = &mut controller_config.connector.sasl {
         // Milena's controllers would take a handshake for the greeting of one of their nodes, and not say who they are.
         sasl.opening = Opening::ApiVersions;
     }
 
-    let controller = Controller::join(of_quorum, purpose).await?;
+    let controller = Controller::join(controller_config, purpose).await?;
     config.cluster_id = Some(controller.cluster_id().await);
     Ok(controller)
 }
@@ -139,11 +139,11 @@ pub(in crate::startup) async fn enter(
         tracing::warn!(target: LOG, "{warning}");
     }
 
-    let home = &config.metadata_log_dir;
+    let metadata_dir = &config.metadata_log_dir;
     if is_first {
-        disk.create_dir_durably(&home.join(kraft::DIRECTORY))?;
+        disk.create_dir_durably(&metadata_dir.join(kraft::DIRECTORY))?;
         kept_security::update(&**disk, config, &image);
-        disk.replace(&home.join(JOINED), b"")?;
+        disk.replace(&metadata_dir.join(JOINED), b"")?;
         dirs.as_mut().map(Dirs::take_from_kafka).transpose()?;
     }
     tracing::info!(
@@ -207,7 +207,7 @@ pub(super) async fn current_image(
 }
 
 /// Runs the checks of a start, and says how this broker would differ from Kafka's. It writes nothing.
-pub(super) async fn rehearse(mut config: ServerConfig, now: i64) -> Result<Rehearsal, Error> {
+pub(super) async fn dry_run(mut config: ServerConfig, now: i64) -> Result<DryRunResult, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     if config.joins_kafka() {
         prepare(&mut config, &*disk)?;
@@ -228,7 +228,7 @@ pub(super) async fn rehearse(mut config: ServerConfig, now: i64) -> Result<Rehea
             format!("Not checked: the migration refuses dynamic configs for {keys} that differ from this file")
         }));
         report.push("The migration waits for all controllers, and for all brokers that were running".to_owned());
-        return Ok(Rehearsal { report, findings });
+        return Ok(DryRunResult { report, findings });
     }
 
     let (of_kafka, of_milena): (Vec<_>, Vec<_>) =
@@ -250,5 +250,5 @@ pub(super) async fn rehearse(mut config: ServerConfig, now: i64) -> Result<Rehea
     }
     findings.warnings.extend(Box::pin(super::differences::from_kafka(&config, &image)).await);
     findings.warnings.extend(join::OFF_WHILE_JOINED.map(|what| format!("Off while joined: {what}")));
-    Ok(Rehearsal { report, findings })
+    Ok(DryRunResult { report, findings })
 }

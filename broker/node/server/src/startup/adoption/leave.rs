@@ -11,7 +11,7 @@ use milena_replica::replica::{INTEGRITY, listed_replicas};
 
 use super::dirs::Dirs;
 use super::join::{JOINED, current_image};
-use super::{Rehearsal, accept};
+use super::{DryRunResult, accept};
 use crate::kept_security::{self, JOINED_FILE};
 use crate::startup::quorum_id;
 
@@ -66,9 +66,9 @@ fn check_locally(dirs: &Dirs) -> Result<Findings, Error> {
 }
 
 /// As [`release`], without a change. It works beside the running broker.
-pub(super) async fn rehearse(mut config: ServerConfig, dirs: &Dirs, checks: Checks) -> Result<Rehearsal, Error> {
+pub(super) async fn dry_run(mut config: ServerConfig, dirs: &Dirs, checks: Checks) -> Result<DryRunResult, Error> {
     let report = vec!["This broker's log dirs. The other nodes keep running".to_owned()];
-    Ok(Rehearsal { report, findings: check(&mut config, dirs, checks).await? })
+    Ok(DryRunResult { report, findings: check(&mut config, dirs, checks).await? })
 }
 
 /// Releases a stopped broker.
@@ -89,7 +89,7 @@ pub(super) async fn release(
         meta.other.retain(|key, _| key != quorum_id::KEY && key != INITIAL_CONTROLLERS);
     }
     // The files go last: with the guard and without them, the directories would pass for an unfinished adoption.
-    dirs.lift()?;
+    dirs.remove_guards()?;
     dirs.remove_notes()?;
     dirs.remove(&[JOINED, JOINED_FILE])?;
     say("Released. You can now start Apache Kafka on these directories, in the version that the other brokers run.");

@@ -16,10 +16,10 @@ use milena_storage::env::Env;
 
 use super::dirs::Dirs;
 use super::leave::{self, Checks};
-use super::{ADOPTING, FOUNDING, RELEASING, Rehearsal, Source, accept, gone_nodes, read_mark};
+use super::{ADOPTING, DryRunResult, FOUNDING, RELEASING, Source, accept, gone_nodes, read_mark};
 use crate::kafka_guard::RELEASED;
 use crate::startup::check::ReadOnly;
-use crate::startup::log_dirs::LOST;
+use crate::startup::log_dirs::METADATA_LOST_FILE;
 use crate::startup::meeting::{self, Meeting};
 use crate::startup::{StartError, bind, security};
 use crate::{bootstrap_records, replaced_metadata};
@@ -66,8 +66,8 @@ pub async fn release(
 
     if dirs.has(RELEASED)? && !dirs.has(ADOPTING)? && (dirs.is_guarded() || !dirs.has(METADATA_DIRECTORY)?) {
         let bytes = disk.read(&dirs.path(RELEASED))?;
-        let damaged = || format!("{} is corrupt. Copy it from another node", dirs.path(RELEASED).display());
-        let choice = (!bytes.is_empty()).then(|| Choice::decode(bytes.into()).ok_or_else(damaged)).transpose()?;
+        let corrupt = || format!("{} is corrupt. Copy it from another node", dirs.path(RELEASED).display());
+        let choice = (!bytes.is_empty()).then(|| Choice::decode(bytes.into()).ok_or_else(corrupt)).transpose()?;
         if dirs.is_guarded() {
             complete(&mut dirs, choice.as_ref())?;
         }
@@ -100,12 +100,12 @@ pub async fn release(
 }
 
 /// Runs the checks of a release that need no other node. It works beside the running node.
-pub async fn rehearse_release(mut config: ServerConfig, env: &Env, checks: Checks) -> Result<Rehearsal, Error> {
+pub async fn dry_run_release(mut config: ServerConfig, env: &Env, checks: Checks) -> Result<DryRunResult, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
     if is_joined(&config, &dirs)? {
-        return Box::pin(leave::rehearse(config, &dirs, checks)).await;
+        return Box::pin(leave::dry_run(config, &dirs, checks)).await;
     }
     require_all(checks)?;
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
@@ -114,7 +114,7 @@ pub async fn rehearse_release(mut config: ServerConfig, env: &Env, checks: Check
                  migration to Milena"
                 .to_owned(),
         ];
-        return Ok(Rehearsal { report, findings: check_abandoned(&config, &dirs)? });
+        return Ok(DryRunResult { report, findings: check_abandoned(&config, &dirs)? });
     }
     let (copy, image) = read(&dirs.controller(&config)?, &disk, env)?;
 
@@ -130,7 +130,7 @@ pub async fn rehearse_release(mut config: ServerConfig, env: &Env, checks: Check
         ),
         format!("The migration waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)),
     ];
-    Ok(Rehearsal { report, findings })
+    Ok(DryRunResult { report, findings })
 }
 
 /// Whether only this node is released, while Kafka's controllers run. Once an adoption has marked its choice, all nodes are.
@@ -293,7 +293,7 @@ impl Party for Release {
 
 /// Replaces Milena's metadata by Kafka's, and lifts the guards. It may be repeated while the metadata log dir is guarded.
 fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
-    dirs.sync_home()?;
+    dirs.sync_metadata_dir()?;
     // Kafka ends at a directory that is no partition, and at the bootstrap records of a later release.
     dirs.remove(&[
         METADATA_DIRECTORY,
@@ -302,7 +302,7 @@ fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
         kraft::DIRECTORY,
         kraft::BOOTSTRAP,
         RELEASING,
-        LOST,
+        METADATA_LOST_FILE,
         super::join::JOINED,
         crate::kept_security::JOINED_FILE,
         bootstrap_records::FILE,
@@ -323,13 +323,13 @@ fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
         dirs.disk.replace(&log.join(name), &bytes)?;
         prepare_metas(dirs, copy, image);
     }
-    dirs.sync_home()?;
+    dirs.sync_metadata_dir()?;
     for meta in &mut dirs.metas {
         meta.version = 1;
         meta.other.remove(INITIAL_CONTROLLERS);
         meta.other.remove(crate::startup::quorum_id::KEY);
     }
-    dirs.lift()
+    dirs.remove_guards()
 }
 
 fn prepare_metas(dirs: &mut Dirs, copy: &MetadataCopy, image: &MetadataImage) {
@@ -356,7 +356,7 @@ fn abandon_adoption(dirs: &mut Dirs) -> Result<(), Error> {
         meta.other.remove(crate::startup::quorum_id::KEY);
         meta.directory_id.take_if(|_| meta.version == 0);
     }
-    dirs.lift()?;
+    dirs.remove_guards()?;
     dirs.remove_notes()
 }
 

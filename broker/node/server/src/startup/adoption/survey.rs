@@ -24,7 +24,7 @@ use crate::startup::check::ReadOnly;
 
 /// ZooKeeper ends a session a few seconds after its timeout.
 const EXPIRY_DELAY: Duration = Duration::from_secs(4);
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads this node's copy of KRaft's log. The inner error says why the copy does not count.
 pub(super) fn kraft(
@@ -99,7 +99,7 @@ pub(super) async fn znodes(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCl
 /// As [`znodes`], once no Kafka is registered. A killed one stays until its session ends.
 pub(super) async fn znodes_of_stopped(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCluster, Error> {
     let session = config.quorum.zookeeper.as_ref().map(|ensemble| ensemble.session_timeout).unwrap_or_default();
-    let (deadline, mut has_said) = (Instant::now() + session + EXPIRY_DELAY, false);
+    let (deadline, mut has_logged) = (Instant::now() + session + EXPIRY_DELAY, false);
     loop {
         let cluster = znodes(config, dirs).await?;
         if cluster.living_brokers.is_empty() {
@@ -111,10 +111,10 @@ pub(super) async fn znodes_of_stopped(config: &ServerConfig, dirs: &Dirs) -> Res
                 Blocker::new(format!("These Apache Kafka brokers are still running: {ids}"), "Stop them all").into()
             );
         }
-        if !std::mem::replace(&mut has_said, true) {
+        if !std::mem::replace(&mut has_logged, true) {
             tracing::info!(target: LOG, "Waiting for these Apache Kafka brokers to leave ZooKeeper: {ids}");
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -161,7 +161,7 @@ const LEVELS_OF_KAFKA_4_0: std::ops::RangeInclusive<i16> = 22..=25;
 
 /// What a move would do on this node.
 #[derive(Debug, Default)]
-pub struct Rehearsal {
+pub struct DryRunResult {
     /// What moves, and which nodes take part.
     pub report: Vec<String>,
     /// What refuses the adoption, and what only warns.
@@ -169,11 +169,11 @@ pub struct Rehearsal {
 }
 
 /// Runs the checks of an adoption that need no other node. It works beside a running Kafka.
-pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Result<Rehearsal, Error> {
+pub async fn dry_run_adoption(mut config: ServerConfig, now: Timestamp) -> Result<DryRunResult, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     super::check_state(&config, &*disk)?;
     if config.joins_kafka() || super::join::has_joined(&config, &*disk)? {
-        return Box::pin(super::join::rehearse(config, now)).await;
+        return Box::pin(super::join::dry_run(config, now)).await;
     }
     let source = source(&config, &*disk)?.ok_or_else(|| nothing_to_adopt(&config, &*disk))?;
     let dirs = Dirs::lock(&mut config, &disk)?;
@@ -210,15 +210,16 @@ pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Resu
     report.push(format!("The migration waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)));
     let mut findings = check_node(&config, &dirs, &image);
     findings.warnings.extend(warnings);
-    Ok(Rehearsal { report, findings })
+    Ok(DryRunResult { report, findings })
 }
 
 fn nothing_to_adopt(config: &ServerConfig, disk: &dyn Disk) -> Error {
-    let home = &config.metadata_log_dir;
-    if disk.metadata(&home.join(METADATA_DIRECTORY)).is_ok() {
-        return format!("{} already contains Milena's metadata, so there is nothing to adopt", home.display()).into();
+    let metadata_dir = &config.metadata_log_dir;
+    if disk.metadata(&metadata_dir.join(METADATA_DIRECTORY)).is_ok() {
+        return format!("{} already contains Milena's metadata, so there is nothing to adopt", metadata_dir.display())
+            .into();
     }
-    let reason = format!("{} contains no Apache Kafka metadata", home.display());
+    let reason = format!("{} contains no Apache Kafka metadata", metadata_dir.display());
     let remedy = "Check log.dirs, metadata.log.dir and zookeeper.connect. To add a broker to a running Kafka, set adoption.join=true";
     Blocker::new(reason, remedy).into()
 }

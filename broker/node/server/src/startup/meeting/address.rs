@@ -33,7 +33,7 @@ pub(super) fn own_ip_towards(host: &str) -> io::Result<IpAddr> {
 
 /// Completes the first controller listener in `config`, or adds one. Returns its address, and sockets that reserve a free port until the
 /// controller binds it.
-pub(super) fn place_controller(
+pub(super) fn configure_controller_listener(
     config: &mut ServerConfig,
     note: &mut Note,
 ) -> Result<(Address, Vec<Socket>), StartError> {
@@ -41,7 +41,7 @@ pub(super) fn place_controller(
     note.own_ip = source_address(note.own_ip).unwrap_or(note.own_ip);
     let name = broker_host(config);
     if config.controller_listeners.is_empty() {
-        add_twin(config);
+        add_controller_listener(config);
     }
     let listener = &mut config.controller_listeners[0];
     let mut reserved = Vec::new();
@@ -100,9 +100,9 @@ pub(super) fn changed_security(config: &ServerConfig, note: &Note) -> Option<Str
     let has_others = note.roster.as_ref()?.others(config.node_id).next().is_some();
     let (port, old) =
         note.port.zip(note.security.as_ref()).filter(|_| has_others && config.controller_listeners.is_empty())?;
-    let mut with_twin = config.clone();
-    add_twin(&mut with_twin);
-    let new = port_security(&with_twin);
+    let mut with_controller_listener = config.clone();
+    add_controller_listener(&mut with_controller_listener);
+    let new = port_security(&with_controller_listener);
     if new == *old {
         return None;
     }
@@ -187,7 +187,7 @@ fn broker_host(config: &ServerConfig) -> String {
     }
 }
 
-fn add_twin(config: &mut ServerConfig) {
+fn add_controller_listener(config: &mut ServerConfig) {
     let model = inter_broker_listener(config).clone();
     let keys = Arc::make_mut(&mut config.static_config);
     if let Some(mechanism) =

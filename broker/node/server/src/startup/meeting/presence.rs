@@ -18,7 +18,7 @@ use super::{LOG, open};
 use crate::startup::StartError;
 
 /// How often the roster is read, and how often an ensemble that is away is tried.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long the first start waits for this node's vote. The controller goes on asking for it afterwards.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -96,7 +96,7 @@ impl Presence {
         let Some(zookeeper) = &self.zookeeper else { return };
         let mut point = self.entered_at.lock().take();
         let keeping = async {
-            let mut said = String::new();
+            let mut last_logged = String::new();
             loop {
                 let Err(error) = self.follow(zookeeper, &mut point, &controller).await;
                 controller.announce(Vec::new());
@@ -105,12 +105,12 @@ impl Presence {
                 }
                 if matches!(error, Error::Unreachable(_) | Error::Broken(_)) {
                     tracing::debug!(target: LOG, "{error}");
-                } else if said != error.to_string() {
-                    said = error.to_string();
+                } else if last_logged != error.to_string() {
+                    last_logged = error.to_string();
                     tracing::error!(target: LOG, "This node continues without ZooKeeper. It still serves clients, but new nodes and tools cannot \
-                         find it through ZooKeeper. Cause: {said}");
+                         find it through ZooKeeper. Cause: {last_logged}");
                 }
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -157,7 +157,7 @@ impl Presence {
                      without ZooKeeper, it may not find nodes whose address has changed"
                 );
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -9,7 +9,7 @@ use milena_metadata::later_keys;
 use super::{ConfigError, broker_keys::broker_keys, key_classes, key_names, listeners, origins::Origins, values};
 
 /// Rewrites the set as it is meant; `file` names the file that it begins with, which Kafka expects to be complete.
-pub(super) fn forgive(
+pub(super) fn tolerate(
     set: &mut BTreeMap<String, String>,
     origins: &Origins,
     file: Option<&str>,
@@ -17,8 +17,8 @@ pub(super) fn forgive(
     let mut warnings = misspelt_keys(set, origins, file.is_some())?;
     warnings.extend(invalid_later_keys(set, origins));
     warnings.extend(repeated_tags(set, origins));
-    warnings.extend(broker_keys().filter_map(|key| emptiness(&key.definition, set, origins)));
-    warnings.extend(listeners::name_the_controllers(set));
+    warnings.extend(broker_keys().filter_map(|key| empty_value_warning(&key.definition, set, origins)));
+    warnings.extend(listeners::infer_controller_listener(set));
     if let Some(file) = file {
         warnings.extend(missing_keys(set, file));
     }
@@ -37,14 +37,14 @@ fn misspelt_keys(
         unknown.filter_map(|key| Some((key.clone(), key_names::nearest(key)?))).collect();
     let mut warnings = Vec::new();
     for (key, nearest) in misspelt {
-        let place = origins.place(&key);
+        let location = origins.location(&key);
         if is_file && nearest == "listeners" && !set.contains_key(nearest) {
             return Err(ConfigError::Invalid(format!(
-                "Kafka has no key {key}{place}, and without listeners this broker would listen on all interfaces; \
+                "Kafka has no key {key}{location}, and without listeners this broker would listen on all interfaces; \
                  write listeners= instead"
             )));
         }
-        warnings.push(format!("{key}{place} is ignored, since Kafka has no such key; did you mean {nearest}?"));
+        warnings.push(format!("{key}{location} is ignored, since Kafka has no such key; did you mean {nearest}?"));
         set.remove(&key);
     }
     Ok(warnings)
@@ -58,7 +58,7 @@ fn invalid_later_keys(set: &mut BTreeMap<String, String>, origins: &Origins) -> 
             warnings.push(format!(
                 "{}{} is ignored, and Kafka refuses it as invalid: {error}",
                 key.name,
-                origins.place(key.name)
+                origins.location(key.name)
             ));
             set.remove(key.name);
         }
@@ -69,19 +69,19 @@ fn invalid_later_keys(set: &mut BTreeMap<String, String>, origins: &Origins) -> 
 fn repeated_tags(set: &BTreeMap<String, String>, origins: &Origins) -> Option<String> {
     const KEY: &str = "group.streams.rack.aware.assignment.tags";
     has_duplicates(set.get(KEY)?)
-        .then(|| format!("{KEY}{} lists a tag twice, which Kafka refuses; remove the duplicate", origins.place(KEY)))
+        .then(|| format!("{KEY}{} lists a tag twice, which Kafka refuses; remove the duplicate", origins.location(KEY)))
 }
 
 /// Kafka 4 refuses an empty item of a list, as in `a,`, and an empty name of a class.
-fn emptiness(key: &ConfigDef, set: &BTreeMap<String, String>, origins: &Origins) -> Option<String> {
+fn empty_value_warning(key: &ConfigDef, set: &BTreeMap<String, String>, origins: &Origins) -> Option<String> {
     let value = set.get(key.name)?.trim();
-    let place = origins.place(key.name);
+    let location = origins.location(key.name);
     match key.kind {
         ConfigType::List if !value.is_empty() && value.split(',').any(|item| item.trim().is_empty()) => {
-            Some(format!("{}{place} has a comma without a value, which Kafka refuses; remove the comma", key.name))
+            Some(format!("{}{location} has a comma without a value, which Kafka refuses; remove the comma", key.name))
         }
         ConfigType::Class if value.is_empty() => {
-            Some(format!("{}{place} has no value, which Kafka refuses; remove the key", key.name))
+            Some(format!("{}{location} has no value, which Kafka refuses; remove the key", key.name))
         }
         _ => None,
     }

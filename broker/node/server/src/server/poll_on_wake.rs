@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use tokio::sync::watch;
 
 /// A future that is polled only after it has woken its task.
-pub(super) struct Seldom<T> {
+pub(super) struct PollOnWake<T> {
     future: Pin<Box<dyn Future<Output = T> + Send>>,
     relay: Arc<Relay>,
 }
@@ -34,13 +34,13 @@ impl Wake for Relay {
     }
 }
 
-impl<T> Seldom<T> {
+impl<T> PollOnWake<T> {
     pub(super) fn new(future: impl Future<Output = T> + Send + 'static) -> Self {
         Self { future: Box::pin(future), relay: Relay::new(Waker::noop()) }
     }
 }
 
-impl<T> Future for Seldom<T> {
+impl<T> Future for PollOnWake<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
@@ -56,12 +56,12 @@ impl<T> Future for Seldom<T> {
 }
 
 /// The stop of the broker, as one connection watches it.
-pub(super) struct Stop(Option<Seldom<()>>);
+pub(super) struct Stop(Option<PollOnWake<()>>);
 
 impl Stop {
     pub(super) fn new(mut stop: watch::Receiver<bool>) -> Self {
         // An error means that the broker is gone already.
-        Self(Some(Seldom::new(async move { _ = stop.wait_for(|stop| *stop).await })))
+        Self(Some(PollOnWake::new(async move { _ = stop.wait_for(|stop| *stop).await })))
     }
 
     /// Waits until the stop has begun. Cancel-safe.
@@ -83,14 +83,15 @@ mod tests {
     #[test]
     fn it_is_polled_once_for_each_wake_and_for_each_task() {
         let (polled, wakers) = mpsc::channel();
-        let mut seldom = Seldom::<()>::new(poll_fn(move |context| {
+        let mut poll_on_wake = PollOnWake::<()>::new(poll_fn(move |context| {
             polled.send(context.waker().clone()).unwrap();
             Poll::Pending
         }));
         let mut poll_thrice = |task: &Arc<Relay>| {
             let waker = Waker::from(Arc::clone(task));
             task.is_woken.store(false, Ordering::Relaxed);
-            (0..3).for_each(|_| assert!(Pin::new(&mut seldom).poll(&mut Context::from_waker(&waker)).is_pending()));
+            (0..3)
+                .for_each(|_| assert!(Pin::new(&mut poll_on_wake).poll(&mut Context::from_waker(&waker)).is_pending()));
             wakers.try_iter().collect::<Vec<_>>()
         };
 

@@ -12,48 +12,48 @@ use milena_net::memory::ResponseReservation;
 use milena_net::{MemoryAccount, Sender};
 use milena_protocol::file_range::Chunk;
 
-use super::connection::End;
-use super::counting::{Counting, Received};
+use super::connection::CloseReason;
+use super::counting::{ConnectionMetrics, Received};
 use crate::handlers::{Outcome, Reply};
 
 /// Answers that may wait on one connection before its next frame is left in the socket.
-const MAX_WAITING: usize = 64;
+const QUEUED_MAX: usize = 64;
 /// Bytes of answers that are ready and wait for one before them, before the next frame is left in the socket.
 const READY_BYTES_MAX: usize = 64 * 1024;
 
 /// An answer that waits for its turn.
-pub(super) enum Waiting {
+pub(super) enum QueuedResponse {
     /// It waits for replicas or a disk, too.
-    Later(Received, Pin<Box<dyn Future<Output = Reply> + Send>>),
+    Pending(Received, Pin<Box<dyn Future<Output = Reply> + Send>>),
     /// It waits for those before it.
-    Ready(Ready),
+    Ready(ReadyResponse),
 }
 
-impl Waiting {
+impl QueuedResponse {
     pub(super) fn new(account: &Arc<MemoryAccount>, request: Received, reply: Reply) -> Self {
         match reply {
-            Reply::Later(later) => Self::Later(request, later),
-            now => Self::Ready(Ready::new(account, request, now)),
+            Reply::Later(later) => Self::Pending(request, later),
+            now => Self::Ready(ReadyResponse::new(account, request, now)),
         }
     }
 }
 
 /// An answer in memory, counted as long as its client has not taken it.
-pub(super) struct Ready {
+pub(super) struct ReadyResponse {
     request: Received,
     reply: Reply,
     bytes: usize,
-    counted: Option<ResponseReservation>,
+    reservation: Option<ResponseReservation>,
 }
 
-impl Ready {
+impl ReadyResponse {
     fn new(account: &Arc<MemoryAccount>, request: Received, reply: Reply) -> Self {
         let bytes = match &reply {
             Reply::Response(bytes, _) => bytes.len(),
             Reply::Chunks(chunks, _) => chunks.iter().map(in_memory).sum(),
             Reply::Later(_) | Reply::Nothing | Reply::Close(_) => 0,
         };
-        Self { request, reply, bytes, counted: account.reserve_response(bytes) }
+        Self { request, reply, bytes, reservation: account.reserve_response(bytes) }
     }
 }
 
@@ -66,51 +66,56 @@ fn in_memory(chunk: &Chunk) -> usize {
 }
 
 /// The sending direction, and the answers that wait for it in the order of their requests.
-pub(super) struct Answers {
+pub(super) struct ResponseQueue {
     pub(super) sender: Sender,
-    pub(super) counting: Counting,
+    pub(super) counting: ConnectionMetrics,
     pub(super) account: Arc<MemoryAccount>,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedResponse>,
     /// Of those that wait, the bytes of those that are ready.
     ready_bytes: usize,
     /// Whether the system is to size the send buffer if the peer turns out to be a follower.
     unlocks_buffer: bool,
 }
 
-impl Answers {
-    pub(super) fn new(sender: Sender, counting: Counting, account: Arc<MemoryAccount>, unlocks_buffer: bool) -> Self {
+impl ResponseQueue {
+    pub(super) fn new(
+        sender: Sender,
+        counting: ConnectionMetrics,
+        account: Arc<MemoryAccount>,
+        unlocks_buffer: bool,
+    ) -> Self {
         Self { sender, counting, account, waiting: VecDeque::new(), ready_bytes: 0, unlocks_buffer }
     }
 
     /// Whether the next frame may be read.
-    pub(super) fn has_room(&self) -> bool {
-        self.waiting.len() < MAX_WAITING && self.ready_bytes < READY_BYTES_MAX
+    pub(super) fn has_capacity(&self) -> bool {
+        self.waiting.len() < QUEUED_MAX && self.ready_bytes < READY_BYTES_MAX
     }
 
     /// Writes an answer, or has it wait for its turn.
-    pub(super) async fn add(&mut self, answer: Waiting) -> Result<(), End> {
-        match answer {
-            Waiting::Ready(ready) if self.waiting.is_empty() => return self.write(ready).await,
-            Waiting::Ready(Ready { bytes, .. }) => self.ready_bytes += bytes,
-            Waiting::Later(..) => {}
+    pub(super) async fn add(&mut self, response: QueuedResponse) -> Result<(), CloseReason> {
+        match response {
+            QueuedResponse::Ready(ready) if self.waiting.is_empty() => return self.write(ready).await,
+            QueuedResponse::Ready(ReadyResponse { bytes, .. }) => self.ready_bytes += bytes,
+            QueuedResponse::Pending(..) => {}
         }
-        self.waiting.push_back(answer);
+        self.waiting.push_back(response);
         Ok(())
     }
 
     /// Takes the oldest waiting answer when it is ready; pending for ever if there is none. Cancel-safe.
-    pub(super) async fn oldest(&mut self) -> Ready {
+    pub(super) async fn oldest(&mut self) -> ReadyResponse {
         let later = match self.waiting.front_mut() {
             None => return std::future::pending().await,
-            Some(Waiting::Ready(_)) => None,
-            Some(Waiting::Later(request, later)) => Some((*request, settled(later).await)),
+            Some(QueuedResponse::Ready(_)) => None,
+            Some(QueuedResponse::Pending(request, later)) => Some((*request, resolve(later).await)),
         };
         match (self.waiting.pop_front(), later) {
-            (Some(Waiting::Ready(ready)), _) => {
+            (Some(QueuedResponse::Ready(ready)), _) => {
                 self.ready_bytes -= ready.bytes;
                 ready
             }
-            (_, Some((request, reply))) => Ready::new(&self.account, request, reply),
+            (_, Some((request, reply))) => ReadyResponse::new(&self.account, request, reply),
             _ => unreachable!("the response queue is not empty"),
         }
     }
@@ -119,7 +124,10 @@ impl Answers {
     ///
     /// It goes on while an answer is being written: it may have been handed a partition's append lock, and a peer that
     /// does not read what it asked for must not keep that from everybody else.
-    pub(super) async fn write_while<T>(&mut self, mut dispatched: Pin<&mut impl Future<Output = T>>) -> Result<T, End> {
+    pub(super) async fn write_while<T>(
+        &mut self,
+        mut dispatched: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, CloseReason> {
         loop {
             let ready = tokio::select! {
                 biased;
@@ -136,10 +144,10 @@ impl Answers {
     }
 
     /// Writes an answer, and with it those after it that are ready.
-    pub(super) async fn write(&mut self, first: Ready) -> Result<(), End> {
-        let (mut chunks, mut answered, mut end) = (Vec::new(), Vec::new(), Ok(()));
+    pub(super) async fn write(&mut self, first: ReadyResponse) -> Result<(), CloseReason> {
+        let (mut chunks, mut written, mut end) = (Vec::new(), Vec::new(), Ok(()));
         let (mut next, mut all_bytes) = (Some(first), 0);
-        while let Some(Ready { request, reply, counted, .. }) = next {
+        while let Some(ReadyResponse { request, reply, reservation, .. }) = next {
             let before = chunks.len();
             let outcome = match reply {
                 Reply::Response(bytes, outcome) => {
@@ -157,7 +165,7 @@ impl Answers {
                 Reply::Nothing => Outcome::default(),
                 Reply::Later(_) => unreachable!("a deferred response is resolved before it counts as ready"),
                 Reply::Close(reason) => {
-                    end = Err(End::Said(reason));
+                    end = Err(CloseReason::Rejected(reason));
                     break;
                 }
             };
@@ -166,30 +174,30 @@ impl Answers {
             }
 
             let bytes: usize = chunks[before..].iter().map(Chunk::len).sum();
-            answered.push((request, outcome, bytes, counted));
+            written.push((request, outcome, bytes, reservation));
             all_bytes += bytes;
             next = if all_bytes < READY_BYTES_MAX { self.oldest_if_ready().await } else { None };
         }
 
         if all_bytes > 0 {
-            self.sender.send(chunks).await.map_err(|_| End::Quiet)?;
+            self.sender.send(chunks).await.map_err(|_| CloseReason::Normal)?;
         }
-        for (request, outcome, bytes, _counted) in answered {
+        for (request, outcome, bytes, _reservation) in written {
             self.counting.sent(request, &outcome, bytes);
         }
         end
     }
 
     /// Only the answer to a Produce is looked at early. Another one could begin to wait for a lock, and keep it during the write.
-    async fn oldest_if_ready(&mut self) -> Option<Ready> {
+    async fn oldest_if_ready(&mut self) -> Option<ReadyResponse> {
         match self.waiting.front()? {
-            Waiting::Later(request, _) if request.key != ApiKey::Produce as i16 => None,
-            Waiting::Later(..) | Waiting::Ready(_) => poll_immediate(self.oldest()).await,
+            QueuedResponse::Pending(request, _) if request.key != ApiKey::Produce as i16 => None,
+            QueuedResponse::Pending(..) | QueuedResponse::Ready(_) => poll_immediate(self.oldest()).await,
         }
     }
 
     /// Writes all waiting answers: what stands in the logs is still acknowledged.
-    pub(super) async fn drain(&mut self) -> Result<(), End> {
+    pub(super) async fn drain(&mut self) -> Result<(), CloseReason> {
         while !self.waiting.is_empty() {
             let ready = self.oldest().await;
             self.write(ready).await?;
@@ -199,7 +207,7 @@ impl Answers {
 }
 
 /// What a later answer comes to in the end.
-async fn settled(later: &mut Pin<Box<dyn Future<Output = Reply> + Send>>) -> Reply {
+async fn resolve(later: &mut Pin<Box<dyn Future<Output = Reply> + Send>>) -> Reply {
     loop {
         match later.as_mut().await {
             Reply::Later(next) => *later = next,
@@ -222,7 +230,7 @@ mod tests {
     use crate::metrics::Counters;
 
     /// More than the buffers of two sockets hold.
-    const LARGE_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+    const LARGE_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
     /// A Produce waited for the append lock while an answer before it was being sent to a peer that did not read. The
     /// lock came to it, but nobody looked: the partition stood still for every client until that peer read on.
@@ -234,18 +242,20 @@ mod tests {
         let Accepted { sender, account, .. } =
             listener.accept().await.unwrap().open(&Memory::new(MemoryLimits::UNLIMITED));
 
-        let large = Reply::Response(Bytes::from(vec![0; LARGE_ANSWER_BYTES]), Outcome::default());
-        let counting =
-            Counting { counters: Counters::new(&milena_replica::env::system().clock), connected: Arc::default() };
-        let waiting: VecDeque<Waiting> =
-            [Waiting::Later(counting.received(&[]), Box::pin(std::future::ready(large)))].into();
+        let large = Reply::Response(Bytes::from(vec![0; LARGE_RESPONSE_BYTES]), Outcome::default());
+        let counting = ConnectionMetrics {
+            counters: Counters::new(&milena_replica::env::system().clock),
+            connected: Arc::default(),
+        };
+        let waiting: VecDeque<QueuedResponse> =
+            [QueuedResponse::Pending(counting.received(&[]), Box::pin(std::future::ready(large)))].into();
         let append_lock = Arc::new(Mutex::new(()));
         let held = Arc::clone(&append_lock).lock_owned().await;
         let dispatched = Arc::clone(&append_lock);
         let connection = tokio::spawn(async move {
-            let mut answers = Answers { waiting, ..Answers::new(sender, counting, account, false) };
+            let mut responses = ResponseQueue { waiting, ..ResponseQueue::new(sender, counting, account, false) };
             let dispatched = pin!(async { drop(dispatched.lock().await) });
-            answers.write_while(dispatched).await.is_ok()
+            responses.write_while(dispatched).await.is_ok()
         });
         // The answer is on its way, so what is dispatched waits for the lock already.
         let (mut peer, first) = tokio::task::spawn_blocking(move || {
@@ -258,7 +268,8 @@ mod tests {
         drop(held);
         drop(tokio::time::timeout(Duration::from_secs(20), append_lock.lock()).await.expect("the lock is passed on"));
 
-        let rest = tokio::task::spawn_blocking(move || peer.read_exact(&mut vec![0; LARGE_ANSWER_BYTES - first.len()]));
+        let rest =
+            tokio::task::spawn_blocking(move || peer.read_exact(&mut vec![0; LARGE_RESPONSE_BYTES - first.len()]));
         rest.await.unwrap().unwrap();
         assert!(connection.await.unwrap());
     }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a disk counts as full after an append has found no room.
-const FULL_FOR: Duration = Duration::from_secs(10);
+const DISK_FULL_DURATION: Duration = Duration::from_secs(10);
 
 /// What this broker wants to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum DesiredState {
     Serve,
     /// To lead nothing and to be in no ISR.
     Fenced,
@@ -21,16 +21,16 @@ pub(super) enum Wish {
 
 /// Whether a disk is full, as far as appends tell.
 #[derive(Debug, Default)]
-pub(super) struct Fullness {
+pub(super) struct DiskFullness {
     refused: u64,
     until: Option<Instant>,
 }
 
-impl Fullness {
+impl DiskFullness {
     /// `refused`: how many appends have found no room so far.
-    pub(super) fn look(&mut self, refused: u64, now: Instant) -> bool {
+    pub(super) fn is_full(&mut self, refused: u64, now: Instant) -> bool {
         if refused != self.refused {
-            (self.refused, self.until) = (refused, Some(now + FULL_FOR));
+            (self.refused, self.until) = (refused, Some(now + DISK_FULL_DURATION));
         }
         self.until.is_some_and(|until| now < until)
     }
@@ -38,19 +38,19 @@ impl Fullness {
 
 /// How long metadata has been missing that the controller is known to have.
 #[derive(Debug, Default)]
-pub(super) struct Lag {
+pub(super) struct MetadataLag {
     /// An offset of the controller, and when it was heard.
     awaited: Option<(i64, Instant)>,
 }
 
-impl Lag {
+impl MetadataLag {
     /// The controller has the metadata up to `offset`.
-    pub(super) fn heard(&mut self, offset: i64, now: Instant) {
+    pub(super) fn on_controller_offset(&mut self, offset: i64, now: Instant) {
         self.awaited.get_or_insert((offset, now));
     }
 
     /// This broker has the metadata up to `offset`.
-    pub(super) fn look(&mut self, offset: i64, now: Instant) -> Duration {
+    pub(super) fn measure(&mut self, offset: i64, now: Instant) -> Duration {
         self.awaited = self.awaited.filter(|(awaited, _)| offset < *awaited);
         self.awaited.map_or(Duration::ZERO, |(_, since)| now - since)
     }
@@ -62,24 +62,24 @@ mod tests {
 
     #[test]
     fn a_disk_is_full_until_no_append_was_refused_for_a_while() {
-        let (mut fullness, start) = (Fullness::default(), Instant::now());
-        assert!(!fullness.look(0, start));
-        assert!(fullness.look(1, start));
-        assert!(fullness.look(1, start + FULL_FOR / 2));
-        assert!(fullness.look(5, start + FULL_FOR));
-        assert!(fullness.look(5, start + FULL_FOR * 3 / 2));
-        assert!(!fullness.look(5, start + FULL_FOR * 2));
+        let (mut fullness, start) = (DiskFullness::default(), Instant::now());
+        assert!(!fullness.is_full(0, start));
+        assert!(fullness.is_full(1, start));
+        assert!(fullness.is_full(1, start + DISK_FULL_DURATION / 2));
+        assert!(fullness.is_full(5, start + DISK_FULL_DURATION));
+        assert!(fullness.is_full(5, start + DISK_FULL_DURATION * 3 / 2));
+        assert!(!fullness.is_full(5, start + DISK_FULL_DURATION * 2));
     }
 
     #[test]
     fn a_broker_that_follows_a_busy_controller_does_not_lag_more_and_more() {
-        let (mut lag, start) = (Lag::default(), Instant::now());
+        let (mut lag, start) = (MetadataLag::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        lag.heard(10, at(0));
-        lag.heard(20, at(1));
-        assert_eq!(lag.look(9, at(2)), Duration::from_secs(2));
-        assert_eq!(lag.look(10, at(3)), Duration::ZERO);
-        lag.heard(30, at(3));
-        assert_eq!(lag.look(20, at(4)), Duration::from_secs(1));
+        lag.on_controller_offset(10, at(0));
+        lag.on_controller_offset(20, at(1));
+        assert_eq!(lag.measure(9, at(2)), Duration::from_secs(2));
+        assert_eq!(lag.measure(10, at(3)), Duration::ZERO);
+        lag.on_controller_offset(30, at(3));
+        assert_eq!(lag.measure(20, at(4)), Duration::from_secs(1));
     }
 }

@@ -21,9 +21,9 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::log::Limited;
+use super::log::LogRateLimiter;
 use super::quotas::{AddressFull, ConnectionQuotas, Limits, ListenerLimits};
-use super::{Entrance, connection, handshake};
+use super::{ConnectionSource, connection, handshake};
 use crate::handlers::connection_state::ConnectionState;
 use crate::handlers::context::ConnectionInfo;
 use crate::metrics::clients::Connected;
@@ -31,10 +31,10 @@ use crate::node::Node;
 use crate::quotas::rate::Windows;
 
 /// After `accept` failed: an immediate retry would only spin until somebody closes a descriptor.
-const RETRY_ACCEPT: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The entrance that all listeners share.
-pub(super) struct Doors {
+pub(super) struct ConnectionLimiter {
     node: Arc<Node>,
     memory: Arc<Memory>,
     quotas: Mutex<ConnectionQuotas>,
@@ -46,19 +46,19 @@ pub(super) struct Doors {
 
 /// A connection that was let in; dropping it makes its slot free.
 struct Slot {
-    doors: Arc<Doors>,
+    limiter: Arc<ConnectionLimiter>,
     id: u64,
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.doors.open.lock().remove(&self.id);
-        self.doors.quotas.lock().leave(self.id);
-        self.doors.slot_free.notify_waiters();
+        self.limiter.open.lock().remove(&self.id);
+        self.limiter.quotas.lock().leave(self.id);
+        self.limiter.slot_free.notify_waiters();
     }
 }
 
-impl Doors {
+impl ConnectionLimiter {
     /// Doors of these listeners, with at most `descriptors_max` connections whatever is configured.
     pub(super) fn new(
         node: &Arc<Node>,
@@ -69,8 +69,8 @@ impl Doors {
         let limits = limits(&node.settings(), listeners, descriptors_max, BTreeMap::new());
         let windows = Windows::of(&node.config.settings);
         // The controllers' listener does not make the broker's only one a listener for brokers.
-        let is_apart = node.config.listeners.len() > 1;
-        let inter_broker = if is_apart { node.config.inter_broker_listener_name.as_str() } else { "" };
+        let has_several_listeners = node.config.listeners.len() > 1;
+        let inter_broker = if has_several_listeners { node.config.inter_broker_listener_name.as_str() } else { "" };
         let quotas = ConnectionQuotas::new(limits, listeners, inter_broker, windows);
         Arc::new(Self {
             node: Arc::clone(node),
@@ -84,7 +84,7 @@ impl Doors {
     }
 
     /// Takes over the limits in force. Once before anybody is let in: hosts that have limits of their own are resolved here.
-    pub(super) async fn take_settings(&self, listeners: &[Arc<str>]) {
+    pub(super) async fn apply_settings(&self, listeners: &[Arc<str>]) {
         let settings = Arc::clone(&self.node.settings());
         let overrides = resolved(&settings).await;
         let limits = limits(&settings, listeners, self.descriptors_max, overrides);
@@ -96,7 +96,7 @@ impl Doors {
     /// Takes over limits as they are altered. Never returns.
     pub(super) async fn follow_settings(&self, listeners: &[Arc<str>], mut changes: watch::Receiver<()>) {
         while changes.changed().await.is_ok() {
-            self.take_settings(listeners).await;
+            self.apply_settings(listeners).await;
         }
         std::future::pending::<()>().await;
     }
@@ -113,7 +113,7 @@ impl Doors {
 
     /// Waits until a listener may let one more connection in. Cancel-safe.
     async fn slot(&self, listener: &str) {
-        static DESCRIPTORS: Limited = Limited::new();
+        static DESCRIPTORS: LogRateLimiter = LogRateLimiter::new();
         let mut waited = false;
         loop {
             let mut freed = std::pin::pin!(self.slot_free.notified());
@@ -145,27 +145,27 @@ impl Doors {
         self.quotas.lock().admit(id, listener, address)?;
         self.open.lock().insert(id, accepted.activity.clone());
         self.close_excess();
-        Ok(Slot { doors: Arc::clone(self), id })
+        Ok(Slot { limiter: Arc::clone(self), id })
     }
 
     /// Accepts at one entrance until `stop` turns true, then lets its connections finish the requests they have taken.
     pub(super) async fn accept(
         self: Arc<Self>,
         listener: Arc<str>,
-        entrance: Entrance,
+        source: ConnectionSource,
         mut stop: watch::Receiver<bool>,
     ) {
-        static REJECTED: Limited = Limited::new();
+        static REJECTED: LogRateLimiter = LogRateLimiter::new();
         let mut connections = JoinSet::new();
         // Not begun anew when another connection ends: one that was accepted may wait in it.
-        let mut next = std::pin::pin!(self.next(&listener, &entrance));
+        let mut next = std::pin::pin!(self.next(&listener, &source));
         loop {
             let (mut accepted, mut info) = tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => break,
                 Some(_) = connections.join_next() => continue,
                 accepted = &mut next => accepted,
             };
-            next.set(self.next(&listener, &entrance));
+            next.set(self.next(&listener, &source));
             match self.admit(&accepted, &listener, info.peer.ip()) {
                 Ok(slot) => {
                     let (node, mut stop) = (Arc::clone(&self.node), stop.clone());
@@ -209,11 +209,11 @@ impl Doors {
 
     /// The next connection for which there is a slot, when its rate allows it. Not cancel-safe: a dropped call closes the
     /// connection that waits in it.
-    async fn next(&self, listener: &Arc<str>, entrance: &Entrance) -> (Accepted, ConnectionInfo) {
-        static FAILED: Limited = Limited::new();
+    async fn next(&self, listener: &Arc<str>, source: &ConnectionSource) -> (Accepted, ConnectionInfo) {
+        static FAILED: LogRateLimiter = LogRateLimiter::new();
         loop {
             self.slot(listener).await;
-            match entrance.accept().await {
+            match source.accept().await {
                 Ok(incoming) => {
                     let delay = self.quotas.lock().record(listener, self.started.elapsed());
                     if !delay.is_zero() {
@@ -225,7 +225,7 @@ impl Doors {
                     let accepted = incoming.open(&self.memory);
                     let (listener, account) = (Arc::clone(listener), Some(Arc::clone(&accepted.account)));
                     let state = ConnectionState::new(Connected::new(&listener, peer, self.node.now()));
-                    let endpoint_type = entrance.endpoint_type();
+                    let endpoint_type = source.endpoint_type();
                     let (local, principal) = (accepted.local, Principal::anonymous());
                     let info = ConnectionInfo {
                         listener,
@@ -247,7 +247,7 @@ impl Doors {
                              -n{note}"
                         );
                     });
-                    tokio::time::sleep(RETRY_ACCEPT).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
                 // The peer has gone before it was accepted.
                 Err(error) => {

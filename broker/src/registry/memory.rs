@@ -18,27 +18,27 @@ pub(super) struct Budget {
     /// For the bodies of open requests. Their parsed forms may take as much again.
     pub(super) bodies: usize,
     /// For the answers that are not sent yet.
-    pub(super) answers: usize,
+    pub(super) responses: usize,
 }
 
 impl Budget {
     /// The registry takes about a quarter of the memory that the process may use.
     pub(super) fn of(process_bytes: u64) -> Self {
         let quarter = usize::try_from(process_bytes / 4).unwrap_or(usize::MAX);
-        let (bodies, answers) =
+        let (bodies, responses) =
             ((quarter / 16).clamp(PART_BYTES_MIN, 64 << 20), (quarter / 8).clamp(PART_BYTES_MIN, 1 << 30));
-        Self { image: quarter / 4 * 3, bodies, answers }
+        Self { image: quarter / 4 * 3, bodies, responses }
     }
 }
 
-pub(super) struct Room {
+pub(super) struct RegistryMemory {
     requests: Semaphore,
-    answers: Arc<Semaphore>,
+    responses: Arc<Semaphore>,
 }
 
 struct Large {
     body: String,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl AsRef<[u8]> for Large {
@@ -47,9 +47,9 @@ impl AsRef<[u8]> for Large {
     }
 }
 
-impl Room {
+impl RegistryMemory {
     pub(super) fn new(budget: Budget) -> Self {
-        Self { requests: Semaphore::new(budget.bodies), answers: Arc::new(Semaphore::new(budget.answers)) }
+        Self { requests: Semaphore::new(budget.bodies), responses: Arc::new(Semaphore::new(budget.responses)) }
     }
 
     /// Counts a parsed body until the result is dropped. `None` if there is no room.
@@ -58,10 +58,10 @@ impl Room {
     }
 
     /// Counts an answer until it is sent. `None` if there is no room.
-    pub(super) fn for_answer(&self, mut body: String) -> Option<Bytes> {
-        let place = Arc::clone(&self.answers).try_acquire_many_owned(beyond_small(body.len())?).ok()?;
+    pub(super) fn for_response(&self, mut body: String) -> Option<Bytes> {
+        let permit = Arc::clone(&self.responses).try_acquire_many_owned(beyond_small(body.len())?).ok()?;
         body.shrink_to_fit();
-        Some(Bytes::from_owner(Large { body, _place: place }))
+        Some(Bytes::from_owner(Large { body, _permit: permit }))
     }
 }
 
@@ -75,20 +75,20 @@ mod tests {
 
     #[test]
     fn a_small_request_always_has_room() {
-        let room = Room::new(Budget::of(0));
-        let all = room.for_request(PART_BYTES_MIN + SMALL_BYTES).unwrap();
-        assert!(room.for_request(SMALL_BYTES + 1).is_none() && room.for_request(SMALL_BYTES).is_some());
+        let memory = RegistryMemory::new(Budget::of(0));
+        let all = memory.for_request(PART_BYTES_MIN + SMALL_BYTES).unwrap();
+        assert!(memory.for_request(SMALL_BYTES + 1).is_none() && memory.for_request(SMALL_BYTES).is_some());
         drop(all);
-        assert!(room.for_request(SMALL_BYTES + 1).is_some());
+        assert!(memory.for_request(SMALL_BYTES + 1).is_some());
     }
 
     #[test]
     fn only_a_large_answer_is_refused_while_others_are_unsent() {
-        let room = Room::new(Budget::of(0));
-        let answer = |bytes: usize| room.for_answer("x".repeat(bytes));
-        let unsent = answer(PART_BYTES_MIN + SMALL_BYTES).unwrap();
-        assert!(answer(SMALL_BYTES + 1).is_none() && answer(SMALL_BYTES).is_some());
+        let memory = RegistryMemory::new(Budget::of(0));
+        let respond = |bytes: usize| memory.for_response("x".repeat(bytes));
+        let unsent = respond(PART_BYTES_MIN + SMALL_BYTES).unwrap();
+        assert!(respond(SMALL_BYTES + 1).is_none() && respond(SMALL_BYTES).is_some());
         drop(unsent);
-        assert!(answer(SMALL_BYTES + 1).is_some());
+        assert!(respond(SMALL_BYTES + 1).is_some());
     }
 }
