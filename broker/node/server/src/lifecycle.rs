@@ -42,7 +42,8 @@ struct HeartbeatResult {
 
 /// Sends heartbeats until `stop` turns true. Owned by `Broker`.
 pub(crate) async fn keep_alive(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
-    let (mandate, wants_fence) = (&node.replicas.host().mandate, AtomicBool::new(false));
+    let mandate = &node.replicas.host().mandate;
+    let wants_fence = AtomicBool::new(false);
     let watch_for_pauses = async {
         node.controller.in_company().await;
         pauses::watch(mandate, node.certain_session(), |pause| catch_up(&node, &wants_fence, pause)).await
@@ -58,9 +59,15 @@ pub(crate) async fn keep_alive(node: Arc<ReplicaNode>, mut stop: watch::Receiver
 /// Each heartbeat waits a whole session for its answer, as a healthy quorum may be slow. It may also have gone to a controller
 /// that stands still, so another one follows after a third of that time.
 async fn send_heartbeats(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
-    let (interval, session) = (node.quorum.heartbeat_interval, node.quorum.session_timeout);
-    let (mut fullness, mut lag, mut is_replaced) = (DiskFullness::default(), MetadataLag::default(), false);
-    let (mut in_flight, mut leases, mut next) = (FuturesUnordered::new(), FuturesUnordered::new(), Instant::now());
+    let interval = node.quorum.heartbeat_interval;
+    let session_timeout = node.quorum.session_timeout;
+    let mut fullness = DiskFullness::default();
+    let mut lag = MetadataLag::default();
+    let mut is_replaced = false;
+    let mut in_flight = FuturesUnordered::new();
+    let mut leases = FuturesUnordered::new();
+    let mut next = Instant::now();
+
     loop {
         let due = async move {
             sleep_until(next).await;
@@ -71,20 +78,9 @@ async fn send_heartbeats(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infall
             Some(()) = leases.next() => continue,
             () = due => {
                 let now = Instant::now();
-                let is_full = fullness.is_full(node.replicas.directories().refused(), now);
-                // A large change takes long to act on. With a log dir that hangs it may take for ever.
-                let image = if node.replicas.host().any_hangs() { node.image() } else { node.controller.image() };
-                let is_cut_off = lag.measure(image.offset, now) > session;
-                let should_be_fenced = (is_full || is_cut_off) && node.image().topics.stay_available_without(node.id);
-                if !wants_fence.swap(should_be_fenced, Ordering::Relaxed) && should_be_fenced && is_cut_off {
-                    tracing::warn!(
-                        target: "kafka.server.BrokerLifecycleManager",
-                        "This broker is not receiving the controller's metadata, so other brokers lead its partitions \
-                         until it catches up. Check its disk and network"
-                    );
-                }
-                in_flight.push(heartbeat(node, desired_state(node, wants_fence), session));
-                next = now + interval.max(session / 3);
+                update_wants_fence(node, wants_fence, &mut fullness, &mut lag, now);
+                in_flight.push(heartbeat(node, desired_state(node, wants_fence), session_timeout));
+                next = now + interval.max(session_timeout / 3);
                 continue;
             }
         };
@@ -108,6 +104,31 @@ async fn send_heartbeats(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infall
                 );
             }
         }
+    }
+}
+
+/// Sets `wants_fence` while a disk is full or the metadata lags, unless this broker is the last in-sync replica of a
+/// partition.
+fn update_wants_fence(
+    node: &ReplicaNode,
+    wants_fence: &AtomicBool,
+    fullness: &mut DiskFullness,
+    lag: &mut MetadataLag,
+    now: Instant,
+) {
+    let is_full = fullness.is_full(node.replicas.directories().refused(), now);
+    // A large change takes long to act on. With a log dir that hangs it may take for ever.
+    let image = if node.replicas.host().any_hangs() { node.image() } else { node.controller.image() };
+    let is_cut_off = lag.measure(image.offset, now) > node.quorum.session_timeout;
+
+    let should_be_fenced = (is_full || is_cut_off) && node.image().topics.stay_available_without(node.id);
+    let wanted_fence = wants_fence.swap(should_be_fenced, Ordering::Relaxed);
+    if !wanted_fence && should_be_fenced && is_cut_off {
+        tracing::warn!(
+            target: "kafka.server.BrokerLifecycleManager",
+            "This broker is not receiving the controller's metadata, so other brokers lead its partitions \
+             until it catches up. Check its disk and network"
+        );
     }
 }
 
@@ -155,25 +176,12 @@ pub(crate) async fn leave(node: &ReplicaNode) {
     if !node.controller.has_company() {
         return;
     }
-    let host = node.replicas.host();
+
     // This ends the lease, and has the same ordering: readers must see it before another broker can lead.
-    host.is_leaving.store(true, Ordering::SeqCst);
-    let request_leave = || async {
-        loop {
-            // The controller answers when the next leaders act on the change.
-            let handover = host.handovers.begin();
-            if let Ok(result) = heartbeat(node, DesiredState::Leave, LEAVE_REQUEST_TIMEOUT).await {
-                // Clients are sent to the next leaders only if this broker knows them.
-                _ = timeout(LINGER, node.replicas.applied(result.offset)).await;
-                return result;
-            }
-            drop(handover);
-            sleep(LEAVE_RETRY_BACKOFF).await;
-        }
-    };
+    node.replicas.host().is_leaving.store(true, Ordering::SeqCst);
 
     let deadline = Instant::now() + LEAVE_TIMEOUT;
-    while let Ok(result) = timeout_at(deadline.min(Instant::now() + LEAVE_REQUEST_TIMEOUT), request_leave()).await {
+    while let Ok(result) = timeout_at(deadline.min(Instant::now() + LEAVE_REQUEST_TIMEOUT), request_leave(node)).await {
         if result.should_shut_down {
             return sleep(LINGER).await;
         }
@@ -184,6 +192,21 @@ pub(crate) async fn leave(node: &ReplicaNode) {
         "Controlled shutdown timed out waiting for the controller; shutting down anyway. The cluster will detect that \
          this broker is down"
     );
+}
+
+/// Sends heartbeats that request a controlled shutdown, until one of them succeeds.
+async fn request_leave(node: &ReplicaNode) -> HeartbeatResult {
+    loop {
+        // The controller answers when the next leaders act on the change.
+        let handover = node.replicas.host().handovers.begin();
+        if let Ok(result) = heartbeat(node, DesiredState::Leave, LEAVE_REQUEST_TIMEOUT).await {
+            // Clients are sent to the next leaders only if this broker knows them.
+            _ = timeout(LINGER, node.replicas.applied(result.offset)).await;
+            return result;
+        }
+        drop(handover);
+        sleep(LEAVE_RETRY_BACKOFF).await;
+    }
 }
 
 async fn heartbeat(

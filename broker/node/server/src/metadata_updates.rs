@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use milena_adoption::join;
 use milena_config::readvertised;
-use milena_controller::Changes;
+use milena_controller::{Change, Changes};
 use milena_metadata::ConfigResourceType;
-use milena_metadata::image::{MetadataImage, ScramImage};
+use milena_metadata::image::{MetadataDelta, MetadataImage, ScramImage};
 use milena_storage::disk::Disk;
 use tokio::sync::watch;
 
@@ -51,52 +51,74 @@ pub(crate) async fn apply_all(
             }
         };
         let Some(change) = change else { return };
-        if !change.delta.configs.is_empty() {
-            // A config provider may read a file.
-            milena_replica::env::blocking(|| node.live.on_image(&change.image));
-            replaced_metadata::log_pause(&node.image(), &change.image);
-            node.replication_quotas.configure(&change.delta.configs, &change.image);
-        }
-        if change.delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::Broker) {
-            milena_replica::env::blocking(|| kept_security::update(&*disk, &node.config, &change.image));
-        }
-        if change.image.is_joined() && !change.delta.configs.is_empty() {
-            log_new_join_blockers(&node.image(), &change.image);
-        }
-        if change.delta.mirrors {
-            milena_replica::env::blocking(|| kept_security::hide_mirrors(&*disk, &node.config, &change.image));
-        }
-        if change.image.cordons_log_dirs() && !(change.delta.configs.is_empty() && change.delta.features.is_empty()) {
-            node.replicas.directories().cordon(&node.settings().cordoned_log_dirs);
-        }
-        let advertised = readvertised::all(&node.config, &change.image, node.id)
-            .filter(|new| readvertised::all(&node.config, &node.image(), node.id) != Some(new))
-            .map(str::to_owned);
-        if change.delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::ClientMetrics) {
-            node.client_metrics.store(Arc::new(ClientMetrics::new(&change.image.configs)));
-        }
-        if change.delta.client_quotas {
-            node.quotas.configure(&change.image.client_quotas);
-        }
-        if change.image.is_guarded && !node.image().is_guarded {
-            milena_replica::env::blocking(|| metadata_dir.guard(&node));
-        }
-        node.counters.on_metadata(node.id, &change.delta);
-        leaders::log_changes(node.id, &change.delta.topics);
-        isr_log.write(node.id, &change.delta, node.clock.monotonic());
-        let (now, offset, credentials) = (node.now(), change.image.offset, node.image().scram.clone());
-        node.replicas.apply(&change.delta, change.image, now).await;
-        node.controller.put_in_force(offset);
-        log_new_credentials(&credentials, &node.image().scram);
-        if let Some(listeners) = advertised {
-            lifecycle::readvertised(&listeners);
-        }
+        apply(&node, &*disk, &metadata_dir, &mut isr_log, change).await;
     }
+}
+
+async fn apply(node: &Node, disk: &dyn Disk, metadata_dir: &MetadataLogDir, isr_log: &mut IsrLog, change: Change) {
+    let Change { delta, image } = change;
+    apply_configs(node, disk, &delta, &image);
+    let new_advertised_listeners = readvertised::all(&node.config, &image, node.id)
+        .filter(|new| readvertised::all(&node.config, &node.image(), node.id) != Some(new))
+        .map(str::to_owned);
+    if changes_configs_of(&delta, ConfigResourceType::ClientMetrics) {
+        node.client_metrics.store(Arc::new(ClientMetrics::new(&image.configs)));
+    }
+    if delta.client_quotas {
+        node.quotas.configure(&image.client_quotas);
+    }
+    if image.is_guarded && !node.image().is_guarded {
+        milena_replica::env::blocking(|| metadata_dir.guard(node));
+    }
+
+    node.counters.on_metadata(node.id, &delta);
+    leaders::log_changes(node.id, &delta.topics);
+    isr_log.write(node.id, &delta, node.clock.monotonic());
+
+    let now = node.now();
+    let offset = image.offset;
+    let old_credentials = node.image().scram.clone();
+    node.replicas.apply(&delta, image, now).await;
+    node.controller.put_in_force(offset);
+
+    // Test fixtures wait for these lines, so they are logged only after the change is in effect.
+    log_new_credentials(&old_credentials, &node.image().scram);
+    if let Some(listeners) = new_advertised_listeners {
+        lifecycle::readvertised(&listeners);
+    }
+}
+
+/// Applies the dynamic configs of the new `image`. `node.image()` still returns the old image.
+fn apply_configs(node: &Node, disk: &dyn Disk, delta: &MetadataDelta, image: &MetadataImage) {
+    let changes_configs = !delta.configs.is_empty();
+    if changes_configs {
+        // A config provider may read a file.
+        milena_replica::env::blocking(|| node.live.on_image(image));
+        replaced_metadata::log_pause(&node.image(), image);
+        node.replication_quotas.configure(&delta.configs, image);
+    }
+    if changes_configs_of(delta, ConfigResourceType::Broker) {
+        milena_replica::env::blocking(|| kept_security::update(disk, &node.config, image));
+    }
+    if image.is_joined() && changes_configs {
+        log_new_join_blockers(&node.image(), image);
+    }
+    if delta.mirrors {
+        milena_replica::env::blocking(|| kept_security::hide_mirrors(disk, &node.config, image));
+    }
+    if image.cordons_log_dirs() && (changes_configs || !delta.features.is_empty()) {
+        node.replicas.directories().cordon(&node.settings().cordoned_log_dirs);
+    }
+}
+
+fn changes_configs_of(delta: &MetadataDelta, resource_type: ConfigResourceType) -> bool {
+    delta.configs.iter().any(|resource| resource.resource_type == resource_type)
 }
 
 /// Kafka's controller accepts configs with which a joined broker would not have started.
 fn log_new_join_blockers(before: &MetadataImage, after: &MetadataImage) {
-    let (known, found) = (join::check(before).refusals, join::check(after).refusals);
+    let known = join::check(before).refusals;
+    let found = join::check(after).refusals;
     for refusal in found.iter().filter(|refusal| !known.contains(refusal)) {
         tracing::error!(
             target: "milena.moving",

@@ -101,6 +101,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
             .map_err(|reason| StartError::Adoption { dir, reason })?;
     }
     Box::pin(adoption::await_adoption_by_others(&config, &*disk)).await?;
+
     let sasl = security::load(&mut config, &*disk)?;
     let to_brokers = security::to_brokers(&config)?;
     if config.is_one_of_several() {
@@ -110,6 +111,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let mut listeners = bind(&config)?;
     let entering = config.joins_kafka().then(|| Box::pin(join::enter(&mut config, &sasl, &disk)));
     let kafka = OptionFuture::from(entering).await.transpose().map_err(StartError::Moving)?;
+
     let descriptor_budget = descriptors::budget();
     let descriptors = Descriptors::new(descriptor_budget.files, INDEX_CACHE_BYTES);
     let found = log_dirs::open(&mut config, &disk, &descriptors).await?;
@@ -213,7 +215,8 @@ impl Opened {
         stopped: &watch::Receiver<bool>,
     ) -> Result<Joined, StartError> {
         let Self { config, disk, directories, env, kafka, .. } = self;
-        let (is_broker, metadata_dir) = (config.process_roles.broker, &config.metadata_log_dir);
+        let is_broker = config.process_roles.broker;
+        let metadata_dir = &config.metadata_log_dir;
         let usable = directories.iter().filter(|directory| !directory.health.is_offline());
         let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
 
@@ -234,7 +237,8 @@ impl Opened {
             let is_replaced = controller_config.has_lost_log || replaced_metadata::is_noted(&**disk, metadata_dir)?;
             let lacks_log =
                 kafka.is_some() && join::lacks_eligible_log(&controller.image(), config.node_id, directories);
-            let previous_epoch = directories.previous_broker_epoch().filter(|_| !is_replaced && !lacks_log);
+            let has_intact_state = !is_replaced && !lacks_log;
+            let previous_epoch = if has_intact_state { directories.previous_broker_epoch() } else { None };
             let registering = register(config, &controller, &cluster_id, &directory_ids, previous_epoch, listeners);
             if let Some(broker_epoch) = unless_contradicted(&controller, registering).await? {
                 lifecycle::registered(config.node_id, broker_epoch);
@@ -263,8 +267,11 @@ impl Opened {
     /// Opens the logs, and makes the parts that handlers use.
     fn into_node(self, joined: &Joined, sasl: Sasl, to_brokers: Connector) -> Result<Arc<Node>, StartError> {
         let Self { config, disk, directories, env, store, .. } = self;
-        let (controller, broker_epoch) = (joined.controller.clone(), joined.broker_epoch);
-        let (is_broker, metadata_dir) = (config.process_roles.broker, &config.metadata_log_dir);
+        let controller = joined.controller.clone();
+        let broker_epoch = joined.broker_epoch;
+        let is_broker = config.process_roles.broker;
+        let metadata_dir = &config.metadata_log_dir;
+
         let live = Arc::new(LiveConfig::new(&config));
         let image = joined.changes.start();
         if let Some(reason) = stored_listeners::opened(&config, &image) {
@@ -442,7 +449,9 @@ fn describe_quorum(
     controller.bootstrap_records = crate::bootstrap_records::read(disk, &config.metadata_log_dir)?;
     controller.static_config = (*config.static_config).clone();
     controller.is_controller = config.process_roles.controller;
-    controller.incarnation_id = controller.incarnation_id.filter(|_| config.process_roles.broker);
+    if !config.process_roles.broker {
+        controller.incarnation_id = None;
+    }
     controller.is_listener_optional = config.process_roles.broker;
     controller.registration_timeout = config.quorum.registration_timeout;
     controller.broker_session_timeout = config.quorum.session_timeout;

@@ -3,6 +3,7 @@
 //! The next frame is dispatched once the one before stands in its logs, without waiting for its acknowledgement:
 //! answers that still wait stand in a queue. Kafka mutes the channel instead and loses a round trip per request.
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,7 +78,7 @@ pub(super) async fn run(
         // First, so that a connection that has become quiet is looked at once more and gives its buffer back.
         biased;
         reason = closed => reason,
-        reason = connection.serve() => reason,
+        Err(reason) = connection.serve() => reason,
     };
     log::closed(&connection.node, &connection.info, &reason);
 }
@@ -105,53 +106,49 @@ enum Event {
 }
 
 impl Connection {
-    async fn serve(&mut self) -> CloseReason {
-        // Boxed, so that the state of an exchange takes no memory afterwards.
-        if self.node.sasl.server(&self.info.listener).is_some()
-            && let Err(reason) = Box::pin(self.authenticate(None)).await
-        {
-            return reason;
+    /// Serves requests until the connection must close.
+    async fn serve(&mut self) -> Result<Infallible, CloseReason> {
+        if self.node.sasl.server(&self.info.listener).is_some() {
+            // Boxed, so that the state of the SASL exchange takes no memory afterwards.
+            Box::pin(self.authenticate(None)).await?;
         }
+
         loop {
             let frame = match self.next_event().await {
-                Event::ResponseReady(ready) => match self.responses.write(ready).await {
-                    Ok(()) => continue,
-                    Err(reason) => return reason,
-                },
+                Event::ResponseReady(ready) => {
+                    self.responses.write(ready).await?;
+                    continue;
+                }
                 Event::Received(Ok(Some(frame))) => frame,
-                Event::Received(Ok(None) | Err(FrameError::Io(_))) => return CloseReason::Normal,
-                Event::Stopping => return self.responses.drain().await.err().unwrap_or(CloseReason::Normal),
-                Event::Received(Err(error @ FrameError::Size { .. })) => return CloseReason::InvalidFrameSize(error),
-            };
-            match &self.expiring_session {
-                Some(expiring_session) if expiring_session.is_renewed_by(&frame.bytes) => {
-                    match Box::pin(self.authenticate(Some(frame))).await {
-                        Ok(()) => continue,
-                        Err(reason) => return reason,
-                    }
+                Event::Received(Ok(None) | Err(FrameError::Io(_))) => return Err(CloseReason::Normal),
+                Event::Received(Err(error @ FrameError::Size { .. })) => {
+                    return Err(CloseReason::InvalidFrameSize(error));
                 }
-                Some(expiring_session) if expiring_session.has_ended() => {
-                    let expired = CloseReason::Rejected("the SASL session has expired".to_owned());
-                    return self.responses.drain().await.err().unwrap_or(expired);
+                Event::Stopping => {
+                    self.responses.drain().await?;
+                    return Err(CloseReason::Normal);
                 }
-                _ => {}
-            }
-            if reads_offsets(&frame.bytes)
-                && let Err(reason) = Box::pin(self.responses.drain()).await
-            {
-                return reason;
-            }
-            let reply = match self.dispatch(frame).await {
-                Ok(reply) => reply,
-                Err(reason) => return reason,
             };
-            if let Err(reason) = self.responses.add(reply).await {
-                return reason;
+
+            if let Some(session) = &self.expiring_session {
+                if session.is_renewed_by(&frame.bytes) {
+                    Box::pin(self.authenticate(Some(frame))).await?;
+                    continue;
+                }
+                if session.has_ended() {
+                    self.responses.drain().await?;
+                    return Err(CloseReason::Rejected("the SASL session has expired".to_owned()));
+                }
             }
-            if let Some(time) = self.info.state.mute.take()
-                && let Err(reason) = Box::pin(self.mute(time)).await
-            {
-                return reason;
+
+            if reads_offsets(&frame.bytes) {
+                Box::pin(self.responses.drain()).await?;
+            }
+            let response = self.dispatch(frame).await?;
+            self.responses.add(response).await?;
+
+            if let Some(throttle_time) = self.info.state.mute.take() {
+                Box::pin(self.mute(throttle_time)).await?;
             }
         }
     }
@@ -168,7 +165,9 @@ impl Connection {
             () = stop.begun() => return Err(CloseReason::Normal),
             session = authentication.run(renewal) => session?,
         };
-        (info.principal, info.by_token) = (session.principal.clone(), session.by_token);
+
+        info.principal = session.principal.clone();
+        info.by_token = session.by_token;
         info.state.connected.set_principal(&info.principal);
         *expiring_session = ExpiringSession::new(session, expiring_session.as_ref());
         Ok(())
@@ -181,7 +180,7 @@ impl Connection {
 
     async fn next_event(&mut self) -> Event {
         let has_capacity = self.responses.has_capacity();
-        if let Some(frame) = self.read_ahead.take_if(|_| has_capacity) {
+        if has_capacity && let Some(frame) = self.read_ahead.take() {
             return Event::Received(Ok(Some(*frame)));
         }
         tokio::select! {
@@ -195,10 +194,14 @@ impl Connection {
     /// Dispatches one frame and meanwhile writes answers that become ready. The frame's memory is given back when the
     /// request stands in its logs, whoever reads its answer.
     async fn dispatch(&mut self, Frame { bytes, held }: Frame) -> Result<QueuedResponse, CloseReason> {
-        let (node, info, stop) = (&self.node, &self.info, &mut self.stop);
-        let (account, request) = (Arc::clone(&self.responses.account), self.responses.counting.received(&bytes));
+        let node = &self.node;
+        let info = &self.info;
+        let stop = &mut self.stop;
+        let account = Arc::clone(&self.responses.account);
+        let request = self.responses.counting.received(&bytes);
         let peer_closed = is_cancelled_on_disconnect(&bytes)
             .then(|| Box::pin(peer_closed(&mut self.frames, self.max_frame, &mut self.read_ahead)));
+
         let dispatched = pin!(async {
             let handled = async {
                 match weight(&bytes) {

@@ -145,8 +145,12 @@ impl ResponseQueue {
 
     /// Writes an answer, and with it those after it that are ready.
     pub(super) async fn write(&mut self, first: ReadyResponse) -> Result<(), CloseReason> {
-        let (mut chunks, mut written, mut end) = (Vec::new(), Vec::new(), Ok(()));
-        let (mut next, mut all_bytes) = (Some(first), 0);
+        let mut chunks = Vec::new();
+        let mut written = Vec::new();
+        let mut all_bytes = 0;
+        let mut result = Ok(());
+
+        let mut next = Some(first);
         while let Some(ReadyResponse { request, reply, reservation, .. }) = next {
             let before = chunks.len();
             let outcome = match reply {
@@ -165,7 +169,7 @@ impl ResponseQueue {
                 Reply::Nothing => Outcome::default(),
                 Reply::Later(_) => unreachable!("a deferred response is resolved before it counts as ready"),
                 Reply::Close(reason) => {
-                    end = Err(CloseReason::Rejected(reason));
+                    result = Err(CloseReason::Rejected(reason));
                     break;
                 }
             };
@@ -185,7 +189,7 @@ impl ResponseQueue {
         for (request, outcome, bytes, _reservation) in written {
             self.counting.sent(request, &outcome, bytes);
         }
-        end
+        result
     }
 
     /// Only the answer to a Produce is looked at early. Another one could begin to wait for a lock, and keep it during the write.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
@@ -43,56 +43,134 @@ pub(super) struct Opened {
     pub(super) quorum_id: Uuid,
 }
 
-/// Opens the log dirs, and formats the new ones. One of several that cannot be used is left out, as in Kafka,
-/// unless the metadata log is to be in it.
+/// The facts that decide what is written into `meta.properties`. They describe the directories before any is formatted.
+struct Identity {
+    cluster_id: Option<String>,
+    /// Whether any log dir is formatted for KRaft.
+    is_formatted: bool,
+    has_metadata_log: bool,
+    has_lost_metadata: bool,
+    /// Whether an earlier release has run this node under the id of its first log dir.
+    uses_first_log_dir_id: bool,
+    /// The id that an earlier release may have taken from the first log dir.
+    first_log_dir_id: Option<Uuid>,
+}
+
+/// A log dir that cannot be used, and the reason.
+type OfflineDir = (PathBuf, LogDirError);
+
+/// Opens the log dirs, and formats the new ones. As in Kafka, an unusable log dir goes offline, unless it is the only one
+/// or the metadata log dir.
 pub(super) async fn open(
     config: &mut ServerConfig,
     disk: &Arc<dyn Disk>,
     descriptors: &Arc<Descriptors>,
 ) -> Result<Opened, StartError> {
-    let mut dirs = Vec::with_capacity(config.log_dirs.len());
-    let mut unusable = Vec::new();
-    let paths = config.log_dirs.clone();
-    let opened = paths.iter().try_for_each(|path| {
-        match open_readable(disk, Arc::clone(descriptors), path) {
-            Ok(dir) => dirs.push(dir),
-            Err(error) if may_go_offline(config, path, &error) => unusable.push((path, error)),
-            Err(error) => return Err(StartError::from(error)),
-        }
-        Ok(())
-    });
-    let open_metadata_dir = || LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir);
+    // Lock the directories. A separate metadata log dir is created only after the checks.
+    let (dirs, mut offline) = open_log_dirs(config, disk, descriptors)?;
     let is_metadata_dir_separate = !config.log_dirs.contains(&config.metadata_log_dir);
-    let has_metadata_dir = opened.is_ok() && disk.exists(&config.metadata_log_dir)?;
-    let mut separate_metadata_dir =
-        (is_metadata_dir_separate && has_metadata_dir).then(open_metadata_dir).transpose()?;
+    let mut separate_metadata_dir = None;
+    if disk.exists(&config.metadata_log_dir)? && is_metadata_dir_separate {
+        separate_metadata_dir = Some(open_metadata_dir(config, disk, descriptors)?);
+    }
     take_generated_id(config, &dirs);
-    let checked = opened
-        .and_then(|()| Ok(adoption::finish_cleanup(config, &**disk)?))
-        .and_then(
-            |()| if dirs.is_empty() { unusable.pop().map_or(Ok(()), |(_, error)| Err(error.into())) } else { Ok(()) },
-        )
-        .and_then(|()| check_metadata_location(config, &**disk, &dirs))
-        .and_then(|has_lost_metadata| {
-            finish_moves(&dirs)?;
-            check_directory_ids(&dirs)?;
-            Ok((has_lost_metadata, check_identity(config, dirs.iter().chain(&separate_metadata_dir))?))
-        });
-    let (has_lost_metadata, known) = checked?;
+
+    // Check them.
+    adoption::finish_cleanup(config, &**disk)?;
+    if dirs.is_empty()
+        && let Some((_, error)) = offline.pop()
+    {
+        return Err(error.into());
+    }
+    let has_lost_metadata = check_metadata_location(config, &**disk, &dirs)?;
+    finish_moves(&dirs)?;
+    check_directory_ids(&dirs)?;
+    let mut cluster_id = check_identity(config, dirs.iter().chain(&separate_metadata_dir))?;
     check_quorum(config, &**disk, &dirs, has_lost_metadata)?;
-    let first_id =
-        dirs.first().filter(|dir| dir.path() == paths[0]).and_then(|dir| quorum_id::offered_by(dir.meta_properties()?));
-    let is_of_first = quorum_id::is_of_first_log_dir(
-        config,
-        &**disk,
-        separate_metadata_dir.as_ref().and_then(LogDir::meta_properties),
-    )?;
-    // Version 0 was left by a Kafka with ZooKeeper.
+
+    // Decide the node's identity.
+    let first_log_dir = dirs.first().filter(|dir| dir.path() == config.log_dirs[0]);
+    let first_log_dir_id = first_log_dir.and_then(LogDir::meta_properties).and_then(quorum_id::offered_by);
+    let separate_meta = separate_metadata_dir.as_ref().and_then(LogDir::meta_properties);
+    let uses_first_log_dir_id = quorum_id::is_of_first_log_dir(config, &**disk, separate_meta)?;
+    // Version 0 was written by a ZooKeeper-based Kafka.
     let is_formatted = dirs.iter().filter_map(LogDir::meta_properties).any(|meta| meta.version > 0);
     let meeting = Meeting::find(config, disk, is_formatted).await?;
     let is_alone = !config.is_one_of_several() && meeting.is_none();
-    let cluster_id = known.or_else(|| is_alone.then(|| kafka_uuid::encode(random_uuid())));
-    let has_run = disk.exists(&config.metadata_log_dir.join(METADATA_DIRECTORY))?;
+    if cluster_id.is_none() && is_alone {
+        cluster_id = Some(kafka_uuid::encode(random_uuid()));
+    }
+    let has_metadata_log = disk.exists(&config.metadata_log_dir.join(METADATA_DIRECTORY))?;
+    let identity = Identity {
+        cluster_id,
+        is_formatted,
+        has_metadata_log,
+        has_lost_metadata,
+        uses_first_log_dir_id,
+        first_log_dir_id,
+    };
+
+    // Write it to the directories.
+    let found = format_log_dirs(config, &identity, dirs, &mut offline)?;
+    log_problems(&found, &offline);
+    if is_metadata_dir_separate && separate_metadata_dir.is_none() {
+        separate_metadata_dir = Some(open_metadata_dir(config, disk, descriptors)?);
+    }
+    if let Some(dir) = &mut separate_metadata_dir {
+        format(dir, config, identity.cluster_id.as_deref(), |meta| choose_quorum_id(meta, config, &identity))?;
+    }
+    if has_lost_metadata {
+        mark_metadata_as_lost(config, &**disk)?;
+    }
+
+    let metadata_dir = online(&found).chain(&separate_metadata_dir).find(|dir| dir.path() == config.metadata_log_dir);
+    let metadata_dir_meta = metadata_dir.and_then(LogDir::meta_properties).cloned();
+    let quorum_id =
+        metadata_dir_meta.as_ref().and_then(|meta| meta.directory_id).expect("the metadata log dir is formatted");
+    Ok(Opened {
+        dirs: found,
+        cluster_id: identity.cluster_id,
+        has_lost_metadata,
+        meeting,
+        separate_metadata_dir,
+        metadata_dir_meta,
+        quorum_id,
+    })
+}
+
+/// Locks the log dirs. Returns the usable ones in the order of `log.dirs`, and the offline ones.
+fn open_log_dirs(
+    config: &ServerConfig,
+    disk: &Arc<dyn Disk>,
+    descriptors: &Arc<Descriptors>,
+) -> Result<(Vec<LogDir>, Vec<OfflineDir>), LogDirError> {
+    let mut dirs = Vec::with_capacity(config.log_dirs.len());
+    let mut offline = Vec::new();
+    for path in &config.log_dirs {
+        match open_readable(disk, Arc::clone(descriptors), path) {
+            Ok(dir) => dirs.push(dir),
+            Err(error) if may_go_offline(config, path, &error) => offline.push((path.clone(), error)),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((dirs, offline))
+}
+
+fn open_metadata_dir(
+    config: &ServerConfig,
+    disk: &Arc<dyn Disk>,
+    descriptors: &Arc<Descriptors>,
+) -> Result<LogDir, LogDirError> {
+    LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)
+}
+
+/// Formats the usable log dirs, and adds those that fail to `offline`. Returns one entry for each path in `log.dirs`.
+fn format_log_dirs(
+    config: &ServerConfig,
+    identity: &Identity,
+    dirs: Vec<LogDir>,
+    offline: &mut Vec<OfflineDir>,
+) -> Result<Vec<FoundDir>, LogDirError> {
     let mut found = Vec::with_capacity(config.log_dirs.len());
     let mut usable = dirs.into_iter().peekable();
     for path in &config.log_dirs {
@@ -100,86 +178,89 @@ pub(super) async fn open(
             found.push(FoundDir { path: path.clone(), dir: None });
             continue;
         };
-        if (is_formatted || has_run) && dir.meta_properties().is_none() {
-            tracing::warn!(
-                target: "kafka.log.LogManager",
-                "{} has no meta.properties, so it is used as a new log dir. If a disk should be mounted there, stop \
-                 the broker and mount the disk",
-                path.display()
-            );
-        }
-        if *path == config.metadata_log_dir && config.log_dirs.len() > 1 {
-            // It may leave `log.dirs` later. A full disk gets the key at a later startup.
-            _ = format(&mut dir, config, cluster_id.as_deref(), quorum_id::claim);
-        }
-        let adjust = if is_of_first && dir.meta_properties().is_none() { quorum_id::disclaim } else { |_: &mut _| {} };
-        match format(&mut dir, config, cluster_id.as_deref(), adjust).map_err(LogDirError::from) {
+        match format_log_dir(&mut dir, config, identity).map_err(LogDirError::from) {
             Ok(id) => found.push(FoundDir { path: path.clone(), dir: Some((dir, id)) }),
             Err(error) if may_go_offline(config, path, &error) => {
-                unusable.push((path, error));
+                offline.push((path.clone(), error));
                 found.push(FoundDir { path: path.clone(), dir: None });
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
     }
-    for corruption in found.iter().filter_map(|found| found.dir.as_ref()).flat_map(|(dir, _)| dir.corrupt_checkpoints())
-    {
+    Ok(found)
+}
+
+/// Formats one of `log.dirs`, and returns its directory id.
+fn format_log_dir(dir: &mut LogDir, config: &ServerConfig, identity: &Identity) -> Result<Uuid, DiskError> {
+    if (identity.is_formatted || identity.has_metadata_log) && dir.meta_properties().is_none() {
+        tracing::warn!(
+            target: "kafka.log.LogManager",
+            "{} has no meta.properties, so it is used as a new log dir. If a disk should be mounted there, stop the \
+             broker and mount the disk",
+            dir.path().display()
+        );
+    }
+
+    let cluster_id = identity.cluster_id.as_deref();
+    if dir.path() == config.metadata_log_dir && config.log_dirs.len() > 1 {
+        // The metadata log dir may be removed from `log.dirs` later. A full disk gets the key at a later startup.
+        _ = format(dir, config, cluster_id, quorum_id::claim);
+    }
+    if identity.uses_first_log_dir_id && dir.meta_properties().is_none() {
+        format(dir, config, cluster_id, quorum_id::disclaim)
+    } else {
+        format(dir, config, cluster_id, |_| {})
+    }
+}
+
+/// Sets the node's id in the quorum. `meta` belongs to a separate metadata log dir.
+fn choose_quorum_id(meta: &mut MetaProperties, config: &ServerConfig, identity: &Identity) {
+    if identity.uses_first_log_dir_id {
+        // If the id is unknown, the disk of the first log dir may be mounted again. The next startup then decides.
+        if identity.first_log_dir_id.is_some() {
+            meta.directory_id = identity.first_log_dir_id;
+            quorum_id::claim(meta);
+        }
+        return;
+    }
+
+    let has_existing_quorum = identity.has_lost_metadata || (identity.has_metadata_log && config.is_one_of_several());
+    if has_existing_quorum && meta.directory_id != identity.first_log_dir_id {
+        // As `--no-initial-controllers`. With this key, an earlier release takes the same id.
+        meta.other.entry(INITIAL_CONTROLLERS.to_owned()).or_default();
+    }
+    quorum_id::claim(meta);
+}
+
+/// Logs the corrupt checkpoint files and the offline log dirs.
+fn log_problems(found: &[FoundDir], offline: &[OfflineDir]) {
+    for corruption in online(found).flat_map(LogDir::corrupt_checkpoints) {
         tracing::warn!(
             target: "kafka.log.LogManager",
             "{corruption}; the file's contents are rebuilt from the logs. Check the disk"
         );
     }
-    for (path, error) in &unusable {
+    for (path, error) in offline {
         tracing::error!(
             target: "kafka.log.LogManager",
             "Failed to create or validate data directory {}: it is offline until the next restart: {error}",
             path.display()
         );
     }
-    if is_metadata_dir_separate && separate_metadata_dir.is_none() {
-        separate_metadata_dir =
-            Some(LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)?);
-    }
-    if let Some(metadata_dir) = &mut separate_metadata_dir {
-        format(metadata_dir, config, cluster_id.as_deref(), |meta| match first_id {
-            _ if !is_of_first => {
-                if (has_lost_metadata || (has_run && config.is_one_of_several())) && meta.directory_id != first_id {
-                    // As `--no-initial-controllers`. With this key, an earlier release takes the same id.
-                    meta.other.entry(INITIAL_CONTROLLERS.to_owned()).or_default();
-                }
-                quorum_id::claim(meta);
-            }
-            Some(_) => {
-                meta.directory_id = first_id;
-                quorum_id::claim(meta);
-            }
-            // That disk may be mounted again, so the next startup decides.
-            None => {}
-        })?;
-    }
-    if has_lost_metadata {
-        tracing::warn!(
-            target: "kafka.log.LogManager",
-            "This node has partitions, but no metadata log in {}. Waiting for the metadata from the other controllers. \
-             If this node should have its own metadata log, check metadata.log.dir and the mounts",
-            config.metadata_log_dir.display()
-        );
-        disk.replace(&config.metadata_log_dir.join(METADATA_LOST_FILE), b"")?;
-    }
-    let usable = found.iter().filter_map(|found| Some(&found.dir.as_ref()?.0));
-    let metadata_dir = usable.chain(&separate_metadata_dir).find(|dir| dir.path() == config.metadata_log_dir);
-    let metadata_dir_meta = metadata_dir.and_then(LogDir::meta_properties).cloned();
-    let quorum_id =
-        metadata_dir_meta.as_ref().and_then(|meta| meta.directory_id).expect("the metadata log dir is formatted");
-    Ok(Opened {
-        dirs: found,
-        cluster_id,
-        has_lost_metadata,
-        meeting,
-        separate_metadata_dir,
-        metadata_dir_meta,
-        quorum_id,
-    })
+}
+
+fn mark_metadata_as_lost(config: &ServerConfig, disk: &dyn Disk) -> std::io::Result<()> {
+    tracing::warn!(
+        target: "kafka.log.LogManager",
+        "This node has partitions, but no metadata log in {}. Waiting for the metadata from the other controllers. If \
+         this node should have its own metadata log, check metadata.log.dir and the mounts",
+        config.metadata_log_dir.display()
+    );
+    disk.replace(&config.metadata_log_dir.join(METADATA_LOST_FILE), b"")
+}
+
+fn online(found: &[FoundDir]) -> impl Iterator<Item = &LogDir> {
+    found.iter().filter_map(|found| found.dir.as_ref()).map(|(dir, _)| dir)
 }
 
 /// Checks the log dirs that exist as [`open`] does. A running broker may be moving partitions, so copies are not looked for.
@@ -222,11 +303,15 @@ fn open_readable(disk: &Arc<dyn Disk>, descriptors: Arc<Descriptors>, path: &Pat
 
 /// A node without `node.id` keeps the id that it got from ZooKeeper, or that an adopted Kafka had.
 fn take_generated_id(config: &mut ServerConfig, dirs: &[LogDir]) {
+    if config.is_node_id_set {
+        return;
+    }
+
     let is_generated =
         |meta: &MetaProperties, id: &i32| meta.version > 0 && milena_zookeeper::GENERATED_IDS.contains(id);
     let mut metas = dirs.iter().filter_map(LogDir::meta_properties);
     let id = metas.find_map(|meta| meta.node_id.filter(|id| meta.is_guarded || is_generated(meta, id)));
-    if let Some(id) = id.filter(|_| !config.is_node_id_set) {
+    if let Some(id) = id {
         config.take_node_id(id);
     }
 }
@@ -262,15 +347,29 @@ fn check_metadata_location(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDi
         // Kafka's controllers have the metadata.
         return Ok(false);
     }
+
     let expected = config.metadata_log_dir.join(METADATA_DIRECTORY);
     for dir in dirs {
         let here = dir.path().join(METADATA_DIRECTORY);
         if here != expected && disk.exists(&here)? {
-            let (found, expected) = (dir.path().display().to_string(), config.metadata_log_dir.display().to_string());
-            return Err(StartError::MetadataElsewhere { found, expected });
+            return Err(StartError::MetadataElsewhere {
+                found: dir.path().display().to_string(),
+                expected: config.metadata_log_dir.display().to_string(),
+            });
         }
     }
+
     let metadata_dir = disk.exists(&expected)?.then_some(&*config.metadata_log_dir);
+    check_kafka_metadata(dirs, metadata_dir)?;
+    if metadata_dir.is_some() {
+        return Ok(disk.exists(&config.metadata_log_dir.join(METADATA_LOST_FILE))?);
+    }
+    check_partitions_without_metadata(config, disk, dirs)
+}
+
+/// Refuses a log dir with Kafka's metadata log, unless the log dir belongs to this node's cluster. `metadata_dir` is
+/// `None` if the node has no metadata log of its own.
+fn check_kafka_metadata(dirs: &[LogDir], metadata_dir: Option<&Path>) -> Result<(), StartError> {
     for dir in dirs {
         let Some(of_kafka) = dir.partitions()?.into_iter().find(|dir| dir.kind == PartitionDirKind::ClusterMetadata)
         else {
@@ -286,9 +385,16 @@ fn check_metadata_location(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDi
             of_kafka.path.display()
         );
     }
-    if metadata_dir.is_some() {
-        return Ok(disk.exists(&config.metadata_log_dir.join(METADATA_LOST_FILE))?);
-    }
+    Ok(())
+}
+
+/// For a node without a metadata log: returns whether it has partitions. Fails if it cannot get their metadata from other
+/// nodes.
+fn check_partitions_without_metadata(
+    config: &ServerConfig,
+    disk: &dyn Disk,
+    dirs: &[LogDir],
+) -> Result<bool, StartError> {
     let mut has_lost_metadata = false;
     for dir in dirs {
         let Some(meta) = dir.meta_properties() else { continue };
@@ -404,6 +510,7 @@ fn format(
         other: known.as_ref().map(|meta| meta.other.clone()).unwrap_or_default(),
     };
     adjust(&mut meta);
+
     if known.as_ref() != Some(&meta) {
         dir.write_meta_properties(meta)?;
     }

@@ -84,34 +84,10 @@ pub(super) async fn register(
     previous_broker_epoch: Option<i64>,
     bound: &[BoundListener],
 ) -> Result<i64, StartError> {
-    let text = |text: &str| StrBytes::from_string(text.to_owned());
-    let listeners = config.listeners.iter().zip(bound).map(|(listener, bound)| {
-        let (host, port) = advertised(listener, bound);
-        Listener::default()
-            .with_name(text(&listener.name))
-            .with_host(text(&host))
-            .with_port(port)
-            .with_security_protocol(listener.protocol.id())
-    });
-    let feature = |name: &str, min, max| {
-        Feature::default().with_name(text(name)).with_min_supported_version(min).with_max_supported_version(max)
-    };
-    let mut request = BrokerRegistrationRequest::default()
-        .with_broker_id(BrokerId(config.node_id))
-        .with_cluster_id(text(cluster_id))
-        .with_incarnation_id(controller.incarnation_id().unwrap_or_else(random_uuid))
-        .with_listeners(listeners.collect())
-        .with_features(
-            milena_metadata::image::registered_features().map(|(name, min, max)| feature(name, *min, *max)).collect(),
-        )
-        .with_rack(config.rack.as_deref().map(text))
-        .with_log_dirs(directory_ids.to_vec())
-        .with_previous_broker_epoch(previous_broker_epoch.unwrap_or(-1));
-    if let Some(topic) = config.named_schema_topic() {
-        request.features.push(feature(&format!("{}{topic}", registry_topic::FEATURE_PREFIX), 0, 0));
-    }
-    let failed = |what: &str| StartError::Registration(what.to_owned());
-    let (mut began, mut is_duplicate) = (Instant::now(), false);
+    let request = registration_request(config, controller, cluster_id, directory_ids, previous_broker_epoch, bound);
+
+    let mut began = Instant::now();
+    let mut is_duplicate = false;
     loop {
         let deadline = began + config.quorum.registration_timeout;
         let call = (4, request.clone());
@@ -127,7 +103,7 @@ pub(super) async fn register(
                     is_duplicate = true;
                     tokio::time::sleep(DUPLICATE_RETRY_BACKOFF).await;
                 }
-                Some(error) => return Err(failed(&error.to_string())),
+                Some(error) => return Err(StartError::Registration(error.to_string())),
             },
             // The controller takes this start of the broker for the same one, however often it registers.
             Err(SubmitError::NotController { .. } | SubmitError::OutcomeUnknown) if Instant::now() < deadline => {
@@ -141,16 +117,60 @@ pub(super) async fn register(
                 );
                 began = Instant::now();
             }
-            Err(error) => {
-                // If this node's own log has failed, an earlier refusal by others is not the cause.
-                if error == SubmitError::Stopped
-                    && let Ok(failure) = timeout(FAILURE_WAIT, controller.failed()).await
-                {
-                    return Err(failed(&failure.to_string()));
-                }
-                return Err(controller.refusal().map_or_else(|| failed(&error.to_string()), StartError::Refused));
-            }
+            Err(error) => return Err(registration_error(controller, error).await),
         }
+    }
+}
+
+fn registration_request(
+    config: &ServerConfig,
+    controller: &Controller,
+    cluster_id: &str,
+    directory_ids: &[Uuid],
+    previous_broker_epoch: Option<i64>,
+    bound: &[BoundListener],
+) -> BrokerRegistrationRequest {
+    let text = |text: &str| StrBytes::from_string(text.to_owned());
+    let listeners = config.listeners.iter().zip(bound).map(|(listener, bound)| {
+        let (host, port) = advertised(listener, bound);
+        Listener::default()
+            .with_name(text(&listener.name))
+            .with_host(text(&host))
+            .with_port(port)
+            .with_security_protocol(listener.protocol.id())
+    });
+    let feature = |name: &str, min, max| {
+        Feature::default().with_name(text(name)).with_min_supported_version(min).with_max_supported_version(max)
+    };
+
+    let mut request = BrokerRegistrationRequest::default()
+        .with_broker_id(BrokerId(config.node_id))
+        .with_cluster_id(text(cluster_id))
+        .with_incarnation_id(controller.incarnation_id().unwrap_or_else(random_uuid))
+        .with_listeners(listeners.collect())
+        .with_features(
+            milena_metadata::image::registered_features().map(|(name, min, max)| feature(name, *min, *max)).collect(),
+        )
+        .with_rack(config.rack.as_deref().map(text))
+        .with_log_dirs(directory_ids.to_vec())
+        .with_previous_broker_epoch(previous_broker_epoch.unwrap_or(-1));
+    if let Some(topic) = config.named_schema_topic() {
+        request.features.push(feature(&format!("{}{topic}", registry_topic::FEATURE_PREFIX), 0, 0));
+    }
+    request
+}
+
+/// Finds the root cause of a registration that has failed with `error`.
+async fn registration_error(controller: &Controller, error: SubmitError) -> StartError {
+    // If this node's own log has failed, an earlier refusal by other nodes is not the cause.
+    if error == SubmitError::Stopped
+        && let Ok(failure) = timeout(FAILURE_WAIT, controller.failed()).await
+    {
+        return StartError::Registration(failure.to_string());
+    }
+    match controller.refusal() {
+        Some(reason) => StartError::Refused(reason),
+        None => StartError::Registration(error.to_string()),
     }
 }
 
