@@ -1,6 +1,6 @@
 //! Reads of records: a consumer's long poll ([`read`]), cold reads, old formats, sessions with their [`slots`], and the limits of replication.
 //!
-//! A follower's request waits in the server's `handlers/fetch/follower`.
+//! A follower's request waits in [`crate::replication::leader::fetch`].
 
 pub mod convert;
 pub mod read;

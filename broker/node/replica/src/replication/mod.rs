@@ -1,8 +1,8 @@
 //! Replication: this broker's followers fetch from their leaders, and its leaders maintain their ISRs.
 //!
 //! ```text
-//!  partitions that follow ──> fetchers of each leader ──────> that broker's `handlers/fetch/follower.rs`
-//!  partitions that lead ────> in_sync ──> AlterPartition ──> the controller
+//!  partitions that follow ──> fetchers of each leader ──────> that broker's `leader::fetch`
+//!  partitions that lead ────> leader::in_sync ──> AlterPartition ──> the controller
 //! ```
 //!
 //! The partition's core (`broker/logic/partition-core`) decides what to request and what a response means. This module
