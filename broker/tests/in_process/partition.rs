@@ -518,7 +518,7 @@ fn a_busy_log_delays_the_check_of_followers_only_until_it_is_free() {
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let mut late = JoinSet::new();
-    partition.with_log_blocking(|_| runtime.block_on(partition.look_after_followers(&mut late)));
+    partition.with_log_blocking(|_| runtime.block_on(partition.check_followers(&mut late)));
 
     let changes = runtime.block_on(async { tokio::time::timeout(PATIENCE, fixture.host.in_sync_changes.next()).await });
     assert!(!changes.unwrap()[0].1.new_isr.iter().any(|replica| replica.broker_id == OTHER));

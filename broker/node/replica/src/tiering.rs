@@ -112,7 +112,7 @@ async fn supervise(context: &Arc<TieringContext>) {
 /// Retention does not wait for uploads, so it also works while the store hangs.
 async fn lead(led: LedPartition) {
     // After a restore, an earlier leadership may have had another tier.
-    led.partition.tier_state.set_shown_end(0);
+    led.partition.tier_state.set_verified_end(0);
     let verify = verify_objects_for_retention(Arc::clone(&led.context), Arc::clone(&led.partition));
     tokio::join!(biased; Box::pin(manifests::keep(&led)), Box::pin(led.keep_retention()), Box::pin(verify));
 }
@@ -132,7 +132,7 @@ async fn verify_objects_for_retention(context: Arc<TieringContext>, partition: A
             continue;
         }
         backoff.on_success();
-        partition.tier_state.set_shown_end(wanted_end);
+        partition.tier_state.set_verified_end(wanted_end);
         let (node, partition) = (Arc::clone(&context.node), Arc::clone(&partition));
         // Only a panic makes it fail.
         _ = crate::env::spawn_blocking(move || crate::maintenance::retain(&node, &partition, node.now())).await;

@@ -58,7 +58,7 @@ fn check_successor(broker: InProcess, disks: &Disks, log_dirs: &str) {
     let mut client = broker.connect();
     assert_eq!(client.delete_topic("t"), 0);
     client.create_topic("unrelated", 2, KEEP);
-    broker.node().replicas.directories().wish(&TopicPartition::new("t", 0), 0);
+    broker.node().replicas.directories().set_preferred_log_dir(&TopicPartition::new("t", 0), 0);
     client.create_topic("t", 1, KEEP);
     assert_eq!(client.produce("t", 0, b"new"), (0, 0));
     broker.crash(disks);

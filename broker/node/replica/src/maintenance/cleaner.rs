@@ -432,7 +432,7 @@ impl Shared {
             }
         }
         partition.with_log_in_background(|log| log.cleaned_up_to(source, round.end_offset()));
-        partition.tell_of_cleaning();
+        partition.report_compaction();
         Ok(Outcome::Cleaned(round.stats()))
     }
 
@@ -448,7 +448,7 @@ impl Shared {
                 }
                 let _ = partition.on_read_failure(error);
             }
-            CleaningError::Read(ReadError::Corrupt(corruption)) => _ = partition.on_damage(&corruption),
+            CleaningError::Read(ReadError::Corrupt(corruption)) => _ = partition.on_corruption(&corruption),
             CleaningError::Read(ReadError::Undecodable(reason)) => {
                 tracing::warn!(
                     target: TARGET,

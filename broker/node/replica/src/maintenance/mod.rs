@@ -74,12 +74,12 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
             _ = stop.wait_for(|stop| *stop) => break,
             () = tokio::time::sleep(STEP) => false,
             // A producer retries at once after a full disk. One extra round per step is enough.
-            () = node.replicas.directories().room_wanted(), if !frees_space => true,
+            () = node.replicas.directories().space_needed(), if !frees_space => true,
         };
         let now_ms = node.clock.monotonic().as_millis() as i64;
         let due = Due {
             flushes: node.replicas.host().flushes_by_time.load(Ordering::Relaxed),
-            cuts: node.replicas.host().awaits_cuts.swap(false, Ordering::AcqRel),
+            cuts: node.replicas.host().has_pending_truncations.swap(false, Ordering::AcqRel),
             retention: retention.take(now_ms) || frees_space,
             recovery_points: recovery_points.take(now_ms),
             log_starts: log_starts.take(now_ms),
@@ -93,7 +93,8 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
         }
         for (log_dir, steps) in steps.iter_mut().enumerate() {
             // An idle log dir costs nothing, however many partitions it has.
-            let high_watermarks = due.high_watermarks && node.replicas.directories().get(log_dir).take_moved();
+            let high_watermarks =
+                due.high_watermarks && node.replicas.directories().get(log_dir).take_high_watermarks_dirty();
             let due = Due { high_watermarks, ..due };
             if due != Due::default() || steps.owed != Due::default() || node.replicas.has_deletions() {
                 let (node, disk) = (Arc::clone(&node), Arc::clone(&disk));
@@ -165,7 +166,7 @@ impl Due {
         {
             partition.sync_if_older_than_flush_ms(now);
             if self.cuts
-                && let Err(error) = partition.cut_to_lead(now, || node.replicas.write_bounds(partition))
+                && let Err(error) = partition.truncate_to_lead(now, || node.replicas.write_bounds(partition))
             {
                 let name = &partition.topic_partition;
                 tracing::warn!(
@@ -203,7 +204,7 @@ impl Due {
         if self.high_watermarks
             && !directories.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, high_watermark)
         {
-            directories.get(log_dir).note_moved();
+            directories.get(log_dir).mark_high_watermarks_dirty();
         }
         if self.log_starts {
             directories.write_checkpoint(
@@ -252,7 +253,7 @@ pub(crate) fn retain(node: &ReplicaNode, partition: &Partition, now: Timestamp) 
     let log_dir = partition.log_dir();
     let removed = partition.with_log_blocking(begin).and_then(|expiry| {
         let Some(expiry) = expiry else { return Ok(None) };
-        partition.tell_of_log_start();
+        partition.notify_log_start();
         partition.remove_expired(expiry).map(Some)
     });
     match removed {

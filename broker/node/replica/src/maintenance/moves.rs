@@ -146,7 +146,7 @@ impl Copiers {
                 self.node.replicas.directories().fail(wanted.target, &error);
             }
             MoveError::Source(ReadError::Disk(error)) => _ = wanted.partition.on_read_failure(error),
-            MoveError::Source(ReadError::Corrupt(corruption)) => _ = wanted.partition.on_damage(&corruption),
+            MoveError::Source(ReadError::Corrupt(corruption)) => _ = wanted.partition.on_corruption(&corruption),
             MoveError::Source(ReadError::Undecodable(_) | ReadError::OffsetOutOfRange(_))
             | MoveError::Target(_)
             | MoveError::Corrupt

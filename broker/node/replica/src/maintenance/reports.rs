@@ -71,7 +71,7 @@ async fn keep_reporting(node: &ReplicaNode) {
     let mut withheld = WithheldWarnings::default();
     let (unreported, mut needs_all) = (&replicas.host().unreported, true);
     loop {
-        let failed = replicas.fail_what_lies_offline();
+        let failed = replicas.fail_offline_partitions();
         let scope = Some(unreported.take()).filter(|_| !needs_all && failed.is_empty()).unwrap_or(Scope::ALL);
         let mut has_succeeded = report_assignments(node, &scope).await && node.report_cordoned(TIMEOUT).await && {
             let has_new_failure = failed.iter().any(|id| !reported.contains(id));

@@ -14,11 +14,11 @@ use super::Replicas;
 use super::partition::Partition;
 
 /// How long a change waits while no partition finishes its part.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits for tasks as long as one of them ends from time to time.
 pub(super) async fn join_unless_stuck(tasks: &mut JoinSet<()>) {
-    while let Ok(Some(_)) = timeout(PATIENCE, tasks.join_next()).await {}
+    while let Ok(Some(_)) = timeout(PROGRESS_TIMEOUT, tasks.join_next()).await {}
 }
 
 impl Replicas {

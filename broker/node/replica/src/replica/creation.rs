@@ -17,22 +17,22 @@ use tokio::task::JoinSet;
 use super::catching_up::join_unless_stuck;
 use super::loading::discovery::Key;
 use super::partition::Partition;
-use super::{Opening, Replicas, THREADS_MAX, folded};
+use super::{Opening, Replicas, THREADS_MAX, case_folded};
 use crate::env::spawn_blocking;
 
 /// A log that the broker is to create or open.
 #[derive(Debug, Clone)]
-pub(super) struct Wanted {
+pub(super) struct LogToOpen {
     /// The metadata that asks for it.
     pub(super) image: Arc<MetadataImage>,
     pub(super) topic: Arc<TopicImage>,
     pub(super) index: i32,
     pub(super) config: Arc<LogConfig>,
     /// The log dir of an existing log.
-    pub(super) lies_in: Option<usize>,
+    pub(super) existing_log_dir: Option<usize>,
 }
 
-impl Wanted {
+impl LogToOpen {
     fn key(&self) -> Key {
         (self.topic.id, self.index)
     }
@@ -41,8 +41,8 @@ impl Wanted {
         TopicPartition::new(Arc::clone(&self.topic.name), self.index)
     }
 
-    fn folded_name(&self) -> TopicPartition {
-        folded(&self.topic.name, self.index)
+    fn case_folded_name(&self) -> TopicPartition {
+        case_folded(&self.topic.name, self.index)
     }
 }
 
@@ -51,16 +51,16 @@ impl Wanted {
 pub(super) struct Creations {
     /// By log dir. A failover has other threads, so it does not queue behind slow creations.
     threads: Vec<Semaphore>,
-    /// [`Wanted::lies_in`] of each, by its folded name. Only the task that applies the metadata changes this.
-    under_way: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
+    /// [`LogToOpen::existing_log_dir`] of each, by its folded name. Only the task that applies the metadata changes this.
+    in_progress: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
     /// Those whose tasks have ended, with or without a log.
-    ended: Mutex<Vec<(Wanted, Option<Arc<Partition>>)>>,
+    ended: Mutex<Vec<(LogToOpen, Option<Arc<Partition>>)>>,
 }
 
 impl Creations {
     pub(super) fn new(log_dirs: usize) -> Self {
         let threads = (0..log_dirs).map(|_| Semaphore::new(THREADS_MAX)).collect();
-        Self { threads, under_way: Mutex::default(), ended: Mutex::default() }
+        Self { threads, in_progress: Mutex::default(), ended: Mutex::default() }
     }
 
     /// Cancels the creations that still wait for a thread.
@@ -70,35 +70,35 @@ impl Creations {
 
     /// Whether a new log with this name is being created.
     pub(super) fn is_creating(&self, topic: &str, index: i32) -> bool {
-        self.under_way.lock().get(&folded(topic, index)) == Some(&None)
+        self.in_progress.lock().get(&case_folded(topic, index)) == Some(&None)
     }
 
     /// Whether an existing log in this log dir is being opened.
     pub(super) fn is_reopening_in(&self, log_dir: usize) -> bool {
-        self.under_way.lock().values().any(|lies_in| *lies_in == Some(log_dir))
+        self.in_progress.lock().values().any(|existing_log_dir| *existing_log_dir == Some(log_dir))
     }
 
-    fn is_under_way(&self, wanted: &Wanted) -> bool {
-        self.under_way.lock().contains_key(&wanted.folded_name())
+    fn is_in_progress(&self, wanted: &LogToOpen) -> bool {
+        self.in_progress.lock().contains_key(&wanted.case_folded_name())
     }
 }
 
 impl Replicas {
     /// Waits until [`Replicas::retry_when_space_is_free`] has work: a log has lacked room, is healed, or is late. Cancel-safe.
     pub async fn has_waiting_logs(&self) {
-        while self.waiting_for_room.lock().is_empty() && self.creations.under_way.lock().is_empty() {
-            self.has_healed.notified().await;
+        while self.pending_logs.lock().is_empty() && self.creations.in_progress.lock().is_empty() {
+            self.log_repaired.notified().await;
         }
     }
 
     /// Takes late logs in, and tries again those that wait. Never call it while [`Replicas::apply`] runs.
     pub async fn retry_when_space_is_free(self: &Arc<Self>, now: Timestamp) {
         let image = self.image();
-        self.take_in_ended(&image, now).await;
+        self.register_ended(&image, now).await;
 
         let mut new = Vec::new();
         for wanted in self.waiting_logs(&image) {
-            match wanted.lies_in {
+            match wanted.existing_log_dir {
                 None => new.push(wanted),
                 Some(log_dir) if self.creations.is_reopening_in(log_dir) => {}
                 Some(_) => self.open_all(&image, vec![wanted], now).await,
@@ -110,18 +110,24 @@ impl Replicas {
     }
 
     /// The logs that wait and have no task. Forgets those that this broker no longer needs.
-    fn waiting_logs(&self, image: &Arc<MetadataImage>) -> Vec<Wanted> {
+    fn waiting_logs(&self, image: &Arc<MetadataImage>) -> Vec<LogToOpen> {
         let mut wanted = Vec::new();
-        self.waiting_for_room.lock().retain(|&(topic_id, index), &mut lies_in| {
+        self.pending_logs.lock().retain(|&(topic_id, index), &mut existing_log_dir| {
             let Some(topic) = image.topics.by_id(topic_id) else { return false };
             let is_ours = topic.partitions.get(&index).is_some_and(|it| it.replicas.contains(&self.host.id));
             if is_ours {
                 let config = self.settings.log_config(image, &topic.name);
-                wanted.push(Wanted { image: Arc::clone(image), topic: Arc::clone(topic), index, config, lies_in });
+                wanted.push(LogToOpen {
+                    image: Arc::clone(image),
+                    topic: Arc::clone(topic),
+                    index,
+                    config,
+                    existing_log_dir,
+                });
             }
             is_ours
         });
-        wanted.retain(|it| !self.creations.is_under_way(it));
+        wanted.retain(|it| !self.creations.is_in_progress(it));
         wanted
     }
 
@@ -129,38 +135,40 @@ impl Replicas {
     pub(super) async fn open_all(
         self: &Arc<Self>,
         image: &Arc<MetadataImage>,
-        mut wanted: Vec<Wanted>,
+        mut wanted: Vec<LogToOpen>,
         now: Timestamp,
     ) {
         while !wanted.is_empty() {
-            let leaving: BTreeSet<_> = self.leaving.lock().iter().map(|it| folded(&it.topic, it.partition)).collect();
-            let must_wait = |it: &mut Wanted| {
-                self.creations.is_under_way(it) || (it.lies_in.is_none() && leaving.contains(&it.folded_name()))
+            let leaving: BTreeSet<_> =
+                self.leaving.lock().iter().map(|it| case_folded(&it.topic, it.partition)).collect();
+            let must_wait = |it: &mut LogToOpen| {
+                self.creations.is_in_progress(it)
+                    || (it.existing_log_dir.is_none() && leaving.contains(&it.case_folded_name()))
             };
             for waiting in wanted.extract_if(.., must_wait) {
-                self.waiting_for_room.lock().insert(waiting.key(), waiting.lies_in);
+                self.pending_logs.lock().insert(waiting.key(), waiting.existing_log_dir);
             }
 
             // Two threads could both claim the directory of names that differ only in case. So those take turns.
-            let (mut tasks, mut namesakes) = (JoinSet::new(), Vec::new());
+            let (mut tasks, mut case_conflicts) = (JoinSet::new(), Vec::new());
             for wanted in wanted {
-                if self.creations.is_under_way(&wanted) {
-                    namesakes.push(wanted);
+                if self.creations.is_in_progress(&wanted) {
+                    case_conflicts.push(wanted);
                 } else {
-                    self.creations.under_way.lock().insert(wanted.folded_name(), wanted.lies_in);
+                    self.creations.in_progress.lock().insert(wanted.case_folded_name(), wanted.existing_log_dir);
                     tasks.spawn(Arc::clone(self).open_one(wanted, now));
                 }
             }
             join_unless_stuck(&mut tasks).await;
             tasks.detach_all();
-            self.take_in_ended(image, now).await;
-            wanted = namesakes;
+            self.register_ended(image, now).await;
+            wanted = case_conflicts;
         }
     }
 
-    async fn open_one(self: Arc<Self>, wanted: Wanted, now: Timestamp) {
-        let partition = if let Some(log_dir) = wanted.lies_in {
-            let (this, Wanted { image, topic, index, config, .. }) = (Arc::clone(&self), wanted.clone());
+    async fn open_one(self: Arc<Self>, wanted: LogToOpen, now: Timestamp) {
+        let partition = if let Some(log_dir) = wanted.existing_log_dir {
+            let (this, LogToOpen { image, topic, index, config, .. }) = (Arc::clone(&self), wanted.clone());
             let open = move || this.open_or_wait(&image, &topic, index, (log_dir, Opening::Existing), &config, now);
             spawn_blocking(open).await.ok().flatten()
         } else {
@@ -170,7 +178,7 @@ impl Replicas {
     }
 
     /// Creates a log in the first log dir that takes it; `None` if none does.
-    async fn create(self: &Arc<Self>, wanted: &Wanted, now: Timestamp) -> Option<Arc<Partition>> {
+    async fn create(self: &Arc<Self>, wanted: &LogToOpen, now: Timestamp) -> Option<Arc<Partition>> {
         // A log dir that hangs is tried again later, as a full one is.
         let progress = |log_dir: usize| &self.directories.get(log_dir).health.progress;
         let mut tried: Vec<usize> = (0..self.directories.len()).filter(|log_dir| progress(*log_dir).hangs()).collect();
@@ -195,7 +203,7 @@ impl Replicas {
                 Some(Err(error)) => is_full |= self.on_failure(&wanted.topic, wanted.index, &error),
                 None => is_full = true,
             }
-            self.directories.forget(log_dir);
+            self.directories.decrement_partitions(log_dir);
             tried.push(log_dir);
         }
 
@@ -206,7 +214,7 @@ impl Replicas {
             );
         }
         if is_full {
-            self.waiting_for_room.lock().insert(wanted.key(), None);
+            self.pending_logs.lock().insert(wanted.key(), None);
         }
         None
     }
@@ -215,10 +223,10 @@ impl Replicas {
     fn create_in(
         &self,
         log_dir: usize,
-        wanted: &Wanted,
+        wanted: &LogToOpen,
         now: Timestamp,
     ) -> Option<Result<Arc<Partition>, StorageError>> {
-        let Wanted { image, topic, index, config, .. } = wanted;
+        let LogToOpen { image, topic, index, config, .. } = wanted;
         let _write = self.directories.get(log_dir).health.progress.begin_write();
         let write_checkpoints = || self.directories.write_checkpoints(log_dir, &self.all());
         let is_free = self.removed[log_dir].release(&wanted.name(), write_checkpoints);
@@ -226,15 +234,15 @@ impl Replicas {
     }
 
     /// Lets the logs whose tasks have ended act on `image`, or gives them up if this broker no longer has their replicas.
-    async fn take_in_ended(self: &Arc<Self>, image: &Arc<MetadataImage>, now: Timestamp) {
+    async fn register_ended(self: &Arc<Self>, image: &Arc<MetadataImage>, now: Timestamp) {
         let ended = std::mem::take(&mut *self.creations.ended.lock());
         let (mut opened, mut behind, mut unwanted) = (Vec::new(), Vec::new(), Vec::new());
         for (wanted, partition) in ended {
-            self.creations.under_way.lock().remove(&wanted.folded_name());
+            self.creations.in_progress.lock().remove(&wanted.case_folded_name());
             let registration = image.topics.partition_by_id(wanted.topic.id, wanted.index);
             let Some(registration) = registration.filter(|it| it.replicas.contains(&self.host.id)) else {
                 self.host.forget_findings(wanted.key());
-                if wanted.lies_in.is_none() {
+                if wanted.existing_log_dir.is_none() {
                     unwanted.extend(partition);
                 } else {
                     // It may have the last copy of some records. It stays, and the next startup quarantines it.
@@ -248,8 +256,8 @@ impl Replicas {
                 continue;
             };
 
-            self.waiting_for_room.lock().remove(&wanted.key());
-            if wanted.lies_in.is_none() {
+            self.pending_logs.lock().remove(&wanted.key());
+            if wanted.existing_log_dir.is_none() {
                 if registration.is_newcomer(self.host.id) {
                     partition.repair_state.note_added(registration.leader_epoch);
                 }
@@ -264,7 +272,7 @@ impl Replicas {
             }
             opened.push(partition);
         }
-        self.take_in(opened);
+        self.register(opened);
         tokio::join!(self.remove(image, unwanted, now), self.catch_up(behind));
     }
 

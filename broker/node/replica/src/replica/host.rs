@@ -44,7 +44,7 @@ pub struct Host {
     /// Whether one of its partitions has had a `flush.ms`.
     pub flushes_by_time: AtomicBool,
     /// Whether an elected partition may wait for its truncation to a mirror's stop offset.
-    pub awaits_cuts: AtomicBool,
+    pub has_pending_truncations: AtomicBool,
     /// What its partitions ask the controller for.
     pub in_sync_changes: InSyncChanges,
     /// A broker came or went, and with it perhaps a follower for which acknowledgements wait.
@@ -94,7 +94,7 @@ impl Host {
             mandate: Mandate::new(Arc::clone(&clock)),
             is_leaving: AtomicBool::new(false),
             flushes_by_time: AtomicBool::new(false),
-            awaits_cuts: AtomicBool::new(false),
+            has_pending_truncations: AtomicBool::new(false),
             in_sync_changes: InSyncChanges::default(),
             brokers_changed: Notify::new(),
             unreported: Unreported::default(),

@@ -46,11 +46,11 @@ pub struct Directory {
     /// What each checkpoint said when it was last written: an idle broker writes nothing.
     checkpointed: Mutex<BTreeMap<OffsetCheckpoint, BTreeMap<TopicPartition, Offset>>>,
     /// A high watermark may have moved since the last checkpoint.
-    has_moved: AtomicBool,
+    high_watermarks_dirty: AtomicBool,
     /// A log was opened that the cleaner's checkpoint must list.
     has_unlisted_holes: AtomicBool,
     /// The number and the bytes of what lies aside, as last counted.
-    aside: Mutex<(usize, u64)>,
+    quarantined_size: Mutex<(usize, u64)>,
     /// The old logs that were kept after a reassignment or a rebuild, each with the reason.
     kept: Mutex<Vec<LogProblem>>,
     has_new_quarantined: AtomicBool,
@@ -66,16 +66,16 @@ pub struct Directory {
 
 impl Directory {
     /// The next checkpoint of the high watermarks is worth writing.
-    pub fn note_moved(&self) {
+    pub fn mark_high_watermarks_dirty(&self) {
         // Most calls only read, so processors do not compete for the flag.
-        if !self.has_moved.load(Ordering::SeqCst) {
-            self.has_moved.store(true, Ordering::SeqCst);
+        if !self.high_watermarks_dirty.load(Ordering::SeqCst) {
+            self.high_watermarks_dirty.store(true, Ordering::SeqCst);
         }
     }
 
-    /// Whether [`Directory::note_moved`] was called since the last call.
-    pub fn take_moved(&self) -> bool {
-        self.has_moved.swap(false, Ordering::SeqCst)
+    /// Whether [`Directory::mark_high_watermarks_dirty`] was called since the last call.
+    pub fn take_high_watermarks_dirty(&self) -> bool {
+        self.high_watermarks_dirty.swap(false, Ordering::SeqCst)
     }
 
     /// Whether it takes no new partitions.
@@ -133,13 +133,13 @@ pub struct Directories {
     online: Online,
     recovery_threads: usize,
     /// Where partitions are to be created that somebody asked to have in a log dir before they were there. Held while one is chosen.
-    wishes: Mutex<BTreeMap<TopicPartition, usize>>,
+    preferred_log_dirs: Mutex<BTreeMap<TopicPartition, usize>>,
     /// Partitions whose move ends, and where: two log dirs list them meanwhile.
     arriving: Mutex<BTreeMap<TopicPartition, usize>>,
 }
 
 /// Wishes that are remembered: anybody may name partitions that will never be.
-const WISHES_MAX: usize = 10_000;
+const PREFERRED_LOG_DIRS_MAX: usize = 10_000;
 
 impl Directories {
     /// Takes over opened and formatted log dirs and starts a committer for each. The broker ends with the one of
@@ -155,10 +155,11 @@ impl Directories {
             .into_iter()
             .enumerate()
             .map(|(index, FoundDir { path, dir })| {
-                let needed = (path == metadata_log_dir).then(|| {
+                let fatal_message = (path == metadata_log_dir).then(|| {
                     format!("Shutdown broker because the metadata log dir {} has failed", metadata_log_dir.display())
                 });
-                let health = if dir.is_some() { Health::new(&online, needed) } else { Health::unusable(&online) };
+                let health =
+                    if dir.is_some() { Health::new(&online, fatal_message) } else { Health::unusable(&online) };
                 let (dir, id) = dir.map_or((None, Uuid::nil()), |(dir, id)| (Some(dir), id));
                 Ok(Directory {
                     path: std::path::absolute(path)?,
@@ -167,9 +168,9 @@ impl Directories {
                     committer: Committer::start(index, env.clone())?,
                     partitions: AtomicUsize::new(0),
                     checkpointed: Mutex::default(),
-                    has_moved: AtomicBool::new(true),
+                    high_watermarks_dirty: AtomicBool::new(true),
                     has_unlisted_holes: AtomicBool::new(false),
-                    aside: Mutex::default(),
+                    quarantined_size: Mutex::default(),
                     kept: Mutex::default(),
                     has_new_quarantined: AtomicBool::new(true),
                     cordoned: AtomicBool::new(false),
@@ -179,7 +180,7 @@ impl Directories {
                 })
             })
             .collect::<std::io::Result<_>>()?;
-        Ok(Self { all, online, recovery_threads, wishes: Mutex::default(), arriving: Mutex::default() })
+        Ok(Self { all, online, recovery_threads, preferred_log_dirs: Mutex::default(), arriving: Mutex::default() })
     }
 
     /// Notes the cluster's id in the log dirs of a new node, which has heard it from others.
@@ -250,8 +251,8 @@ impl Directories {
     }
 
     /// Waits until an append finds no room. Cancel-safe.
-    pub async fn room_wanted(&self) {
-        self.online.room_wanted().await;
+    pub async fn space_needed(&self) {
+        self.online.space_needed().await;
     }
 
     /// How many appends have found no room so far.
@@ -282,9 +283,9 @@ impl Directories {
     /// `cordoned.log.dirs`: the log dirs that take no new partitions, `*` for all.
     pub fn cordon(&self, listed: &[String]) {
         for directory in self.iter() {
-            let is_it =
+            let is_match =
                 |name: &String| name == "*" || std::path::absolute(name).is_ok_and(|path| path == directory.path);
-            directory.cordoned.store(listed.iter().any(is_it), Ordering::Relaxed);
+            directory.cordoned.store(listed.iter().any(is_match), Ordering::Relaxed);
         }
     }
 
@@ -297,37 +298,38 @@ impl Directories {
     /// The online log dir with the fewest partitions, one more now; not one of those that were tried. `None` if none is left. A cordoned one is chosen only
     /// if there is no other: the controller gave this broker the partition before it knew. A wish comes first.
     pub fn choose(&self, partition: &TopicPartition, tried: &[usize]) -> Option<usize> {
-        let mut wishes = self.wishes.lock();
-        let is_left = |index: &usize| !tried.contains(index) && !self.all[*index].health.is_offline();
-        if let Some(wished) = wishes.remove(partition).filter(is_left) {
-            self.remember(wished);
-            return Some(wished);
+        let mut preferred_log_dirs = self.preferred_log_dirs.lock();
+        let is_candidate = |index: &usize| !tried.contains(index) && !self.all[*index].health.is_offline();
+        if let Some(preferred) = preferred_log_dirs.remove(partition).filter(is_candidate) {
+            self.increment_partitions(preferred);
+            return Some(preferred);
         }
-        let mut left: Vec<usize> = (0..self.len()).filter(is_left).collect();
-        if left.iter().any(|index| !self.all[*index].is_cordoned()) {
-            left.retain(|index| !self.all[*index].is_cordoned());
+        let mut candidates: Vec<usize> = (0..self.len()).filter(is_candidate).collect();
+        if candidates.iter().any(|index| !self.all[*index].is_cordoned()) {
+            candidates.retain(|index| !self.all[*index].is_cordoned());
         }
-        let loads: Vec<usize> = left.iter().map(|index| self.all[*index].partitions.load(Ordering::Relaxed)).collect();
-        let chosen = left[least_loaded(&loads)?];
-        self.remember(chosen);
+        let loads: Vec<usize> =
+            candidates.iter().map(|index| self.all[*index].partitions.load(Ordering::Relaxed)).collect();
+        let chosen = candidates[least_loaded(&loads)?];
+        self.increment_partitions(chosen);
         Some(chosen)
     }
 
     /// A partition that is not there yet is to be created in this log dir.
-    pub fn wish(&self, partition: &TopicPartition, log_dir: usize) {
-        let mut wishes = self.wishes.lock();
-        if wishes.len() < WISHES_MAX || wishes.contains_key(partition) {
-            wishes.insert(partition.clone(), log_dir);
+    pub fn set_preferred_log_dir(&self, partition: &TopicPartition, log_dir: usize) {
+        let mut preferred_log_dirs = self.preferred_log_dirs.lock();
+        if preferred_log_dirs.len() < PREFERRED_LOG_DIRS_MAX || preferred_log_dirs.contains_key(partition) {
+            preferred_log_dirs.insert(partition.clone(), log_dir);
         }
     }
 
     /// One partition more lies there.
-    pub fn remember(&self, log_dir: usize) {
+    pub fn increment_partitions(&self, log_dir: usize) {
         self.all[log_dir].partitions.fetch_add(1, Ordering::Relaxed);
     }
 
     /// One partition less lies there.
-    pub fn forget(&self, log_dir: usize) {
+    pub fn decrement_partitions(&self, log_dir: usize) {
         self.all[log_dir].partitions.fetch_sub(1, Ordering::Relaxed);
     }
 
@@ -498,12 +500,12 @@ impl Directories {
         let name = load.topic_partition.clone();
         let (log, report) = match open(dir, load.clone()) {
             Err(StorageError::InconsistentTopicId(error)) => {
-                let aside = self.free_name((log_dir, dir), &name, image)?;
+                let quarantined_path = self.free_name((log_dir, dir), &name, image)?;
                 tracing::warn!(
                     target: "kafka.log.LogManager",
                     "{name} in {} has the log of another topic with the same name: {error}. \
                      That directory was renamed to {}",
-                    self.path(log_dir).display(), aside.display()
+                    self.path(log_dir).display(), quarantined_path.display()
                 );
                 dir.create_one(load)?
             }
@@ -519,7 +521,7 @@ impl Directories {
             );
         }
         if report.quarantined_bytes > 0 {
-            self.all[log_dir].note_aside();
+            self.all[log_dir].note_quarantined();
             tracing::warn!(
                 target: "kafka.log.UnifiedLog",
                 "{name} was truncated to offset {}, where its log is corrupt or has a gap. The {} bytes after that \

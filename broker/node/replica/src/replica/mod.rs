@@ -36,13 +36,13 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use uuid::Uuid;
 
-use creation::{Creations, Wanted};
+use creation::{Creations, LogToOpen};
 use host::Host;
 use log_dirs::Directories;
 use log_dirs::deletions::Deletions;
 use log_dirs::moves::Moves;
 use log_dirs::removed_names::RemovedNames;
-use parallel::{in_parallel, side_by_side};
+use parallel::{in_parallel, on_separate_threads};
 use partition::{AccessError, Partition, mirror_phase};
 use repair::reassigned_logs::UnprovenLogs;
 
@@ -89,7 +89,7 @@ enum Opening {
 }
 
 /// A partition that a start opens or creates.
-type Place = (Arc<TopicImage>, i32, Opening);
+type StartupLog = (Arc<TopicImage>, i32, Opening);
 
 /// The part of a change that needs the disks.
 #[derive(Debug, Default)]
@@ -97,11 +97,11 @@ struct DiskWork {
     /// Partitions that must catch up with what they were offered.
     behind: Vec<Arc<Partition>>,
     moved_away: Vec<Arc<Partition>>,
-    new: BTreeMap<(Uuid, i32), Wanted>,
+    new: BTreeMap<(Uuid, i32), LogToOpen>,
 }
 
 /// The name of a partition's directory, as a file system that ignores case compares it.
-fn folded(topic: &str, partition: i32) -> TopicPartition {
+fn case_folded(topic: &str, partition: i32) -> TopicPartition {
     TopicPartition::new(topic.to_ascii_lowercase(), partition)
 }
 
@@ -119,11 +119,11 @@ pub struct Replicas {
     deletions: Deletions,
     moves: Moves,
     /// What a disk that is full or hangs could not take: to be opened in the log dir where it lies, or to be created.
-    waiting_for_room: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
+    pending_logs: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
     /// The last disk error of each log that could not be opened or created.
     open_errors: Mutex<BTreeMap<(Uuid, i32), String>>,
     /// A healed log was added to those.
-    has_healed: Notify,
+    log_repaired: Notify,
     creations: Creations,
     /// For each log dir, the threads that changes of the metadata may use. Slow appends have others, and do not queue behind these.
     threads: Arc<[Semaphore]>,
@@ -154,9 +154,9 @@ impl Replicas {
             topics: ArcSwap::default(),
             deletions: Deletions::default(),
             moves: Moves::default(),
-            waiting_for_room: Mutex::default(),
+            pending_logs: Mutex::default(),
             open_errors: Mutex::default(),
-            has_healed: Notify::new(),
+            log_repaired: Notify::new(),
             unproven: UnprovenLogs::default(),
             leaving: Mutex::default(),
         };
@@ -372,8 +372,13 @@ impl Replicas {
             // An empty log could lose records if it took the place of one that is missing or could not be opened.
             if !self.hosted_before(topic.id, index) || self.may_replace_log(image, topic, index, registration) {
                 let config = Arc::clone(config.get_or_insert_with(|| self.settings.log_config(image, &topic.name)));
-                let wanted =
-                    Wanted { image: Arc::clone(image), topic: Arc::clone(topic), index, config, lies_in: None };
+                let wanted = LogToOpen {
+                    image: Arc::clone(image),
+                    topic: Arc::clone(topic),
+                    index,
+                    config,
+                    existing_log_dir: None,
+                };
                 work.new.insert((topic.id, index), wanted);
             }
         }
@@ -387,7 +392,7 @@ impl Replicas {
     }
 
     /// Makes partitions visible to requests. It copies the list of each topic once.
-    fn take_in(&self, opened: Vec<Arc<Partition>>) {
+    fn register(&self, opened: Vec<Arc<Partition>>) {
         let mut topics: BTreeMap<Uuid, TopicPartitions> = BTreeMap::new();
         for partition in opened {
             let topic_id = partition.topic_id;
@@ -436,7 +441,7 @@ impl Replicas {
             }
         };
         let all = 0..self.directories.len();
-        side_by_side(all.map(|log_dir| -> Box<dyn FnOnce() + Send> {
+        on_separate_threads(all.map(|log_dir| -> Box<dyn FnOnce() + Send> {
             Box::new({
                 let close = &close;
                 move || close(log_dir)

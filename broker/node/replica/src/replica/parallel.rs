@@ -26,7 +26,7 @@ pub(super) fn in_parallel<T: Sync>(items: &[T], work: impl Fn(&T) + Sync) {
 }
 
 /// Does every piece of work on a thread of its own and returns when all are done. Blocks.
-pub(super) fn side_by_side<'a>(pieces: impl Iterator<Item = Box<dyn FnOnce() + Send + 'a>>) {
+pub(super) fn on_separate_threads<'a>(pieces: impl Iterator<Item = Box<dyn FnOnce() + Send + 'a>>) {
     if has_one_thread() {
         return pieces.for_each(|work| work());
     }

@@ -80,9 +80,9 @@ pub struct Partition {
     /// The offset of the metadata that the core has last heard; it changes under the lock of the core.
     metadata_offset: AtomicI64,
     /// The last stable offset that waiting fetches have last heard of; it changes under the lock of the core.
-    told_stable_offset: AtomicI64,
+    notified_stable_offset: AtomicI64,
     /// The same for the log start offset; it changes under the append lock.
-    told_start_offset: AtomicI64,
+    notified_start_offset: AtomicI64,
     /// Locked after the core.
     pending: Mutex<Pending>,
     mirrored: Mutex<Mirrored>,
@@ -104,7 +104,7 @@ pub struct Partition {
     /// Followers that wait for it.
     pub followers: WaitingFollowers,
     /// A follower has said how far its log reaches, or its broker has come or gone.
-    follower_heard: Notify,
+    follower_changed: Notify,
 }
 
 impl Partition {
@@ -123,8 +123,8 @@ impl Partition {
             host: Arc::clone(host),
             meters: host.traffic.of_topic(topic_id),
             log_dir: AtomicUsize::new(log_dir),
-            told_stable_offset: AtomicI64::new(log.reader().last_stable_offset(core.published().high_watermark)),
-            told_start_offset: AtomicI64::new(log.position().log_start_offset),
+            notified_stable_offset: AtomicI64::new(log.reader().last_stable_offset(core.published().high_watermark)),
+            notified_start_offset: AtomicI64::new(log.position().log_start_offset),
             config: ArcSwap::new(Arc::clone(log.config())),
             reader: log.reader(),
             log: tokio::sync::Mutex::new(log),
@@ -143,7 +143,7 @@ impl Partition {
             is_removed: AtomicBool::new(false),
             fetch_waiters: FetchWaiters::default(),
             followers: WaitingFollowers::default(),
-            follower_heard: Notify::new(),
+            follower_changed: Notify::new(),
         });
         if partition.reader.lost_from().is_some() {
             partition.note_lost_head();
@@ -270,10 +270,10 @@ impl Partition {
     pub async fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
         let mut log = self.lock().await;
         let _thread = self.progress().thread().await;
-        crate::env::blocking(|| self.lend(&mut log, change))
+        crate::env::blocking(|| self.modify_log(&mut log, change))
     }
 
-    fn lend<T>(&self, log: &mut Log, change: impl FnOnce(&mut Log) -> T) -> T {
+    fn modify_log<T>(&self, log: &mut Log, change: impl FnOnce(&mut Log) -> T) -> T {
         let _write = self.progress().begin_write();
         let result = change(log);
         self.on_log_changed(log);
@@ -287,7 +287,7 @@ impl Partition {
 
     /// The same from a thread outside of the runtime.
     pub fn with_log_blocking<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
-        self.lend(&mut self.lock_blocking(), change)
+        self.modify_log(&mut self.lock_blocking(), change)
     }
 
     /// The same from a thread of low priority. At first it does not queue up: the lock would be handed to a thread that may
@@ -295,7 +295,7 @@ impl Partition {
     pub fn with_log_in_background<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
         for _ in 0..BACKGROUND_TRIES {
             if let Ok(mut log) = self.log.try_lock() {
-                return self.lend(&mut log, change);
+                return self.modify_log(&mut log, change);
             }
             std::thread::sleep(BACKGROUND_PAUSE);
         }
@@ -316,12 +316,12 @@ impl Partition {
             })
         };
         let start = self.with_log(delete).await?;
-        self.tell_of_log_start();
+        self.notify_log_start();
         Ok(start)
     }
 
     /// Wakes the followers after the log start has moved.
-    pub fn tell_of_log_start(&self) {
+    pub fn notify_log_start(&self) {
         self.followers.wake_all(self);
     }
 
@@ -361,8 +361,8 @@ impl Partition {
         let position = log.position();
         self.decide(log, |core, context| core.on_log(position, context));
         self.followers.on_log_end(self, position.log_end_offset);
-        if self.told_start_offset.load(Ordering::Relaxed) != position.log_start_offset {
-            self.told_start_offset.store(position.log_start_offset, Ordering::Relaxed);
+        if self.notified_start_offset.load(Ordering::Relaxed) != position.log_start_offset {
+            self.notified_start_offset.store(position.log_start_offset, Ordering::Relaxed);
             self.fetch_waiters.wake_all();
         }
     }
@@ -422,7 +422,7 @@ impl Partition {
         });
         let is_same_term = (before.standing, before.leader_epoch) == (now.standing, now.leader_epoch);
         if !is_same_term {
-            self.follower_heard.notify_waiters();
+            self.follower_changed.notify_waiters();
             self.followers.wake_all(self);
         }
         if now.followed_leader().is_some() && now.flushed != before.flushed {
@@ -434,7 +434,7 @@ impl Partition {
         }
 
         let stable = self.reader.last_stable_offset(now.high_watermark);
-        let stable_before = self.told_stable_offset.swap(stable, Ordering::Relaxed);
+        let stable_before = self.notified_stable_offset.swap(stable, Ordering::Relaxed);
         if is_same_term && now.high_watermark == before.high_watermark {
             // The log may hear of a high watermark after it is published, and a truncation rebuilds the transactions.
             if stable != stable_before {
@@ -443,7 +443,7 @@ impl Partition {
             return;
         }
 
-        self.directory().note_moved();
+        self.directory().mark_high_watermarks_dirty();
         if !is_same_term || now.high_watermark < before.high_watermark {
             self.fetch_waiters.wake_all();
         } else {

@@ -25,7 +25,7 @@ pub(crate) struct NewLeader {
 
 impl Replicas {
     /// The partitions of failed log dirs go offline: whoever waits for them is told. Answers the ids of these log dirs.
-    pub(crate) fn fail_what_lies_offline(&self) -> Vec<Uuid> {
+    pub(crate) fn fail_offline_partitions(&self) -> Vec<Uuid> {
         let directories = &self.directories;
         if !directories.any_offline() {
             return Vec::new();

@@ -116,13 +116,13 @@ impl Replicas {
             tracing::error!(target: "kafka.log.LogManager", "cannot close {}: {error}", partition.topic_partition);
         }
         self.directories.quarantine(partition.log_dir(), &partition.topic_partition, own_from);
-        self.directories.forget(partition.log_dir());
+        self.directories.decrement_partitions(partition.log_dir());
     }
 
     fn delete_log(&self, partition: &Partition, log: &mut Log, reason: Reason) {
         match log.delete(Uuid::from_u128(rand::random()), reason) {
             Ok(deletion) => {
-                self.directories.forget(partition.log_dir());
+                self.directories.decrement_partitions(partition.log_dir());
                 self.schedule_deletion(partition.log_dir(), deletion);
             }
             Err(error) => tracing::error!(

@@ -105,15 +105,15 @@ impl FetchWaiters {
     /// So many bytes more can be read; they are counted only if somebody needs the number.
     pub fn arrived(&self, count_bytes: impl FnOnce() -> i64) {
         let bytes = LazyCell::new(count_bytes);
-        self.tell(|waiter| waiter.arrived(|| *bytes));
+        self.notify(|waiter| waiter.arrived(|| *bytes));
     }
 
     /// Something every reader must look at: another leader, a moved log start, a failed or deleted log.
     pub fn wake_all(&self) {
-        self.tell(|_| false);
+        self.notify(|_| false);
     }
 
-    fn tell(&self, keeps_waiting: impl Fn(&FetchWaiter) -> bool) {
+    fn notify(&self, keeps_waiting: impl Fn(&FetchWaiter) -> bool) {
         self.waiting.lock().retain_mut(|(waiter, slot)| {
             let Some(waiter) = waiter.upgrade() else { return false };
             if let Some(slot) = slot.take() {

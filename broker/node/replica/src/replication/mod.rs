@@ -28,7 +28,7 @@ use leader::in_sync;
 pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch::Receiver<bool>) {
     let mut duties = JoinSet::new();
     duties.spawn(in_sync::send_changes(Arc::clone(&node)));
-    duties.spawn(in_sync::look_after_followers(Arc::clone(&node)));
+    duties.spawn(in_sync::check_followers(Arc::clone(&node)));
     let (host, mut settings, mut metadata) = (node.replicas.host(), node.live.changes(), node.replicas.changes());
     let mut fetchers: BTreeMap<i32, Vec<AbortHandle>> = BTreeMap::new();
     let machine = Machine::of_this_process();

@@ -467,7 +467,7 @@ impl Scrubber {
         tracing::warn!(target: TARGET, "{message}");
 
         let directory = self.node.replicas.directories().get(target.log_dir);
-        directory.note_aside();
+        directory.note_quarantined();
         self.host().integrity.note_repair(milena_metrics::verification::Repair {
             time_ms: self.node.now(),
             topic: target.name.topic.to_string(),

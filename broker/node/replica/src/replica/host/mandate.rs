@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use crate::replica::Replicas;
 
-const FOR_EVER: u64 = u64::MAX;
+const FOREVER: u64 = u64::MAX;
 const NOT_FENCED: i64 = i64::MIN;
 const NO_LEASE_YET: u64 = 0;
 
@@ -32,7 +32,7 @@ pub struct Mandate {
 impl Mandate {
     /// That of a lone broker: it does not lapse.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        let (until_ms, lease_end_ms) = (FOR_EVER.into(), NO_LEASE_YET.into());
+        let (until_ms, lease_end_ms) = (FOREVER.into(), NO_LEASE_YET.into());
         Self { clock, until_ms, renewed: Notify::new(), fenced_at: NOT_FENCED.into(), lease_end_ms }
     }
 
@@ -43,14 +43,14 @@ impl Mandate {
 
     /// Appends may go on until this time of the steady clock, or for ever.
     pub fn renew(&self, until: Option<Duration>) {
-        self.until_ms.store(until.map_or(FOR_EVER, |until| until.as_millis() as u64), Ordering::SeqCst);
+        self.until_ms.store(until.map_or(FOREVER, |until| until.as_millis() as u64), Ordering::SeqCst);
         self.renewed.notify_waiters();
     }
 
     /// Whether appends must wait for [`Mandate::renewed`].
     pub fn has_lapsed(&self) -> bool {
         let until_ms = self.until_ms.load(Ordering::SeqCst);
-        until_ms != FOR_EVER && self.now().as_millis() as u64 > until_ms
+        until_ms != FOREVER && self.now().as_millis() as u64 > until_ms
     }
 
     /// Waits while it has lapsed. Cancel-safe.

@@ -63,7 +63,7 @@ impl FollowerSession {
         if !self.deferred.lock().open.contains_key(&key)
             && let Some(result) = partition.try_follower_fetch(&position.waiting.fetch, position.high_watermark)
         {
-            return self.settle(&mut self.deferred.lock(), position, result);
+            return self.complete_fetch(&mut self.deferred.lock(), position, result);
         }
 
         if !matches!(position.stream, Stream::Reports(_)) {
@@ -99,12 +99,12 @@ impl FollowerSession {
                 && entry.get().is_none()
             {
                 entry.remove();
-                return self.settle(&mut deferred, position, result);
+                return self.complete_fetch(&mut deferred, position, result);
             }
         }
     }
 
-    fn settle(
+    fn complete_fetch(
         self: &Arc<Self>,
         deferred: &mut DeferredFetches,
         Position { waiting, high_watermark, stream }: Position,

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum time from the start of a handover for which errors wait: the default of `retry.backoff.ms`.
-const PATIENCE: Duration = Duration::from_millis(100);
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The handovers that are under way on this broker.
 #[derive(Debug, Clone, Default)]
@@ -27,7 +27,7 @@ pub struct Handover<'a> {
 impl Handovers {
     /// Begins a handover.
     pub fn begin(&self) -> Handover<'_> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + HANDOVER_TIMEOUT;
         self.deadlines.send_modify(|deadlines| deadlines.push(deadline));
         Handover { all: self, deadline }
     }
@@ -65,11 +65,11 @@ mod tests {
         let (first, second) = (handovers.begin(), handovers.begin());
         let ((), _later) = tokio::join!(handovers.finished(), async {
             drop(second);
-            sleep(PATIENCE / 4).await;
+            sleep(HANDOVER_TIMEOUT / 4).await;
             drop(first);
             handovers.begin()
         });
-        assert_eq!(start.elapsed(), PATIENCE / 4);
+        assert_eq!(start.elapsed(), HANDOVER_TIMEOUT / 4);
     }
 
     #[tokio::test(start_paused = true)]
@@ -78,6 +78,6 @@ mod tests {
         let _hanging = handovers.begin();
         handovers.finished().await;
         handovers.finished().await;
-        assert_eq!(start.elapsed(), PATIENCE);
+        assert_eq!(start.elapsed(), HANDOVER_TIMEOUT);
     }
 }

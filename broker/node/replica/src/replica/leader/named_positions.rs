@@ -14,7 +14,7 @@ use crate::replica::followed::Key;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Named {
     /// As the follower sent it.
-    pub asked: FetchPartition,
+    pub requested: FetchPartition,
     /// The last high watermark that the follower was sent. It does not say which one it knows.
     pub high_watermark: Offset,
 }
@@ -31,9 +31,9 @@ impl NamedPositions {
     /// Returns the fetches to handle now. Every earlier wait for these partitions and for the forgotten ones must end first.
     pub fn on_request(&mut self, request: &FetchRequest) -> Vec<(Key, Named)> {
         for topic in &request.topics {
-            for &asked in &topic.partitions {
-                let key = (topic.id.as_u128(), asked.index);
-                self.named.entry(key).or_insert(Named { asked, high_watermark: -1 }).asked = asked;
+            for &requested in &topic.partitions {
+                let key = (topic.id.as_u128(), requested.index);
+                self.named.entry(key).or_insert(Named { requested, high_watermark: -1 }).requested = requested;
                 self.due.insert(key);
             }
         }
@@ -94,7 +94,7 @@ mod tests {
             rack_id: name(),
         };
         let due = positions.on_request(&request).into_iter();
-        due.map(|(key, named)| (key.1, named.asked.fetch_offset, named.high_watermark)).collect()
+        due.map(|(key, named)| (key.1, named.requested.fetch_offset, named.high_watermark)).collect()
     }
 
     #[test]

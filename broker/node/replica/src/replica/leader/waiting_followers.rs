@@ -71,7 +71,7 @@ struct State {
     /// An entry stays while a row of its partition is read.
     streams: BTreeMap<Key, OpenStream>,
     /// The request waits longer than usual, so a moved high watermark must wake it.
-    is_resting: bool,
+    is_idle: bool,
 }
 
 /// The session of one follower.
@@ -133,7 +133,7 @@ impl FollowerSession {
     }
 
     /// The request with this epoch begins; the one before does not wait any longer.
-    pub(crate) fn go_on(&self, epoch: i32) {
+    pub(crate) fn begin_request(&self, epoch: i32) {
         self.state.lock().epoch = epoch;
         self.changed.notify_one();
     }
@@ -161,7 +161,7 @@ impl FollowerSession {
     pub fn wait(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset) {
         let partition = Arc::clone(&waiting.partition);
         let follower = waiting.fetch.replica_id;
-        self.hold(waiting, high_watermark, 0);
+        self.register_wait(waiting, high_watermark, 0);
 
         // A metadata change may have made the leader forget the fetch before this wait began. Respond now, so that the follower
         // fetches again. Otherwise it stays out of the ISR of an idle partition.
@@ -174,13 +174,13 @@ impl FollowerSession {
     pub fn send_ahead(self: &Arc<Self>, sent: Waiting, next: Option<FollowerFetch>, high_watermark: Offset) -> bool {
         let (mut state, key) = (self.state.lock(), key_of(&sent.partition));
         let open = state.streams.get(&key).filter(|open| Some(open.id) == sent.stream);
-        let unreported = open.map(|open| open.unreported + 1).filter(|rows| *rows <= UNREPORTED_MAX);
+        let unreported = open.map(|open| open.unreported + 1).filter(|count| *count <= UNREPORTED_MAX);
         let (Some(fetch), Some(unreported)) = (next, unreported) else {
             state.close(key, sent.stream);
             return false;
         };
         drop(state);
-        self.hold(Waiting { fetch, ..sent }, high_watermark, unreported);
+        self.register_wait(Waiting { fetch, ..sent }, high_watermark, unreported);
         true
     }
 
@@ -198,7 +198,7 @@ impl FollowerSession {
         }
     }
 
-    fn hold(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset, unreported: u32) {
+    fn register_wait(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset, unreported: u32) {
         let Waiting { partition, fetch, max_bytes, has_readers, stream } = waiting;
         let key = key_of(&partition);
         {
@@ -220,28 +220,28 @@ impl FollowerSession {
         if reader.log_end_offset() > fetch.fetch_offset || reader.deleted_end() > fetch.log_start_offset {
             self.ready(key);
         } else if partition.high_watermark() > high_watermark {
-            self.committed_more(key);
+            self.on_high_watermark(key);
         }
     }
 
-    fn committed_more(&self, key: Key) {
+    fn on_high_watermark(&self, key: Key) {
         let mut state = self.state.lock();
         if state.has_readers.contains(&key) {
             drop(state);
             self.ready(key);
         } else {
             state.committed.insert(key);
-            if std::mem::take(&mut state.is_resting) {
+            if std::mem::take(&mut state.is_idle) {
                 self.changed.notify_one();
             }
         }
     }
 
     /// Whether the request may wait longer than usual: no news waits for its usual deadline.
-    pub fn rest(&self) -> bool {
+    pub fn begin_idle_wait(&self) -> bool {
         let mut state = self.state.lock();
-        state.is_resting = state.committed.is_empty() && state.throttled.is_none();
-        state.is_resting
+        state.is_idle = state.committed.is_empty() && state.throttled.is_none();
+        state.is_idle
     }
 
     fn ready(&self, key: Key) {
@@ -261,7 +261,7 @@ impl FollowerSession {
     }
 
     /// Partitions that were held back have waited long enough.
-    pub fn recall(&self, now: Instant) {
+    pub fn release_throttled(&self, now: Instant) {
         let mut state = self.state.lock();
         if let Some((_, keys)) = state.throttled.take_if(|(since, _)| now >= *since + THROTTLED_PAUSE) {
             state.ready.extend(keys);
@@ -286,7 +286,7 @@ impl FollowerSession {
     /// Partitions whose high watermark has moved and that have nothing else. The follower still waits for them.
     pub fn committed(&self) -> Vec<Waiting> {
         let mut state = self.state.lock();
-        state.is_resting = false;
+        state.is_idle = false;
         let keys = std::mem::take(&mut state.committed);
         keys.iter().filter_map(|key| state.get(key)).collect()
     }
@@ -304,9 +304,9 @@ impl FollowerSession {
     }
 
     /// The follower has its answer for this fetch. A newer fetch of the partition still needs its own.
-    pub fn end_wait(&self, answered: &Waiting) {
-        let (mut state, key) = (self.state.lock(), key_of(&answered.partition));
-        if state.waiting.get(&key).is_some_and(|(_, fetch, _)| *fetch == answered.fetch) {
+    pub fn end_wait(&self, sent: &Waiting) {
+        let (mut state, key) = (self.state.lock(), key_of(&sent.partition));
+        if state.waiting.get(&key).is_some_and(|(_, fetch, _)| *fetch == sent.fetch) {
             state.take(&key);
             state.streams.remove(&key);
         }
@@ -355,7 +355,7 @@ impl WaitingFollowers {
     /// The high watermark has moved, or the offset below which all replicas have compacted.
     pub fn on_offsets_moved(&self, partition: &Partition) {
         for session in self.waiting.lock().iter().filter_map(|(session, _)| session.upgrade()) {
-            session.committed_more(key_of(partition));
+            session.on_high_watermark(key_of(partition));
         }
     }
 }

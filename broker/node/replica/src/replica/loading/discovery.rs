@@ -16,10 +16,10 @@ use milena_storage::log_dir::{PartitionDir, PartitionDirKind};
 use milena_storage::{Reason, ScheduledDeletion};
 use uuid::Uuid;
 
-use super::missing_logs::{Assigned, Others, Traces, Verdict};
+use super::missing_logs::{Assigned, Evidence, Others, Verdict};
 use super::strays::knows_broker;
 use crate::events::{self, Event};
-use crate::replica::{Opening, Place, Replicas};
+use crate::replica::{Opening, Replicas, StartupLog};
 
 /// Topic id and index.
 pub(in crate::replica) type Key = (Uuid, i32);
@@ -37,7 +37,7 @@ pub(in crate::replica) struct Found {
     left_over: BTreeMap<Key, PartitionDir>,
 }
 
-fn report_strange(directory: &PartitionDir) {
+fn warn_of_unknown_directory(directory: &PartitionDir) {
     tracing::warn!(
         target: "kafka.log.LogManager",
         "{} does not belong to any topic of this cluster and is ignored", directory.path.display()
@@ -48,7 +48,7 @@ impl Replicas {
     /// Matches what lies in the log dirs with the metadata, by name and topic id.
     pub(super) fn find_logs(&self, image: &MetadataImage) -> Found {
         let mut found = Found::default();
-        let (mut nameless, mut left_over, mut futures) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut without_topic_id, mut left_over, mut futures) = (Vec::new(), Vec::new(), Vec::new());
         let mut current: BTreeMap<Key, Vec<(usize, PartitionDir)>> = BTreeMap::new();
         for log_dir in 0..self.directories.len() {
             for directory in self.directories.partitions(log_dir) {
@@ -64,7 +64,7 @@ impl Replicas {
                         if knows_broker(image, self.host.id, self.host.broker_epoch) {
                             self.directories.quarantine(log_dir, &directory.topic_partition, None);
                         } else {
-                            report_strange(&directory);
+                            warn_of_unknown_directory(&directory);
                         }
                     }
                     (PartitionDirKind::Deleted, _, Some(_)) if !is_ours => {
@@ -74,7 +74,7 @@ impl Replicas {
                     (PartitionDirKind::Current, _, Some(topic_id)) => {
                         current.entry((topic_id, index)).or_default().push((log_dir, directory));
                     }
-                    (PartitionDirKind::Current, _, None) => nameless.push((log_dir, directory)),
+                    (PartitionDirKind::Current, _, None) => without_topic_id.push((log_dir, directory)),
                     // A log that a rebuild or a reassignment has quarantined must not come back.
                     (PartitionDirKind::Stray, _, Some(topic_id))
                         if !self.directories.was_replaced(log_dir, &directory) =>
@@ -111,7 +111,7 @@ impl Replicas {
         }
 
         // Without a readable partition.metadata the name and the log dir decide, where the metadata agrees and nothing else is there.
-        for (log_dir, directory) in nameless {
+        for (log_dir, directory) in without_topic_id {
             let TopicPartition { topic, partition } = &directory.topic_partition;
             let ours = image.topics.by_name(topic).and_then(|topic| Some((topic, topic.partitions.get(partition)?)));
             let assigned = ours.and_then(|(_, registration)| registration.directory(self.host.id));
@@ -128,12 +128,12 @@ impl Replicas {
                     );
                     found.logs.insert(key, log_dir);
                 }
-                _ => report_strange(&directory),
+                _ => warn_of_unknown_directory(&directory),
             }
         }
 
         for (key, log_dir, copy) in futures {
-            self.settle_move(image, key, (log_dir, copy), &mut found);
+            self.resolve_interrupted_move(image, key, (log_dir, copy), &mut found);
         }
 
         // A log that has left for another log dir stays while an election counts on it, and the other one is not found.
@@ -151,7 +151,7 @@ impl Replicas {
     }
 
     /// The log dirs whose checkpoints list partitions that are not there: the last run ended between the two.
-    pub(in crate::replica) fn outdated(&self, work: &BTreeMap<usize, Vec<Place>>) -> Vec<usize> {
+    pub(in crate::replica) fn with_outdated_checkpoints(&self, work: &BTreeMap<usize, Vec<StartupLog>>) -> Vec<usize> {
         let lists_missing = |log_dir: &usize| {
             let there = work.get(log_dir).into_iter().flatten().filter(|(.., opening)| *opening == Opening::Existing);
             let names: BTreeSet<(&str, i32)> = there.map(|(topic, index, _)| (&*topic.name, *index)).collect();
@@ -161,8 +161,8 @@ impl Replicas {
     }
 
     /// In which log dir each partition is opened or created, as the start found them. Says which are missing.
-    pub(super) fn places(&self, image: &MetadataImage, found: &Found) -> BTreeMap<usize, Vec<Place>> {
-        let mut places: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+    pub(super) fn assign_log_dirs(&self, image: &MetadataImage, found: &Found) -> BTreeMap<usize, Vec<StartupLog>> {
+        let mut logs: BTreeMap<usize, Vec<_>> = BTreeMap::new();
         let mut renamed = BTreeSet::new();
         for topic in image.topics.iter() {
             for (index, registration) in &topic.partitions {
@@ -181,13 +181,13 @@ impl Replicas {
                                 stray.path.display(), topic.name
                             );
                         }
-                        self.directories.remember(*log_dir);
+                        self.directories.increment_partitions(*log_dir);
                         (Some(*log_dir), Opening::Existing)
                     }
-                    None => (self.place_anew(topic, *index, registration, found), Opening::New),
+                    None => (self.log_dir_for_missing_log(topic, *index, registration, found), Opening::New),
                 };
                 if let Some(log_dir) = log_dir {
-                    places.entry(log_dir).or_default().push((Arc::clone(topic), *index, opening));
+                    logs.entry(log_dir).or_default().push((Arc::clone(topic), *index, opening));
                 } else if let Some(parent) = stray.and_then(|stray| stray.path.parent()) {
                     renamed.insert(parent);
                 }
@@ -199,14 +199,14 @@ impl Replicas {
                 target: "kafka.log.LogManager",
                 "Partitions in {} were renamed to -stray, for example by an Apache Kafka broker that was started on \
                  this log dir. To restore them, stop every process that uses the log dir and run: {}",
-                log_dir.display(), command_that_brings_back(log_dir)
+                log_dir.display(), restore_strays_command(log_dir)
             );
         }
-        places
+        logs
     }
 
     /// Where the log of a partition that was not found is to be created; `None` if it must not be yet.
-    fn place_anew(
+    fn log_dir_for_missing_log(
         &self,
         topic: &TopicImage,
         index: i32,
@@ -221,7 +221,7 @@ impl Replicas {
             None | Some(UNASSIGNED_DIRECTORY | LOST_DIRECTORY) => Assigned::Nowhere,
             Some(id) => directories.online_with_id(id).map_or(Assigned::Elsewhere, Assigned::Online),
         };
-        let traces = Traces {
+        let evidence = Evidence {
             assigned,
             any_offline: directories.any_offline(),
             is_checkpointed: directories.is_checkpointed(&name),
@@ -229,7 +229,7 @@ impl Replicas {
             is_renamed: stray.or(left_over).is_some(),
             is_new: registration.is_newcomer(self.host.id),
         };
-        let verdict = traces.verdict();
+        let verdict = evidence.verdict();
         match (verdict, stray, left_over) {
             (Verdict::New | Verdict::Copied(_), ..) => {}
             (Verdict::Lost, ..) => tracing::error!(
@@ -237,7 +237,7 @@ impl Replicas {
                 "The log of {name} is missing: the partition exists in the metadata, but not in any log dir. The \
                  broker creates an empty log. The records are lost unless you restore them from a backup"
             ),
-            (Verdict::Waits(_), ..) if traces.others == Others::Undecided => tracing::warn!(
+            (Verdict::Waits(_), ..) if evidence.others == Others::Undecided => tracing::warn!(
                 target: "kafka.log.LogManager",
                 "{name} has no log on this broker. The partition will be replicated to this broker when another \
                  replica becomes the leader"
@@ -274,7 +274,7 @@ impl Replicas {
         match (verdict, assigned) {
             (Verdict::Waits(_) | Verdict::Renamed | Verdict::Offline, _) => None,
             (_, Assigned::Online(log_dir)) => {
-                directories.remember(log_dir);
+                directories.increment_partitions(log_dir);
                 Some(log_dir)
             }
             _ => directories.choose(&name, &[]),
@@ -283,7 +283,7 @@ impl Replicas {
 }
 
 /// Gives every `-stray` directory its name back, unless something has that name. For a POSIX shell.
-fn command_that_brings_back(log_dir: &Path) -> String {
+fn restore_strays_command(log_dir: &Path) -> String {
     let quoted = log_dir.to_string_lossy().replace('\'', r"'\''");
     format!(r#"cd '{quoted}' && for dir in *-stray; do [ -e "${{dir%.*}}" ] || mv "$dir" "${{dir%.*}}"; done"#)
 }

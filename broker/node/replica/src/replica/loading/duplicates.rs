@@ -27,7 +27,7 @@ impl Replicas {
             if count == 1 || assigned == Some(log_dir) {
                 found.logs.insert(key, log_dir);
             } else {
-                let stray = self.keep_copy(
+                let stray = self.quarantine_copy(
                     log_dir,
                     copy,
                     "exists in several log dirs, and one copy is in a log dir that the metadata does not assign to \
@@ -39,7 +39,7 @@ impl Replicas {
     }
 
     /// Decides about the copy of a move that a stop has interrupted.
-    pub(super) fn settle_move(
+    pub(super) fn resolve_interrupted_move(
         &self,
         image: &MetadataImage,
         key: Key,
@@ -58,7 +58,7 @@ impl Replicas {
                 self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![copy.path], Reason::SpareCopy));
             }
             Some(_) => {
-                _ = self.keep_copy(
+                _ = self.quarantine_copy(
                     log_dir,
                     copy,
                     "has both a log and a leftover copy from an earlier move between log dirs",
@@ -79,8 +79,11 @@ impl Replicas {
             // The log may be in a log dir that is offline.
             None if self.directories.any_offline() => {}
             None => {
-                let stray =
-                    self.keep_copy(log_dir, copy, "has no log, only an unfinished copy from a move between log dirs");
+                let stray = self.quarantine_copy(
+                    log_dir,
+                    copy,
+                    "has no log, only an unfinished copy from a move between log dirs",
+                );
                 // Other replicas have more than this copy, and their election must not wait for it.
                 let is_alone = registration(image, key).is_some_and(|it| it.replicas.len() == 1);
                 found.strays.extend(stray.filter(|_| is_alone).map(|stray| (key, stray)));
@@ -93,7 +96,7 @@ impl Replicas {
     ///
     /// The assignment is corrected at once. So the logs stay stale until their replicas are in sync. An earlier run has found the
     /// log dirs in `known`.
-    pub(super) fn doubt_returned_logs(&self, image: &MetadataImage, found: &Found, known: &BTreeSet<usize>) {
+    pub(super) fn mark_returned_logs_stale(&self, image: &MetadataImage, found: &Found, known: &BTreeSet<usize>) {
         let shared =
             || found.logs.iter().filter(|(key, _)| registration(image, **key).is_some_and(|it| it.replicas.len() > 1));
         let is_of_another_disk = |key: Key| {
@@ -117,7 +120,7 @@ impl Replicas {
         }
     }
 
-    fn keep_copy(&self, log_dir: usize, copy: PartitionDir, finding: &str) -> Option<PartitionDir> {
+    fn quarantine_copy(&self, log_dir: usize, copy: PartitionDir, finding: &str) -> Option<PartitionDir> {
         let path = self.directories.rename_to_stray(log_dir, &copy.path, &copy.topic_partition)?;
         tracing::warn!(
             target: "kafka.log.LogManager",

@@ -8,7 +8,7 @@ use milena_metadata::log_report::Loss;
 
 /// What is known of a partition without a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Traces {
+pub(super) struct Evidence {
     /// Where the metadata has it.
     pub(in crate::replica) assigned: Assigned,
     /// A log dir is offline: the log may be there.
@@ -75,7 +75,7 @@ pub(in crate::replica) enum Verdict {
     Offline,
 }
 
-impl Traces {
+impl Evidence {
     pub(in crate::replica) fn verdict(self) -> Verdict {
         let is_renamed = self.is_renamed && !self.is_new;
         let loss = if self.assigned == Assigned::Elsewhere || is_renamed { Loss::LogDir } else { Loss::Log };
@@ -96,7 +96,7 @@ impl Traces {
 mod tests {
     use super::*;
 
-    const ALONE: Traces = Traces {
+    const ALONE: Evidence = Evidence {
         assigned: Assigned::Nowhere,
         any_offline: false,
         is_checkpointed: false,
@@ -106,18 +106,18 @@ mod tests {
     };
 
     #[track_caller]
-    fn check(traces: Traces, expected: Verdict) {
-        assert_eq!(traces.verdict(), expected, "{traces:?}");
+    fn check(evidence: Evidence, expected: Verdict) {
+        assert_eq!(evidence.verdict(), expected, "{evidence:?}");
     }
 
     #[test]
     fn the_only_replica_gets_an_empty_log_unless_its_log_dir_is_gone() {
         check(ALONE, Verdict::New);
-        check(Traces { assigned: Assigned::Online(1), ..ALONE }, Verdict::New);
-        check(Traces { assigned: Assigned::Online(1), any_offline: true, ..ALONE }, Verdict::New);
-        check(Traces { is_checkpointed: true, ..ALONE }, Verdict::Lost);
-        check(Traces { assigned: Assigned::Online(1), is_checkpointed: true, ..ALONE }, Verdict::Lost);
-        check(Traces { assigned: Assigned::Elsewhere, ..ALONE }, Verdict::Waits(Loss::LogDir));
+        check(Evidence { assigned: Assigned::Online(1), ..ALONE }, Verdict::New);
+        check(Evidence { assigned: Assigned::Online(1), any_offline: true, ..ALONE }, Verdict::New);
+        check(Evidence { is_checkpointed: true, ..ALONE }, Verdict::Lost);
+        check(Evidence { assigned: Assigned::Online(1), is_checkpointed: true, ..ALONE }, Verdict::Lost);
+        check(Evidence { assigned: Assigned::Elsewhere, ..ALONE }, Verdict::Waits(Loss::LogDir));
     }
 
     /// A disk that was formatted again with its old id has no checkpoint, so its partitions counted as new.
@@ -127,9 +127,9 @@ mod tests {
             [(Assigned::Nowhere, Loss::Log), (Assigned::Online(0), Loss::Log), (Assigned::Elsewhere, Loss::LogDir)]
         {
             for is_checkpointed in [false, true] {
-                let missing = Traces { assigned, is_checkpointed, ..ALONE };
-                check(Traces { others: Others::InSync, ..missing }, Verdict::Copied(loss));
-                check(Traces { others: Others::Undecided, ..missing }, Verdict::Waits(loss));
+                let missing = Evidence { assigned, is_checkpointed, ..ALONE };
+                check(Evidence { others: Others::InSync, ..missing }, Verdict::Copied(loss));
+                check(Evidence { others: Others::Undecided, ..missing }, Verdict::Waits(loss));
             }
         }
     }
@@ -138,7 +138,7 @@ mod tests {
     fn no_empty_log_stands_in_for_one_in_an_offline_log_dir() {
         for others in [Others::None, Others::InSync, Others::Undecided] {
             for assigned in [Assigned::Nowhere, Assigned::Elsewhere] {
-                check(Traces { assigned, others, any_offline: true, ..ALONE }, Verdict::Offline);
+                check(Evidence { assigned, others, any_offline: true, ..ALONE }, Verdict::Offline);
             }
         }
     }
@@ -146,10 +146,10 @@ mod tests {
     #[test]
     fn a_renamed_log_blocks_only_a_replica_that_cannot_be_copied() {
         for assigned in [Assigned::Nowhere, Assigned::Online(0), Assigned::Elsewhere] {
-            let renamed = Traces { assigned, is_renamed: true, ..ALONE };
+            let renamed = Evidence { assigned, is_renamed: true, ..ALONE };
             check(renamed, Verdict::Renamed);
-            check(Traces { others: Others::Undecided, ..renamed }, Verdict::Renamed);
-            check(Traces { others: Others::InSync, ..renamed }, Verdict::Copied(Loss::LogDir));
+            check(Evidence { others: Others::Undecided, ..renamed }, Verdict::Renamed);
+            check(Evidence { others: Others::InSync, ..renamed }, Verdict::Copied(Loss::LogDir));
         }
     }
 
@@ -157,7 +157,7 @@ mod tests {
     /// report of that replica.
     #[test]
     fn a_new_replica_reports_a_loss_in_spite_of_the_log_of_an_earlier_assignment() {
-        let added = Traces { others: Others::Undecided, is_renamed: true, is_new: true, ..ALONE };
+        let added = Evidence { others: Others::Undecided, is_renamed: true, is_new: true, ..ALONE };
         check(added, Verdict::Waits(Loss::Log));
     }
 }

@@ -12,9 +12,9 @@ use milena_storage::{Log, LogConfig, StorageError};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::replica::parallel::{in_parallel, side_by_side};
+use crate::replica::parallel::{in_parallel, on_separate_threads};
 use crate::replica::partition::{Partition, in_phase, mirror_phase};
-use crate::replica::{Opening, Place, Replicas, folded, lead_or_follow};
+use crate::replica::{Opening, Replicas, StartupLog, case_folded, lead_or_follow};
 
 impl Replicas {
     /// Opens the logs of a start.
@@ -22,31 +22,32 @@ impl Replicas {
         let image = self.image();
         self.directories.begin();
         let (returned, found) = (self.restore_integrity(), self.find_logs(&image));
-        self.doubt_returned_logs(&image, &found, &returned);
-        let mut work = self.places(&image, &found);
-        let outdated = self.outdated(&work);
+        self.mark_returned_logs_stale(&image, &found, &returned);
+        let mut work = self.assign_log_dirs(&image, &found);
+        let outdated = self.with_outdated_checkpoints(&work);
         let configs: BTreeMap<Uuid, Arc<LogConfig>> =
             image.topics.iter().map(|topic| (topic.id, self.settings.log_config(&image, &topic.name))).collect();
         let opened = Mutex::new(Vec::new());
-        let open = |log_dir: usize, part: &[Place]| {
+        let open = |log_dir: usize, part: &[StartupLog]| {
             for (topic, index, opening) in part {
                 let config = configs.get(&topic.id).map_or_else(Arc::default, Arc::clone);
                 let found = self.open_or_wait(&image, topic, *index, (log_dir, *opening), &config, now);
                 opened.lock().extend(found);
             }
         };
-        let namesakes: Vec<_> = work.iter_mut().map(|(log_dir, all)| (*log_dir, take_namesakes(all))).collect();
+        let case_conflicts: Vec<_> =
+            work.iter_mut().map(|(log_dir, all)| (*log_dir, take_case_conflicts(all))).collect();
         let parts = work.iter().flat_map(|(log_dir, partitions)| {
             let threads = self.directories.recovery_threads().min(partitions.len()).max(1);
             partitions.chunks(partitions.len().div_ceil(threads)).map(move |part| (*log_dir, part))
         });
-        side_by_side(parts.map(|(log_dir, part)| -> Box<dyn FnOnce() + Send> {
+        on_separate_threads(parts.map(|(log_dir, part)| -> Box<dyn FnOnce() + Send> {
             Box::new({
                 let open = &open;
                 move || open(log_dir, part)
             })
         }));
-        for (log_dir, partitions) in namesakes {
+        for (log_dir, partitions) in case_conflicts {
             open(log_dir, &partitions);
         }
 
@@ -85,11 +86,11 @@ impl Replicas {
             Ok(partition) => Some(partition),
             Err(error) => {
                 if self.on_failure(topic, index, &error) {
-                    let lies_in = (opening == Opening::Existing).then_some(log_dir);
-                    self.waiting_for_room.lock().insert((topic.id, index), lies_in);
-                } else if let (StorageError::Corrupt(damage), Opening::Existing) = (&error, opening) {
-                    self.waiting_for_room.lock().remove(&(topic.id, index));
-                    self.host.on_corrupt_open((topic.id, index), log_dir, damage);
+                    let existing_log_dir = (opening == Opening::Existing).then_some(log_dir);
+                    self.pending_logs.lock().insert((topic.id, index), existing_log_dir);
+                } else if let (StorageError::Corrupt(corruption), Opening::Existing) = (&error, opening) {
+                    self.pending_logs.lock().remove(&(topic.id, index));
+                    self.host.on_corrupt_open((topic.id, index), log_dir, corruption);
                 }
                 None
             }
@@ -105,7 +106,7 @@ impl Replicas {
         match error {
             StorageError::Disk(error) if error.is_full() => {
                 // It is tried every second: the first time is enough to say so.
-                if !self.waiting_for_room.lock().contains_key(&(topic.id, index)) {
+                if !self.pending_logs.lock().contains_key(&(topic.id, index)) {
                     tracing::error!(
                         target: "kafka.log.LogManager",
                         "{name}-{index} is offline until disk space is freed: {error}"
@@ -193,14 +194,14 @@ impl Replicas {
             self.host.forget_findings(place);
             self.host.set_stale(place, stale);
         } else if let Some(registration) = topic.partitions.get(&index) {
-            self.examine(place, &mut opened.log, registration, image)?;
+            self.record_findings(place, &mut opened.log, registration, image)?;
         }
         let replication = self.replication(image, &topic.name, config);
         Ok(Partition::new(&self.host, topic.id, log_dir, opened, replication))
     }
 
     /// Notes what recovery has found in a log, and has its known corruption checked again.
-    fn examine(
+    fn record_findings(
         &self,
         place: super::discovery::Key,
         log: &mut Log,
@@ -266,8 +267,8 @@ impl Replicas {
 }
 
 /// Takes out the new logs whose names differ from another log's only in case. Two threads could both claim their directory.
-fn take_namesakes(logs: &mut Vec<Place>) -> Vec<Place> {
-    let name = |(topic, index, _): &Place| folded(&topic.name, *index);
+fn take_case_conflicts(logs: &mut Vec<StartupLog>) -> Vec<StartupLog> {
+    let name = |(topic, index, _): &StartupLog| case_folded(&topic.name, *index);
     let mut taken = BTreeSet::new();
     taken.extend(logs.iter().filter(|(.., opening)| *opening == Opening::Existing).map(name));
     logs.extract_if(.., |log| log.2 == Opening::New && !taken.insert(name(log))).collect()

@@ -77,14 +77,14 @@ impl Directories {
         let mut checkpointed = self.all[log_dir].checkpointed.lock();
         let arriving = self.arriving.lock().clone();
         // The caller's list may be older than the end of some.
-        let lists = |partition: &&Arc<Partition>| {
-            let lies_here =
+        let is_listed = |partition: &&Arc<Partition>| {
+            let is_in_log_dir =
                 partition.log_dir() == log_dir || arriving.get(&partition.topic_partition) == Some(&log_dir);
-            lies_here && !partition.is_removed.load(Ordering::Acquire)
+            is_in_log_dir && !partition.is_removed.load(Ordering::Acquire)
         };
         let mut entries: BTreeMap<TopicPartition, Offset> = partitions
             .iter()
-            .filter(lists)
+            .filter(is_listed)
             .filter_map(|partition| Some((partition.topic_partition.clone(), offset(partition)?)))
             .collect();
         for unopened in &*self.all[log_dir].unopened.lock() {

@@ -68,8 +68,8 @@ impl Committer {
     }
 
     /// False if the oldest awaited sync has not ended since the last call. Other syncs may take any time.
-    pub fn has_moved_on(&self) -> bool {
-        self.state.lock().queue.has_moved_on()
+    pub fn has_progressed(&self) -> bool {
+        self.state.lock().queue.has_progressed()
     }
 
     /// Ends the workers, and does the syncs that are still asked for. It drops write-backs, because closing a log syncs it.

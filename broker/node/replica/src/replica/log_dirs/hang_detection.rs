@@ -15,18 +15,18 @@ use crate::readers::{Readers, Unresponsive};
 use crate::replica::Replicas;
 
 /// Maximum time between two looks at the log dirs, and the minimum number of looks until one hangs.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-const LOOKS_MIN: u32 = 4;
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECKS_MIN: u32 = 4;
 /// Threads that may write to one log dir on behalf of tasks. The runtime has 512 for all purposes.
 const THREADS_MAX: usize = 32;
-/// Rows of each [`RowKind`] that the tasks of all fetchers apply to one log dir at once. Together they leave threads for producers.
-const ROWS_MAX: usize = 12;
+/// Rows of each [`ApplyKind`] that the tasks of all fetchers apply to one log dir at once. Together they leave threads for producers.
+const APPLY_TASKS_MAX: usize = 12;
 /// How long a read of a hanging log dir may take. Some volumes block only writes.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a row of a Fetch response does to a follower's log. Each kind has its own queue, so that no append waits behind syncs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RowKind {
+pub(crate) enum ApplyKind {
     Append,
     /// It also syncs, truncates or moves the log start.
     Sync,
@@ -41,8 +41,8 @@ pub struct Progress {
     threads: Semaphore,
     /// Apart from `threads`, so that a write never waits for cold reads.
     pub(crate) readers: Arc<Readers>,
-    /// By [`RowKind`].
-    rows: [Semaphore; 2],
+    /// By [`ApplyKind`].
+    apply_permits: [Semaphore; 2],
     hangs: AtomicBool,
     has_begun_to_hang: Notify,
 }
@@ -64,7 +64,7 @@ impl Default for Progress {
             open_group: AtomicUsize::new(0),
             threads: Semaphore::new(THREADS_MAX),
             readers: Arc::default(),
-            rows: [ROWS_MAX; 2].map(Semaphore::new),
+            apply_permits: [APPLY_TASKS_MAX; 2].map(Semaphore::new),
             hangs: AtomicBool::new(false),
             has_begun_to_hang: Notify::new(),
         }
@@ -102,8 +102,8 @@ impl Progress {
     }
 
     /// Waits until one more task may apply such a row. Cancel-safe.
-    pub(crate) async fn turn_of(&self, kind: RowKind) -> SemaphorePermit<'_> {
-        self.rows[kind as usize].acquire().await.expect("the semaphore is never closed")
+    pub(crate) async fn apply_permit(&self, kind: ApplyKind) -> SemaphorePermit<'_> {
+        self.apply_permits[kind as usize].acquire().await.expect("the semaphore is never closed")
     }
 
     /// Runs `read` on another thread. The wait for it ends when the log dir hangs. Cancel-safe.
@@ -123,7 +123,7 @@ impl Progress {
     }
 
     /// Whether the oldest writes have ended. After two such answers, all have ended that began before the first.
-    fn has_moved_on(&self) -> bool {
+    fn has_progressed(&self) -> bool {
         let closed = 1 - self.open_group.load(Ordering::Relaxed);
         let is_empty = self.writes[closed].load(Ordering::Relaxed) == 0;
         if is_empty {
@@ -135,42 +135,42 @@ impl Progress {
 
 /// Judges one log dir. It counts looks and not time, so a process that stood still does not blame its disk. Pure.
 #[derive(Debug, Clone, Default)]
-struct Verdict {
-    stuck_looks: u32,
+struct HangDetector {
+    stalled_checks: u32,
     /// How often the log dir must still move on until it no longer hangs.
-    moves_owed: u32,
+    checks_until_recovered: u32,
 }
 
-impl Verdict {
+impl HangDetector {
     /// Whether the log dir hangs after this look.
-    fn look(&mut self, has_moved_on: bool, looks_max: u32) -> bool {
-        if has_moved_on {
-            (self.stuck_looks, self.moves_owed) = (0, self.moves_owed.saturating_sub(1));
-        } else if self.stuck_looks + 1 >= looks_max {
-            self.moves_owed = 2;
+    fn check(&mut self, has_progressed: bool, checks_max: u32) -> bool {
+        if has_progressed {
+            (self.stalled_checks, self.checks_until_recovered) = (0, self.checks_until_recovered.saturating_sub(1));
+        } else if self.stalled_checks + 1 >= checks_max {
+            self.checks_until_recovered = 2;
         } else {
-            self.stuck_looks += 1;
+            self.stalled_checks += 1;
         }
-        self.moves_owed > 0
+        self.checks_until_recovered > 0
     }
 }
 
-/// Watches the log dirs until `stop` turns true. One hangs after `patience` without progress. Owned by `Broker`.
-pub async fn watch(replicas: Arc<Replicas>, patience: Duration, mut stop: watch::Receiver<bool>) {
-    let (host, step) = (replicas.host(), LOOK_EVERY.min(patience / LOOKS_MIN));
-    let looks_max = patience.div_duration_f32(step) as u32;
-    let mut verdicts = vec![Verdict::default(); host.directories.len()];
+/// Watches the log dirs until `stop` turns true. One hangs after `timeout` without progress. Owned by `Broker`.
+pub async fn watch(replicas: Arc<Replicas>, timeout: Duration, mut stop: watch::Receiver<bool>) {
+    let (host, interval) = (replicas.host(), CHECK_INTERVAL.min(timeout / CHECKS_MIN));
+    let checks_max = timeout.div_duration_f32(interval) as u32;
+    let mut detectors = vec![HangDetector::default(); host.directories.len()];
     loop {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            () = sleep(step) => {}
+            () = sleep(interval) => {}
         }
 
-        for (directory, verdict) in host.directories.iter().zip(&mut verdicts) {
+        for (directory, detector) in host.directories.iter().zip(&mut detectors) {
             let (progress, path) = (&directory.health.progress, directory.path.display());
-            let (has_written, has_synced) = (progress.has_moved_on(), directory.committer.has_moved_on());
+            let (has_written, has_synced) = (progress.has_progressed(), directory.committer.has_progressed());
             let is_offline = directory.health.is_offline();
-            let hangs = verdict.look(has_written && has_synced, looks_max) && !is_offline;
+            let hangs = detector.check(has_written && has_synced, checks_max) && !is_offline;
             if progress.hangs.swap(hangs, Ordering::SeqCst) == hangs {
                 continue;
             }
@@ -180,7 +180,7 @@ pub async fn watch(replicas: Arc<Replicas>, patience: Duration, mut stop: watch:
                     target: "kafka.log.LogManager",
                     "Log dir {path} is not responding: a disk operation has been blocked for {} ms. Other in-sync \
                      replicas take over its partitions until the operation completes. Check the disk",
-                    patience.as_millis()
+                    timeout.as_millis()
                 );
                 progress.has_begun_to_hang.notify_waiters();
             } else if !is_offline {
@@ -200,11 +200,11 @@ mod tests {
 
     #[test]
     fn a_log_dir_that_is_always_busy_does_not_hang() {
-        let (progress, mut verdict) = (Progress::default(), Verdict::default());
+        let (progress, mut detector) = (Progress::default(), HangDetector::default());
         let mut writes = std::collections::VecDeque::new();
         for _ in 0..100 {
             writes.push_back(progress.begin_write());
-            assert!(!verdict.look(progress.has_moved_on(), LOOKS));
+            assert!(!detector.check(progress.has_progressed(), LOOKS));
             if writes.len() == LOOKS as usize {
                 writes.pop_front();
             }
@@ -213,18 +213,18 @@ mod tests {
 
     #[test]
     fn a_log_dir_hangs_until_all_old_writes_have_ended() {
-        let (progress, mut verdict) = (Progress::default(), Verdict::default());
-        let mut look = || {
+        let (progress, mut detector) = (Progress::default(), HangDetector::default());
+        let mut check = || {
             drop(progress.begin_write());
-            verdict.look(progress.has_moved_on(), LOOKS)
+            detector.check(progress.has_progressed(), LOOKS)
         };
         let first = progress.begin_write();
-        assert_eq!([look(), look(), look(), look(), look()], [false, false, false, false, true]);
+        assert_eq!([check(), check(), check(), check(), check()], [false, false, false, false, true]);
 
         let second = progress.begin_write();
         drop(first);
-        assert_eq!([look(), look(), look()], [true; 3]);
+        assert_eq!([check(), check(), check()], [true; 3]);
         drop(second);
-        assert!(!look());
+        assert!(!check());
     }
 }

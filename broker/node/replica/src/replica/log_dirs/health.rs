@@ -20,7 +20,7 @@ struct State {
 #[derive(Debug, Clone)]
 pub struct Online {
     state: watch::Sender<State>,
-    room_wanted: Arc<Notify>,
+    space_needed: Arc<Notify>,
     /// Appends that found no room, ever.
     refused: Arc<AtomicU64>,
 }
@@ -29,7 +29,7 @@ impl Online {
     /// So many of them serve at first.
     pub fn new(log_dirs: usize) -> Self {
         let state = watch::Sender::new(State { online: log_dirs, lost: None });
-        Self { state, room_wanted: Arc::default(), refused: Arc::default() }
+        Self { state, space_needed: Arc::default(), refused: Arc::default() }
     }
 
     /// Waits until the broker cannot go on, and says why. Cancel-safe.
@@ -46,8 +46,8 @@ impl Online {
     }
 
     /// Waits until an append finds no room. Cancel-safe.
-    pub async fn room_wanted(&self) {
-        self.room_wanted.notified().await;
+    pub async fn space_needed(&self) {
+        self.space_needed.notified().await;
     }
 
     /// How many appends have found no room so far.
@@ -78,13 +78,19 @@ pub struct Health {
     full: AtomicBool,
     online: Online,
     /// Why the broker cannot go on without this one.
-    needed: Option<String>,
+    fatal_message: Option<String>,
 }
 
 impl Health {
-    /// A log dir that serves, one of those counted by `online`. `needed`: what to say when the broker ends with it.
-    pub fn new(online: &Online, needed: Option<String>) -> Self {
-        Self { progress: Progress::default(), failed: false.into(), full: false.into(), online: online.clone(), needed }
+    /// A log dir that serves, one of those counted by `online`. `fatal_message`: what to say when the broker ends with it.
+    pub fn new(online: &Online, fatal_message: Option<String>) -> Self {
+        Self {
+            progress: Progress::default(),
+            failed: false.into(),
+            full: false.into(),
+            online: online.clone(),
+            fatal_message,
+        }
     }
 
     /// A log dir that could not be used at the start, and is not counted.
@@ -105,12 +111,12 @@ impl Health {
     /// An append found no room: retention is asked to make some. True for the first who says so.
     pub fn note_full(&self) -> bool {
         self.online.refused.fetch_add(1, Ordering::Relaxed);
-        self.online.room_wanted.notify_one();
+        self.online.space_needed.notify_one();
         !self.full.swap(true, Ordering::Relaxed)
     }
 
     /// An append found room. True for the first one after [`Health::note_full`].
-    pub fn note_room(&self) -> bool {
+    pub fn note_space_available(&self) -> bool {
         self.is_full() && self.full.swap(false, Ordering::Relaxed)
     }
 
@@ -123,7 +129,7 @@ impl Health {
                 if state.online == 0 {
                     state.lost = Some("all log dirs have failed".to_owned());
                 } else if state.lost.is_none() {
-                    state.lost.clone_from(&self.needed);
+                    state.lost.clone_from(&self.fatal_message);
                 }
             });
         }
@@ -142,11 +148,12 @@ mod tests {
     #[test]
     fn a_broker_goes_on_until_its_last_log_dir_or_the_one_it_needs() {
         let online = Online::new(3);
-        let [one, other, needed] = [None, None, Some("it")].map(|why| Health::new(&online, why.map(str::to_owned)));
+        let [one, other, fatal_message] =
+            [None, None, Some("it")].map(|why| Health::new(&online, why.map(str::to_owned)));
         assert!(one.fail());
         assert!(!one.fail(), "it fails once");
         assert_eq!(lost(&online), None);
-        needed.fail();
+        fatal_message.fail();
         assert_eq!(lost(&online).as_deref(), Some("it"));
         other.fail();
         assert_eq!(lost(&online).as_deref(), Some("all log dirs have failed"));

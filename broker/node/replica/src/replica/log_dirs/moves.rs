@@ -23,7 +23,7 @@ const DIR_NAME_BYTES_MAX: usize = 255;
 /// What `.<32 hex digits>-future` adds to a partition's name.
 const FUTURE_SUFFIX_BYTES: usize = 40;
 /// How long a request waits for earlier ones, whose disk may hang.
-const TURN_TIMEOUT: Duration = Duration::from_secs(30);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Key = (Uuid, i32);
 
@@ -152,7 +152,7 @@ impl Replicas {
         let _one_at_a_time = tokio::select! {
             biased;
             () = progress.hanging() => return Err(AlterLogDirError::Offline),
-            turn = timeout(TURN_TIMEOUT, self.moves.altering.lock()) => turn.map_err(|_| AlterLogDirError::Offline)?,
+            turn = timeout(LOCK_TIMEOUT, self.moves.altering.lock()) => turn.map_err(|_| AlterLogDirError::Offline)?,
         };
         crate::env::blocking(|| self.move_to(name, target))
     }
@@ -161,17 +161,17 @@ impl Replicas {
     fn move_to(&self, name: &TopicPartition, target: usize) -> Result<(), AlterLogDirError> {
         let partition = match self.by_name(name) {
             Err(error @ (AccessError::NotLeader | AccessError::Deleted)) => {
-                self.directories.wish(name, target);
+                self.directories.set_preferred_log_dir(name, target);
                 return Err(error.into());
             }
             partition => partition?,
         };
-        let under_way = self.moves.all.lock().get(&key(&partition)).cloned();
-        if let Some(under_way) = under_way {
-            if under_way.target == target {
+        let current_move = self.moves.all.lock().get(&key(&partition)).cloned();
+        if let Some(current_move) = current_move {
+            if current_move.target == target {
                 return Ok(());
             }
-            self.give_up(&under_way);
+            self.give_up(&current_move);
         }
         // Only now is it sure where it lies.
         if partition.log_dir() == target {
@@ -271,8 +271,8 @@ impl Replicas {
         let moved = moved.await;
         self.directories.arrived(partition);
         let Moved::Done(deletion) = moved? else { return Ok(false) };
-        self.directories.remember(*target);
-        self.directories.forget(origin);
+        self.directories.increment_partitions(*target);
+        self.directories.decrement_partitions(origin);
         self.schedule_deletion(origin, deletion);
         self.moves.forget(finished);
         self.host.unreported.add_all();

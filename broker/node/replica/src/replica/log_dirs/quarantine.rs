@@ -17,7 +17,7 @@ use super::{Directories, Directory};
 impl Directory {
     /// The number and the bytes of the directories and files that lie aside, as last counted.
     pub fn quarantined(&self) -> (usize, u64) {
-        *self.aside.lock()
+        *self.quarantined_size.lock()
     }
 
     /// The logs that a reassignment or a rebuild has quarantined, as last counted.
@@ -30,7 +30,7 @@ impl Directory {
         self.has_new_quarantined.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_aside(&self) {
+    pub(crate) fn note_quarantined(&self) {
         self.has_new_quarantined.store(true, Ordering::Release);
     }
 }
@@ -73,16 +73,16 @@ impl Directories {
             return Err(StorageError::DirectoryInUse(owner.name.to_string()));
         }
 
-        let aside = dir.quarantine(partition, Uuid::from_u128(rand::random()))?;
-        self.all[log_dir].note_aside();
-        Ok(aside)
+        let quarantined_path = dir.quarantine(partition, Uuid::from_u128(rand::random()))?;
+        self.all[log_dir].note_quarantined();
+        Ok(quarantined_path)
     }
 
     /// Renames a directory of a partition to `-stray`, and returns its new path.
     pub fn rename_to_stray(&self, log_dir: usize, path: &Path, partition: &TopicPartition) -> Option<PathBuf> {
         let renamed =
             self.with(log_dir, |dir| dir.quarantine_from(path, partition, Uuid::from_u128(rand::random())))?;
-        self.all[log_dir].note_aside();
+        self.all[log_dir].note_quarantined();
         let log = |error: &DiskError| {
             tracing::error!(
                 target: "kafka.log.LogManager",
@@ -132,7 +132,7 @@ impl Directories {
         // Orders the listing after each rename whose note is cleared here.
         directory.has_new_quarantined.swap(false, Ordering::Acquire);
         if let Some(Ok(found)) = self.with(log_dir, |dir| quarantine::list(&**dir.disk(), dir.path())) {
-            *directory.aside.lock() = (found.len(), found.iter().map(|it| it.bytes).sum());
+            *directory.quarantined_size.lock() = (found.len(), found.iter().map(|it| it.bytes).sum());
             let kept = found.into_iter().filter_map(|it| {
                 let (TopicPartition { topic, partition }, path) = (it.partition?, it.path.display());
                 Some(LogProblem {

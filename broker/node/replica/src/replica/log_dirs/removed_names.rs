@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use milena_protocol::TopicPartition;
 use parking_lot::Mutex;
 
-use crate::replica::folded;
+use crate::replica::case_folded;
 
 /// Maximum number of remembered names. Beyond it, the next creation writes the checkpoints, whatever its name.
 const NAMES_MAX: usize = 10_000;
@@ -32,14 +32,14 @@ impl RemovedNames {
         let mut names = self.names.lock();
         names.take_if(|names| names.len() >= NAMES_MAX);
         if let Some(names) = &mut *names {
-            names.insert(folded(&name.topic, name.partition));
+            names.insert(case_folded(&name.topic, name.partition));
         }
     }
 
     /// Writes the checkpoints if they may list this name. Returns whether a log with the name may be created. Blocks.
     pub(in crate::replica) fn release(&self, name: &TopicPartition, write_checkpoints: impl FnOnce() -> bool) -> bool {
         let _releasing = self.releasing.lock();
-        let name = folded(&name.topic, name.partition);
+        let name = case_folded(&name.topic, name.partition);
         let is_free = self.names.lock().as_ref().is_some_and(|names| !names.contains(&name));
         is_free || self.purge(write_checkpoints)
     }

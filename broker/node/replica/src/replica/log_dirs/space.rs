@@ -21,13 +21,13 @@ impl Directories {
         }
 
         let query = async {
-            let turn = Arc::clone(&directory.space_query).acquire_owned().await.ok()?;
+            let permit = Arc::clone(&directory.space_query).acquire_owned().await.ok()?;
             let all = self.shared();
-            let ask = move || {
-                let _turn = turn;
+            let read_space = move || {
+                let _permit = permit;
                 all[log_dir].dir.read().as_ref()?.space().ok()
             };
-            env::spawn_blocking(ask).await.ok()?
+            env::spawn_blocking(read_space).await.ok()?
         };
         timeout(SPACE_TIMEOUT, query).await.ok()?
     }

@@ -129,9 +129,9 @@ impl Partition {
         result: Result<AppendInfo, AppendError>,
     ) -> Result<AppendInfo, AppendError> {
         match &result {
-            Ok(info) if !info.duplicate => self.note_room(),
+            Ok(info) if !info.duplicate => self.note_space_available(),
             Err(AppendError::DiskFull(error)) => self.note_full(error),
-            Err(AppendError::Corrupt(damage)) => _ = self.on_damage(damage),
+            Err(AppendError::Corrupt(corruption)) => _ = self.on_corruption(corruption),
             _ => {}
         }
         self.on_log_changed(log);
@@ -156,8 +156,8 @@ impl Partition {
         }
     }
 
-    pub(super) fn note_room(&self) {
-        if self.directory().health.note_room() {
+    pub(super) fn note_space_available(&self) {
+        if self.directory().health.note_space_available() {
             let name = &self.topic_partition;
             tracing::info!(
                 target: "kafka.log.LogManager",

@@ -34,8 +34,8 @@ impl Partition {
     }
 
     /// The log holds other bytes than were written. It is neither read nor written until it is healed.
-    pub fn on_damage(&self, damage: &CorruptFile) -> PartitionError {
-        self.host.on_corrupt_read(self.place(), damage, self.fail_alone(damage));
+    pub fn on_corruption(&self, corruption: &CorruptFile) -> PartitionError {
+        self.host.on_corrupt_read(self.place(), corruption, self.fail_alone(corruption));
         AccessError::Offline.into()
     }
 
@@ -54,10 +54,10 @@ impl Partition {
             let Some(known) = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition) else {
                 return false;
             };
-            let is_told =
+            let is_reported =
                 known.leader != id && (known.directory(id) == Some(LOST_DIRECTORY) || !known.isr.contains(&id));
             let mut core = self.core.lock();
-            if !is_told || log.is_offline() || !known.replicas.contains(&id) || !self.has_failed_alone() {
+            if !is_reported || log.is_offline() || !known.replicas.contains(&id) || !self.has_failed_alone() {
                 return false;
             }
 

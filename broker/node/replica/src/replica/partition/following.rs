@@ -70,7 +70,7 @@ impl Partition {
     }
 
     /// Lets a follower tell its leader how far it has compacted.
-    pub fn tell_of_cleaning(&self) {
+    pub fn report_compaction(&self) {
         self.host.following.mark_due(self);
     }
 
@@ -102,14 +102,14 @@ impl Partition {
     pub async fn on_fetch_response(
         &self,
         read_for: FetchPosition,
-        answer: LeaderResponse<'_>,
+        response: LeaderResponse<'_>,
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<bool, AppendFailure> {
         let mut holds_start = false;
         // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
-        let (answer, batches) = match answer {
-            LeaderResponse::Other(answer) => (answer, None),
+        let (outcome, batches) = match response {
+            LeaderResponse::Other(outcome) => (outcome, None),
             LeaderResponse::Records {
                 records,
                 high_watermark,
@@ -121,13 +121,13 @@ impl Partition {
                 holds_start = log_start_offset < leaders_start;
                 let replicated = self.validate(|| Replicated::new(records)).map_err(AppendError::from)?;
                 let batches = FetchedBatches::of(&replicated);
-                let answer =
+                let outcome =
                     FetchOutcome::Records { batches, high_watermark, log_start_offset, gap_end, cleaned_everywhere };
-                (answer, Some(replicated))
+                (outcome, Some(replicated))
             }
         };
-        let has_only_offsets = matches!(answer, FetchOutcome::Records { batches: None, .. });
-        let row = FetchedPartition::new(read_for, answer, batches);
+        let has_only_offsets = matches!(outcome, FetchOutcome::Records { batches: None, .. });
+        let fetched = FetchedPartition::new(read_for, outcome, batches);
 
         let mut log = self.lock().await;
         if self.is_offline() {
@@ -137,7 +137,7 @@ impl Partition {
         self.decide(&mut log, |core, context| {
             let epoch_end = |epoch| self.reader.end_offset_for_epoch(epoch);
             let effects;
-            (opened, effects) = core.on_fetch_response(row, is_stale, epoch_end, context);
+            (opened, effects) = core.on_fetch_response(fetched, is_stale, epoch_end, context);
             effects
         });
         let Some((action, batches)) = opened else { return Ok(true) };
@@ -148,7 +148,7 @@ impl Partition {
                 }
                 self.restart(log, restart, now, write_checkpoints)
             };
-            crate::env::blocking(|| self.lend(&mut log, restart)).map_err(PartitionError::from)?;
+            crate::env::blocking(|| self.modify_log(&mut log, restart)).map_err(PartitionError::from)?;
             return Ok(true);
         }
 
@@ -157,14 +157,14 @@ impl Partition {
             FollowerAction::None if holds_start => return Err(AccessError::OffsetNotAvailable.into()),
             FollowerAction::None => return Ok(has_only_offsets),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
-            FollowerAction::TruncateTo(offset) if self.diverges_at(&log, offset, answer) => {
+            FollowerAction::TruncateTo(offset) if self.diverges_at(&log, offset, outcome) => {
                 if self.host.newest_image().features.rebuilds_diverged_logs() {
                     self.diverge();
                     return Ok(true);
                 }
                 let copy_again = self.must_copy_whole_log(offset)?;
                 crate::env::blocking(|| {
-                    self.lend(&mut log, |log| {
+                    self.modify_log(&mut log, |log| {
                         if copy_again {
                             self.quarantine_log(log, offset, now, write_checkpoints)
                         } else {
@@ -182,11 +182,13 @@ impl Partition {
                         "Truncating {name} from offset {end} to {offset}, where its log diverges from the leader's"
                     );
                 }
-                crate::env::blocking(|| self.lend(&mut log, |log| self.truncate(log, offset, now, write_checkpoints)))
+                crate::env::blocking(|| {
+                    self.modify_log(&mut log, |log| self.truncate(log, offset, now, write_checkpoints))
+                })
             }
-            FollowerAction::StartAt(offset) | FollowerAction::StartAtAndAppend(offset) => {
-                crate::env::blocking(|| self.lend(&mut log, |log| self.start_at(log, offset, now, write_checkpoints)))
-            }
+            FollowerAction::StartAt(offset) | FollowerAction::StartAtAndAppend(offset) => crate::env::blocking(|| {
+                self.modify_log(&mut log, |log| self.start_at(log, offset, now, write_checkpoints))
+            }),
         };
         changed.map_err(PartitionError::from)?;
         if let FollowerAction::StartAtAndAppend(_) = action {
@@ -207,10 +209,10 @@ impl Partition {
         match &result {
             Ok(info) => {
                 self.host.traffic.replication_bytes_in.add(info.bytes as u64);
-                self.note_room();
+                self.note_space_available();
             }
             Err(AppendError::DiskFull(error)) => self.note_full(error),
-            Err(AppendError::Corrupt(damage)) => _ = self.on_damage(damage),
+            Err(AppendError::Corrupt(corruption)) => _ = self.on_corruption(corruption),
             Err(_) => {}
         }
         self.on_log_changed(log);

@@ -16,7 +16,7 @@ use super::reading::Fetched;
 use super::{AccessError, Partition, PartitionError};
 
 /// How long a look at the followers waits for the log: the other partitions have their turn, too.
-const LOG_PATIENCE: Duration = Duration::from_millis(100);
+const APPEND_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Partition {
     /// A follower says how far its log reaches, and which high watermark it knows. Answers whether the two logs agree there.
@@ -82,7 +82,7 @@ impl Partition {
                 Effects::default()
             }
         });
-        self.follower_heard.notify_waiters();
+        self.follower_changed.notify_waiters();
         Ok(position?)
     }
 
@@ -104,14 +104,14 @@ impl Partition {
     /// Waits until no replica on a living broker has records below `offset`. Answers the lowest offset that one has. Cancel-safe.
     pub async fn low_watermark_from(&self, offset: Offset) -> Result<Offset, PartitionError> {
         loop {
-            let mut heard = pin!(self.follower_heard.notified());
+            let mut changed = pin!(self.follower_changed.notified());
             // Register before the check, so that no later fetch is missed.
-            heard.as_mut().enable();
+            changed.as_mut().enable();
             let low_watermark = self.host.with_context(|context| self.core.lock().low_watermark(context))?;
             if low_watermark >= offset {
                 return Ok(low_watermark);
             }
-            heard.await;
+            changed.await;
         }
     }
 
@@ -138,20 +138,20 @@ impl Partition {
 
     /// Time has passed, or a broker has changed: followers that fell behind leave the in-sync replicas, and others join them.
     /// If the log is busy, a task in `late` does this. The follower of an idle partition sends no further fetch that could.
-    pub async fn look_after_followers(self: &Arc<Self>, late: &mut JoinSet<()>) {
-        self.follower_heard.notify_waiters();
+    pub async fn check_followers(self: &Arc<Self>, late: &mut JoinSet<()>) {
+        self.follower_changed.notify_waiters();
         if self.progress().hangs() {
             return;
         }
 
-        if tokio::time::timeout(LOG_PATIENCE, self.ask_again()).await.is_err() {
+        if tokio::time::timeout(APPEND_LOCK_TIMEOUT, self.update_in_sync_replicas()).await.is_err() {
             let partition = Arc::clone(self);
-            late.spawn(async move { partition.ask_again().await });
+            late.spawn(async move { partition.update_in_sync_replicas().await });
         }
     }
 
     /// The same however long the log is busy: a change of the in-sync replicas waits for it. Cancel-safe.
-    pub async fn ask_again(&self) {
+    pub async fn update_in_sync_replicas(&self) {
         let mut log = self.lock().await;
         self.decide(&mut log, PartitionCore::on_tick);
     }

@@ -32,12 +32,12 @@ impl Partition {
     /// The log lies in another log dir from now on. Call it under the append lock.
     pub fn set_log_dir(&self, log_dir: usize) {
         self.log_dir.store(log_dir, Ordering::Release);
-        self.directory().note_moved();
+        self.directory().mark_high_watermarks_dirty();
     }
 
     /// Whether a read or sync failed on a file that the log has left in another log dir: that one is offline then, and the
     /// log is not.
-    pub(super) fn failed_where_it_was(&self, error: &DiskError) -> bool {
+    pub(super) fn fail_former_log_dir(&self, error: &DiskError) -> bool {
         if self.directory().holds(&error.path) {
             return false;
         }

@@ -122,11 +122,11 @@ impl Partition {
         // Tiered records and a mirror's stop offset are final. Until the log agrees with both, the partition has no leader here.
         let is_elected = registration.leader == self.host.id;
         let awaits_tier = is_elected && self.conflicts_with(&self.tier_in(image)).unwrap_or(true);
-        let awaits_cut = is_elected && self.passed_stop_offset(log, image).is_some();
+        let awaits_truncation = is_elected && self.passed_stop_offset(log, image).is_some();
         let leaderless =
-            (awaits_tier || awaits_cut).then(|| PartitionRegistration { leader: -1, ..registration.clone() });
+            (awaits_tier || awaits_truncation).then(|| PartitionRegistration { leader: -1, ..registration.clone() });
         let registration = leaderless.as_ref().unwrap_or(registration);
-        let has_waited = self.tier_state.set_awaits_tier(awaits_tier) | self.set_awaits_cut(awaits_cut);
+        let has_waited = self.tier_state.set_awaits_tier(awaits_tier) | self.set_awaits_truncation(awaits_truncation);
         if has_waited && leaderless.is_none() {
             self.core.lock().expect_metadata_again();
         }

@@ -31,8 +31,8 @@ pub(super) struct Mirrored {
     /// The leader epoch in which the copy has ended.
     ended_in: Option<LeaderEpoch>,
     refused: RefusedBatches,
-    /// This broker is elected, and leads after [`Partition::cut_to_lead`].
-    awaits_cut: bool,
+    /// This broker is elected, and leads after [`Partition::truncate_to_lead`].
+    awaits_truncation: bool,
 }
 
 /// The phase of a partition by this metadata.
@@ -136,10 +136,10 @@ impl Partition {
     /// # Errors
     /// `Mirrored`, or `MirrorStopping` during the cut-over.
     pub fn check_writable(&self) -> Result<(), AccessError> {
-        if self.config.load().mirror == MirrorPhase::Copying { Err(self.refusal_of_clients()) } else { Ok(()) }
+        if self.config.load().mirror == MirrorPhase::Copying { Err(self.client_write_error()) } else { Ok(()) }
     }
 
-    fn refusal_of_clients(&self) -> AccessError {
+    fn client_write_error(&self) -> AccessError {
         match self.mirror_state() {
             Some(MirrorState::Mirroring | MirrorState::Paused | MirrorState::Failed) => AccessError::Mirrored,
             // Without a state, the log is about to hear of its stop offset.
@@ -159,7 +159,7 @@ impl Partition {
         match log.config().mirror {
             MirrorPhase::None => Ok(()),
             MirrorPhase::Copying => {
-                let refusal = self.refusal_of_clients();
+                let refusal = self.client_write_error();
                 if let Some(writer) = writer().filter(|_| refusal == AccessError::MirrorStopping) {
                     self.mirrored.lock().refused.add(writer, now);
                 }
@@ -225,7 +225,7 @@ impl Partition {
             Ok(())
         };
         self.with_log(start).await?;
-        self.tell_of_log_start();
+        self.notify_log_start();
         Ok(())
     }
 
@@ -242,8 +242,8 @@ impl Partition {
             Ok(log.raise_start_and_quarantine(end, now, reason)?)
         };
         self.with_log(quarantine).await?;
-        self.directory().note_aside();
-        self.tell_of_log_start();
+        self.directory().note_quarantined();
+        self.notify_log_start();
         Ok(())
     }
 
@@ -267,9 +267,9 @@ impl Partition {
     }
 
     /// Returns the previous value. Call it under the append lock.
-    pub(super) fn set_awaits_cut(&self, awaits_cut: bool) -> bool {
-        let before = std::mem::replace(&mut self.mirrored.lock().awaits_cut, awaits_cut);
-        self.host.awaits_cuts.fetch_or(awaits_cut, Ordering::AcqRel);
+    pub(super) fn set_awaits_truncation(&self, awaits_truncation: bool) -> bool {
+        let before = std::mem::replace(&mut self.mirrored.lock().awaits_truncation, awaits_truncation);
+        self.host.has_pending_truncations.fetch_or(awaits_truncation, Ordering::AcqRel);
         before
     }
 
@@ -278,16 +278,16 @@ impl Partition {
     ///
     /// # Errors
     /// Those of the disk. Maintenance tries again.
-    pub fn cut_to_lead(
+    pub fn truncate_to_lead(
         &self,
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        if !self.mirrored.lock().awaits_cut {
+        if !self.mirrored.lock().awaits_truncation {
             return Ok(());
         }
         // This attempt may fail, or come before the metadata is published.
-        self.host.awaits_cuts.store(true, Ordering::Release);
+        self.host.has_pending_truncations.store(true, Ordering::Release);
         self.with_log_blocking(|log| {
             let image = self.host.image();
             let is_current = image.offset >= self.metadata_offset.load(Ordering::Relaxed);

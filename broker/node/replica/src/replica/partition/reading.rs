@@ -306,7 +306,7 @@ impl Partition {
             _ if self.reader.was_cut_since(cuts) => AccessError::NotLeader.into(),
             _ if error.would_block() => Unresponsive.into(),
             ReadError::Disk(error) => self.on_read_failure(error),
-            ReadError::Corrupt(error) => self.on_damage(&error),
+            ReadError::Corrupt(error) => self.on_corruption(&error),
             ReadError::Undecodable(error) => PartitionError::Storage(StorageError::Corrupt(error)),
         }
     }
@@ -315,7 +315,7 @@ impl Partition {
     pub fn on_read_failure(&self, error: DiskError) -> PartitionError {
         // Files go with their topic or by retention, and without descriptors nothing is wrong with the disk.
         let is_gone = error.source.kind() == std::io::ErrorKind::NotFound;
-        if !self.is_retired() && !is_gone && !error.is_full() && !self.failed_where_it_was(&error) {
+        if !self.is_retired() && !is_gone && !error.is_full() && !self.fail_former_log_dir(&error) {
             self.fail_log_dir(&error);
             return AccessError::Offline.into();
         }

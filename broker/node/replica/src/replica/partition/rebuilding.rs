@@ -91,7 +91,7 @@ impl Partition {
         self.cut(log, start, write_checkpoints, |log| {
             log.truncate_and_quarantine(start, now, Reason::Replication).map(drop)
         })?;
-        self.directory().note_aside();
+        self.directory().note_quarantined();
         tracing::warn!(
             target: "kafka.log.LogManager",
             "The leader of {} does not have this follower's records from offset {offset} on, and compaction may have \

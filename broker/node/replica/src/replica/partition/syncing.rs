@@ -61,13 +61,13 @@ impl Partition {
 
     /// The next sync writes the mark. An idle partition would have none.
     pub(super) fn request_synced_mark(&self, log: &Log) {
-        if self.deserves_synced_mark(log) {
+        if self.needs_synced_mark(log) {
             self.request_commit(Need::Sync);
         }
     }
 
     /// An earlier release would not remove the mark, so it needs the feature level.
-    fn deserves_synced_mark(&self, log: &Log) -> bool {
+    fn needs_synced_mark(&self, log: &Log) -> bool {
         log.lacks_synced_mark() && {
             let image = self.host.newest_image();
             let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
@@ -136,7 +136,7 @@ impl Partition {
     }
 
     fn note_quarantined(&self, offsets: Range<Offset>) {
-        self.directory().note_aside();
+        self.directory().note_quarantined();
         tracing::warn!(
             target: "kafka.log.LogManager",
             "The leader of {} does not have the offsets {} to {}, which may have been acknowledged to producers. This \
@@ -151,7 +151,7 @@ impl Partition {
     }
 
     /// Whether the leader's log start may come from a retention that is paused here. The leader may not know of the pause.
-    fn doubts_leaders_start(&self, log: &Log) -> bool {
+    fn distrusts_leader_start(&self, log: &Log) -> bool {
         // The share coordinator deletes its superseded records all the time.
         log.config().is_retention_paused && &*self.topic_partition.topic != SHARE_GROUPS_TOPIC
     }
@@ -167,9 +167,9 @@ impl Partition {
         }
 
         let start = log.log_start_offset();
-        if self.doubts_leaders_start(log) && start < offset {
+        if self.distrusts_leader_start(log) && start < offset {
             log.raise_start_and_quarantine(offset, self.host.now(), Reason::Replication)?;
-            self.directory().note_aside();
+            self.directory().note_quarantined();
             tracing::warn!(
                 target: "kafka.log.LogManager",
                 "The leader of {} has deleted the offsets {start} to {}. Retention is paused, so this follower has \
@@ -193,7 +193,7 @@ impl Partition {
         let may_be_last_copy = |it: Arc<PartitionRegistration>| {
             it.integrity.incomplete.contains(&it.leader) || !common(&it.integrity.lost, &own).is_empty()
         };
-        let is_kept = self.doubts_leaders_start(log) || self.registration().is_some_and(may_be_last_copy);
+        let is_kept = self.distrusts_leader_start(log) || self.registration().is_some_and(may_be_last_copy);
         if !own.is_empty() && is_kept {
             self.truncate_and_quarantine(log, own.start, now, &write_checkpoints)?;
         }
@@ -271,7 +271,7 @@ impl Commit for Partition {
             Ok(synced) => {
                 log.on_synced(&synced, now);
                 self.request_write_back(log);
-                if self.deserves_synced_mark(log)
+                if self.needs_synced_mark(log)
                     && let Err(error) = log.mark_synced()
                 {
                     tracing::warn!(
@@ -287,7 +287,7 @@ impl Commit for Partition {
                     target: "kafka.log.LogManager",
                     "Failed to sync {} to disk, and the sync will not be retried: {error}", self.topic_partition
                 );
-                if !self.failed_where_it_was(&error) {
+                if !self.fail_former_log_dir(&error) {
                     log.on_sync_failed();
                 }
             }

@@ -11,7 +11,7 @@ pub struct TierState {
     awaits_tier: AtomicBool,
     gives_way_in: AtomicI32,
     /// Local retention may remove the records below this offset.
-    shown_end: AtomicI64,
+    verified_end: AtomicI64,
     /// Local retention waits to remove those below this one.
     wanted_end: AtomicI64,
     is_wanted: Notify,
@@ -22,7 +22,7 @@ impl TierState {
         Self {
             awaits_tier: AtomicBool::new(false),
             gives_way_in: AtomicI32::new(-1),
-            shown_end: AtomicI64::new(0),
+            verified_end: AtomicI64::new(0),
             wanted_end: AtomicI64::new(0),
             is_wanted: Notify::new(),
         }
@@ -39,30 +39,30 @@ impl TierState {
     }
 
     /// Local retention would remove the records below `wanted_end`. Returns how far it may.
-    pub(super) fn ask_for_objects(&self, wanted_end: Option<Offset>) -> Offset {
-        let shown_end = self.shown_end.load(Ordering::Acquire);
+    pub(super) fn request_verification(&self, wanted_end: Option<Offset>) -> Offset {
+        let verified_end = self.verified_end.load(Ordering::Acquire);
         self.wanted_end.store(wanted_end.unwrap_or(0), Ordering::Release);
-        if wanted_end > Some(shown_end) {
+        if wanted_end > Some(verified_end) {
             self.is_wanted.notify_one();
         }
-        shown_end
+        verified_end
     }
 
     /// Whether the store has shown the objects below this offset.
-    pub(super) fn has_shown(&self, end: Offset) -> bool {
-        end <= self.shown_end.load(Ordering::Acquire)
+    pub(super) fn is_verified(&self, end: Offset) -> bool {
+        end <= self.verified_end.load(Ordering::Acquire)
     }
 
     /// Whether retention waits for the store.
     pub(crate) fn wants_objects(&self) -> bool {
-        !self.has_shown(self.wanted_end.load(Ordering::Acquire))
+        !self.is_verified(self.wanted_end.load(Ordering::Acquire))
     }
 
     /// Waits until local retention waits for the store, and returns the offset up to which it does. Cancel-safe.
     pub(crate) async fn wanted_end(&self) -> Offset {
         loop {
             let wanted_end = self.wanted_end.load(Ordering::Acquire);
-            if wanted_end > self.shown_end.load(Ordering::Acquire) {
+            if wanted_end > self.verified_end.load(Ordering::Acquire) {
                 return wanted_end;
             }
             self.is_wanted.notified().await;
@@ -70,8 +70,8 @@ impl TierState {
     }
 
     /// The store has all objects from the oldest local segment up to this offset.
-    pub(crate) fn set_shown_end(&self, shown_end: Offset) {
-        self.shown_end.store(shown_end, Ordering::Release);
+    pub(crate) fn set_verified_end(&self, verified_end: Offset) {
+        self.verified_end.store(verified_end, Ordering::Release);
     }
 
     pub(super) fn give_way(&self, leader_epoch: LeaderEpoch) {

@@ -184,8 +184,9 @@ impl Partition {
         let mut tiered_end = tier.end();
         if !is_behind && self.host.newest_image().features.checks_replicas() {
             let (_, wanted_end) = log.locally_expired(now, high_watermark, tiered_end)?;
-            let shown_end = self.tier_state.ask_for_objects(wanted_end.filter(|end| *end > log.log_start_offset()));
-            tiered_end = tiered_end.min(shown_end.max(log.log_start_offset()));
+            let verified_end =
+                self.tier_state.request_verification(wanted_end.filter(|end| *end > log.log_start_offset()));
+            tiered_end = tiered_end.min(verified_end.max(log.log_start_offset()));
         }
 
         log.apply_local_retention(now, high_watermark, tiered_end)?;
@@ -203,11 +204,11 @@ impl Partition {
             && self.tier().is_some_and(|tier| tier.start < start)
             && self.reader.end_after_bytes(first, 0) <= start;
         has_last_copies
-            && !self.tier_state.has_shown(start)
+            && !self.tier_state.is_verified(start)
             && self.remote().is_ok()
             && self.host.newest_image().features.checks_replicas()
             && !self.directory().health.is_full()
-            && self.tier_state.ask_for_objects(Some(start)) < start
+            && self.tier_state.request_verification(Some(start)) < start
     }
 
     /// Where a follower begins instead, and with which producers, if `action` would empty its log and restart it after

@@ -40,7 +40,7 @@ impl Replicas {
         let id = self.host.id;
         // `retry_when_space_is_free` creates the logs that wait for disk space.
         if !self.host.integrity.of((topic.id, index), Integrity::has_no_log)
-            || self.waiting_for_room.lock().contains_key(&(topic.id, index))
+            || self.pending_logs.lock().contains_key(&(topic.id, index))
         {
             return false;
         }

@@ -133,7 +133,7 @@ impl Replicas {
         let renamed = is_marked.then(|| log.rename_for_deletion(Uuid::from_u128(rand::random()), reason));
         let Some(Ok(deletion)) = renamed else { return false };
 
-        self.directories.forget(log_dir);
+        self.directories.decrement_partitions(log_dir);
         let (place, name) = (partition.place(), partition.topic_partition.clone());
         self.unproven.add(Unproven { place, name, log_dir, deletion, marker, has_restarted: false });
         true

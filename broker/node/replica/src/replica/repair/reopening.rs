@@ -98,8 +98,8 @@ impl Replicas {
 
     /// Schedules a refused log to be opened again, in order with the changes of the metadata.
     pub(crate) fn reopen(&self, place: Place, log_dir: usize) {
-        self.waiting_for_room.lock().insert(place, Some(log_dir));
-        self.has_healed.notify_one();
+        self.pending_logs.lock().insert(place, Some(log_dir));
+        self.log_repaired.notify_one();
     }
 
     /// See [`Partition::revive`].

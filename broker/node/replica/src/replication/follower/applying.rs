@@ -9,7 +9,7 @@ use milena_storage::Cuts;
 use super::messages::{PartitionResponse, PartitionResult};
 use crate::node::ReplicaNode;
 use crate::replica::followed::Key;
-use crate::replica::log_dirs::hang_detection::RowKind;
+use crate::replica::log_dirs::hang_detection::ApplyKind;
 use crate::replica::partition::{
     AccessError, AppendFailure, ExpectedTruncation, LeaderResponse, Partition, PartitionError,
 };
@@ -74,19 +74,19 @@ impl ResponseToApply {
     }
 
     /// Returns `None` unless applying the response would wait for the append lock, or do more on the disk than append.
-    pub(super) fn kind_of_wait(&self) -> Option<RowKind> {
+    pub(super) fn kind_of_wait(&self) -> Option<ApplyKind> {
         let PartitionResult::Records { records, log_start_offset, .. } = &self.response.result else {
             // The other results lead to a truncation, unless they are errors.
-            return matches!(self.response.result, PartitionResult::Other(_)).then_some(RowKind::Sync);
+            return matches!(self.response.result, PartitionResult::Other(_)).then_some(ApplyKind::Sync);
         };
         // A new log start rewrites the leader epochs, and may quarantine records.
         if *log_start_offset > self.partition.reader().log_start_offset() {
-            return Some(RowKind::Sync);
+            return Some(ApplyKind::Sync);
         }
         match self.partition.expects_sync_for(records, self.node.now()) {
-            Some(true) => Some(RowKind::Sync),
+            Some(true) => Some(ApplyKind::Sync),
             Some(false) => None,
-            None => Some(RowKind::Append),
+            None => Some(ApplyKind::Append),
         }
     }
 

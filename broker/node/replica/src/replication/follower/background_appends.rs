@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::applying::{AppliedResponse, ResponseToApply};
 use crate::replica::followed::Key;
-use crate::replica::log_dirs::hang_detection::RowKind;
+use crate::replica::log_dirs::hang_detection::ApplyKind;
 
 /// An append is slow if it takes longer than this.
 pub(super) const SLOW: Duration = Duration::from_millis(20);
@@ -25,7 +25,7 @@ const SLOW_FOR: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct BackgroundAppends {
     /// Not started yet, so that the truncations of one response can share a checkpoint.
-    queued: Vec<(ResponseToApply, RowKind)>,
+    queued: Vec<(ResponseToApply, ApplyKind)>,
     /// Each task also returns whether it was a slow append.
     tasks: JoinSet<(AppliedResponse, bool)>,
     partitions: BTreeSet<Key>,
@@ -73,7 +73,7 @@ impl BackgroundAppends {
 
         self.partitions.insert(response.key);
         self.bytes += response.bytes;
-        self.queued.push((response, wait.unwrap_or(RowKind::Append)));
+        self.queued.push((response, wait.unwrap_or(ApplyKind::Append)));
         None
     }
 
@@ -82,10 +82,10 @@ impl BackgroundAppends {
         for (response, kind) in self.queued.drain(..) {
             self.tasks.spawn(async move {
                 let partition = Arc::clone(&response.partition);
-                let _turn = partition.progress().turn_of(kind).await;
+                let _turn = partition.progress().apply_permit(kind).await;
                 let started = Instant::now();
                 let applied = response.apply().await;
-                (applied, kind == RowKind::Append && started.elapsed() > SLOW)
+                (applied, kind == ApplyKind::Append && started.elapsed() > SLOW)
             });
         }
     }

@@ -120,7 +120,7 @@ impl PendingFetch {
             self.session.take(&key);
         }
 
-        for (key, Named { asked: requested, high_watermark }) in due {
+        for (key, Named { requested, high_watermark }) in due {
             let fetch = fetch_of(&request.replica, &requested);
             if self.session_epoch == INITIAL_EPOCH {
                 self.initial_fetches.push((key, fetch));
@@ -173,7 +173,7 @@ impl PendingFetch {
         // The first batch is sent whatever the limit is (KIP-74).
         let mut bytes_left = self.max_bytes.max(1) as usize;
         let mut streams = Vec::new();
-        self.session.recall(Instant::now());
+        self.session.release_throttled(Instant::now());
 
         loop {
             self.entries.extend(self.session.take_rejected().map(|rejected| Entry::rejected(rejected, self.code_of)));
@@ -200,7 +200,7 @@ impl PendingFetch {
                 break;
             }
             let deadline = match deadlines.idle {
-                Some(idle) if self.session.rest() => idle,
+                Some(idle) if self.session.begin_idle_wait() => idle,
                 _ => deadlines.usual,
             };
             if timeout_at(deadline, self.session.changed()).await.is_err() {

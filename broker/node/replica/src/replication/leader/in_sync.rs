@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
-use kafka_protocol::messages::alter_partition_response::PartitionData as PartitionAnswer;
+use kafka_protocol::messages::alter_partition_response::PartitionData as PartitionResponse;
 use kafka_protocol::messages::{AlterPartitionRequest, BrokerId};
 use milena_controller::overtaken;
 use milena_partition_core::{AlterPartition, AlterPartitionOutcome, InSyncReplica, Standing};
@@ -18,37 +18,37 @@ use crate::node::ReplicaNode;
 use crate::replica::partition::Partition;
 
 /// How long the controller may take, at first and at most. It may stand still, or be slow: the time doubles until it answers.
-const PATIENCE_MIN: Duration = Duration::from_secs(4);
-const PATIENCE_MAX: Duration = Duration::from_secs(30);
+const TIMEOUT_MIN: Duration = Duration::from_secs(4);
+const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// The pause before a change is requested again.
-const TRY_AGAIN: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 type Change = (Arc<Partition>, AlterPartition);
 
 /// Sends what leaders ask for, one request after the other. Never ends.
 pub(in crate::replication) async fn send_changes(node: Arc<ReplicaNode>) -> Infallible {
-    let mut telling = JoinSet::new();
-    let (mut number, mut patience) = (0, PATIENCE_MIN);
+    let mut reports = JoinSet::new();
+    let (mut number, mut timeout) = (0, TIMEOUT_MIN);
     loop {
         let changes = tokio::select! {
             changes = node.replicas.host().in_sync_changes.next() => changes,
-            Some(_) = telling.join_next() => continue,
+            Some(_) = reports.join_next() => continue,
         };
         number += 1;
         if node.image().is_joined() {
             // Kafka would accept a late copy of a request after it has refused the next one. Its own brokers wait as long.
-            patience = PATIENCE_MAX;
+            timeout = TIMEOUT_MAX;
         }
-        let outcomes = ask(&node, number, &changes, patience).await;
-        let is_answered = !outcomes.contains(&AlterPartitionOutcome::Unknown);
-        patience = if is_answered { PATIENCE_MIN } else { PATIENCE_MAX.min(patience * 2) };
+        let outcomes = send_request(&node, number, &changes, timeout).await;
+        let has_response = !outcomes.contains(&AlterPartitionOutcome::Unknown);
+        timeout = if has_response { TIMEOUT_MIN } else { TIMEOUT_MAX.min(timeout * 2) };
         for ((partition, change), outcome) in changes.into_iter().zip(outcomes) {
             // Each on its own: one may wait for a disk that does not answer.
-            telling.spawn(async move {
+            reports.spawn(async move {
                 partition.on_alter_partition(&change, &outcome).await;
                 if outcome == AlterPartitionOutcome::Unknown {
-                    sleep(TRY_AGAIN).await;
-                    partition.ask_again().await;
+                    sleep(RETRY_BACKOFF).await;
+                    partition.update_in_sync_replicas().await;
                 }
             });
         }
@@ -56,16 +56,21 @@ pub(in crate::replication) async fn send_changes(node: Arc<ReplicaNode>) -> Infa
 }
 
 /// What became of each change.
-async fn ask(node: &ReplicaNode, number: u64, changes: &[Change], patience: Duration) -> Vec<AlterPartitionOutcome> {
+async fn send_request(
+    node: &ReplicaNode,
+    number: u64,
+    changes: &[Change],
+    timeout: Duration,
+) -> Vec<AlterPartitionOutcome> {
     let request = AlterPartitionRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
         .with_topics(changes.iter().map(topic).collect());
-    let submitted = node.controller.submit((3, overtaken::number(request, number)), Instant::now() + patience).await;
-    let mut rows = Vec::new();
+    let submitted = node.controller.submit((3, overtaken::number(request, number)), Instant::now() + timeout).await;
+    let mut responses = Vec::new();
     match submitted.map(|submitted| submitted.response) {
         Ok(response) if response.error_code == 0 => {
-            rows = response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
+            responses = response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
         }
         Ok(response) => {
             let error = milena_protocol::errors::name(response.error_code);
@@ -78,8 +83,8 @@ async fn ask(node: &ReplicaNode, number: u64, changes: &[Change], patience: Dura
             tracing::debug!(target: "kafka.server.AlterPartitionManager", "no response to a change of the ISR: {error}");
         }
     }
-    let mut rows = rows.iter();
-    changes.iter().map(|_| rows.next().map_or(AlterPartitionOutcome::Unknown, outcome)).collect()
+    let mut responses = responses.iter();
+    changes.iter().map(|_| responses.next().map_or(AlterPartitionOutcome::Unknown, outcome)).collect()
 }
 
 /// One for each partition, so that the answers come in the order of the changes.
@@ -87,20 +92,20 @@ fn topic((partition, change): &Change) -> TopicData {
     let member = |replica: &InSyncReplica| {
         BrokerState::default().with_broker_id(BrokerId(replica.broker_id)).with_broker_epoch(replica.broker_epoch)
     };
-    let row = PartitionData::default()
+    let data = PartitionData::default()
         .with_partition_index(partition.topic_partition.partition)
         .with_leader_epoch(change.leader_epoch)
         .with_partition_epoch(change.partition_epoch)
         .with_new_isr_with_epochs(change.new_isr.iter().map(member).collect());
-    TopicData::default().with_topic_id(partition.topic_id).with_partitions(vec![row])
+    TopicData::default().with_topic_id(partition.topic_id).with_partitions(vec![data])
 }
 
-fn outcome(row: &PartitionAnswer) -> AlterPartitionOutcome {
-    match ResponseError::try_from_code(row.error_code) {
+fn outcome(response: &PartitionResponse) -> AlterPartitionOutcome {
+    match ResponseError::try_from_code(response.error_code) {
         None => AlterPartitionOutcome::Committed {
-            leader_epoch: row.leader_epoch,
-            partition_epoch: row.partition_epoch,
-            isr: row.isr.iter().map(|replica| replica.0).collect(),
+            leader_epoch: response.leader_epoch,
+            partition_epoch: response.partition_epoch,
+            isr: response.isr.iter().map(|replica| replica.0).collect(),
         },
         Some(ResponseError::IneligibleReplica | ResponseError::OperationNotAttempted) => {
             AlterPartitionOutcome::NotAttempted
@@ -114,7 +119,7 @@ fn outcome(row: &PartitionAnswer) -> AlterPartitionOutcome {
 
 /// Has every led partition look at its followers, often enough for `replica.lag.time.max.ms`, and when a broker comes or
 /// goes. Never ends.
-pub(in crate::replication) async fn look_after_followers(node: Arc<ReplicaNode>) -> Infallible {
+pub(in crate::replication) async fn check_followers(node: Arc<ReplicaNode>) -> Infallible {
     let mut late = JoinSet::new();
     loop {
         let lag_time_max_ms = node.settings().replica_lag_time_max_ms;
@@ -126,7 +131,7 @@ pub(in crate::replication) async fn look_after_followers(node: Arc<ReplicaNode>)
         // This round replaces the tasks that still wait for a busy log.
         late.shutdown().await;
         for partition in node.replicas.all().iter().filter(|it| it.published().standing == Standing::Led) {
-            partition.look_after_followers(&mut late).await;
+            partition.check_followers(&mut late).await;
         }
     }
 }
@@ -137,18 +142,18 @@ mod tests {
 
     #[test]
     fn the_outcome_follows_from_the_error_code() {
-        let row = |error_code| {
+        let response = |error_code| {
             let isr = vec![BrokerId(1), BrokerId(2)];
-            PartitionAnswer::default()
+            PartitionResponse::default()
                 .with_error_code(error_code)
                 .with_leader_epoch(3)
                 .with_partition_epoch(7)
                 .with_isr(isr)
         };
         let committed = AlterPartitionOutcome::Committed { leader_epoch: 3, partition_epoch: 7, isr: vec![1, 2] };
-        assert_eq!(outcome(&row(0)), committed);
-        assert_eq!(outcome(&row(ResponseError::IneligibleReplica.code())), AlterPartitionOutcome::NotAttempted);
-        assert_eq!(outcome(&row(ResponseError::NotController.code())), AlterPartitionOutcome::Unknown);
-        assert_eq!(outcome(&row(ResponseError::FencedLeaderEpoch.code())), AlterPartitionOutcome::Superseded);
+        assert_eq!(outcome(&response(0)), committed);
+        assert_eq!(outcome(&response(ResponseError::IneligibleReplica.code())), AlterPartitionOutcome::NotAttempted);
+        assert_eq!(outcome(&response(ResponseError::NotController.code())), AlterPartitionOutcome::Unknown);
+        assert_eq!(outcome(&response(ResponseError::FencedLeaderEpoch.code())), AlterPartitionOutcome::Superseded);
     }
 }

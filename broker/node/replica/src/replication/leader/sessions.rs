@@ -85,7 +85,7 @@ impl FollowerSessions {
         if epoch != next_epoch(session.epoch()) {
             return Err(ResponseError::InvalidFetchSessionEpoch);
         }
-        session.go_on(epoch);
+        session.begin_request(epoch);
         Ok(Arc::clone(session))
     }
 

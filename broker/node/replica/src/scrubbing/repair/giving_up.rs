@@ -94,7 +94,7 @@ impl Scrubber {
     pub(super) async fn forget_below(target: &Target, end: Offset) -> Result<(), RepairError> {
         let partition = target.partition.as_ref().ok_or_else(|| RepairError::cheap("its log is not open"))?;
         partition.with_log(|log| log.give_up_below(end)).await.map_err(RepairError::costly)?;
-        partition.tell_of_log_start();
+        partition.notify_log_start();
         partition.fetch_waiters.wake_all();
         Ok(())
     }

@@ -46,7 +46,7 @@ pub(super) struct Queue<T> {
     /// The keys of the running jobs, oldest first.
     running: Vec<usize>,
     last_ticket: u64,
-    /// The oldest awaited job at the last call of [`Queue::has_moved_on`].
+    /// The oldest awaited job at the last call of [`Queue::has_progressed`].
     oldest_seen: Option<u64>,
 }
 
@@ -125,7 +125,7 @@ impl<T: Clone> Queue<T> {
     }
 
     /// False if the oldest job that somebody waits for is the same as at the last call. A long lane alone is no sign of a hanging disk.
-    pub(super) fn has_moved_on(&mut self) -> bool {
+    pub(super) fn has_progressed(&mut self) -> bool {
         let mut running = self.running.iter().map(|key| &self.entries[key]);
         let oldest = running.find(|entry| entry.running.max(entry.wanted) == Some(Need::Awaited)).map(|it| it.ticket);
         std::mem::replace(&mut self.oldest_seen, oldest) != oldest || oldest.is_none()
@@ -198,17 +198,17 @@ mod tests {
         let mut queue = Queue::new();
         request(&mut queue, [1], Need::Sync);
         take_all(&mut queue);
-        assert!(queue.has_moved_on() && queue.has_moved_on());
+        assert!(queue.has_progressed() && queue.has_progressed());
 
         request(&mut queue, [1], Need::Awaited);
-        assert!(queue.has_moved_on());
+        assert!(queue.has_progressed());
         request(&mut queue, [2], Need::Awaited);
         take_all(&mut queue);
         queue.finish(2);
-        assert!(!queue.has_moved_on());
+        assert!(!queue.has_progressed());
 
         queue.finish(1);
         take_all(&mut queue);
-        assert!(queue.has_moved_on());
+        assert!(queue.has_progressed());
     }
 }
