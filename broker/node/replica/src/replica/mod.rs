@@ -264,6 +264,7 @@ impl Replicas {
         if !accepted.is_empty() {
             Box::pin(self.give_up_holes(&accepted)).await;
         }
+
         let DiskWork { behind, moved_away, new } = crate::env::blocking(|| {
             let created =
                 delta.topics.created.values().map(|topic| (topic, topic.partitions.keys().copied().collect()));
@@ -281,14 +282,16 @@ impl Replicas {
             self.open_all(&image, new.into_values().collect(), now)
         );
         self.reconfigure(delta, &image).await;
+
         // In a joined broker, configs decide which replicas it withholds.
-        let (offset, concerns_all) =
-            (image.offset, !delta.brokers.is_empty() || (image.is_joined() && !delta.configs.is_empty()));
+        let concerns_all = !delta.brokers.is_empty() || (image.is_joined() && !delta.configs.is_empty());
+        let offset = image.offset;
         self.host.set_image(image);
         self.host.following.wake();
         if !delta.brokers.is_empty() {
             self.host.brokers_changed.notify_one();
         }
+
         // Until now requests found a partition that nobody leads any more, and not a hole that looks like a failed disk.
         self.topics.rcu(|topics| {
             let rest = delta.topics.deleted.values().fold((**topics).clone(), |rest, topic| rest.without(&topic.id));
@@ -299,6 +302,7 @@ impl Replicas {
             })
         });
         self.applied.send_replace(offset);
+
         // Where new partitions lie is looked up in the image: only now is it the one that has them.
         if concerns_all {
             self.host.unreported.add_all();

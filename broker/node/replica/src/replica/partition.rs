@@ -43,7 +43,7 @@ use super::waiters::FetchWaiters;
 use crate::metrics::traffic::{Counted, Meters};
 use crate::wake_chain;
 
-pub use following::{ExpectedTruncation, LeaderResponse};
+pub use following::{ExpectedTruncation, LeaderResponse, ResponseEffect};
 use metadata::Pending;
 pub use milena_partition_core::AccessError;
 use mirroring::Mirrored;
@@ -354,10 +354,12 @@ impl Partition {
         if log.is_offline() && !self.is_retired() {
             return self.fail_log_dir(&format_args!("a write to {} failed", self.topic_partition));
         }
+
         self.is_marked_synced.store(log.is_marked_synced(), Ordering::Relaxed);
         if self.repair_state.has_lost_head.load(Ordering::Relaxed) && !self.is_retired() {
             self.note_lost_head();
         }
+
         let position = log.position();
         self.decide(log, |core, context| core.on_log(position, context));
         self.followers.on_log_end(self, position.log_end_offset);
@@ -420,6 +422,7 @@ impl Partition {
             // A later subscriber reads the value before it waits.
             before != now && self.published.receiver_count() > 0
         });
+
         let is_same_term = (before.standing, before.leader_epoch) == (now.standing, now.leader_epoch);
         if !is_same_term {
             self.follower_changed.notify_waiters();

@@ -63,14 +63,18 @@ impl Replicas {
             let reason = reason_for(&partition);
             let known = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
             let is_ahead = known.is_some_and(|known| partition.reader().latest_epoch() > Some(known.leader_epoch));
-            let (this, is_kept) = (Arc::clone(self), is_ahead || !is_same_history);
-            let (topic_id, index) = (partition.topic_id, partition.topic_partition.partition);
+            let is_kept = is_ahead || !is_same_history;
+            let this = Arc::clone(self);
+            let topic_id = partition.topic_id;
+            let index = partition.topic_partition.partition;
+
             // A broker that was stalled during the recovery knows only the next copy with this name.
             let successor = image.topics.by_name(&partition.topic_partition.topic);
             let is_recovered = reason == Reason::TopicDeleted
                 && (before.mirrors.refuses_writes(topic_id, index).is_some()
                     || successor.is_some_and(|topic| image.mirrors.refuses_writes(topic.id, index).is_some()));
             let MirroredPartition { own_from, shared_crc, .. } = before.mirrors.partition(topic_id, index);
+
             let former = before.topics.partition_by_id(topic_id, index);
             // The high watermark of a log that an election has passed over does not show how much of it was acknowledged.
             let is_passed_over = former.is_some_and(|it| it.integrity.passed_over.contains(&self.host.id));
@@ -78,11 +82,12 @@ impl Replicas {
                 if is_passed_over { partition.reader().log_end_offset() } else { partition.high_watermark() };
             let is_newcomer =
                 image.features.records_integrity() && former.is_some_and(|it| it.is_newcomer(self.host.id));
-            let added_in = partition.repair_state.added_in().filter(|_| is_newcomer);
+            let added_in = if is_newcomer { partition.repair_state.added_in() } else { None };
             let has_records = image.features.checks_replicas() && partition.reader().log_start_offset() < committed_end;
             let successor = known
                 .filter(|after| has_records && milena_integrity::needs_check(added_in, after))
                 .map(|after| former.map_or(-1, |former| reassigned_logs::successor(former, after, self.host.id)));
+
             async move {
                 let remove_log = |log: &mut Log| {
                     if is_kept || (is_recovered && log.log_start_offset() < log.log_end_offset()) {

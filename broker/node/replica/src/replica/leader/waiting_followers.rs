@@ -104,7 +104,8 @@ impl State {
 
     fn get(&self, key: &Key) -> Option<Waiting> {
         let (partition, fetch, max_bytes) = self.waiting.get(key)?;
-        let (has_readers, stream) = (self.has_readers.contains(key), self.streams.get(key).map(|stream| stream.id));
+        let has_readers = self.has_readers.contains(key);
+        let stream = self.streams.get(key).map(|stream| stream.id);
         Some(Waiting { partition: partition.upgrade()?, fetch: *fetch, max_bytes: *max_bytes, has_readers, stream })
     }
 
@@ -172,7 +173,8 @@ impl FollowerSession {
 
     /// A row of a stream is about to be sent. Waits for the row at `next`, and returns true; or ends the stream.
     pub fn send_ahead(self: &Arc<Self>, sent: Waiting, next: Option<FollowerFetch>, high_watermark: Offset) -> bool {
-        let (mut state, key) = (self.state.lock(), key_of(&sent.partition));
+        let key = key_of(&sent.partition);
+        let mut state = self.state.lock();
         let open = state.streams.get(&key).filter(|open| Some(open.id) == sent.stream);
         let unreported = open.map(|open| open.unreported + 1).filter(|count| *count <= UNREPORTED_MAX);
         let (Some(fetch), Some(unreported)) = (next, unreported) else {
@@ -214,6 +216,7 @@ impl FollowerSession {
                 state.has_readers.remove(&key);
             }
         }
+
         partition.followers.add(self, fetch.fetch_offset);
         // What happened before that has woken nobody.
         let reader = partition.reader();
@@ -305,7 +308,8 @@ impl FollowerSession {
 
     /// The follower has its answer for this fetch. A newer fetch of the partition still needs its own.
     pub fn end_wait(&self, sent: &Waiting) {
-        let (mut state, key) = (self.state.lock(), key_of(&sent.partition));
+        let key = key_of(&sent.partition);
+        let mut state = self.state.lock();
         if state.waiting.get(&key).is_some_and(|(_, fetch, _)| *fetch == sent.fetch) {
             state.take(&key);
             state.streams.remove(&key);

@@ -37,6 +37,17 @@ pub(in crate::replica) struct Found {
     left_over: BTreeMap<Key, PartitionDir>,
 }
 
+/// Directories that can be judged only after all log dirs have been listed, each with its log dir.
+#[derive(Default)]
+struct Candidates {
+    current: BTreeMap<Key, Vec<(usize, PartitionDir)>>,
+    without_topic_id: Vec<(usize, PartitionDir)>,
+    /// `-future` directories.
+    futures: Vec<(Key, usize, PartitionDir)>,
+    /// `-delete` directories of partitions that this broker still has.
+    left_over: Vec<(Key, usize, PartitionDir)>,
+}
+
 fn warn_of_unknown_directory(directory: &PartitionDir) {
     tracing::warn!(
         target: "kafka.log.LogManager",
@@ -48,96 +59,25 @@ impl Replicas {
     /// Matches what lies in the log dirs with the metadata, by name and topic id.
     pub(super) fn find_logs(&self, image: &MetadataImage) -> Found {
         let mut found = Found::default();
-        let (mut without_topic_id, mut left_over, mut futures) = (Vec::new(), Vec::new(), Vec::new());
-        let mut current: BTreeMap<Key, Vec<(usize, PartitionDir)>> = BTreeMap::new();
+        let mut candidates = Candidates::default();
         for log_dir in 0..self.directories.len() {
             for directory in self.directories.partitions(log_dir) {
-                let index = directory.topic_partition.partition;
-                let known = directory.topic_id.filter(|id| image.topics.partition_by_id(*id, index).is_some());
-                let is_ours = known.is_some_and(|id| {
-                    let registration = image.topics.partition_by_id(id, index);
-                    registration.is_some_and(|registration| registration.replicas.contains(&self.host.id))
-                });
-                match (directory.kind, directory.topic_id, known) {
-                    (PartitionDirKind::Current, Some(_), _) if !is_ours => {
-                        // A node that is only a controller has not waited for current metadata.
-                        if knows_broker(image, self.host.id, self.host.broker_epoch) {
-                            self.directories.quarantine(log_dir, &directory.topic_partition, None);
-                        } else {
-                            warn_of_unknown_directory(&directory);
-                        }
-                    }
-                    (PartitionDirKind::Deleted, _, Some(_)) if !is_ours => {
-                        let deletion = ScheduledDeletion::at_once(vec![directory.path.clone()], Reason::Decided);
-                        self.delete_unless_unproven(log_dir, directory, deletion);
-                    }
-                    (PartitionDirKind::Current, _, Some(topic_id)) => {
-                        current.entry((topic_id, index)).or_default().push((log_dir, directory));
-                    }
-                    (PartitionDirKind::Current, _, None) => without_topic_id.push((log_dir, directory)),
-                    // A log that a rebuild or a reassignment has quarantined must not come back.
-                    (PartitionDirKind::Stray, _, Some(topic_id))
-                        if !self.directories.was_replaced(log_dir, &directory) =>
-                    {
-                        found.strays.insert((topic_id, index), directory);
-                    }
-                    (PartitionDirKind::Deleted, _, Some(topic_id))
-                        if !self.directories.is_unfinished(log_dir, &directory) =>
-                    {
-                        left_over.push(((topic_id, index), log_dir, directory));
-                    }
-                    (PartitionDirKind::Deleted, ..) => {
-                        self.schedule_deletion(
-                            log_dir,
-                            ScheduledDeletion::at_once(vec![directory.path], Reason::Decided),
-                        );
-                    }
-                    (PartitionDirKind::Future, _, Some(topic_id)) if is_ours => {
-                        futures.push(((topic_id, index), log_dir, directory));
-                    }
-                    (PartitionDirKind::Future, _, None) if self.directories.is_unfinished(log_dir, &directory) => {
-                        self.schedule_deletion(
-                            log_dir,
-                            ScheduledDeletion::at_once(vec![directory.path], Reason::SpareCopy),
-                        );
-                    }
-                    (PartitionDirKind::Stray | PartitionDirKind::Future | PartitionDirKind::ClusterMetadata, ..) => {}
-                }
+                self.classify(image, log_dir, directory, &mut candidates, &mut found);
             }
         }
 
-        for (key, copies) in current {
+        for (key, copies) in candidates.current {
             self.choose_log(image, key, copies, &mut found);
         }
-
-        // Without a readable partition.metadata the name and the log dir decide, where the metadata agrees and nothing else is there.
-        for (log_dir, directory) in without_topic_id {
-            let TopicPartition { topic, partition } = &directory.topic_partition;
-            let ours = image.topics.by_name(topic).and_then(|topic| Some((topic, topic.partitions.get(partition)?)));
-            let assigned = ours.and_then(|(_, registration)| registration.directory(self.host.id));
-            let belongs_here = assigned.is_some_and(|assigned| {
-                [UNASSIGNED_DIRECTORY, LOST_DIRECTORY, self.directories.get(log_dir).id].contains(&assigned)
-            });
-            match ours.map(|(topic, _)| (topic.id, *partition)) {
-                Some(key) if belongs_here && !found.logs.contains_key(&key) => {
-                    tracing::warn!(
-                        target: "kafka.log.LogManager",
-                        "{} has no readable partition.metadata file. Based on the directory name, the broker assumes \
-                         topic id {}",
-                        directory.path.display(), milena_protocol::kafka_uuid::encode(key.0)
-                    );
-                    found.logs.insert(key, log_dir);
-                }
-                _ => warn_of_unknown_directory(&directory),
-            }
+        for (log_dir, directory) in candidates.without_topic_id {
+            self.match_by_name(image, log_dir, &directory, &mut found);
         }
-
-        for (key, log_dir, copy) in futures {
+        for (key, log_dir, copy) in candidates.futures {
             self.resolve_interrupted_move(image, key, (log_dir, copy), &mut found);
         }
 
         // A log that has left for another log dir stays while an election counts on it, and the other one is not found.
-        for (key, log_dir, directory) in left_over {
+        for (key, log_dir, directory) in candidates.left_over {
             let registration = image.topics.partition_by_id(key.0, key.1);
             let is_needed = registration.is_some_and(|registration| registration.counts_on(self.host.id));
             if is_needed && !found.logs.contains_key(&key) {
@@ -148,6 +88,82 @@ impl Replicas {
             self.delete_unless_unproven(log_dir, directory, deletion);
         }
         found
+    }
+
+    /// Quarantines a directory, schedules its deletion, or adds it to `candidates` or `found`.
+    fn classify(
+        &self,
+        image: &MetadataImage,
+        log_dir: usize,
+        directory: PartitionDir,
+        candidates: &mut Candidates,
+        found: &mut Found,
+    ) {
+        let index = directory.topic_partition.partition;
+        let known = directory.topic_id.filter(|id| image.topics.partition_by_id(*id, index).is_some());
+        let is_ours = known
+            .and_then(|id| image.topics.partition_by_id(id, index))
+            .is_some_and(|registration| registration.replicas.contains(&self.host.id));
+
+        match (directory.kind, directory.topic_id, known) {
+            (PartitionDirKind::Current, Some(_), _) if !is_ours => {
+                // A node that is only a controller has not waited for current metadata.
+                if knows_broker(image, self.host.id, self.host.broker_epoch) {
+                    self.directories.quarantine(log_dir, &directory.topic_partition, None);
+                } else {
+                    warn_of_unknown_directory(&directory);
+                }
+            }
+            (PartitionDirKind::Deleted, _, Some(_)) if !is_ours => {
+                let deletion = ScheduledDeletion::at_once(vec![directory.path.clone()], Reason::Decided);
+                self.delete_unless_unproven(log_dir, directory, deletion);
+            }
+            (PartitionDirKind::Current, _, Some(topic_id)) => {
+                candidates.current.entry((topic_id, index)).or_default().push((log_dir, directory));
+            }
+            (PartitionDirKind::Current, _, None) => candidates.without_topic_id.push((log_dir, directory)),
+            // A log that a rebuild or a reassignment has quarantined must not come back.
+            (PartitionDirKind::Stray, _, Some(topic_id)) if !self.directories.was_replaced(log_dir, &directory) => {
+                found.strays.insert((topic_id, index), directory);
+            }
+            (PartitionDirKind::Deleted, _, Some(topic_id)) if !self.directories.is_unfinished(log_dir, &directory) => {
+                candidates.left_over.push(((topic_id, index), log_dir, directory));
+            }
+            (PartitionDirKind::Deleted, ..) => {
+                self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path], Reason::Decided));
+            }
+            (PartitionDirKind::Future, _, Some(topic_id)) if is_ours => {
+                candidates.futures.push(((topic_id, index), log_dir, directory));
+            }
+            (PartitionDirKind::Future, _, None) if self.directories.is_unfinished(log_dir, &directory) => {
+                self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path], Reason::SpareCopy));
+            }
+            (PartitionDirKind::Stray | PartitionDirKind::Future | PartitionDirKind::ClusterMetadata, ..) => {}
+        }
+    }
+
+    /// Accepts a log without a readable `partition.metadata` if the metadata agrees with its name and its log dir, and the partition
+    /// has no other log.
+    fn match_by_name(&self, image: &MetadataImage, log_dir: usize, directory: &PartitionDir, found: &mut Found) {
+        let TopicPartition { topic, partition } = &directory.topic_partition;
+        let ours = image.topics.by_name(topic).and_then(|topic| Some((topic, topic.partitions.get(partition)?)));
+        let assigned = ours.and_then(|(_, registration)| registration.directory(self.host.id));
+        let belongs_here = assigned.is_some_and(|assigned| {
+            [UNASSIGNED_DIRECTORY, LOST_DIRECTORY, self.directories.get(log_dir).id].contains(&assigned)
+        });
+
+        match ours.map(|(topic, _)| (topic.id, *partition)) {
+            Some(key) if belongs_here && !found.logs.contains_key(&key) => {
+                tracing::warn!(
+                    target: "kafka.log.LogManager",
+                    "{} has no readable partition.metadata file. Based on the directory name, the broker assumes \
+                     topic id {}",
+                    directory.path.display(), milena_protocol::kafka_uuid::encode(key.0)
+                );
+                found.logs.insert(key, log_dir);
+            }
+            _ => warn_of_unknown_directory(directory),
+        }
     }
 
     /// The log dirs whose checkpoints list partitions that are not there: the last run ended between the two.
@@ -193,6 +209,7 @@ impl Replicas {
                 }
             }
         }
+
         for log_dir in renamed {
             events::emit(Event::RenamedLogsFound(log_dir.into()));
             tracing::error!(
@@ -214,8 +231,10 @@ impl Replicas {
         found: &Found,
     ) -> Option<usize> {
         let directories = &self.directories;
-        let (stray, left_over) = (found.strays.get(&(topic.id, index)), found.left_over.get(&(topic.id, index)));
+        let stray = found.strays.get(&(topic.id, index));
+        let left_over = found.left_over.get(&(topic.id, index));
         let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
+
         let assigned = match registration.directory(self.host.id) {
             _ if left_over.is_some() => Assigned::Elsewhere,
             None | Some(UNASSIGNED_DIRECTORY | LOST_DIRECTORY) => Assigned::Nowhere,
@@ -230,6 +249,7 @@ impl Replicas {
             is_new: registration.is_newcomer(self.host.id),
         };
         let verdict = evidence.verdict();
+
         match (verdict, stray, left_over) {
             (Verdict::New | Verdict::Copied(_), ..) => {}
             (Verdict::Lost, ..) => tracing::error!(
@@ -271,6 +291,7 @@ impl Replicas {
             Verdict::Renamed => self.host.set_stale((topic.id, index), Some(Stale::Renamed)),
             Verdict::New | Verdict::Lost | Verdict::Offline => {}
         }
+
         match (verdict, assigned) {
             (Verdict::Waits(_) | Verdict::Renamed | Verdict::Offline, _) => None,
             (_, Assigned::Online(log_dir)) => {

@@ -22,7 +22,8 @@ impl Replicas {
         copies: Vec<(usize, PartitionDir)>,
         found: &mut Found,
     ) {
-        let (assigned, count) = (self.assigned_log_dir(image, key), copies.len());
+        let assigned = self.assigned_log_dir(image, key);
+        let count = copies.len();
         for (log_dir, copy) in copies {
             if count == 1 || assigned == Some(log_dir) {
                 found.logs.insert(key, log_dir);
@@ -86,7 +87,9 @@ impl Replicas {
                 );
                 // Other replicas have more than this copy, and their election must not wait for it.
                 let is_alone = registration(image, key).is_some_and(|it| it.replicas.len() == 1);
-                found.strays.extend(stray.filter(|_| is_alone).map(|stray| (key, stray)));
+                if is_alone && let Some(stray) = stray {
+                    found.strays.insert(key, stray);
+                }
             }
         }
     }

@@ -21,20 +21,55 @@ impl Replicas {
     pub(in crate::replica) fn load(&self, now: Timestamp) {
         let image = self.image();
         self.directories.begin();
-        let (returned, found) = (self.restore_integrity(), self.find_logs(&image));
+
+        let returned = self.restore_integrity();
+        let found = self.find_logs(&image);
         self.mark_returned_logs_stale(&image, &found, &returned);
-        let mut work = self.assign_log_dirs(&image, &found);
+        let work = self.assign_log_dirs(&image, &found);
         let outdated = self.with_outdated_checkpoints(&work);
+
+        let opened = self.open_in_parallel(&image, work, now);
+        in_parallel(&opened, |partition| {
+            let registration = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
+            if let Some(registration) = registration {
+                lead_or_follow(partition, registration, &image);
+            }
+        });
+        self.host.following.wake();
+
+        let mut topics: HashMap<Uuid, BTreeMap<i32, Arc<Partition>>> = HashMap::new();
+        for partition in opened {
+            topics.entry(partition.topic_id).or_default().insert(partition.topic_partition.partition, partition);
+        }
+        self.topics.store(Arc::new(topics.into_iter().map(|(id, partitions)| (id, Arc::new(partitions))).collect()));
+
+        self.store_integrity();
+        for log_dir in outdated {
+            self.removed[log_dir].purge(|| self.directories.write_checkpoints(log_dir, &self.all()));
+        }
+        self.directories.list_copied_logs(&self.all());
+        self.resume_moves(found.moving);
+    }
+
+    /// Opens or creates the logs of each log dir on that log dir's recovery threads. Returns the partitions that are open.
+    fn open_in_parallel(
+        &self,
+        image: &MetadataImage,
+        mut work: BTreeMap<usize, Vec<StartupLog>>,
+        now: Timestamp,
+    ) -> Vec<Arc<Partition>> {
         let configs: BTreeMap<Uuid, Arc<LogConfig>> =
-            image.topics.iter().map(|topic| (topic.id, self.settings.log_config(&image, &topic.name))).collect();
+            image.topics.iter().map(|topic| (topic.id, self.settings.log_config(image, &topic.name))).collect();
+
         let opened = Mutex::new(Vec::new());
         let open = |log_dir: usize, part: &[StartupLog]| {
             for (topic, index, opening) in part {
                 let config = configs.get(&topic.id).map_or_else(Arc::default, Arc::clone);
-                let found = self.open_or_wait(&image, topic, *index, (log_dir, *opening), &config, now);
+                let found = self.open_or_wait(image, topic, *index, (log_dir, *opening), &config, now);
                 opened.lock().extend(found);
             }
         };
+
         let case_conflicts: Vec<_> =
             work.iter_mut().map(|(log_dir, all)| (*log_dir, take_case_conflicts(all))).collect();
         let parts = work.iter().flat_map(|(log_dir, partitions)| {
@@ -47,29 +82,11 @@ impl Replicas {
                 move || open(log_dir, part)
             })
         }));
+
         for (log_dir, partitions) in case_conflicts {
             open(log_dir, &partitions);
         }
-
-        let opened = opened.into_inner();
-        in_parallel(&opened, |partition| {
-            let registration = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
-            if let Some(registration) = registration {
-                lead_or_follow(partition, registration, &image);
-            }
-        });
-        self.host.following.wake();
-        let mut topics: HashMap<Uuid, BTreeMap<i32, Arc<Partition>>> = HashMap::new();
-        for partition in opened {
-            topics.entry(partition.topic_id).or_default().insert(partition.topic_partition.partition, partition);
-        }
-        self.topics.store(Arc::new(topics.into_iter().map(|(id, partitions)| (id, Arc::new(partitions))).collect()));
-        self.store_integrity();
-        for log_dir in outdated {
-            self.removed[log_dir].purge(|| self.directories.write_checkpoints(log_dir, &self.all()));
-        }
-        self.directories.list_copied_logs(&self.all());
-        self.resume_moves(found.moving);
+        opened.into_inner()
     }
 
     /// Opens or creates a log in this log dir; `None` if that cannot be done now.
@@ -123,7 +140,8 @@ impl Replicas {
 
     /// The replicas that are offline because a disk error has kept their logs from opening, each with that error.
     pub fn unopened(&self) -> Vec<(TopicPartition, String)> {
-        let (image, mut unopened) = (self.image(), Vec::new());
+        let image = self.image();
+        let mut unopened = Vec::new();
         self.open_errors.lock().retain(|&(topic_id, index), error| {
             let is_open = self.of_topic(topic_id).is_some_and(|partitions| partitions.contains_key(&index));
             let Some(topic) = image.topics.by_id(topic_id) else { return false };
@@ -163,9 +181,10 @@ impl Replicas {
         config: &Arc<LogConfig>,
         now: Timestamp,
     ) -> Result<Arc<Partition>, StorageError> {
-        let (place, topic_partition) =
-            ((topic.id, index), TopicPartition { topic: Arc::clone(&topic.name), partition: index });
+        let place = (topic.id, index);
+        let topic_partition = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
         let load = self.to_load(image, topic, index, config, now);
+
         let mut opened = match opening {
             Opening::Existing => {
                 let stored = self.directories.recovery_point(log_dir, &topic_partition);
@@ -188,6 +207,7 @@ impl Replicas {
             }
             Opening::New => self.directories.create_log(log_dir, load, image)?,
         };
+
         if opening == Opening::New {
             // The other findings belong to an earlier log of this replica.
             let stale = self.host.integrity.of(place, |it| it.stale);
@@ -196,6 +216,7 @@ impl Replicas {
         } else if let Some(registration) = topic.partitions.get(&index) {
             self.record_findings(place, &mut opened.log, registration, image)?;
         }
+
         let replication = self.replication(image, &topic.name, config);
         Ok(Partition::new(&self.host, topic.id, log_dir, opened, replication))
     }
@@ -208,7 +229,8 @@ impl Replicas {
         registration: &PartitionRegistration,
         image: &MetadataImage,
     ) -> Result<(), StorageError> {
-        let (reader, known) = (log.reader(), self.host.integrity.get(place));
+        let reader = log.reader();
+        let known = self.host.integrity.get(place);
         if log.was_corrupt() && known.integrity.stale.is_none() && self.must_catch_up(registration) {
             self.host.set_stale(place, Some(Stale::Unconfirmed));
         }
@@ -233,8 +255,8 @@ impl Replicas {
             );
             log.give_up_below(Offset::MAX)?;
         }
-        if let Some(before) =
-            reader.before_vanished().first().filter(|_| !can_be_repaired || registration.replicas.len() == 1)
+        if let Some(before) = reader.before_vanished().first()
+            && (!can_be_repaired || registration.replicas.len() == 1)
         {
             tracing::error!(
                 target: "kafka.log.LogManager",
@@ -248,10 +270,14 @@ impl Replicas {
         let missing = |base| (base, format!("the segment that follows the segment at offset {base} is missing"));
         let shortened = |base| (base, format!("the segment at offset {base} is shorter than its index indicates"));
         let mut found: Vec<_> = reader.before_vanished().into_iter().map(missing).collect();
-        found.extend(reader.shortened_segments().into_iter().filter(|_| can_be_repaired).map(shortened));
+        let shortened_segments = reader.shortened_segments();
+        if can_be_repaired {
+            found.extend(shortened_segments.into_iter().map(shortened));
+        }
         if known.has_work() || !found.is_empty() {
             self.host.change_findings(place, |findings| {
-                (findings.is_offline, findings.refused_in) = (false, None);
+                findings.is_offline = false;
+                findings.refused_in = None;
                 if image.is_joined() && !can_be_repaired {
                     // No check would remove the entries, and they stop compaction. A read finds what is still corrupt.
                     findings.integrity.corrupt.clear();

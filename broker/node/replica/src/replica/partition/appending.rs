@@ -73,10 +73,12 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
         self.count(Counted::ProduceRequests, 1);
+
         // Without the append lock, so that other producers can append at the same time. Errors of the batch are answered
         // after those of the partition, by `Log::append_prepared`.
         let prepared =
             self.validate(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
+
         let mut locked = self.lock_to_append(term, acks).await;
         if matches!(locked, Err(AccessError::NotLeader)) || self.host.mandate.has_lapsed() {
             drop(locked);
@@ -86,12 +88,15 @@ impl Partition {
             locked = self.lock_to_append(term, acks).await;
         }
         let (mut log, leader_epoch) = locked?;
+
         self.admit(&log, || prepared.writer(), now)?;
         if let Some(writer) = prepared.writer() {
             let monotonic = || self.host.with_context(|context| context.now);
             self.core.lock().check_sequence(writer, || log.last_sequence(writer.producer_id), monotonic)?;
         }
-        if let Some(first_offset) = at.filter(|at| *at != log.log_end_offset()) {
+        if let Some(first_offset) = at
+            && first_offset != log.log_end_offset()
+        {
             let unexpected = UnexpectedAppendOffset { first_offset, log_end_offset: log.log_end_offset() };
             return Err(AppendError::from(unexpected).into());
         }
@@ -136,7 +141,9 @@ impl Partition {
         }
         self.on_log_changed(log);
         self.request_write_back(log);
-        result.and_then(|info| if self.has_failed_alone() { Err(AppendError::Offline) } else { Ok(info) })
+
+        let info = result?;
+        if self.has_failed_alone() { Err(AppendError::Offline) } else { Ok(info) }
     }
 
     pub(super) fn note_full(&self, error: &DiskError) {

@@ -33,6 +33,23 @@ pub enum LeaderResponse<'a> {
     Other(FetchOutcome),
 }
 
+/// Whether a leader's response was of use to the follower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResponseEffect {
+    /// The response was applied, or dropped as outdated.
+    Handled,
+    /// The response could not be applied, and the next fetch would get it again.
+    NoProgress,
+}
+
+/// A leader's response whose batches are validated.
+struct ValidatedResponse<'a> {
+    outcome: FetchOutcome,
+    batches: Option<Replicated<'a>>,
+    /// Whether `outcome` has a lower log start than the leader sent, because the tier lacks the records between them.
+    is_start_held_back: bool,
+}
+
 /// While this exists, checkpoints list the recovery point that the partition will have after a truncation. So the first truncation
 /// of a response writes the checkpoint for all of them. If no truncation follows, the checkpoint is too low until it is next written,
 /// as it is after any sync.
@@ -94,8 +111,7 @@ impl Partition {
     }
 
     /// The leader has sent an answer that it read for the position `read_for`. It is dropped unless this log ends there.
-    /// `write_checkpoints` is that of [`Partition::truncate_to`]. Returns false if the answer was of no use, and the next fetch would
-    /// get it again.
+    /// `write_checkpoints` is that of [`Partition::truncate_to`].
     ///
     /// # Errors
     /// Nothing was appended: the records are damaged, the disk refuses them, or the partition must wait (`OffsetNotAvailable`).
@@ -105,11 +121,67 @@ impl Partition {
         response: LeaderResponse<'_>,
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
-    ) -> Result<bool, AppendFailure> {
-        let mut holds_start = false;
-        // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
-        let (outcome, batches) = match response {
-            LeaderResponse::Other(outcome) => (outcome, None),
+    ) -> Result<ResponseEffect, AppendFailure> {
+        let ValidatedResponse { outcome, batches, is_start_held_back } = self.validate_response(read_for, response)?;
+        let has_only_offsets = matches!(outcome, FetchOutcome::Records { batches: None, .. });
+        let fetched = FetchedPartition::new(read_for, outcome, batches);
+
+        let mut log = self.lock().await;
+        if self.is_offline() {
+            return Err(AccessError::Offline.into());
+        }
+
+        let is_stale = self.host.integrity.of(self.place(), |it| it.stale.is_some());
+        let mut decision = None;
+        self.decide(&mut log, |core, context| {
+            let epoch_end = |epoch| self.reader.end_offset_for_epoch(epoch);
+            let effects;
+            (decision, effects) = core.on_fetch_response(fetched, is_stale, epoch_end, context);
+            effects
+        });
+        let Some((action, batches)) = decision else { return Ok(ResponseEffect::Handled) };
+
+        if let Some(restart) = self.restart_instead_of(action)? {
+            self.modify_log_blocking(&mut log, |log| {
+                if matches!(action, FollowerAction::TruncateTo(_)) && self.has_missed_election(log) {
+                    self.truncate(log, log.log_start_offset(), now, &write_checkpoints)?;
+                }
+                self.restart(log, restart, now, write_checkpoints)
+            })?;
+            return Ok(ResponseEffect::Handled);
+        }
+
+        match action {
+            // The leader responds at once until this log starts where the leader's log starts.
+            FollowerAction::None if is_start_held_back => return Err(AccessError::OffsetNotAvailable.into()),
+            FollowerAction::None if has_only_offsets => {}
+            FollowerAction::None => return Ok(ResponseEffect::NoProgress),
+            FollowerAction::Append => self.append_checked(&mut log, batches.as_ref(), now).await?,
+            FollowerAction::TruncateTo(offset) if self.diverges_at(&log, offset, outcome) => {
+                self.on_divergence(&mut log, offset, now, write_checkpoints)?;
+            }
+            FollowerAction::TruncateTo(offset) => self.truncate_to_leader(&mut log, offset, now, write_checkpoints)?,
+            FollowerAction::StartAt(offset) => {
+                self.modify_log_blocking(&mut log, |log| self.start_at(log, offset, now, write_checkpoints))?;
+            }
+            FollowerAction::StartAtAndAppend(offset) => {
+                self.modify_log_blocking(&mut log, |log| self.start_at(log, offset, now, write_checkpoints))?;
+                self.append_checked(&mut log, batches.as_ref(), now).await?;
+            }
+        }
+        Ok(ResponseEffect::Handled)
+    }
+
+    /// Validates the batches without the append lock. If the leader truncated its log while it sent them, they are invalid.
+    fn validate_response<'a>(
+        &self,
+        read_for: FetchPosition,
+        response: LeaderResponse<'a>,
+    ) -> Result<ValidatedResponse<'a>, AppendFailure> {
+        match response {
+            LeaderResponse::Other(outcome) => {
+                Ok(ValidatedResponse { outcome, batches: None, is_start_held_back: false })
+            }
             LeaderResponse::Records {
                 records,
                 high_watermark,
@@ -118,83 +190,62 @@ impl Partition {
                 cleaned_everywhere,
             } => {
                 let log_start_offset = self.start_to_follow(leaders_start, read_for.fetch_offset)?;
-                holds_start = log_start_offset < leaders_start;
+                let is_start_held_back = log_start_offset < leaders_start;
+
                 let replicated = self.validate(|| Replicated::new(records)).map_err(AppendError::from)?;
                 let batches = FetchedBatches::of(&replicated);
                 let outcome =
                     FetchOutcome::Records { batches, high_watermark, log_start_offset, gap_end, cleaned_everywhere };
-                (outcome, Some(replicated))
+                Ok(ValidatedResponse { outcome, batches: Some(replicated), is_start_held_back })
             }
-        };
-        let has_only_offsets = matches!(outcome, FetchOutcome::Records { batches: None, .. });
-        let fetched = FetchedPartition::new(read_for, outcome, batches);
-
-        let mut log = self.lock().await;
-        if self.is_offline() {
-            return Err(AccessError::Offline.into());
         }
-        let (mut opened, is_stale) = (None, self.host.integrity.of(self.place(), |it| it.stale.is_some()));
-        self.decide(&mut log, |core, context| {
-            let epoch_end = |epoch| self.reader.end_offset_for_epoch(epoch);
-            let effects;
-            (opened, effects) = core.on_fetch_response(fetched, is_stale, epoch_end, context);
-            effects
-        });
-        let Some((action, batches)) = opened else { return Ok(true) };
-        if let Some(restart) = self.restart_instead_of(action)? {
-            let restart = |log: &mut Log| {
-                if matches!(action, FollowerAction::TruncateTo(_)) && self.has_missed_election(log) {
-                    self.truncate(log, log.log_start_offset(), now, &write_checkpoints)?;
-                }
-                self.restart(log, restart, now, write_checkpoints)
-            };
-            crate::env::blocking(|| self.modify_log(&mut log, restart)).map_err(PartitionError::from)?;
-            return Ok(true);
+    }
+
+    /// Handles a log that has diverged at `offset`: it waits for a rebuild, is copied again, or is truncated.
+    fn on_divergence(
+        &self,
+        log: &mut Log,
+        offset: Offset,
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<(), PartitionError> {
+        if self.host.newest_image().features.rebuilds_diverged_logs() {
+            self.diverge();
+            return Ok(());
         }
 
-        let changed = match action {
-            // The leader answers at once until this log starts where its own does.
-            FollowerAction::None if holds_start => return Err(AccessError::OffsetNotAvailable.into()),
-            FollowerAction::None => return Ok(has_only_offsets),
-            FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
-            FollowerAction::TruncateTo(offset) if self.diverges_at(&log, offset, outcome) => {
-                if self.host.newest_image().features.rebuilds_diverged_logs() {
-                    self.diverge();
-                    return Ok(true);
-                }
-                let copy_again = self.must_copy_whole_log(offset)?;
-                crate::env::blocking(|| {
-                    self.modify_log(&mut log, |log| {
-                        if copy_again {
-                            self.quarantine_log(log, offset, now, write_checkpoints)
-                        } else {
-                            self.truncate(log, offset, now, write_checkpoints)
-                        }
-                    })
-                })
-            }
-            FollowerAction::TruncateTo(offset) => {
-                let end = self.reader.log_end_offset();
-                if offset < end {
-                    let name = &self.topic_partition;
-                    tracing::info!(
-                        target: "kafka.server.ReplicaFetcherThread",
-                        "Truncating {name} from offset {end} to {offset}, where its log diverges from the leader's"
-                    );
-                }
-                crate::env::blocking(|| {
-                    self.modify_log(&mut log, |log| self.truncate(log, offset, now, write_checkpoints))
-                })
-            }
-            FollowerAction::StartAt(offset) | FollowerAction::StartAtAndAppend(offset) => crate::env::blocking(|| {
-                self.modify_log(&mut log, |log| self.start_at(log, offset, now, write_checkpoints))
-            }),
-        };
-        changed.map_err(PartitionError::from)?;
-        if let FollowerAction::StartAtAndAppend(_) = action {
-            self.append_checked(&mut log, batches.as_ref(), now).await?;
+        if self.must_copy_whole_log(offset)? {
+            self.modify_log_blocking(log, |log| self.quarantine_log(log, offset, now, write_checkpoints))
+        } else {
+            self.modify_log_blocking(log, |log| self.truncate(log, offset, now, write_checkpoints))
         }
-        Ok(true)
+    }
+
+    fn truncate_to_leader(
+        &self,
+        log: &mut Log,
+        offset: Offset,
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<(), PartitionError> {
+        let end = self.reader.log_end_offset();
+        if offset < end {
+            let name = &self.topic_partition;
+            tracing::info!(
+                target: "kafka.server.ReplicaFetcherThread",
+                "Truncating {name} from offset {end} to {offset}, where its log diverges from the leader's"
+            );
+        }
+        self.modify_log_blocking(log, |log| self.truncate(log, offset, now, write_checkpoints))
+    }
+
+    /// Runs a change that blocks for the disk. The caller holds the append lock.
+    fn modify_log_blocking(
+        &self,
+        log: &mut Log,
+        change: impl FnOnce(&mut Log) -> Result<(), StorageError>,
+    ) -> Result<(), PartitionError> {
+        Ok(crate::env::blocking(|| self.modify_log(log, change))?)
     }
 
     async fn append_checked(
@@ -204,6 +255,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<(), AppendFailure> {
         let Some(replicated) = replicated else { return Ok(()) };
+
         self.predict_write(log, replicated.records(), now);
         let result = self.write(|| log.append_replicated(replicated, now)).await;
         match &result {
@@ -215,6 +267,7 @@ impl Partition {
             Err(AppendError::Corrupt(corruption)) => _ = self.on_corruption(corruption),
             Err(_) => {}
         }
+
         self.on_log_changed(log);
         self.request_write_back(log);
         result?;

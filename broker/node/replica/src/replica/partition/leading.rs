@@ -68,9 +68,11 @@ impl Partition {
             return Ok(position);
         }
 
-        let (committed, epoch_start) = (high_watermark.max(fetch.cleaned), self.published.borrow().epoch_start_offset);
+        let committed = high_watermark.max(fetch.cleaned);
+        let epoch_start = self.published.borrow().epoch_start_offset;
         let epoch_end =
             self.seek(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;
+
         let mut position = Err(AccessError::NotLeader);
         self.decide(log, |core, context| match core.on_follower_fetch(fetch, epoch_end, context) {
             Ok((found, effects)) => {

@@ -126,8 +126,10 @@ impl Partition {
         let leaderless =
             (awaits_tier || awaits_truncation).then(|| PartitionRegistration { leader: -1, ..registration.clone() });
         let registration = leaderless.as_ref().unwrap_or(registration);
-        let has_waited = self.tier_state.set_awaits_tier(awaits_tier) | self.set_awaits_truncation(awaits_truncation);
-        if has_waited && leaderless.is_none() {
+
+        let awaited_tier = self.tier_state.set_awaits_tier(awaits_tier);
+        let awaited_truncation = self.set_awaits_truncation(awaits_truncation);
+        if (awaited_tier || awaited_truncation) && leaderless.is_none() {
             self.core.lock().expect_metadata_again();
         }
 
@@ -139,6 +141,7 @@ impl Partition {
             self.resign_if_outdated(&mut core);
             effects
         };
+
         let begun = effects.start_leader_epoch.map_or(Ok(()), |leader_epoch| log.start_leader_epoch(leader_epoch));
         if let Some(high_watermark) = effects.high_watermark {
             log.on_high_watermark(high_watermark);

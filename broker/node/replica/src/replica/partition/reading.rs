@@ -191,6 +191,7 @@ impl Partition {
         if !self.host.has_tiers() {
             return local;
         }
+
         let may_read_cache = spec.fetch_offset < self.reader.log_start_offset() && self.tier().is_some();
         if may_read_cache && let Some(remote) = self.host.remote.get() {
             let _turn = remote.cache_readers.turn().await?;
@@ -200,12 +201,15 @@ impl Partition {
     }
 
     async fn read_locally(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
-        let (cuts, epoch, start) = (self.reader.cuts(), spec.last_fetched_epoch, spec.fetch_offset);
+        let FetchSpec { fetch_offset: start, last_fetched_epoch: epoch, min_one_batch, .. } = spec;
+        let cuts = self.reader.cuts();
         let bounds = self.reader.bounds(published.high_watermark, epoch);
+
         // Out of range, a consumer would skip records that may come back.
         if (bounds.deleted_end..bounds.log_start_offset).contains(&start) {
             return Err(AccessError::OffsetNotAvailable.into());
         }
+
         let mut fetched = Fetched::nothing(published, &bounds);
         if let ReadPosition::Diverges(end) = read_position(start, epoch, bounds.log_start_offset, bounds.epoch_end)? {
             fetched.found = Found::Diverging(end);
@@ -213,9 +217,10 @@ impl Partition {
         }
 
         let upper_bound = fetched.bound(spec.isolation);
-        let (max_bytes, min_one_batch) = (spec.max_bytes.max(0) as usize, spec.min_one_batch);
+        let max_bytes = spec.max_bytes.max(0) as usize;
         // Where the reader is at the end or the answer is full, only the offset is checked.
-        if start <= bounds.log_end_offset && (start >= upper_bound || (max_bytes == 0 && !min_one_batch)) {
+        let is_response_full = max_bytes == 0 && !min_one_batch;
+        if start <= bounds.log_end_offset && (start >= upper_bound || is_response_full) {
             fetched.aborted = (spec.isolation == Isolation::ReadCommitted).then(Vec::new);
             return Ok(fetched);
         }
@@ -246,7 +251,8 @@ impl Partition {
         &self,
         read: impl FnOnce(&LogReader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, PartitionError> {
-        let (cuts, reader) = (self.reader.cuts(), self.shared_reader());
+        let cuts = self.reader.cuts();
+        let reader = self.shared_reader();
         self.progress().read(move || read(&reader)).await?.map_err(|error| self.on_read_error(error, cuts))
     }
 

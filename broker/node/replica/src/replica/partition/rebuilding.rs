@@ -68,8 +68,10 @@ impl Partition {
     /// `OffsetNotAvailable` until the controller knows that it must not elect this replica.
     pub(super) fn must_copy_whole_log(&self, offset: Offset) -> Result<bool, AccessError> {
         // A replica that the controller counts on keeps the records that it has in common with the leader, as Kafka's does.
-        let registration = self.registration().filter(|it| !it.counts_on(self.host.id));
-        let Some(registration) = registration.filter(|_| self.reader.keys_end() > offset) else { return Ok(false) };
+        let Some(registration) = self.registration() else { return Ok(false) };
+        if registration.counts_on(self.host.id) || self.reader.keys_end() <= offset {
+            return Ok(false);
+        }
 
         self.host.set_stale(self.place(), Some(Stale::CopiedAgain));
         if registration.directory(self.host.id) == Some(LOST_DIRECTORY) {

@@ -12,7 +12,10 @@ use milena_metadata::PartitionRegistration;
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::integrity::common;
 use milena_protocol::{Offset, Timestamp};
-use milena_storage::{Expiry, ExpiryStep, Log, LogConfig, MirrorPhase, Reason, ScheduledDeletion, StorageError};
+use milena_storage::error::DiskError;
+use milena_storage::{
+    Expiry, ExpiryStep, Log, LogConfig, MirrorPhase, Reason, ScheduledDeletion, StorageError, Synced,
+};
 
 use super::Partition;
 use crate::replica::host::Host;
@@ -68,13 +71,13 @@ impl Partition {
 
     /// An earlier release would not remove the mark, so it needs the feature level.
     fn needs_synced_mark(&self, log: &Log) -> bool {
-        log.lacks_synced_mark() && {
-            let image = self.host.newest_image();
-            let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
-            image.features.elects_by_witnesses()
-                && registration
-                    .is_some_and(|it| it.replicas.len() > 1 && it.has_leader() && it.isr.contains(&self.host.id))
+        if !log.lacks_synced_mark() {
+            return false;
         }
+        let image = self.host.newest_image();
+        let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
+        image.features.elects_by_witnesses()
+            && registration.is_some_and(|it| it.replicas.len() > 1 && it.has_leader() && it.isr.contains(&self.host.id))
     }
 
     /// Whether the log is older than an election that may have passed it over. Its checkpointed high watermark does not show how much
@@ -104,10 +107,11 @@ impl Partition {
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        // Replication alone cuts only uncommitted records. Others go after an unclean election or an accident with a disk.
         let end = log.log_end_offset();
         // The leader of a mirror moves an empty log to the source's start without its followers.
         let is_empty_mirror = log.config().mirror == MirrorPhase::Copying && log.log_start_offset() == end;
+        // Normal replication truncates only uncommitted records. Committed records are truncated after an unclean election or a disk
+        // failure, and are quarantined.
         let is_uncommitted = offset >= self.high_watermark()
             && !self.host.integrity.of(self.place(), Integrity::has_outdated_high_watermark)
             && !self.has_missed_election(log);
@@ -197,6 +201,7 @@ impl Partition {
         if !own.is_empty() && is_kept {
             self.truncate_and_quarantine(log, own.start, now, &write_checkpoints)?;
         }
+
         let from = offset.min(log.log_start_offset());
         self.cut(log, from, write_checkpoints, |log| log.truncate_fully_and_start_at(offset, now, Reason::Replication))
     }
@@ -213,6 +218,7 @@ impl Partition {
             self.on_log_changed(log);
             write_checkpoints()?;
         }
+
         let before = log.position();
         cut(log)?;
         self.request_synced_mark(log);
@@ -237,6 +243,31 @@ impl Partition {
             self.request_commit(Need::Sync);
         }
     }
+
+    fn on_synced(&self, log: &mut Log, synced: &Synced, now: Timestamp) {
+        log.on_synced(synced, now);
+        self.request_write_back(log);
+        if self.needs_synced_mark(log)
+            && let Err(error) = log.mark_synced()
+        {
+            tracing::warn!(
+                target: "kafka.log.LogManager",
+                "Cannot create a marker file for {}: {error}. After a crash, the broker needs this file to \
+                 prove that the log has all acknowledged records (flush.messages=1). Check the disk",
+                self.topic_partition
+            );
+        }
+    }
+
+    fn on_sync_failed(&self, log: &mut Log, error: &DiskError) {
+        tracing::error!(
+            target: "kafka.log.LogManager",
+            "Failed to sync {} to disk, and the sync will not be retried: {error}", self.topic_partition
+        );
+        if !self.fail_former_log_dir(error) {
+            log.on_sync_failed();
+        }
+    }
 }
 
 impl Commit for Partition {
@@ -252,6 +283,7 @@ impl Commit for Partition {
                 if need == Need::WriteBack { log.write_back_handle() } else { Some(log.sync_handle()) }
             };
             let Some(handle) = handle else { return false };
+
             let has_synced = !handle.is_empty();
             match handle.sync() {
                 // The sync has not failed: it lacks a file descriptor, so it tries again.
@@ -268,29 +300,8 @@ impl Commit for Partition {
         };
 
         self.with_log_blocking(|log| match synced {
-            Ok(synced) => {
-                log.on_synced(&synced, now);
-                self.request_write_back(log);
-                if self.needs_synced_mark(log)
-                    && let Err(error) = log.mark_synced()
-                {
-                    tracing::warn!(
-                        target: "kafka.log.LogManager",
-                        "Cannot create a marker file for {}: {error}. After a crash, the broker needs this file to \
-                         prove that the log has all acknowledged records (flush.messages=1). Check the disk",
-                        self.topic_partition
-                    );
-                }
-            }
-            Err(error) => {
-                tracing::error!(
-                    target: "kafka.log.LogManager",
-                    "Failed to sync {} to disk, and the sync will not be retried: {error}", self.topic_partition
-                );
-                if !self.fail_former_log_dir(&error) {
-                    log.on_sync_failed();
-                }
-            }
+            Ok(synced) => self.on_synced(log, &synced, now),
+            Err(error) => self.on_sync_failed(log, &error),
         });
         has_synced
     }

@@ -75,7 +75,8 @@ impl Partition {
         published: &Published,
         spec: FetchSpec,
     ) -> Result<Fetched, PartitionError> {
-        let (offset, local_start) = (spec.fetch_offset, self.reader.log_start_offset());
+        let offset = spec.fetch_offset;
+        let local_start = self.reader.log_start_offset();
         let Some(tier) = self.tier() else { return local };
         match local {
             _ if offset < tier.start => return Err(AccessError::OffsetOutOfRange.into()),
@@ -175,8 +176,8 @@ impl Partition {
             return Ok(());
         }
 
-        let (segments, high_watermark) =
-            (log.segments(), if is_behind { log.log_end_offset() } else { self.high_watermark() });
+        let segments = log.segments();
+        let high_watermark = if is_behind { log.log_end_offset() } else { self.high_watermark() };
         // The next leader of a mirror compares the last batch with the source's, so that stays on the disk.
         let keeps_last = !is_behind && log.config().mirror == MirrorPhase::Copying;
         let high_watermark = if keeps_last { high_watermark.min(log.log_end_offset() - 1) } else { high_watermark };
@@ -230,7 +231,8 @@ impl Partition {
             _ => return Err(AccessError::OffsetNotAvailable.into()),
         };
 
-        let (remote, is_empty) = (self.remote()?, self.reader.log_start_offset() == self.reader.log_end_offset());
+        let remote = self.remote()?;
+        let is_empty = self.reader.log_start_offset() == self.reader.log_end_offset();
         let offset = if is_empty && remote.begins_at_the_end() { tier.end() } else { offset };
         match remote.cached_producers(self.place(), &tier, offset, || self.wake()) {
             Err(TierError::NotYet) => Err(AccessError::OffsetNotAvailable.into()),

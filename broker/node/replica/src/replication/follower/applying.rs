@@ -11,7 +11,7 @@ use crate::node::ReplicaNode;
 use crate::replica::followed::Key;
 use crate::replica::log_dirs::hang_detection::ApplyKind;
 use crate::replica::partition::{
-    AccessError, AppendFailure, ExpectedTruncation, LeaderResponse, Partition, PartitionError,
+    AccessError, AppendFailure, ExpectedTruncation, LeaderResponse, Partition, PartitionError, ResponseEffect,
 };
 
 /// A warning is logged after this many consecutive responses without progress. A few are usual when the leader changes.
@@ -128,8 +128,8 @@ impl ResponseToApply {
 
         let write_checkpoints = || node.replicas.lower_bounds(partition);
         match partition.on_fetch_response(*read_for, response, node.now(), write_checkpoints).await {
-            Ok(true) => NextFetch::AtOnce,
-            Ok(false) => {
+            Ok(ResponseEffect::Handled) => NextFetch::AtOnce,
+            Ok(ResponseEffect::NoProgress) => {
                 if *failures == FAILURES_BEFORE_WARNING {
                     tracing::warn!(
                         target: "kafka.server.ReplicaFetcherThread",
