@@ -324,8 +324,8 @@ impl<'a> PartitionChange<'a> {
         Ok(())
     }
 
-    /// Whether replicas that leave an ISR of this size stay eligible. They do if the ISR is too small for the high
-    /// watermark to advance.
+    /// Whether replicas that leave an ISR of this size stay eligible. They do if the ELR is enabled, and the ISR is too
+    /// small for the high watermark to advance.
     fn keeps_eligible(&self, isr: &[i32]) -> bool {
         self.elr_enabled && isr.len() < self.min_isr.min(self.target.replicas.len())
     }

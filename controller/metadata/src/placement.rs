@@ -71,7 +71,7 @@ pub(crate) fn new_id(rng: &mut impl Rng, is_taken: impl Fn(Uuid) -> bool) -> Uui
     }
 }
 
-/// The directory of a new replica: the broker's only log dir, if it has one. A broker with several chooses one and
+/// The directory of a new replica: the broker's log dir, if it has exactly one. A broker with several chooses one and
 /// reports it later.
 pub(crate) fn default_directory(brokers: &BrokersImage, broker_id: i32) -> Uuid {
     match brokers.get(broker_id).map(|broker| broker.log_dirs.as_slice()) {

@@ -2,8 +2,8 @@
 //!
 //! A file range below `COPY_BELOW_BYTES` is read and sent with its neighbours: that takes one system call too, and
 //! saves a second packet. A range whose source has no descriptor (a simulated disk), or that `sendfile` refuses, is
-//! read in bounded steps. With TLS, everything is gathered and encrypted in bounded steps. If a range turns out shorter
-//! than the header that was already sent says, that is an error, and the connection must be closed.
+//! read in bounded steps. With TLS, everything is gathered and encrypted in bounded steps. If a range turns out too
+//! short after its header was sent, the write fails, and the connection must be closed.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

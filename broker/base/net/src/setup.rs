@@ -21,7 +21,7 @@ pub struct ConnectionSetup {
     pub timeout_max: Duration,
     /// The socket's receive buffer; `None` lets the system choose.
     pub receive_buffer_bytes: Option<u32>,
-    /// The timeout of the next attempt, for each server whose last attempt timed out.
+    /// The timeout of the next attempt, for each server that has timed out since it last accepted a connection.
     longer: Arc<Mutex<BTreeMap<(String, u16), Duration>>>,
     names: Names,
 }

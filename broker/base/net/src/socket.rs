@@ -102,7 +102,7 @@ impl Socket {
         }
 
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        // This must be set before the TCP handshake, which fixes the limit of the window.
+        // This must be set before the TCP handshake, because the maximum window cannot grow afterwards.
         if let Some(bytes) = receive_buffer_bytes {
             socket.set_recv_buffer_size(bytes)?;
         }

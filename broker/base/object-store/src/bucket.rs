@@ -72,8 +72,8 @@ pub(super) fn checked<T: Bucket>(error: StoreError) -> StoreError {
     if is_unproven { Failure::Other.because(error) } else { error }
 }
 
-/// Removes each object with its own request. Continues after an object that is missing or fails, and returns the first
-/// failure.
+/// Removes each object with its own request, and returns the first failure. A missing object is not a failure. Stops
+/// after [`DELETE_FAILURES_MAX`] failures.
 pub(super) fn remove_each(names: &[String], remove: impl Fn(&str) -> Result<(), StoreError>) -> Result<(), StoreError> {
     let errors = names.iter().filter_map(|name| remove(name).err()).filter(|error| error.kind != Failure::NotFound);
     errors.take(DELETE_FAILURES_MAX).reduce(|first, _| first).map_or(Ok(()), Err)

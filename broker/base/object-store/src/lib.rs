@@ -54,8 +54,8 @@ pub trait Store: Send + Sync + Debug {
     }
     /// At most `most` of the `wanted` names below `prefix`, which ends with a slash. They come without the prefix.
     fn list(&self, prefix: String, wanted: Filter, most: usize) -> StoreFuture<Vec<String>>;
-    /// Removes objects. A missing object is not an error, and a failure for one object does not stop the removal of the
-    /// others.
+    /// Removes objects. A missing object is not an error. If the store refuses one object, the others are still
+    /// removed.
     fn delete(&self, names: Vec<String>) -> StoreFuture<()>;
     /// How many objects one call of [`Self::delete`] can remove within [`REQUEST_TIMEOUT`].
     fn deletes_max(&self) -> usize {

@@ -47,7 +47,7 @@ impl ResolvesServerCert for Identity {
 }
 
 impl ResolvesClientCert for Identity {
-    /// As in Java, a client presents only a certificate whose issuer the server has requested.
+    /// As in Java, if the server names issuers, a client presents only a certificate chain with one of them.
     fn resolve(&self, issuers: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let parsed = issuers.iter().filter_map(|issuer| X509Name::from_der(issuer).ok());
         let wanted: Vec<_> = parsed.map(|(_, issuer)| names::canonical(&issuer)).collect();

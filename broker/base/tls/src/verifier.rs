@@ -1,5 +1,4 @@
-//! Verifies the peer's certificate and signatures for rustls, whose own verifiers cannot read certificates of version
-//! 1.
+//! Verifies the peer's certificate and signatures. The verifiers of rustls cannot read certificates of version 1.
 
 use std::sync::{Arc, OnceLock};
 

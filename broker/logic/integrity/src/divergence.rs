@@ -29,8 +29,8 @@ pub struct LocalLog {
 pub enum Judgement {
     /// The log has diverged, whatever the leader's log contains.
     Diverged,
-    /// The leader epoch has changed, or whether the leader is incomplete. An earlier divergence ends, and the next
-    /// fetch decides again.
+    /// The leader epoch has changed, or the leader has become complete or incomplete. An earlier divergence ends, and
+    /// the next fetch decides again.
     Undecided,
     /// Nothing has changed.
     Unchanged,

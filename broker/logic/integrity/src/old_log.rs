@@ -24,7 +24,8 @@ pub struct OldLog {
 /// The next step for an old log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Check {
-    /// Compare the log with the replica on this broker, and delete it if both have the same committed records.
+    /// Compare the log with the replica on the broker with this id. Delete the log if that replica has the same
+    /// committed records.
     Compare(i32),
     /// Quarantine the log, because the partition has lost these offsets.
     HasLost(Range<Offset>),

@@ -140,7 +140,7 @@ pub struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// Begins a segment at the end of the tier. Retention uses `timestamp` as its age.
+    /// Begins a segment at the end of the tier. Retention counts the segment's age from `timestamp`.
     pub fn new(id: ObjectId, base: Offset, timestamp: Timestamp) -> Self {
         let extent = Extent { end: base, bytes: 0, timestamp };
         let segment = Segment { id, base, first_epoch: -1, chunks: 0, index_bytes: 0, max_timestamp: -1, extent };

@@ -110,7 +110,8 @@ impl<'a> Candidates<'a> {
             return Self { replicas: Vec::new(), last_leader: None, all_can_report: true, is_settled: false };
         }
 
-        // A broker that was out of sync when Kafka stopped may never return, so no election waits for its report.
+        // A broker that still has Kafka's registration may never return. So an election waits for its report only if it
+        // is in the ISR, the ELR or the last known ELR.
         let is_awaited = |id: &i32| partition.counts_on(*id) || !is_left_by_kafka(image, *id);
         let mut replicas = Vec::new();
         for id in partition.replicas.iter().copied().filter(is_awaited) {

@@ -202,8 +202,8 @@ fn join(
         let partition = MirroredPartition {
             joins_at: Some(offset),
             joined_at: Some(offset),
-            // This log lacks the records that the source has written since its cutover, and their tombstones may have
-            // expired.
+            // This log lacks the records that the source has written since its cutover, and tombstones among them may
+            // have expired.
             reached: Some(Reached { offset, at_ms: context.now.min(*stopped_at_ms) }),
             own_from: tail.map(|(offset, _)| offset),
             shared_crc: tail.and_then(|(_, crc)| crc),
