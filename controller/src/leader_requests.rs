@@ -72,8 +72,8 @@ impl Leader {
         }
     }
 
-    /// Sends this voter's directory id and its support of `kraft.version` 1 to each leader of a static quorum. Returns
-    /// when the quorum is dynamic.
+    /// Sends this voter's directory id, its endpoints and its support of `kraft.version` 1 to each leader of a static
+    /// quorum. Returns when the quorum is dynamic, or at once if this node has no endpoints.
     pub(crate) async fn introduce(&self, peers: &Arc<Peers>) {
         let (mut watch, mut told) = (self.node.watch(), None);
         while peers.is_static() && !peers.endpoints.0.is_empty() {

@@ -14,7 +14,8 @@ use kafka_protocol::messages::AlterPartitionRequest;
 const TAG: i32 = 0x4D4C;
 const TAG_OF_TERM: i32 = 0x4D54;
 
-/// Adds the number to a request. The numbers restart when the broker restarts, because its broker epoch changes.
+/// Adds the number to a request. A restarted broker may count from the beginning again, because it has a new broker
+/// epoch.
 pub fn number(mut request: AlterPartitionRequest, number: u64) -> AlterPartitionRequest {
     let mut bytes = BytesMut::new();
     bytes.put_u64(number);

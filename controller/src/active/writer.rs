@@ -63,7 +63,7 @@ pub(crate) const REQUESTS_MAX: usize = 1024;
 const INTERNAL_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay between two checks whether this leader has a majority again.
 const NO_QUORUM_DELAY: Duration = Duration::from_millis(50);
-/// A heartbeat waits one millisecond for others per this number of registered brokers.
+/// A heartbeat waits for other heartbeats, to share a batch. The wait grows by one millisecond for this many brokers.
 const BROKERS_PER_MILLISECOND: usize = 10;
 /// Minimum time between two handovers for a full disk. All disks may be full, and the leadership must not circulate
 /// then.

@@ -91,7 +91,7 @@ impl Member {
             tokio::spawn(running);
             (Handle::current(), None)
         };
-        // After an error, the drop of `stop` ends the thread.
+        // If this future is cancelled here, or returns an error, the drop of `stop` ends the thread.
         let node = open_result.await.map_err(|_| StartError::Raft("its thread died".to_owned()))??;
         let thread = Mutex::new(thread);
         let leader = Leader { node: node.clone(), handler, pool };

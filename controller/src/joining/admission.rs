@@ -16,8 +16,8 @@ use crate::{
     },
 };
 
-/// The leader responds only when this node has the whole log. The request is repeated earlier, because the leader's
-/// machine may have failed.
+/// Timeout of a Join request. The leader responds only when this node has the whole log, which may take longer. The
+/// node retries anyway, because the leader's machine may have failed.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const PROMPT_REFUSAL_MAX: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(200);

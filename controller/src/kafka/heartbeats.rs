@@ -1,8 +1,8 @@
 //! Adapts a joined broker's heartbeats to Kafka's controller. Pure.
 //!
 //! Kafka unfences a broker that has read its own registration, even if it has missed its fencing and believes that it
-//! still leads. So such a broker reports no offset. Kafka also reads `want_fence` and `want_shut_down` from every
-//! heartbeat, so a report about log dirs repeats the last values.
+//! still leads. So such a broker reports no offset. Kafka also acts on `want_fence`, `want_shut_down` and the offset of
+//! every heartbeat, so a report about log dirs repeats their last values.
 
 use std::time::Duration;
 

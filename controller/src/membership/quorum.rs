@@ -27,7 +27,8 @@ pub struct QuorumReplica {
     pub endpoints: Endpoints,
     /// Offset after the last entry that is known to be in its log; -1 if unknown.
     pub log_end_offset: i64,
-    /// When the member last responded to the leader; -1 if unknown. For the leader itself, the current time.
+    /// When the member last responded to the leader, or last fetched in a Kafka quorum; -1 if unknown. For the leader
+    /// itself, the current time.
     pub last_fetch_timestamp: Timestamp,
     /// When the member was last caught up; -1 if unknown. For the leader itself, the current time.
     pub last_caught_up_timestamp: Timestamp,

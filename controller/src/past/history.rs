@@ -97,8 +97,8 @@ impl History {
         self.view().map(|log| LogEnd::of(&log))
     }
 
-    /// Whether a broker has sent a log end that does not fit this log. If this node is a follower, it may only be
-    /// lagging.
+    /// Whether a broker has sent a log end that does not fit this log. On a follower that proves no conflict, because
+    /// the follower may lag behind the broker.
     pub(crate) fn differs(&self, shown: Option<&LogEnd>) -> bool {
         shown.is_some_and(|shown| self.view().is_some_and(|log| !shown.fits(&log)))
     }

@@ -148,8 +148,8 @@ impl Link {
         response?.ok().filter(|welcome| welcome.node == node)?.start
     }
 
-    /// Greets a controller as a node without a cluster. With this node's real cluster, the controller might only reject
-    /// the greeting.
+    /// Greets a controller as a node without a cluster. If the greeting named this node's cluster, a controller of
+    /// another cluster would only reject it.
     pub(crate) async fn probe(peers: &Peers, address: &VoterAddress) -> Option<Result<Welcome, HandshakeRejection>> {
         let hello = Hello { cluster_id: None, founder: None, ..Self::hello(peers, address.node_id, None) };
         Self::send_hello(peers, &address.host, address.port, &hello).await.ok()?.1

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{node::NodeId, peers::deaths::are_dead, raft::RaftNode, timers::HEARTBEAT_INTERVAL};
 
-/// Minimum time between two resignations because no node connects to this one.
+/// Minimum time between two resignations of a leader that no other node contacts.
 const RESIGN_INTERVAL: Duration = Duration::from_mins(1);
 
 impl RaftNode {

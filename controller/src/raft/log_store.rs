@@ -142,7 +142,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         entries.into_iter().map(to_raft_entry).collect()
     }
 
-    /// Returns as many entries as fit into one message, and at least one.
+    /// Returns the entries for one message: at least one, and more until they reach [`MESSAGE_BYTES`].
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<EntryOf<TypeConfig>>> {
         let mut bytes = 0;
         let entries: Vec<Entry> = within(&self.view().entries, &(start..end))

@@ -2,8 +2,8 @@
 //! watermark.
 //!
 //! The high watermark is the smallest log end offset in the maximal ISR. Eligible followers that are caught up and
-//! about to join also count: otherwise a joining follower might never reach the high watermark. With fewer than
-//! `min.insync.replicas` it does not advance. Source: `Partition.maybeIncrementLeaderHW`, `maybeExpandIsr`,
+//! about to join also count: otherwise a joining follower might never reach the high watermark. It does not advance
+//! while the ISR is smaller than `min.insync.replicas`. Source: `Partition.maybeIncrementLeaderHW`, `maybeExpandIsr`,
 //! `maybeShrinkIsr`.
 
 mod nearest;
@@ -133,7 +133,8 @@ impl Leader {
         self.followers.iter().all(|(id, follower)| follower.log_end_offset >= offset || !self.in_sync.may_contain(*id))
     }
 
-    /// The smallest log end offset of the replicas that hold back the high watermark. `own_end_offset` is the leader's.
+    /// The smallest log end offset of the replicas that hold back the high watermark. `own_end_offset` counts for the
+    /// leader: it is the flushed offset if only flushed records count, and else `log_end_offset`.
     pub(crate) fn committed_end_offset(
         &self,
         own_end_offset: Offset,

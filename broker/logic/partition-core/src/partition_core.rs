@@ -218,7 +218,7 @@ impl PartitionCore {
 
         match &mut self.role {
             Role::Followed(follower) if epoch_change == EpochChange::None => {
-                // Within one leader epoch, a follower does not become `Added` again.
+                // Within one leader epoch, a follower can stay `Added`, but cannot become it.
                 let is_added_again = membership == Membership::Added && follower.membership != Membership::Added;
                 follower.membership = if is_added_again { Membership::Behind } else { membership };
             }
