@@ -224,7 +224,7 @@ impl FetchResponse {
         chunks.filter(|chunk| matches!(chunk, Chunk::Bytes(_))).map(Chunk::len).sum()
     }
 
-    /// An upper estimate of the frame's size without the records.
+    /// A generous estimate of the frame's size without the records.
     fn capacity_without_records(&self) -> usize {
         let topics: usize = self
             .responses

@@ -50,7 +50,7 @@ impl DiskError {
 #[error("{} is corrupt at byte {position}: {reason}", path.display())]
 pub struct CorruptFile {
     pub path: PathBuf,
-    /// The position of the first corrupt byte.
+    /// The position at which the corrupt batch or other part begins.
     pub position: u64,
     pub reason: String,
 }

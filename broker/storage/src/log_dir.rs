@@ -14,7 +14,7 @@
 //!
 //! Opening changes nothing but `.lock`, so a rejected directory stays as it was. [`LogDir::begin`] removes the clean
 //! shutdown marker. A corrupt checkpoint counts as empty and is reported ([`LogDir::corrupt_checkpoints`]), because the
-//! logs have the same information. Kafka fails the whole directory instead. Without recovery points, all segments are
+//! logs can be opened without it. Kafka fails the whole directory instead. Without recovery points, all segments are
 //! recovered. Without log start offsets, records that were deleted inside a segment reappear.
 //!
 //! Directories that belong to no partition are ignored. Source: `LogManager`, `CleanShutdownFileHandler`,

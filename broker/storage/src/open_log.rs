@@ -69,10 +69,10 @@ pub struct RecoveryReport {
     pub quarantined_bytes: u64,
     /// The truncated bytes that were valid batches, but were not quarantined because the disk was full.
     pub discarded_bytes: u64,
-    /// Whether recovery removed more than one partial batch. A power cut can cause that, and so can a disk that has
-    /// corrupted synced records.
+    /// Whether recovery removed more than an incomplete batch at the log end. A power cut can cause that, and so can a
+    /// disk that has corrupted synced records.
     pub was_corrupt: bool,
-    /// Segments removed because an earlier one was truncated.
+    /// Segments taken out of the log because an earlier one was truncated.
     pub removed_segments: usize,
     /// Index files rebuilt because they were missing or wrong.
     pub rebuilt_indexes: usize,

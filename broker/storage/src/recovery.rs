@@ -434,8 +434,9 @@ impl Loader<'_> {
         Ok(end)
     }
 
-    /// Whether records are missing between `end` and the segment at `index`. A power cut can lose the end of a segment and
-    /// keep the next segment. Compaction leaves such holes on purpose.
+    /// Whether the gap between `end` and the segment at `index` means that records are lost. A power cut can lose the
+    /// end of a segment and keep the next segment. Compaction leaves such gaps on purpose. It may set
+    /// [`RecoveryReport::has_unlisted_holes`].
     fn is_unexplained_hole(&mut self, segments: &[Arc<Segment>], index: usize, end: Offset) -> Result<bool, DiskError> {
         let segment = &segments[index];
         let is_flushed = end < self.open.recovery_point;
@@ -460,7 +461,7 @@ impl Loader<'_> {
         Ok(true)
     }
 
-    /// Removes the segments from `index` on.
+    /// Takes the segments from `index` on out of the log, and quarantines those with bytes.
     fn remove_segments_from(&mut self, tail: &mut Tail<'_>, index: usize) -> Result<(), DiskError> {
         // Newest first, so that a crash leaves no hole.
         while tail.segments.len() > index

@@ -114,8 +114,8 @@ impl Verifications {
         }
     }
 
-    /// Notes a marker in the log, which invalidates the producer's pending verification. A verification of the next
-    /// transaction stays valid; with `Verification::Implicit` its epoch identifies it.
+    /// Notes a marker in the log, which invalidates the producer's pending verification. Only a
+    /// `Verification::Implicit` with the marker's epoch stays valid, because it belongs to the next transaction.
     pub(crate) fn on_marker(&mut self, header: &BatchHeader) {
         let is_next = |pending: &Pending| {
             pending.kind == Verification::Implicit && pending.producer_epoch == header.producer_epoch

@@ -76,8 +76,7 @@ impl Log {
 
     /// Replaces segments by their cleaned version.
     ///
-    /// # Errors
-    /// A disk operation fails. On a full one nothing has changed.
+    /// A disk operation fails. If the disk is full, nothing has changed.
     pub fn replace_segments(&mut self, cleaned: &CleanedSegment) -> Result<Replacement, StorageError> {
         let is_current = !self.is_offline
             && cleaned.truncations == self.truncations
@@ -119,7 +118,7 @@ impl Log {
         }
         self.publish();
 
-        // Snapshots are kept only at the base offsets of segments.
+        // Remove the snapshots at offsets where no segment begins any more, but keep the newest snapshot.
         let newest = self.snapshots.last().copied();
         for base_offset in old.iter().skip(1).map(|old| old.base_offset()) {
             if Some(base_offset) != newest && self.snapshots.contains(&base_offset) {

@@ -111,8 +111,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Truncates the log to `offset`, or to the start of the batch that contains it. Returns whether any record was
-    /// removed. Call [`Log::prepare_truncation`] and write the recovery point's checkpoint first.
+    /// Truncates the log to `offset`, or to the start of the batch that contains it. Returns false if `offset` is at or
+    /// above the log end. Call [`Log::prepare_truncation`] and write the recovery point's checkpoint first.
     ///
     /// # Errors
     /// A disk operation fails.

@@ -1,4 +1,4 @@
-//! Appends a mirror's batches in this cluster's leader epoch, and aborts their open transactions.
+//! For mirrors: appends another cluster's batches in this cluster's leader epoch, and aborts their open transactions.
 
 use bytes::BytesMut;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};

@@ -33,8 +33,7 @@ impl Log {
     /// Replaces the old segments by those of a [finished](SegmentRepair::finish) repair. The result of a sync that is
     /// under way is ignored afterwards.
     ///
-    /// # Errors
-    /// A disk operation fails. On a full one the segments stay as they were.
+    /// A disk operation fails. If the disk is full, the segments stay as they were.
     pub fn repair(&mut self, repair: &mut SegmentRepair) -> Result<Replacement, StorageError> {
         let is_current = !self.is_offline && !self.reader.was_cut_since(repair.cuts);
         let offsets = repair.summary().offsets.clone();

@@ -88,7 +88,7 @@ impl Segment {
     ) -> Result<Segment, DiskError> {
         let segment = Segment::existing(location, base_offset, &SegmentFiles::default(), now);
         *segment.stage.write() = Stage::Cleaned;
-        // An abandoned cleaning may have left files.
+        // An abandoned cleaning or repair may have left files.
         segment.remove_cleaned()?;
         for suffix in [LOG, INDEX, TIME_INDEX] {
             let path = segment.path(suffix);

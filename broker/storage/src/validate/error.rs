@@ -79,7 +79,8 @@ pub enum ValidationError {
     /// content checksum, which Kafka accepts.
     #[error(transparent)]
     Undecodable(CompressionError),
-    /// 10 MESSAGE_TOO_LARGE. This limit has no setting, but the code makes the Java producer split its batch.
+    /// 10 MESSAGE_TOO_LARGE. This limit has no setting of its own, but the error code makes the Java producer split its
+    /// batch.
     #[error("the decompressed records exceed {decompressed_bytes_max} bytes")]
     DecompressedTooLarge { decompressed_bytes_max: usize },
     /// 87 INVALID_RECORD.

@@ -39,8 +39,8 @@ pub struct TimestampOffset {
 impl LogReader {
     /// The first record at or above the log start whose timestamp is `timestamp` or later, if it lies below `upper_bound_exclusive`.
     ///
-    /// # Errors
-    /// A disk operation fails; `Corrupt` if a batch cannot be decoded.
+    /// A disk operation fails; `Corrupt` for a corrupt batch; `Undecodable` if a batch with a valid checksum cannot be
+    /// decoded.
     pub fn offset_for_timestamp(
         &self,
         timestamp: Timestamp,
@@ -66,8 +66,8 @@ impl LogReader {
 
     /// The first record that holds the largest timestamp of the log.
     ///
-    /// # Errors
-    /// A disk operation fails; `Corrupt` if a batch cannot be decoded.
+    /// A disk operation fails; `Corrupt` for a corrupt batch; `Undecodable` if a batch with a valid checksum cannot be
+    /// decoded.
     pub fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, ReadError> {
         let view = self.view();
         let mut best: Option<(usize, Timestamp, Offset)> = None;
@@ -85,9 +85,9 @@ impl LogReader {
         first_record(segment, batch.position, limit, |_| true, |found| found.timestamp >= timestamp)
     }
 
-    /// The base offsets of segments for ListOffsets v0, largest first and at most `max_num_offsets`. Only segments that
-    /// were last modified at or before `timestamp` count. The log end counts too if the active segment is not empty, as
-    /// modified `now`. With `None`, the time is ignored.
+    /// The base offsets of segments for ListOffsets v0, largest first and at most `max_num_offsets`. They belong to the
+    /// newest segment that was last modified at or before `timestamp`, and to all earlier segments. If the active
+    /// segment is not empty, the log end counts as a segment that was modified `now`. With `None`, the time is ignored.
     ///
     /// # Errors
     /// A disk operation fails.
