@@ -34,7 +34,7 @@ impl AclRules {
         self.0.as_ref().is_some_and(Vec::is_empty)
     }
 
-    /// Whether an operator has written the rules.
+    /// Whether the key is set.
     pub(crate) fn is_set(&self) -> bool {
         self.0.is_some()
     }

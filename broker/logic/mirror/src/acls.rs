@@ -1,11 +1,13 @@
-//! Which ACLs a mirror takes from the source.
+//! Decides which ACLs a mirror copies from the source.
 //!
-//! * An ACL that would reach a topic of this cluster's own is narrowed to one literal ACL for each mirrored topic. Groups and
-//!   transactional ids cannot be told apart in this way, so theirs are held back. `mirror.acl.include` lifts both precautions.
-//! * A topic's ACLs stop following the source when its cut-over ends.
-//!   The copy of a deleted topic keeps the ACLs that restrict it, and gets no new ALLOW.
+//! * An ACL that would also apply to a topic that is not mirrored is narrowed to one literal ACL for each mirrored
+//!   topic. ACLs of groups and transactional ids cannot be narrowed in this way, so they are not copied if this cluster
+//!   has such a topic. `mirror.acl.include` disables both precautions.
+//! * A topic's ACLs stop following the source when its cutover ends. The copy of a deleted topic keeps the ACLs that
+//!   restrict it, and gets no new ALLOW.
 //! * No ALLOW is copied without the DENYs that restrict it.
-//! * A DENY of Write to everybody that appears after the copy of a topic has begun is the fence of the cut-over, and is not copied.
+//! * A DENY of Write to all users is the fence of the cutover if it appears after the copy of a topic has begun. It is
+//!   not copied.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,18 +21,18 @@ use crate::settings::Settings;
 const EVERYBODY: &str = "User:*";
 const ACLS_MAX: usize = 200_000;
 
-/// This cluster as one mirror sees it.
+/// The topics and ACLs of this cluster, classified for one mirror.
 #[derive(Debug, Default)]
 pub struct TargetCluster<'a> {
     /// The topics that do not belong to the mirror, without Kafka's internal ones.
     pub own: BTreeSet<&'a str>,
-    /// The mirror's topics before the end of their cut-over, including the new ones.
+    /// The mirror's topics before the end of their cutover, including the new ones.
     pub mirrored: BTreeSet<&'a str>,
     /// The topics that the mirror is about to create.
     pub new: BTreeSet<&'a str>,
     /// The mirrored topics that the source has deleted or created again, or hides from the mirror's user.
     pub lost: BTreeSet<&'a str>,
-    /// The mirror's topics whose cut-over cannot be undone.
+    /// The mirror's topics whose cutover cannot be undone.
     pub ended: BTreeSet<&'a str>,
     /// All ACLs.
     pub acls: BTreeSet<&'a Acl>,
@@ -38,14 +40,14 @@ pub struct TargetCluster<'a> {
     pub copied: BTreeSet<&'a Acl>,
     /// `allow.everyone.if.no.acl.found`: an ALLOW then closes its topic to all other users.
     pub allows_everyone: bool,
-    /// Whether the host of an ACL may be a network.
+    /// Whether the host of an ACL may be a network (CIDR).
     pub takes_networks: bool,
 }
 
 /// The outcome of [`decide`].
 #[derive(Debug, Default)]
 pub struct Wanted {
-    /// What this cluster must have. The mirror's other ACLs are removed.
+    /// The ACLs that this cluster must have. The mirror's other ACLs are removed.
     pub acls: BTreeSet<Acl>,
     /// How many ACLs of the source are narrowed or left out to protect this cluster's own topics and groups.
     pub held_back: usize,
@@ -53,7 +55,7 @@ pub struct Wanted {
     pub closed: BTreeSet<String>,
 }
 
-/// The ACLs in an answer to DescribeAcls.
+/// The ACLs in a response to DescribeAcls.
 pub fn described(resources: &[DescribeAclsResource]) -> Result<Vec<Acl>, String> {
     check_count(resources.iter().map(|resource| resource.acls.len()).sum())?;
     let mut acls = Vec::new();
@@ -147,7 +149,7 @@ pub fn adopted<'a>(
     concerned.filter(|acl| is_selected(acl, settings)).filter(follows).collect()
 }
 
-/// Whether an ACL denies Write on topics to everybody, as the fence of a cut-over does.
+/// Whether an ACL denies Write on topics to everybody, as the fence of a cutover does.
 pub fn is_like_the_fence(acl: &Acl) -> bool {
     acl.resource_type == ResourceType::Topic
         && (acl.permission, acl.operation) == (Permission::Deny, AclOperation::Write)
@@ -177,7 +179,8 @@ impl Wanted {
         check_count(self.acls.len())
     }
 
-    /// Keeps an ACL for ended and lost topics. An ALLOW that the source has revoked must not stay on the mirrored ones.
+    /// Keeps an ACL for ended and lost topics. An ALLOW that the source has revoked must not stay on the mirrored
+    /// topics.
     fn keep(&mut self, acl: &Acl, here: &TargetCluster<'_>) -> Result<(), String> {
         let is_allow = acl.permission == Permission::Allow;
         let lost = covered(acl, &here.lost).take_while(|_| !is_allow || here.allows_everyone);

@@ -1,7 +1,8 @@
 //! ClusterMirrors, a request that Kafka does not have.
 //!
-//! It has only version 0, with header version 1. Its body is a [`Request`] as JSON. The answer has header version 0 and an error
-//! code. A message in UTF-8 follows an error, and an [`Response`] as JSON follows the code 0.
+//! The API has only version 0, with header version 1. The request body is a [`Request`] as JSON. The response has
+//! header version 0 and begins with an error code. After an error follows a message in UTF-8, and after the code 0 a
+//! [`Response`] as JSON.
 
 use std::collections::BTreeMap;
 
@@ -9,30 +10,31 @@ use serde::{Deserialize, Serialize};
 
 /// The API key.
 pub const KEY: i16 = 0x4D43;
-/// How long the end offset of a source partition must stay unchanged before a cut-over.
+/// How long the end offset of a source partition must stay unchanged before a cutover.
 pub const QUIET_MS: i64 = 10_000;
 
-/// What an operator asks for. It may hold passwords, so there is no `Debug`.
+/// An operator's request. It may hold passwords, so it does not implement `Debug`.
 ///
-/// Any broker takes it. `Describe` needs DESCRIBE on the cluster, and all others need ALTER. Each may be repeated.
+/// Any broker accepts these requests. `DescribeClusterMirrors` needs DESCRIBE on the cluster, and all others need
+/// ALTER. Each request may be repeated.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "operation", rename_all = "camelCase")]
 pub enum Request {
-    /// Connects to the source, and stores the mirror if the source answers.
+    /// Connects to the source, and stores the mirror if the source responds.
     CreateClusterMirror { mirror: String, config: BTreeMap<String, String> },
-    /// The same for a mirror that exists. It replaces all keys, and the source must be the same cluster.
+    /// As `CreateClusterMirror`, for an existing mirror. Replaces all keys. The source must be the same cluster.
     AlterClusterMirror { mirror: String, config: BTreeMap<String, String> },
-    /// Forgets a mirror whose topics are all stopped.
+    /// Deletes a mirror whose topics are all stopped.
     DeleteClusterMirror { mirror: String },
     /// Mirrors the topics that match a pattern of `include` and none of `exclude`, also those that appear later.
     StartMirrorTopics { mirror: String, include: Vec<String>, exclude: Vec<String> },
     /// Changes the mirrored topics that match one of the patterns.
     ChangeMirrorTopics { mirror: String, topics: Vec<String>, change: Change },
-    /// Makes each of these [diverged](Mirror::diverged) topics a failed one, which `Recover` can set aside.
+    /// Marks these [diverged](Mirror::diverged) topics as failed, so that `Recover` can quarantine their logs.
     FailDivergedTopics { mirror: String, topics: Vec<String> },
-    /// This broker copies its share of topics, configs, ACLs and group offsets now. It answers with an error if it could not.
+    /// Makes this broker copy its share of topics, configs, ACLs and group offsets now. Returns an error if that fails.
     RefreshClusterMirror { mirror: String },
-    /// What this broker knows of one mirror, or of all.
+    /// Describes one mirror, or all, as this broker knows them.
     DescribeClusterMirrors { mirror: Option<String> },
 }
 
@@ -41,40 +43,40 @@ pub enum Request {
 pub enum Change {
     /// Pauses the copy. The log start offset stops following the source too.
     Pause,
-    /// Goes on after a pause, a failure, or a cut-over that has not reached `End`.
+    /// Resumes the copy after a pause, a failure, or a cutover that has not reached `End`.
     Resume,
-    /// Begins the cut-over. The copy goes on, and producers are told to try again.
+    /// Begins the cutover. The copy continues, and producers get a retriable error.
     Stop,
-    /// Ends the cut-over of stopping topics. Each partition becomes writable when it has all records and no open transaction.
+    /// Ends the cutover of stopping topics. Each partition becomes writable when it has all records and no open transaction.
     End,
-    /// Ends the cut-over without the source, and aborts open transactions.
+    /// Ends the cutover without the source, and aborts open transactions.
     Force,
-    /// Sets the logs of failed topics aside, so that they are copied again.
+    /// Quarantines the logs of failed topics, so that the topics are copied again.
     Recover,
 }
 
-/// What a broker answers.
+/// A broker's response to a [`Request`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Response {
     /// The topics that `ChangeMirrorTopics` has changed, or found in the wanted state.
     pub topics: Vec<String>,
-    /// The answer to `DescribeClusterMirrors`.
+    /// The result of `DescribeClusterMirrors`.
     pub mirrors: Vec<Mirror>,
 }
 
-/// A mirror. Each broker reports the metadata, and what it has seen itself.
+/// The description of a mirror. Each broker reports the metadata and its own observations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Mirror {
     pub name: String,
-    /// Its keys. A secret has no value.
+    /// The mirror's configuration. The value of a secret is `None`.
     pub config: BTreeMap<String, Option<String>>,
     /// `cluster.id` of the source.
     pub source_cluster_id: String,
     /// The mirrored topics that the client may describe.
     pub topics: Vec<Topic>,
-    /// What this broker cannot copy, and why.
+    /// The errors that keep this broker from copying something.
     #[serde(rename = "troubles")]
     pub errors: Vec<MirrorError>,
     /// The source's groups whose coordinator here is this broker.
@@ -83,9 +85,9 @@ pub struct Mirror {
     pub missing_users: Vec<String>,
     /// Whether the source has listed all its groups.
     pub group_list: Option<Comparison>,
-    /// The ACLs. Only the broker that copies them reports this.
+    /// The comparison of the ACLs. Only the broker that copies them reports it.
     pub acls: Option<Comparison>,
-    /// This cluster's topics that the source has taken over, and that have records of their own.
+    /// The topics that the source has copied from this cluster, and that have records here which the source lacks.
     pub diverged: Vec<Diverged>,
     /// Whether `Recover` keeps the logs. An older broker deletes them.
     #[serde(rename = "sets_aside")]
@@ -98,19 +100,18 @@ pub struct Mirror {
 pub enum Comparison {
     /// Both sides were seen, and are equal.
     Equal,
-    /// They differ like this.
+    /// The sides differ, as the text describes.
     Different(String),
     /// One side was not seen, for this reason.
     NotSeen(String),
 }
 
-/// A topic that cannot follow the source from its present end.
+/// A topic whose log has diverged from the source, so that mirroring cannot continue at its end offset.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Diverged {
-    /// Its name.
     pub topic: String,
-    /// It names the offsets in each partition that differs.
+    /// Names the differing offsets of each partition.
     pub reason: String,
     /// [`Partition::own_from`] of each partition.
     pub own_from: Vec<i64>,
@@ -120,9 +121,9 @@ pub struct Diverged {
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirrorError {
-    /// The topic that it concerns.
+    /// The affected topic, if any.
     pub topic: Option<String>,
-    /// The group that it concerns.
+    /// The affected group, if any.
     pub group: Option<String>,
     /// The cause, and how to fix it.
     pub message: String,
@@ -132,14 +133,14 @@ pub struct MirrorError {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum State {
-    /// It follows the source, and refuses producers.
+    /// The topic follows the source, and rejects producers.
     #[default]
     Mirroring,
-    /// It does not follow the source, and refuses producers.
+    /// The topic does not follow the source, and rejects producers.
     Paused,
-    /// The cut-over has begun.
+    /// The cutover has begun.
     Stopping,
-    /// It is an ordinary topic.
+    /// The cutover has ended, and the topic accepts writes.
     Stopped,
     /// The source's log no longer continues the copied log.
     Failed,
@@ -166,13 +167,12 @@ pub struct Topic {
     /// The id of the source's topic, as Kafka prints it. A source may have none.
     pub source_topic_id: Option<String>,
     pub state: State,
-    /// Whether it is stopping, and `Resume` can no longer undo that.
+    /// Whether the topic is stopping, and `Resume` can no longer undo that.
     pub is_ending: bool,
-    /// Why it has failed.
+    /// The reason, if the topic has failed.
     pub reason: Option<String>,
-    /// All its partitions.
     pub partitions: Vec<Partition>,
-    /// Its configs. Only the broker that copies them reports this.
+    /// The comparison of the configs. Only the broker that copies them reports it.
     pub configs: Option<Comparison>,
     /// The options of `kafka-acls.sh` for each resource on which this cluster denies Write to everybody.
     pub fences: Vec<String>,
@@ -187,13 +187,13 @@ pub struct Topic {
 #[serde(default)]
 pub struct Partition {
     pub index: i32,
-    /// Its leader here, or -1.
+    /// The leader in this cluster, or -1.
     pub leader: i32,
-    /// Where the source's records end, after the cut-over.
+    /// Where the source's records end, after the cutover.
     pub stop_offset: Option<i64>,
-    /// Only the leader reports it.
+    /// Only the partition's leader reports the progress.
     pub progress: Option<Progress>,
-    /// Where and when the cut-over has ended the copy. An older broker or controller does not store this.
+    /// Where and when the cutover has ended the copy. An older broker or controller does not store this.
     pub parting: Option<Parting>,
     /// For a diverged topic: the source has the records below this offset, except for their open transactions.
     pub own_from: Option<i64>,
@@ -202,13 +202,13 @@ pub struct Partition {
     pub lost: Option<(i64, i64)>,
 }
 
-/// Where and when a stopped partition has left its source.
+/// The offsets and the time at which a stopped partition stopped following its source.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Parting {
     /// Consumers of both clusters get the same records below this offset.
     pub shared_end: i64,
-    /// The offset after the last copied batch. A forced cut-over writes its abort markers from there on.
+    /// The offset after the last copied batch. A forced cutover writes its abort markers from there on.
     pub copied_end: i64,
     /// The checksum of the batch before `copied_end`.
     pub last_crc: Option<u32>,
@@ -216,15 +216,15 @@ pub struct Parting {
     pub at_ms: i64,
 }
 
-/// How far a partition is. `None` means unknown.
+/// The progress of a partition's copy. `None` means unknown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Progress {
-    /// The high watermark here.
+    /// The high watermark in this cluster.
     pub end: i64,
     /// The last high watermark that the source has reported, however long ago.
     pub source_end: Option<i64>,
-    /// How many offsets the source is ahead. It is unknown unless the source has answered recently.
+    /// How many offsets the source is ahead. Unknown unless the source has responded recently.
     pub lag_records: Option<i64>,
     /// How long ago the source had the end that the copy has reached.
     pub lag_ms: Option<i64>,
@@ -232,7 +232,7 @@ pub struct Progress {
     pub quiet_ms: Option<i64>,
     /// The transactions that are open in the copy.
     pub open_transactions: Vec<Transaction>,
-    /// The transactions that a forced cut-over has aborted, until this broker stops leading.
+    /// The transactions that a forced cutover has aborted, until this broker stops leading.
     pub aborted_transactions: Vec<Transaction>,
     /// How many offsets the source has beyond the stop offset.
     pub late_records: Option<i64>,
@@ -256,21 +256,22 @@ pub struct Transaction {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Group {
-    /// Its id.
+    /// The group id.
     pub name: String,
     /// Whether it is a share group.
     pub is_share_group: bool,
-    /// Whether it has members here, so that nothing is copied.
+    /// Whether the group has members in this cluster. Then its offsets are not copied.
     pub has_members: bool,
-    /// In how many partitions its offset here is below the one at the source.
+    /// The number of partitions in which the group's offset here is below its offset at the source.
     pub partitions_behind: usize,
-    /// In how many partitions its offset here is above the source's: the group has read here, or was reset at the source.
+    /// The number of partitions in which the group's offset here is above its offset at the source. The group has
+    /// consumed here, or was reset at the source.
     pub partitions_ahead: usize,
     /// How long ago the source reported the group's offsets.
     pub age_ms: i64,
     /// Whether the last round has not seen the group at the source.
     pub is_unseen: bool,
-    /// In how many partitions it has an offset at the source, and the mirror has no copy.
+    /// The number of partitions that are not mirrored, and in which the group has an offset at the source.
     pub partitions_not_copied: usize,
     /// The first topics of these partitions.
     pub topics_not_copied: Vec<String>,

@@ -1,13 +1,14 @@
-//! What a description says about records, groups, configs and ACLs. Commands, the doctor, the console and the metrics ask here.
+//! Evaluates the description of a mirror: whether records, groups, configs and ACLs equal those of the source. The
+//! commands, the doctor, the console and the metrics use it.
 //!
-//! Whatever no broker reports is not seen.
+//! A comparison that no broker reports counts as `NotSeen`.
 
 use crate::api::Comparison::{self, Different, Equal, NotSeen};
 use crate::api::{Group, Mirror, State, Topic};
 
 const NOT_REPORTED: &str = "no broker has reported a comparison with the source cluster";
 
-/// What a mirror copies.
+/// A kind of data that a mirror copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     Records,
@@ -17,7 +18,6 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// All subjects.
     pub const ALL: [Self; 4] = [Self::Records, Self::Groups, Self::Configs, Self::Acls];
 
     /// The name in messages and labels.
@@ -31,10 +31,9 @@ impl Subject {
     }
 }
 
-/// Something that the mirror has not seen in both clusters.
+/// Data that the mirror could not compare between the clusters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unseen {
-    /// Its kind.
     pub subject: Subject,
     /// The topic or the group. `None` stands for all.
     pub name: Option<String>,
@@ -54,7 +53,7 @@ impl std::fmt::Display for Unseen {
 }
 
 impl Mirror {
-    /// Everything that it should copy and has not seen.
+    /// Lists the data that the mirror should copy, but could not compare.
     pub fn unseen(&self) -> Vec<Unseen> {
         let reported = |it: &Option<Comparison>| it.clone().unwrap_or_else(|| NotSeen(NOT_REPORTED.to_owned()));
         let takes_acls =

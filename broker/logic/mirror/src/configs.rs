@@ -1,7 +1,8 @@
-//! Which configs a mirrored topic takes from the source.
+//! Decides which configs a mirrored topic copies from the source.
 //!
-//! A key that is in neither list belongs to one cluster: its replicas, its throttles, its tier, or its vendor. `retention.ms` and
-//! `retention.bytes` of a tiered topic include the tier, so the copy keeps all records that the source keeps.
+//! A key in neither list is specific to one cluster: it concerns replicas, throttles, remote storage or a vendor.
+//! `retention.ms` and `retention.bytes` of a tiered topic include remote storage, so the copy keeps all records that
+//! the source keeps.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +43,7 @@ pub const IF_SET: [&str; 13] = [
     "segment.index.bytes",
     "segment.jitter.ms",
 ];
-/// Without these, this cluster's defaults would remove records after the cut-over.
+/// Without these, this cluster's defaults would remove records after the cutover.
 const REQUIRED: [&str; 2] = ["cleanup.policy", "retention.ms"];
 /// The smallest `segment.bytes` here. Kafka 3 accepts smaller values.
 const SEGMENT_BYTES_MIN: i64 = 1 << 20;
@@ -52,13 +53,13 @@ const ADVICE: &str = "add it to mirror.topic.properties.exclude to use this clus
 /// A config of the source's topic.
 #[derive(Debug, Clone, Copy)]
 pub struct SourceConfig<'a> {
-    /// The value in force.
+    /// The effective value.
     pub value: &'a str,
     /// Whether the topic itself sets it.
     pub is_set: bool,
 }
 
-/// The configs in an answer to DescribeConfigs, by name.
+/// The configs in a response to DescribeConfigs, by name.
 pub fn described(entries: &[DescribeConfigsResourceResult]) -> BTreeMap<&str, SourceConfig<'_>> {
     let configs = entries.iter().filter_map(|entry| {
         let is_set = entry.config_source == ConfigSource::DynamicTopicConfig.id();

@@ -1,7 +1,8 @@
-//! The copy of one partition, as its leader here sees it.
+//! The state machine with which a partition's leader copies the partition from the source.
 //!
-//! [`PartitionCopy::next_request`] says what to ask the source, and `responses` what each answer means. `duties` has the work on our own log,
-//! the reports to the controller and the progress. Every committed offset holds the source's record, or the copy fails.
+//! [`PartitionCopy::next_request`] chooses the next request to the source, and `responses` interprets each response.
+//! `duties` has the operations on the local log, the reports to the controller and the progress. Every committed offset
+//! holds the source's record, or the copy fails.
 //!
 //! Absent: truncation. A failure leaves the log as it is.
 
@@ -35,11 +36,11 @@ use cleanup_history::CleanupHistory;
 use lag::Lag;
 use routing::{Routing, Verdict};
 
-/// The pause after the first setback. It doubles with each further one.
+/// The backoff after the first failure. It doubles with each further failure.
 const BACKOFF_MIN_MS: i64 = 50;
-/// The longest such pause, and the pause between questions after the stop.
+/// The maximum backoff, and the interval between requests after the stop.
 const BACKOFF_MAX_MS: i64 = 3_000;
-/// How many empty answers to probes prove a gap before the source's end.
+/// How many empty responses to probes prove a gap before the source's end.
 const GAP_PROOFS: u8 = 3;
 
 /// Both clocks of the node.
@@ -51,7 +52,7 @@ pub struct Now {
     pub wall_ms: Timestamp,
 }
 
-/// What the metadata says about the partition.
+/// The partition's state in this cluster's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CopyMetadata {
     /// The epoch in which this broker leads.
@@ -60,15 +61,15 @@ pub struct CopyMetadata {
     pub state: MirrorState,
     /// Nil if the source has no topic ids.
     pub source_topic_id: Uuid,
-    /// What leaders have reported.
+    /// The state that the partition's leaders have reported to the controller.
     pub stored: MirroredPartition,
-    /// This cluster's configs. They stand for those of the source until these are read.
+    /// This cluster's configs. They are used until the source's configs have been read.
     pub cleanup: CleanupConfig,
     /// Whether records that the source has lost can be quarantined.
     pub quarantine: Quarantine,
 }
 
-/// Our log.
+/// The bounds and the state of the local log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LocalLog {
     /// The log start offset.
@@ -80,12 +81,12 @@ pub struct LocalLog {
     pub has_open_transaction: bool,
 }
 
-/// A question to the source. Its answer counts only while the copy is in the same step.
+/// A request to the source. Its response is ignored if the copy's `step` has changed meanwhile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SourceRequest {
-    /// Whom to ask.
+    /// The source's leader that receives the request.
     pub route: Route,
-    /// `None` asks ListOffsets for the log start and the high watermark.
+    /// `None` means a ListOffsets request for the log start offset and the high watermark.
     pub fetch: Option<Fetch>,
     step: u64,
     at: Now,
@@ -98,11 +99,11 @@ pub struct Fetch {
     pub offset: Offset,
     /// The source's epoch of our last batch, or -1.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Whether the answer is compared with our last batch, and not appended.
+    /// Whether the response is compared with our last batch, and not appended.
     pub compares: bool,
     /// Whether the source has more records for us.
     pub is_behind: bool,
-    /// Whether the fetch must go into a request with only probes, so that other partitions cannot cause an empty answer.
+    /// Whether the fetch must go into a request with only probes, so that other partitions cannot cause an empty response.
     pub is_probe: bool,
 }
 
@@ -111,14 +112,14 @@ pub struct Fetch {
 pub struct PartitionCopy {
     metadata: CopyMetadata,
     phase: Phase,
-    /// Rises whenever the answers in flight become useless.
+    /// Increases whenever the requests in flight become obsolete.
     step: u64,
     routing: Routing,
-    /// The source's leadership that is known to continue our log.
+    /// The source's leader and epoch whose log is known to continue the local log.
     checked: Option<Route>,
-    /// The log end offset as this copy last left it.
+    /// The log end offset that this copy expects.
     end: Offset,
-    /// Whether the log may still begin anywhere.
+    /// Whether the copy has not begun yet, so that the log may start at any offset.
     is_new: bool,
     /// The source's leader epoch of a batch, and the offset after that batch.
     last_epoch: Option<(LeaderEpoch, Offset)>,
@@ -131,7 +132,7 @@ pub struct PartitionCopy {
     gap: Option<Gap>,
     lag: Lag,
     cleanup_history: CleanupHistory,
-    /// For a topic that joins: the time of its last batch. The source's own records are newer.
+    /// In a failback: the timestamp of the last local batch. The source's own records are newer.
     last_timestamp: Timestamp,
     failure_count: u32,
     backoff_until_ms: i64,
@@ -141,9 +142,9 @@ pub struct PartitionCopy {
     /// Whether the source's records after the stop offset are a copy of ours. `None` until the source has such records.
     is_followed_back: Option<bool>,
     next_writer_check_ms: i64,
-    /// After a forced cut-over: where the aborted transactions begin, and where their markers begin.
+    /// After a forced cutover: where the aborted transactions begin, and where their markers begin.
     aborts: Option<(Offset, Offset)>,
-    /// After the cut-over: the checksum of the source's last batch.
+    /// After the cutover: the checksum of the source's last batch.
     last_crc: Option<u32>,
     /// The last `delete.retention.ms` that was reported as shorter, and when to repeat that.
     reported: Option<(i64, i64)>,
@@ -155,15 +156,15 @@ pub struct PartitionCopy {
 enum Phase {
     /// Compares the last batch until the route is checked, and then copies.
     Fetching,
-    /// Asks for the source's bounds. `refused` is the offset that was out of range.
+    /// Requests the source's log start offset and high watermark. `refused` is the fetch offset that was out of range.
     Locating { refused: Option<Offset> },
     /// The source's log starts at this offset, above our log end offset. Its first batch may begin earlier.
     Skipping(Offset),
-    /// The source continues the log, and the metadata must say so before the first append.
+    /// The source's log continues the local log. The metadata must record that before the first append.
     Joined,
-    /// The log has all records of a source that ends here.
+    /// The source ends at this offset, and the local log has all its records.
     Complete(Offset),
-    /// This leadership appends no more, and the log ends here.
+    /// The log ends at this offset. Nothing more is appended in this leader epoch.
     Closed(Offset),
     /// The copy has failed for this reason. The phase lasts until the controller has stored the failure.
     Failed(String),
@@ -196,7 +197,7 @@ impl LocalLog {
 }
 
 impl PartitionCopy {
-    /// A copy that knows nothing of the source yet.
+    /// Creates a copy that has no information about the source yet.
     pub fn new(metadata: CopyMetadata, local: LocalLog) -> Self {
         Self {
             metadata,
@@ -234,13 +235,13 @@ impl PartitionCopy {
         self.metadata.leader_epoch
     }
 
-    /// Whether the cut-over waits for this partition.
+    /// Whether the cutover waits for this partition.
     pub fn is_ending(&self) -> bool {
         self.metadata.stored.stop_offset.is_none()
             && matches!(self.metadata.state, MirrorState::Ending | MirrorState::Forced)
     }
 
-    /// Follows the metadata.
+    /// Applies a change of the metadata.
     pub fn on_metadata(&mut self, metadata: CopyMetadata) {
         let before = std::mem::replace(&mut self.metadata, metadata);
         if before.stored.stop_offset.is_some() && metadata.stored.stop_offset.is_none() {
@@ -254,7 +255,7 @@ impl PartitionCopy {
         if identity(&before) != identity(&metadata) || !continues {
             self.restart();
         } else if before.state != metadata.state && self.is_ending() {
-            // The broker that answers may have lost its leadership, and then its high watermark no longer moves.
+            // The source's broker may have lost its leadership, and then its high watermark no longer advances.
             self.routing.forget_route();
             self.step += 1;
         }
@@ -268,17 +269,18 @@ impl PartitionCopy {
         (self.failure_count, self.backoff_until_ms, self.next_report_ms, self.error) = (0, 0, 0, None);
     }
 
-    /// The broker of the source that has led last. `None` if the copy has nothing to ask.
+    /// The last known leader at the source. `None` if the copy needs no requests to the source.
     pub fn source_leader(&self) -> Option<i32> {
         self.routing.last_leader().filter(|_| self.needs_source())
     }
 
-    /// Whether the copy waits for the source's Metadata. `None` if the copy has nothing to ask, or is backing off.
+    /// Which Metadata of the source the copy waits for. `None` if it needs no requests to the source, or is backing
+    /// off.
     pub fn metadata_need(&self, now: Now) -> Option<MetadataNeed> {
         if !self.needs_source() || now.steady_ms < self.backoff_until_ms {
             return None;
         }
-        // The usual broker may have old Metadata.
+        // A single broker may have stale metadata.
         let is_stuck = self.routing.has_doubt() || self.failure_count % 4 == 3;
         Some(match self.routing.route() {
             Some(_) => MetadataNeed::Nothing,
@@ -287,7 +289,7 @@ impl PartitionCopy {
         })
     }
 
-    /// Takes what brokers of the source say about the partition. `are_all` is true if every broker has answered.
+    /// Processes the partition's Metadata from brokers of the source. `are_all` is true if every broker has responded.
     pub fn on_listings(&mut self, listings: &[Listing], are_all: bool, now: Now) {
         if !self.needs_source() {
             return;
@@ -300,14 +302,14 @@ impl PartitionCopy {
         }
     }
 
-    /// The source gives no Metadata.
+    /// Handles a failed Metadata request to the source.
     pub fn on_no_listing(&mut self, error: String, now: Now) {
         if self.needs_source() && self.routing.route().is_none() {
             self.start_over(error, now);
         }
     }
 
-    /// What to ask the source now. Do not call it while an [`Append`] is under way.
+    /// Returns the next request to the source. Do not call it while an [`Append`] is in progress.
     pub fn next_request(&mut self, local: LocalLog, now: Now) -> Option<SourceRequest> {
         self.metadata_need(now)?;
         let route = self.routing.route()?;
@@ -352,7 +354,8 @@ impl PartitionCopy {
         may_continue && self.cleanup_history.is_due(interval_ms, now)
     }
 
-    /// Takes the source's `cleanup.policy` and `delete.retention.ms`. This cluster's value stands for one that the source lacks.
+    /// Stores the source's `cleanup.policy` and `delete.retention.ms`. If the source lacks one, this cluster's value is
+    /// used.
     pub fn on_cleanup(&mut self, reading: Result<(Option<bool>, Option<i64>), String>, now: Now) {
         let here = self.metadata.cleanup;
         let cleanup = reading.map(|(is_compacted, delete_retention_ms)| CleanupConfig {
@@ -389,7 +392,7 @@ impl PartitionCopy {
         (self.checked, self.gap, self.source_start) = (None, None, 0);
     }
 
-    /// After a pause, looks for the source's leader and compares the last batch again.
+    /// Backs off, then finds the source's leader and compares the last batch again.
     fn start_over(&mut self, error: String, now: Now) {
         self.enter(Phase::Fetching);
         self.lose_route();
@@ -418,7 +421,7 @@ impl PartitionCopy {
         self.cleanup_history.tombstones_ms(reached.map_or(0, |it| it.at_ms), self.metadata.inherited_tombstones_ms())
     }
 
-    /// The newest end of the source that this leader or an earlier one has reached, if the log still has it.
+    /// The newest end offset of the source that this or an earlier leader has reached, if the local log extends to it.
     fn reached(&self, local: LocalLog) -> Option<Reached> {
         let both = self.lag.reached().into_iter().chain(self.metadata.stored.reached);
         both.filter(|reached| reached.offset <= local.end).max_by_key(|reached| (reached.offset, reached.at_ms))

@@ -1,7 +1,8 @@
-//! The steps of a cut-over, for the command that drives it.
+//! The steps of a cutover, for the command that drives it.
 //!
-//! The command describes the topics, asks [`CutOver::next`], takes the step, and confirms it if it succeeds. Everything that must
-//! last is in the metadata, so a new command can take over at any step. It only measures the quiet time again.
+//! The command describes the topics, calls [`CutOver::next`], performs the step, and confirms it if it succeeds. All
+//! durable state is in the metadata, so a new run of the command can continue at any step. It only measures the quiet
+//! time again.
 
 use std::collections::BTreeMap;
 
@@ -21,11 +22,11 @@ pub enum Step {
     Wait(Vec<String>),
     /// All topics are stopped.
     Done,
-    /// The cut-over cannot end, for this reason.
+    /// The cutover cannot end, for this reason.
     GiveUp(String),
 }
 
-/// What one run of the command has done and seen.
+/// The state of one run of the command.
 #[derive(Debug, Default)]
 pub struct CutOver {
     /// Whether a refresh has succeeded since the last change or wait.
@@ -121,7 +122,7 @@ pub fn ending(topics: &[Topic]) -> Step {
     if topics.iter().all(|topic| topic.state == State::Stopped) { Step::Done } else { Step::Wait(obstacles.lines()) }
 }
 
-/// For how long the source's answers have named the same end, counted from the first report after the stop.
+/// For how long the source has reported the same end offset, counted from the first report after the stop.
 fn quiet_since_stop(progress: &Progress, early_quiet_ms: &mut Option<i64>) -> Option<i64> {
     let quiet_ms = progress.quiet_ms?;
     let early = early_quiet_ms.get_or_insert(quiet_ms);
@@ -132,7 +133,7 @@ fn quiet_since_stop(progress: &Progress, early_quiet_ms: &mut Option<i64>) -> Op
     Some(quiet_ms - *early)
 }
 
-/// What a partition lacks before `Change::End`, and a detail.
+/// The condition that a partition does not meet yet for `Change::End`, and a detail.
 fn obstacle(partition: &Partition, quiet_ms: Option<i64>) -> Option<(&'static str, String)> {
     let Some(progress) = &partition.progress else {
         return Some(("a leader here", "no leader reports its state".to_owned()));
@@ -152,7 +153,7 @@ fn obstacle(partition: &Partition, quiet_ms: Option<i64>) -> Option<(&'static st
     }
 }
 
-/// For each thing that is missing: how many partitions lack it, and the first of them.
+/// For each unmet condition: the number of affected partitions, and the first of them.
 #[derive(Default)]
 struct Obstacles(BTreeMap<&'static str, (usize, String)>);
 
@@ -201,7 +202,7 @@ mod tests {
         assert!(matches!(&step, Step::Wait(lines) if lines.len() == 1 && lines[0].contains(what)), "{step:?}");
     }
 
-    /// A cut-over that has sent the stop at the time 0, when the source had been quiet for a minute.
+    /// A cutover that has sent the stop at the time 0, when the source had been quiet for a minute.
     fn stopped() -> CutOver {
         let (mut cut_over, topics) = (CutOver::default(), [topic(State::Mirroring, Some(quiet(60_000)))]);
         assert_eq!(step(&mut cut_over, &topics, 0), Step::Refresh);

@@ -1,7 +1,8 @@
-//! Whether a mirror may take over a topic that exists in this cluster.
+//! Decides whether a failback is possible: whether a mirror may continue a topic that exists in this cluster.
 //!
-//! The source's topic must have begun as a copy of it. If both logs still end where that copy was stopped, the topic joins. Otherwise
-//! it has diverged: it stays as it is, until an operator lets a recovery set it aside.
+//! The source's topic must have begun as a copy of the local topic. If both logs still end where that copy was stopped,
+//! the topic joins the mirror. Otherwise it has diverged, and stays unchanged until an operator runs a recovery that
+//! quarantines its logs.
 
 use milena_metadata::mirror::MirroredPartition;
 use milena_protocol::kafka_uuid;
@@ -14,7 +15,7 @@ pub const COLLISION: &str = "a topic with this name exists here. An existing top
     failback, where the source's topic is a stopped copy of it. Exclude the topic from the mirror, or move this \
     cluster's records and clients to a topic with another name";
 
-/// What the ends of a topic's partitions allow.
+/// The result of comparing a topic's end offsets with its stopped copy at the source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailbackPlan {
     /// Consumers of both clusters get the same records below these offsets.
@@ -35,7 +36,7 @@ pub fn copies(mirrors: &[Mirror]) -> impl Iterator<Item = (Uuid, &Topic)> {
     mirrors.iter().flat_map(|mirror| &mirror.topics).filter_map(|topic| Some((source_id(topic)?, topic)))
 }
 
-/// Whether `copy` has followed one of our partitions after we stopped it at this offset and time. After a second cut-over, the
+/// Whether `copy` has mirrored a local partition after its cutover at this offset and time. After a second cutover, the
 /// source still has its stopped copy from the first.
 pub fn follows_back(copy: &Topic, index: i32, stop_offset: i64, stopped_at_ms: Option<i64>) -> bool {
     let theirs = partition(copy, index).and_then(|it| Some((it.stop_offset?, it.parting.map(|it| it.at_ms))));
@@ -62,7 +63,7 @@ pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Resul
                 if parting.shared_end > 0 || stop == Some(0) { &mut own } else { &mut unclear }.push(offsets);
                 (parting.shared_end, parting.copied_end)
             }
-            // This log has lost records or was never copied, or the source has not stored where the logs part.
+            // This log has lost records or was never copied, or the source has not stored where the logs diverge.
             _ => {
                 unclear.push(format!("any offset of partition {index}"));
                 (0, 0)
@@ -80,7 +81,8 @@ pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Resul
     Ok(FailbackPlan { shared_ends, divergence: (!reason.is_empty()).then_some((reason, own_from)), stopped_at_ms })
 }
 
-/// Whether a recovery may remove this topic. A broker that has not heard that a diverged topic has failed would delete its log.
+/// Whether a recovery may remove this topic. A broker that does not know yet that a diverged topic has failed would
+/// delete its log.
 pub fn may_recover(topic: &Topic) -> bool {
     topic.state == State::Failed && topic.partitions.iter().all(|it| it.own_from.is_none() || it.progress.is_some())
 }

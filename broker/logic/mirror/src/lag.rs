@@ -3,7 +3,7 @@
 use crate::api::{Partition, Progress, State, Topic};
 
 impl Topic {
-    /// Whether its leaders copy, so that its lag should be known.
+    /// Whether the topic is being copied, so that its lag should be known.
     pub fn is_copied(&self) -> bool {
         matches!(self.state, State::Mirroring | State::Stopping)
     }
@@ -39,7 +39,7 @@ impl Topic {
         (sum > 0 || !parts.contains(&None)).then_some(sum)
     }
 
-    /// The index and the trouble of each partition that has one.
+    /// The index and the error of each partition that has an error.
     pub fn errors(&self) -> impl Iterator<Item = (i32, &str)> {
         self.partitions.iter().filter_map(|it| Some((it.index, it.progress.as_ref()?.error.as_deref()?)))
     }

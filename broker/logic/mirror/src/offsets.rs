@@ -1,8 +1,8 @@
-//! Which offsets of the source's groups are brought to their coordinators here.
+//! Decides which offsets of the source's groups are written to their coordinators in this cluster.
 //!
-//! Until a partition is stopped, the source's offset replaces any lower one. Afterwards it replaces a client's commit, or
-//! fills a gap, only if it has moved at the source: an operator's reset or deletion stays. The coordinator checks the rest
-//! together with the write: that the group has no members, and that the offset rises.
+//! Until a partition is stopped, the source's offset replaces any lower one. Afterwards it replaces a client's commit,
+//! or a missing offset, only if it has changed at the source. So an operator's reset or deletion is kept. When the
+//! coordinator writes the offset, it checks that the group has no members, and that the offset increases.
 
 pub mod requests;
 
@@ -23,7 +23,7 @@ const REMEMBERED_FOR_MS: i64 = 3_600_000;
 
 /// The id of a topic in this cluster, and the index of a partition.
 pub type Partition = (Uuid, i32);
-/// What one group has at the source.
+/// The offsets of one group at the source.
 pub type Offsets = BTreeMap<Partition, SourceOffset>;
 
 /// A committed offset, or the start offset of a share group.
@@ -40,7 +40,7 @@ pub struct SourceOffset {
 /// Where the source's records end in a partition here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct End {
-    /// `None` means that offsets must wait.
+    /// `None` if group offsets cannot be copied yet.
     pub offset: Option<Offset>,
     /// Whether the partition has a stop offset.
     pub is_stopped: bool,
@@ -62,30 +62,30 @@ impl End {
     }
 }
 
-/// What is brought to the coordinator for one partition.
+/// The offset to write to the coordinator for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub partition: Partition,
-    /// The source's offset, but at most the end here. `None` if it must wait.
+    /// The source's offset, but at most the end offset in this cluster. `None` if it cannot be copied yet.
     pub offset: Option<Offset>,
     /// The epoch to store with it.
     pub leader_epoch: LeaderEpoch,
     /// The metadata that the client has committed with the offset.
     pub metadata: Arc<str>,
-    /// Whether it may take the place of a client's commit, or of no offset.
+    /// Whether the offset may replace a client's commit, or a missing offset.
     pub overrides: bool,
     source_offset: Offset,
     is_stopped: bool,
 }
 
 impl Step {
-    /// The new start offset of a share group that has `present`, if it gets one.
+    /// The new start offset of a share group whose current one is `present`. `None` if it stays unchanged.
     pub fn start_offset(&self, present: Option<Offset>) -> Option<Offset> {
         self.offset.filter(|offset| self.overrides && Some(*offset) > present)
     }
 }
 
-/// What one broker remembers of the source's groups. A new coordinator begins without it.
+/// One broker's state about the source's groups. A new coordinator starts with an empty state.
 #[derive(Debug, Default)]
 pub struct SourceGroups {
     groups: BTreeMap<Arc<str>, SourceGroup>,
@@ -96,7 +96,7 @@ pub struct SourceGroups {
 /// One group of the source.
 #[derive(Debug, Default)]
 pub struct SourceGroup {
-    /// Its partition of `__consumer_offsets` here.
+    /// The group's partition of `__consumer_offsets` in this cluster.
     offsets_partition: i32,
     listed_at: Timestamp,
     /// Whether an offset that `seen` lacks is new at the source.
@@ -148,7 +148,7 @@ impl SourceGroups {
         self.groups.iter().filter(|(_, source_group)| source_group.shown.is_some()).map(|(name, _)| name)
     }
 
-    /// A group that was listed.
+    /// Looks up a group that the source has listed.
     pub fn group_mut(&mut self, name: &str) -> Option<&mut SourceGroup> {
         self.groups.get_mut(name)
     }
@@ -188,7 +188,8 @@ impl SourceGroup {
         steps
     }
 
-    /// Notes the offset that the group has here after each step. `group` has all but its counts and `age_ms`.
+    /// Records the offset that the group has in this cluster after each step. The counts of partitions behind and ahead
+    /// are added to `group`.
     pub fn confirm(
         &mut self,
         mut group: api::Group,

@@ -1,4 +1,4 @@
-//! Which values of a mirror may be shown, and how files travel inside its keys.
+//! Decides which config values of a mirror may be shown, and embeds the contents of files in config values.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ const HARMLESS: [&str; 30] = [
     "ssl.truststore.type",
 ];
 
-/// The keys as answers show them. A secret has no value.
+/// The configuration as responses show it. The value of a secret is `None`.
 ///
 /// A name that does not look like a key is left out: after a lost backslash, a line of a private key becomes a name.
 pub fn described(config: &MirrorConfig) -> BTreeMap<String, Option<String>> {
@@ -61,7 +61,7 @@ pub fn described(config: &MirrorConfig) -> BTreeMap<String, Option<String>> {
     shown
 }
 
-/// Puts the contents of a file in the place of its path.
+/// Replaces the path of a file by its contents.
 pub fn embed(config: &mut BTreeMap<String, String>, key: &str, bytes: &[u8]) {
     config.insert(key.to_owned(), format!("{EMBEDDED}{}", BASE64_STANDARD.encode(bytes)));
 }
@@ -69,7 +69,7 @@ pub fn embed(config: &mut BTreeMap<String, String>, key: &str, bytes: &[u8]) {
 /// The contents that [`embed`] has put into a value; `None` for a path.
 ///
 /// # Errors
-/// The contents are damaged.
+/// The contents are not valid Base64.
 pub fn embedded(value: &str) -> Result<Option<Vec<u8>>, &'static str> {
     let decoded = value.strip_prefix(EMBEDDED).map(|text| BASE64_STANDARD.decode(text));
     decoded.transpose().map_err(|_| "the contents of the file are not in Base64")

@@ -1,4 +1,4 @@
-//! Which topics of the source a mirror begins to copy, and which mirrored topics an operator's change concerns.
+//! Selects the source's topics that a mirror begins to copy, and the mirrored topics that an operator's change affects.
 
 use milena_metadata::decide::{is_internal, validate_topic_name};
 use milena_metadata::mirror::{MirrorChange, MirrorState, Rule};
@@ -8,12 +8,12 @@ use crate::api::Change;
 use crate::patterns::{Patterns, check_count, compile};
 use crate::settings::Settings;
 
-/// Why a paused topic cannot begin its cut-over.
+/// Why a paused topic cannot begin its cutover.
 pub const PAUSED: &str = "is PAUSED. Records that the source has deleted since the pause would be deleted here too \
     during a cutover. To keep the copy as it is, check its retention.ms and run --stop --force. To accept the \
     source's deletions and config changes, run --resume";
 
-/// Selects topics that are not mirrored yet. A mirrored topic stays so whatever its name.
+/// Selects topics that are not mirrored yet. A mirrored topic stays mirrored even if its name no longer matches.
 #[derive(Debug)]
 pub struct Selection {
     /// The patterns of each rule, and whether the rule includes or excludes.
@@ -88,7 +88,7 @@ pub fn matching<'a>(patterns: &[String], topics: &[Mirrored<'a>]) -> Result<Vec<
     Ok(topics.iter().zip(is_matched).filter_map(|(topic, is_matched)| is_matched.then_some(*topic)).collect())
 }
 
-/// What the controller must change, if anything, and the names of the topics that have the wanted state afterwards.
+/// Returns the change for the controller, if any, and the names of the topics that have the wanted state afterwards.
 pub fn decide(
     change: Change,
     patterns: &[String],
@@ -113,7 +113,7 @@ pub fn decide(
         Change::Force => MirrorState::Forced,
         Change::Recover => return Ok(((!topics.is_empty()).then_some(MirrorChange::Recover(topics)), names)),
     };
-    // A stopped topic that is deleted must not come back.
+    // The mirror must not create a stopped topic again after it is deleted.
     let excluded = if matches!(change, Change::End | Change::Force) { rules(patterns, false) } else { Vec::new() };
     let is_needed = !topics.is_empty() || !excluded.is_empty();
     Ok((is_needed.then_some(MirrorChange::SetState { topics, state, rules: excluded }), names))

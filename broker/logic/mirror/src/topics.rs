@@ -1,4 +1,4 @@
-//! What a mirror does about each topic that the source lists.
+//! Decides what a mirror does with each topic that the source lists.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,6 @@ use uuid::Uuid;
 pub struct Listed {
     /// Nil if the source has no topic ids.
     pub id: Uuid,
-    /// How many partitions it has.
     pub partitions: i32,
 }
 
@@ -26,10 +25,10 @@ pub fn listed(metadata: &MetadataResponse) -> BTreeMap<String, Listed> {
     topics.collect()
 }
 
-/// What this cluster has under the name of a topic.
+/// This cluster's topic with the same name as a topic of the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LocalTopic {
-    /// Nothing.
+    /// There is no such topic.
     Missing,
     /// A topic that does not belong to the mirror.
     Own,
@@ -62,7 +61,7 @@ impl LocalTopic {
         matches!(self, Self::Copy { source_topic_id, .. } if source_topic_id.is_nil() || source_topic_id == listed.id)
     }
 
-    /// Whether this is a copy of `listed` that takes its configs and its new partitions.
+    /// Whether this is a copy of `listed` that still receives its configs and its new partitions.
     pub fn follows(self, listed: Listed) -> bool {
         self.is_copy_of(listed)
             && matches!(self, Self::Copy { state: MirrorState::Mirroring | MirrorState::Stopping, .. })
@@ -80,15 +79,15 @@ pub enum Step {
     Update,
     /// Add partitions, and copy its configs.
     Grow,
-    /// Take it over if the source has a stopped copy of it, and report it otherwise.
+    /// Begin a failback if the source has a stopped copy of the topic. Otherwise report an error.
     Join,
-    /// Take the stopped topic over again if the source has a stopped copy of it.
+    /// Mirror the stopped topic again if the source has a stopped copy of it.
     Rejoin,
-    /// Report that the source has added partitions after the cut-over.
+    /// Report that the source has added partitions after the cutover.
     ReportLatePartitions,
 }
 
-/// Decides about one topic. `is_selected` runs only if its answer matters.
+/// Chooses the step for one topic. Calls `is_selected` only if its result matters.
 pub fn step(listed: Listed, local_topic: LocalTopic, is_selected: impl Fn() -> bool) -> Step {
     use MirrorState::{Ending, Forced, Stopped};
     match local_topic {

@@ -13,28 +13,28 @@ use milena_protocol::records::Header;
 
 use crate::api::State;
 
-/// How many answers without a batch show a gap.
+/// How many responses without a batch show a gap.
 const GAP_PROOFS: u8 = 3;
 
-/// What a comparison reports.
+/// A result of a comparison.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finding {
     /// The clusters differ.
     Different(String),
     /// Something could not be compared.
     NotSeen(String),
-    /// The user may not see it, and a mirror needs no right to.
+    /// The user lacks a permission for this data. A mirror does not need that permission.
     Hidden(String),
     /// Records were declared lost. They cannot be compared.
     Lost(String),
-    /// The clusters differ, as they should.
+    /// An expected difference between the clusters.
     Note(String),
 }
 
 /// The log start and the high watermark on both sides.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bounds {
-    /// At the source.
+    /// The bounds of the source.
     pub source: Range<i64>,
     /// The bounds of the copy. They were read before those of the source, so they cannot be higher without a fault.
     pub copy: Range<i64>,
@@ -54,7 +54,7 @@ impl Bounds {
         self.copy != before
     }
 
-    /// The offsets to compare, and what the bounds alone show.
+    /// Returns the offsets to compare, and the findings that follow from the bounds alone.
     pub fn judge(&self, state: State, stop: Option<&Stop>) -> (Range<i64>, Vec<Finding>) {
         let (source, copy) = (&self.source, &self.copy);
         let mut findings = Vec::new();
@@ -98,12 +98,12 @@ impl Bounds {
     }
 }
 
-/// The end of the copy after a cut-over.
+/// The end of the copy after a cutover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stop {
     /// The stop offset.
     pub offset: i64,
-    /// The abort markers directly below it, oldest first. A forced cut-over may have appended them.
+    /// The abort markers directly below it, oldest first. A forced cutover may have appended them.
     pub markers: Vec<Marker>,
     /// Whether the copy has more than abort markers between the source's end and the stop offset.
     pub has_own_records: bool,
@@ -120,7 +120,7 @@ pub struct Marker {
 }
 
 impl Stop {
-    /// The markers that a forced cut-over has appended.
+    /// The markers that a forced cutover has appended.
     pub fn forced(&self) -> impl Iterator<Item = &Marker> {
         self.markers.iter().skip_while(|marker| marker.is_at_source)
     }
@@ -131,12 +131,13 @@ impl Stop {
     }
 }
 
-/// Recognises that compaction has removed the last batches of a log. A fetch there gets no batch, however often it asks.
+/// Detects that compaction has removed the last batches of a log. Every fetch at those offsets returns no batch.
 #[derive(Debug, Default)]
 pub struct EmptyResponses(u8);
 
 impl EmptyResponses {
-    /// Takes an answer that has no batch for `offset`, and names the end `end`. Returns whether a gap reaches up to there.
+    /// Counts a response that has no batch for `offset` and reports the end offset `end`. Returns whether a gap up to
+    /// `end` is proven.
     pub fn show_gap(&mut self, offset: i64, end: i64) -> bool {
         self.0 += u8::from(offset < end);
         let is_gap = self.0 == GAP_PROOFS;
@@ -157,14 +158,14 @@ pub fn is_same_batch(source: &[u8], copy: &[u8]) -> bool {
     }
 }
 
-/// What a comparison keeps of a record.
+/// The offset and the hashes of a record, for a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Record {
     pub offset: i64,
     /// Its producer, if its transaction is aborted.
     pub aborted_producer: Option<i64>,
     key_hash: Option<u64>,
-    /// The hash of all that a consumer sees.
+    /// The hash of the key, timestamp, value and headers.
     hash: u64,
     is_tombstone: bool,
 }

@@ -1,4 +1,5 @@
-//! The mirrors that run on this broker, as requests see them. The module `mirroring` uses the node, so the node knows only a trait.
+//! Gives request handlers access to the mirrors that run on this broker. The module `mirroring` depends on the node, so
+//! the node knows the mirrors only through a trait.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -18,13 +19,13 @@ pub(crate) trait MirrorLink: Send + Sync {
     /// `None` unless this broker leads the partition.
     fn progress(&self, topic_id: Uuid, index: i32) -> Option<api::Progress>;
 
-    /// Adds what this broker's rounds have found.
+    /// Adds the results of this broker's last rounds to the description.
     fn add_findings(&self, described: &mut api::Mirror);
 
     /// Copies this broker's share of topics, configs, ACLs and group offsets now.
     fn refresh(&self) -> BoxFuture<'_, Result<(), api::MirrorError>>;
 
-    /// Makes these diverged topics failed ones.
+    /// Marks these diverged topics as failed.
     fn fail_diverged<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<(), String>>;
 }
 
@@ -32,7 +33,7 @@ pub(crate) trait MirrorLink: Send + Sync {
 #[derive(Default)]
 pub(crate) struct MirrorLinks {
     links: watch::Sender<BTreeMap<Arc<str>, Entry>>,
-    /// Clients ask for missing topics all the time, so the patterns stay compiled.
+    /// Caches the compiled patterns, because clients request missing topics frequently.
     patterns: Mutex<BTreeMap<Arc<str>, Arc<Patterns>>>,
 }
 
@@ -41,12 +42,12 @@ struct Patterns(Arc<Mirror>, Option<(Settings, Selection)>);
 
 struct Entry {
     mirror: Arc<Mirror>,
-    /// Its tasks own it, because it holds the node.
+    /// Weak, because the link holds the node. The mirror's tasks own the link.
     link: Weak<dyn MirrorLink>,
 }
 
 impl MirrorLinks {
-    /// The link that has the keys of `mirror`.
+    /// The link of `mirror`, if it runs with the same configuration and source cluster.
     pub(crate) fn get(&self, mirror: &Mirror) -> Option<Arc<dyn MirrorLink>> {
         let all = self.links.borrow();
         let entry = all.get(&mirror.name)?;
@@ -55,7 +56,7 @@ impl MirrorLinks {
         entry.link.upgrade().filter(|_| is_same)
     }
 
-    /// Waits for that link.
+    /// Waits until [`Self::get`] returns a link.
     pub(crate) async fn wait_for(&self, mirror: &Mirror) -> Arc<dyn MirrorLink> {
         let mut changes = self.links.subscribe();
         loop {
@@ -71,7 +72,8 @@ impl MirrorLinks {
         self.links.send_modify(|all| _ = all.insert(Arc::clone(&mirror.name), entry));
     }
 
-    /// Refuses the automatic creation of a topic that a mirror would copy. The mirror could not take that name any more.
+    /// Rejects the automatic creation of a topic that a mirror would copy. Otherwise the mirror could not create that
+    /// topic.
     pub(crate) fn check_name_is_free(&self, image: &MetadataImage, topic: &str) -> Result<(), String> {
         for mirror in image.mirrors.iter() {
             let known = self.patterns.lock().get(&mirror.name).filter(|known| Arc::ptr_eq(&known.0, mirror)).cloned();

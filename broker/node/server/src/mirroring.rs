@@ -38,7 +38,8 @@ pub(crate) const LOGGER: &str = "kafka.server.ClusterMirror";
 /// Pause after a failed attempt.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// One mirror on this broker, for as long as its keys stay the same. A forced cut-over needs it even if they are unusable.
+/// One mirror on this broker. It is replaced when the mirror's configuration changes. It exists even with an unusable
+/// configuration, because a forced cutover needs it.
 pub(crate) struct Link {
     pub(crate) node: Arc<Node>,
     pub(crate) name: Arc<str>,
@@ -117,7 +118,7 @@ fn start(node: &Arc<Node>, mirror: &Arc<Mirror>) -> JoinSet<()> {
         node: Arc::clone(node),
         name: Arc::clone(&mirror.name),
         source: Source::new(node, &mirror.name, &mirror.config, Some(Arc::clone(&mirror.source_cluster_id))),
-        // The source refuses keys that cannot be parsed, so nothing is copied with these defaults.
+        // `Source` fails every request if the keys cannot be parsed, so nothing is copied with these defaults.
         settings: Settings::parse(&mirror.config.0).unwrap_or_default(),
         copying: copying::Status::default(),
         groups: groups::Status::default(),

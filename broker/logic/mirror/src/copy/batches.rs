@@ -37,7 +37,8 @@ struct Record<'a> {
 
 type Records<'a> = Box<dyn Iterator<Item = Result<Record<'a>, String>> + 'a>;
 
-/// The whole batches of `bytes`, with possible offsets in rising order. Checksums are not looked at.
+/// Parses the complete batches of `bytes`, and checks that their offsets are valid and increasing. Does not verify
+/// checksums.
 pub(super) fn walk(bytes: &[u8]) -> Result<Vec<Batch<'_>>, String> {
     let (mut found, mut position, mut end) = (Vec::new(), 0, 0);
     for view in batches(bytes) {
@@ -153,7 +154,7 @@ impl<'a> Batch<'a> {
         if is_valid { Ok(()) } else { Err("a batch fails its CRC check".to_owned()) }
     }
 
-    /// Decompresses a message of format 0 or 1.
+    /// For a message of format 0 or 1, this decompresses the message.
     pub(super) fn first_offset(&self) -> Result<Offset, String> {
         Ok(self.first_and_count()?.0)
     }

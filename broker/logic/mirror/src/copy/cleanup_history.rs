@@ -1,18 +1,19 @@
-//! How the source has cleaned a topic since the copy was last complete.
+//! The history of the source's cleanup configs since the copy was last complete.
 //!
-//! A tombstone expires by the `delete.retention.ms` of the moment at which the cleaner first sees it. So the smallest value counts,
-//! and not today's. The values are read at the source, because this cluster's configs may be older, newer or excluded.
+//! A tombstone expires according to the `delete.retention.ms` at the time when the cleaner first sees it. So the
+//! smallest value counts, and not the current one. The values are read at the source, because this cluster's configs
+//! may be older, newer or excluded.
 
 use milena_protocol::Timestamp;
 
 use super::Now;
 
-/// How long a reading is good enough to cross a gap.
+/// Maximum age of the configs with which the copy may cross a gap.
 const FRESH_MS: i64 = 5_000;
-/// The pause between two readings while the copy meets gaps, and after a failure.
+/// The interval between reads of the configs while the copy finds gaps, and after a failure.
 const SHORT_INTERVAL_MS: i64 = 2_000;
 
-/// The configs of the source's topic that decide when tombstones and markers go.
+/// The configs of the source's topic that determine when tombstones and markers are removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanupConfig {
     /// Whether `cleanup.policy` has `compact`.
@@ -30,11 +31,11 @@ impl CleanupConfig {
 #[derive(Debug, Default)]
 pub(super) struct CleanupHistory {
     current: Option<CleanupConfig>,
-    /// Earlier values, each with the time at which its successor was seen. Both rise.
+    /// Earlier values of `delete.retention.ms`, each with the time at which the next value was seen. Sorted by both.
     earlier: Vec<(i64, Timestamp)>,
     /// When the configs were last read. A pause or a failed fetch clears it, because they may have changed since.
     read_ms: Option<i64>,
-    /// When the last reading ended, also without success.
+    /// When the last attempt to read the configs ended, with or without success.
     tried_ms: Option<i64>,
     meets_gaps: bool,
     pub(super) read_error: Option<String>,
@@ -68,7 +69,8 @@ impl CleanupHistory {
         self.read_ms = None;
     }
 
-    /// Notes a gap in the answer to a fetch from that time. Returns whether the last reading is new enough to judge it.
+    /// Records a gap in the response to a fetch that was sent at `sent_at`. Returns whether the configs are recent
+    /// enough to evaluate the gap.
     pub(super) fn on_gap(&mut self, sent_at: Now) -> bool {
         self.meets_gaps = true;
         self.read_ms.is_some_and(|read| sent_at.steady_ms - read <= FRESH_MS)

@@ -1,4 +1,4 @@
-//! What a copy does besides asking the source: work on our own log, reports to the controller, and what operators see.
+//! The other work of a copy: operations on the local log, reports to the controller, and the progress for operators.
 
 use std::ops::Range;
 
@@ -18,10 +18,10 @@ const REPORT_MAX_MS: i64 = 3_600_000;
 const REPEAT_MS: i64 = 30_000;
 /// A copy with less lag than this gets no warning, however short `delete.retention.ms` is.
 const WARNING_MIN_MS: i64 = 2_000;
-/// The pause between two questions whether the source mirrors a stopped partition.
+/// The interval between checks whether the source mirrors a stopped partition back from this cluster.
 const WRITER_CHECK_INTERVAL_MS: i64 = 10_000;
 
-/// Work on our own log.
+/// An operation on the local log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogOperation {
     /// Raise the log start to this offset.
@@ -37,17 +37,17 @@ pub enum LogOperation {
     Force,
 }
 
-/// Something to log, once.
+/// A warning to log once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Notice {
     /// The copy is half of `delete.retention.ms` behind.
     FallsBehind,
-    /// The source has got records after the stop.
+    /// The source has received records after the stop.
     LateRecords,
 }
 
 impl PartitionCopy {
-    /// The next work on our log. Call it regularly, but not while a chore is under way.
+    /// Returns the next operation on the local log. Call it regularly, but not while an operation is in progress.
     pub fn next_log_operation(&mut self, local: LocalLog, now: Now) -> Option<LogOperation> {
         self.lag.on_committed(self.committed_up_to(local), local.high_watermark);
         if let Some(lost) = self.loss_to_record(local) {
@@ -56,8 +56,8 @@ impl PartitionCopy {
 
         let start = self.start_to_follow(local).min(local.high_watermark);
         if start > local.start {
-            // The next answer reports the log start again.
-            // Clearing it keeps a log start that cannot move from blocking the cut-over.
+            // The next response reports the log start again.
+            // Clearing it keeps a log start that cannot move from blocking the cutover.
             if start == self.source_start {
                 self.source_start = 0;
             }
@@ -74,7 +74,8 @@ impl PartitionCopy {
         }
     }
 
-    /// Takes the outcome of ending the copy in `leader_epoch`: the log end, or `None` if a transaction is open.
+    /// Processes the result of ending the copy in `leader_epoch`: the log end offset, or `None` if a transaction is
+    /// open.
     pub fn on_closed(&mut self, leader_epoch: LeaderEpoch, outcome: Result<Option<Offset>, String>, now: Now) {
         let is_closing = matches!(self.phase, Phase::Complete(_)) || self.metadata.state == MirrorState::Forced;
         if leader_epoch != self.metadata.leader_epoch || !self.is_ending() || !is_closing {
@@ -90,7 +91,7 @@ impl PartitionCopy {
         }
     }
 
-    /// Notes why the log start could not follow.
+    /// Records why the log start offset could not be advanced.
     pub fn on_start_refused(&mut self, error: &str) {
         self.error = Some(format!("this broker cannot advance its log start offset to that of the source: {error}"));
     }
@@ -106,12 +107,13 @@ impl PartitionCopy {
         self.open_transactions = open;
     }
 
-    /// Remembers what a forced cut-over has aborted.
+    /// Records the transactions that a forced cutover has aborted.
     pub fn on_aborted(&mut self, aborted: &[Transaction]) {
         self.aborted_transactions.extend_from_slice(aborted);
     }
 
-    /// Takes the first offset of the transactions that this or an earlier leader has aborted, and that of their markers.
+    /// Stores the first offset of the transactions that this or an earlier leader has aborted, and the first offset of
+    /// their markers.
     pub fn on_last_aborts(&mut self, offsets: (Offset, Offset)) {
         self.aborts = Some(offsets);
     }
@@ -121,12 +123,12 @@ impl PartitionCopy {
         self.aborts.map_or(end, |(_, markers)| markers)
     }
 
-    /// Takes the checksum of the batch before [`PartitionCopy::copied_end`].
+    /// Stores the checksum of the batch before [`PartitionCopy::copied_end`].
     pub fn on_last_crc(&mut self, crc: Option<u32>) {
         self.last_crc = crc;
     }
 
-    /// What to report to the controller now. The finding is returned again later, until the metadata has it.
+    /// Returns the next report to the controller. The same report is returned again later, until the metadata has it.
     pub fn finding(&mut self, local: LocalLog, now: Now) -> Option<Finding> {
         if now.steady_ms < self.next_report_ms || self.metadata.stored.stop_offset.is_some() {
             return None;
@@ -162,7 +164,8 @@ impl PartitionCopy {
         }
     }
 
-    /// What the next leader needs to judge a gap, if the metadata has an older `Reached` or a longer `delete.retention.ms`.
+    /// Returns the state that the next leader needs to evaluate a gap, if the metadata has an older `Reached` or a
+    /// longer `delete.retention.ms`.
     fn state_to_report(&mut self, local: LocalLog, now: Now) -> Option<Finding> {
         let stored = self.metadata.stored;
         let known_ms = self.tombstones_ms(stored.reached);
@@ -183,14 +186,15 @@ impl PartitionCopy {
         Some(Finding::Reached(stored.reached?, known_ms))
     }
 
-    /// Whether to ask if the source mirrors this partition from this cluster: it has later records, or another topic of this name.
+    /// Whether to check if the source mirrors this partition back from this cluster. That is possible if the source has
+    /// records after the stop offset, or another topic of this name.
     pub fn needs_writer_check(&self, now: Now) -> bool {
         let Some(stop_offset) = self.metadata.stored.stop_offset else { return false };
         let has_changed = self.routing.has_doubt() || self.lag.recent_end(now).is_some_and(|end| end > stop_offset);
         has_changed && self.is_followed_back != Some(true) && now.steady_ms >= self.next_writer_check_ms
     }
 
-    /// Takes the source's copy of this topic, if it has one.
+    /// Processes the result of that check. `copy` is the source's mirror of this topic, if it has one.
     pub fn on_copy_at_source(&mut self, copy: Option<&Topic>, index: i32, now: Now) {
         let stored = self.metadata.stored;
         let Some(stop_offset) = stored.stop_offset else { return };
@@ -209,7 +213,7 @@ impl PartitionCopy {
         notice.filter(|_| !has_warned)
     }
 
-    /// What operators see.
+    /// The progress that operators see.
     pub fn progress(&self, local: LocalLog, now: Now) -> Progress {
         let known = Progress {
             end: local.high_watermark,

@@ -13,9 +13,9 @@ const AHEAD_MAX: usize = 32;
 #[derive(Debug, Default)]
 pub(super) struct Lag {
     source_end: Option<Offset>,
-    /// When the source first named that end.
+    /// When the source first reported `source_end`.
     same_since_ms: Option<i64>,
-    /// When the last answered question was sent. `None` after an error.
+    /// When the last successful request was sent. `None` after an error.
     last_request_ms: Option<i64>,
     /// The ends that are not reached yet, oldest first.
     ahead: Vec<Reached>,
@@ -33,18 +33,18 @@ impl Lag {
         self.reached
     }
 
-    /// The source's end, if it has answered recently.
+    /// The source's end offset, if the source has responded recently.
     pub(super) fn recent_end(&self, now: Now) -> Option<Offset> {
         self.source_end.filter(|_| self.last_request_ms.is_some_and(|sent_ms| now.steady_ms - sent_ms <= RECENT_MS))
     }
 
-    /// For how long the answers have named the same end.
+    /// For how long the source has reported the same end offset.
     pub(super) fn quiet_ms(&self, now: Now) -> Option<i64> {
         self.recent_end(now)?;
         Some((self.last_request_ms? - self.same_since_ms?).max(0))
     }
 
-    /// The source had this end at some time between `sent_at` and `now`. A lower one than before is ignored.
+    /// Records an end offset that the source had between `sent_at` and `now`. Ignores an offset below an earlier one.
     pub(super) fn on_end(&mut self, end: Offset, sent_at: Now, now: Now) {
         if self.source_end.is_some_and(|known| known > end) {
             return;
@@ -61,7 +61,7 @@ impl Lag {
         self.ahead.push(Reached { offset: end, at_ms: sent_at.wall_ms });
     }
 
-    /// The source ends here, even if it has named a higher end before.
+    /// Sets the source's end offset, even if the source has reported a higher one before.
     pub(super) fn on_certain_end(&mut self, end: Offset) {
         if self.source_end != Some(end) {
             (self.source_end, self.same_since_ms, self.last_request_ms) = (Some(end), None, None);
@@ -73,7 +73,7 @@ impl Lag {
         self.last_request_ms = None;
     }
 
-    /// The first records enter an empty log.
+    /// Called before the first append to an empty log.
     pub(super) fn begin(&mut self, beginning: Reached) {
         (self.reached, self.has_been_complete) = (Some(beginning), false);
     }

@@ -35,7 +35,7 @@ impl PartitionCopy {
         Some(lost)
     }
 
-    /// The lost offsets to record in the metadata now. A cut-over does not wait for that: the records stay in the log.
+    /// The lost offsets to record in the metadata now. A cutover does not wait for that: the records stay in the log.
     pub(super) fn loss_to_record(&self, local: LocalLog) -> Option<Range<Offset>> {
         if self.metadata.quarantine == Quarantine::Unavailable || self.is_ending() {
             return None;

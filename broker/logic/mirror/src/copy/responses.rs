@@ -1,4 +1,4 @@
-//! What each answer of the source means for the copy.
+//! Interprets the source's responses for the copy of a partition.
 
 use std::ops::Range;
 
@@ -16,39 +16,40 @@ use super::{
 
 /// How long a compacted partition gets no records before the first probe.
 const PROBE_DELAY_MS: i64 = 1_000;
-/// The pause after an empty answer at a gap. The source does not let such a fetch wait.
+/// The backoff after an empty response at a gap. The source responds to such a fetch without waiting.
 const GAP_PAUSE_MS: i64 = 250;
 
-/// What the source says about one partition.
+/// The source's response for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SourceResponse {
-    /// It has served the fetch.
+    /// The fetch has succeeded.
     Records {
-        /// Batches, of which the last may be cut. There may be none.
+        /// Zero or more batches. The last one may be incomplete.
         records: Bytes,
-        /// Its log start offset.
+        /// The source's log start offset.
         start: Offset,
-        /// Its high watermark. The records may reach beyond it.
+        /// The source's high watermark. The records may extend beyond it.
         end: Offset,
-        /// Covers the offsets that it has declared lost. Only a Milena source reports them.
+        /// A range that covers the offsets that the source has declared lost. Only a Milena source reports them.
         lost: Range<Offset>,
-        /// Whether the answer has no records of any partition, and no quota has held it back.
+        /// Whether the response has no records of any partition, and was not throttled.
         is_idle: bool,
     },
     /// The source's log matches `last_fetched_epoch` at most below this offset.
     Diverging(Offset),
-    /// The answer to ListOffsets. A new leader refuses that until its high watermark is as high as any earlier one (KIP-207).
+    /// The response to ListOffsets. A new leader rejects the request until its high watermark is as high as any earlier
+    /// one (KIP-207).
     Bounds {
-        /// Its log start offset.
+        /// The source's log start offset.
         start: Offset,
-        /// Its high watermark.
+        /// The source's high watermark.
         end: Offset,
-        /// Its log end offset, if that was requested and returned.
+        /// The source's log end offset, if it was requested and returned.
         log_end: Option<Offset>,
     },
     /// An error code.
     Refused(i16),
-    /// No answer, and why.
+    /// There is no response, for this reason.
     Broken(String),
 }
 
@@ -57,7 +58,7 @@ pub enum SourceResponse {
 pub struct Append {
     /// Whether the log has no records, and must first move to `at`.
     pub moves_log: bool,
-    /// Where the log must end.
+    /// The expected log end offset before the append.
     pub at: Offset,
     /// Whole batches. There may be none if the log moves.
     pub records: Bytes,
@@ -77,7 +78,7 @@ struct Served<'a> {
 }
 
 impl PartitionCopy {
-    /// Takes an answer. If the fetch compares and has records, `last_batch` must be that of our log.
+    /// Processes a response. If the fetch compares and returned records, `last_batch` must be the last local batch.
     pub fn on_response(
         &mut self,
         request: &SourceRequest,
@@ -118,7 +119,7 @@ impl PartitionCopy {
         None
     }
 
-    /// Takes the outcome of an append: the new log end, or why it has failed.
+    /// Processes the result of an append: the new log end offset, or an error.
     pub fn on_appended(&mut self, append: &Append, outcome: Result<Offset, String>, now: Now) {
         match outcome {
             Ok(end) => {
@@ -175,7 +176,7 @@ impl PartitionCopy {
             return Ok(());
         }
 
-        // Keep an epoch from an earlier answer: with it, the next fetch shows whether the source still has that history.
+        // Keep an epoch from an earlier response: with it, the next fetch shows whether the source still has that history.
         if theirs.end() == end && self.last_epoch.is_none_or(|(_, known)| known != end) {
             self.last_epoch = theirs.epoch();
         }
@@ -264,8 +265,9 @@ impl PartitionCopy {
         }
     }
 
-    /// Counts an answer without records below the source's end, and returns whether a gap is proven. An answer is also empty if
-    /// the source reads its tier or has no room left. So only idle answers for a compacted topic, which has no tier, count.
+    /// Counts a response without records below the source's end offset, and returns whether a gap is proven. A response
+    /// is also empty if the source reads from remote storage or has reached its size limit. So only idle responses
+    /// count, and only for a compacted topic, which is never tiered.
     fn proves_gap(&mut self, served: &Served<'_>) -> bool {
         let &Served { fetch, end, is_idle, local, now, .. } = served;
         if self.tombstones_ms(self.reached(local)).is_none() {
@@ -282,7 +284,8 @@ impl PartitionCopy {
         gap.proofs >= GAP_PROOFS
     }
 
-    /// An empty log has no batch to compare. But it has its log start from the source, so the source cannot start lower.
+    /// An empty log has no batch to compare. But it took its log start offset from the source, so the source must not
+    /// start below it.
     fn has_lost_history(&self, served: &Served<'_>) -> bool {
         let &Served { fetch, start, local, .. } = served;
         let is_own_start = self.metadata.stored.joined_at.is_some_and(|joined_at| local.start <= joined_at);
@@ -293,8 +296,8 @@ impl PartitionCopy {
             && (0..local.start).contains(&start)
     }
 
-    /// Whether the copy goes on across a gap. It waits for the source's configs, or fails if the source may have removed a tombstone
-    /// or a marker that our records need.
+    /// Whether the copy may continue across a gap. It first waits for the source's configs. It fails if the source may
+    /// have removed a tombstone or a marker that the copied records need.
     fn may_cross(&mut self, gap: Range<Offset>, served: &Served<'_>) -> bool {
         let &Served { request, local, now, .. } = served;
         if !self.cleanup_history.on_gap(request.at) {
@@ -309,7 +312,8 @@ impl PartitionCopy {
             return false;
         }
 
-        // A gap above an earlier end of the source proves a compaction, even if no reading has seen that policy.
+        // A gap above an earlier end offset of the source proves compaction, even if the configs never showed that
+        // policy.
         let reached = self.reached(local);
         let is_new = self.lag.has_been_complete || self.metadata.stored.reached.is_some_and(|it| it.offset > 0);
         let unseen = self.cleanup_history.current().filter(|_| is_new).map(|cleanup| cleanup.delete_retention_ms);
@@ -385,7 +389,8 @@ impl PartitionCopy {
             && !local.has_open_transaction
     }
 
-    /// The broker that has answered may be a former leader.
+    /// Fails the copy only after all brokers have confirmed the leader, because the response may come from a former
+    /// leader.
     fn fail_if_certain(&mut self, reason: String, now: Now) {
         if self.routing.is_certain() {
             self.fail(reason);

@@ -1,4 +1,4 @@
-//! Which broker of the source leads a partition, and whether its topic is still the one that we follow.
+//! Tracks the leader of a partition at the source, and whether the source's topic is still the mirrored one.
 //!
 //! One broker's Metadata may be stale, or empty after a start.
 //! So a listing fails the copy only if it persists and all brokers agree.
@@ -14,7 +14,7 @@ use uuid::Uuid;
 /// How long a listing must persist before it fails the copy.
 const DOUBT_MS: i64 = 5_000;
 
-/// One leadership of a partition at the source.
+/// The topic id, leader and leader epoch of a partition at the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Route {
     /// Nil if the source has no topic ids.
@@ -25,25 +25,25 @@ pub struct Route {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// What one broker's Metadata says about a partition.
+/// A partition's entry in the Metadata of one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Listing {
-    /// It exists.
+    /// The partition exists.
     Found(Route),
-    /// It does not exist. A user without Describe is refused instead, whether the topic exists or not.
+    /// The partition does not exist. A user without Describe gets `Refused` instead, whether the topic exists or not.
     Missing,
     /// Another error code.
     Refused(i16),
 }
 
-/// Whose Metadata a copy waits for.
+/// From which brokers of the source a copy needs Metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MetadataNeed {
     /// The copy has a route, and needs no Metadata.
     Nothing,
     /// The Metadata of one broker.
     AnyBroker,
-    /// The Metadata of every broker that answers.
+    /// The Metadata of every broker that responds.
     AllBrokers,
 }
 
@@ -72,7 +72,7 @@ impl<'a> Listings<'a> {
         Self { errors, routes }
     }
 
-    /// What it says about one partition.
+    /// Looks up one partition.
     pub fn of(&self, topic: &str, index: i32) -> Listing {
         match self.errors.get(topic).copied() {
             Some(0) => self.routes.get(&(topic, index)).map_or(Listing::Missing, |route| Listing::Found(*route)),
@@ -82,7 +82,7 @@ impl<'a> Listings<'a> {
     }
 }
 
-/// What listings mean for a copy.
+/// The effect of new listings on a copy.
 pub(super) enum Verdict {
     Unchanged,
     /// There is a new route.

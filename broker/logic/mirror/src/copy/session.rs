@@ -1,6 +1,6 @@
-//! The requests of one connection to the source, and the answer for each partition.
+//! Builds the requests of one connection to the source, and splits the responses by partition.
 //!
-//! Fetch uses a session (KIP-227), so an idle partition is in neither the request nor the answer. The source moves a partition with
+//! Fetch uses a session (KIP-227), so an idle partition is in neither the request nor the response. The source moves a partition with
 //! records to the end of its session. If it grants no session, the requests do the same.
 
 use std::collections::BTreeMap;
@@ -25,26 +25,25 @@ use super::{SourceRequest, SourceResponse};
 
 /// The first version of Fetch with `last_fetched_epoch`, and the last one with topic names.
 const LAST_EPOCH_VERSION: i16 = 12;
-/// Room for a batch of Kafka's default `max.message.bytes`.
+/// Large enough for a batch of Kafka's default `max.message.bytes`.
 const PARTITION_BYTES_MIN: i32 = (1 << 20) + 4096;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 /// The replica id for which ListOffsets returns the log end offset. It needs only a consumer's permissions.
 const DEBUGGING: BrokerId = BrokerId(-2);
 
-/// The question of one partition.
+/// The request for one partition.
 #[derive(Debug, Clone)]
 pub struct PartitionRequest {
-    /// Its name in both clusters.
+    /// The partition's name, which is the same in both clusters.
     pub name: TopicPartition,
-    /// What it asks.
     pub request: SourceRequest,
 }
 
 /// The limits of one Fetch.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// The highest version that both sides speak.
+    /// The highest version that both sides support.
     pub version: i16,
     /// How long the source may wait for records.
     pub wait_ms: i32,
@@ -59,14 +58,14 @@ enum Topic {
     Name(Arc<str>),
 }
 
-/// What the source's session has of a partition.
+/// The state of a partition in the source's fetch session.
 #[derive(Debug, Default)]
 struct Entry {
     /// The leader epoch, the offset and the last fetched epoch.
     sent: Option<(LeaderEpoch, Offset, LeaderEpoch)>,
-    /// The log start, the high watermark and the lost offsets of its last row.
+    /// The log start offset, the high watermark and the lost offsets in the partition's last response.
     last_offsets: Option<(Offset, Offset, Range<Offset>)>,
-    /// The last round that wanted it, and its place among the questions of that round.
+    /// The last round that included the partition, and its index among the requests of that round.
     wanted: (u64, usize),
     /// The last round in which it had records.
     served_in: u64,
@@ -107,7 +106,7 @@ impl Session {
         }
         self.round += 1;
 
-        // The partitions that are behind share the answer, so that each of them soon gets its turn.
+        // The partitions that are behind share the response's size limit, so that each of them gets records soon.
         let behind = wanted.iter().filter(|it| it.request.fetch.is_some_and(|fetch| fetch.is_behind)).count();
         let share = (limits.bytes / behind.max(1) as i32).max(PARTITION_BYTES_MIN);
         let mut changed = Vec::new();
@@ -164,10 +163,10 @@ impl Session {
         (request, version)
     }
 
-    /// The answer for each of the `count` questions of the last request. `None` where the source has said nothing.
+    /// Returns a response for each of the `count` partitions of the last request, or `None` if the source sent none.
     pub fn responses(&mut self, count: usize, response: FetchResponse) -> Vec<Option<SourceResponse>> {
         if response.error_code != 0 {
-            // The source evicts sessions. Only the refusal of a full request concerns the partitions.
+            // The source may evict sessions. The error concerns the partitions only if the request was a full fetch.
             let refusal = (self.epoch <= 0).then_some(SourceResponse::Refused(response.error_code));
             self.reset();
             return vec![refusal; count];
@@ -176,7 +175,7 @@ impl Session {
         let has_records =
             partitions.filter_map(|partition| partition.records.as_ref()).any(|records| !records.is_empty());
         let is_idle = !has_records && response.throttle_time_ms <= 0;
-        // An answer also omits partitions when a quota throttles it, or when the session has ended.
+        // A response also omits partitions when a quota throttles it, or when the session has ended.
         let omits_only_the_unchanged =
             response.session_id != 0 && (response.throttle_time_ms <= 0 || !response.responses.is_empty());
 
@@ -253,7 +252,8 @@ impl PartitionRequest {
         ends.with_replica_id(DEBUGGING)
     }
 
-    /// The answer for each question, from the answers to those requests. A source may refuse to name its log ends.
+    /// Combines the responses to those requests into one response for each partition. A source may reject the request
+    /// for its log end offsets.
     pub fn bounds(
         wanted: &[Self],
         starts: &ListOffsetsResponse,

@@ -1,4 +1,4 @@
-//! A copy between two logs in memory. The source answers as Kafka does.
+//! A copy between two logs in memory. The source responds as Kafka does.
 
 mod ending;
 mod gaps;
@@ -105,9 +105,9 @@ struct World {
     lower_end: Option<Offset>,
     /// The source's log end offset, if it tells that.
     log_end: Option<Offset>,
-    /// Replaces the Metadata of the source's three brokers. A missing one does not answer.
+    /// Replaces the Metadata of the source's three brokers. A missing one does not respond.
     listings: Option<Vec<Listing>>,
-    /// Replaces the answers to Fetch and ListOffsets.
+    /// Replaces the responses to Fetch and ListOffsets.
     response: Option<SourceResponse>,
     findings: Vec<Finding>,
     notices: Vec<Notice>,

@@ -1,4 +1,4 @@
-//! The requests for the offsets of the source's groups, and what their answers say.
+//! Builds the requests for the offsets of the source's groups, and parses their responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub const TOPIC_NAMES: i16 = 9;
 /// Maximum topics in [`Committed::topics_not_copied`].
 const NAMED_MAX: usize = 5;
 
-/// What the source says about one group.
+/// The source's result for one group.
 pub type GroupResult = Result<Committed, ResponseError>;
 /// Gives the id of a topic here, if this partition of it is mirrored.
 pub type Find<'a> = &'a dyn Fn(&str, i32) -> Option<Uuid>;
@@ -31,15 +31,15 @@ pub type Find<'a> = &'a dyn Fn(&str, i32) -> Option<Uuid>;
 /// The offsets of one group at the source.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Committed {
-    /// Those in mirrored partitions.
+    /// The offsets in mirrored partitions.
     pub offsets: Offsets,
-    /// The number of the others.
+    /// The number of offsets in other partitions.
     pub partitions_not_copied: usize,
-    /// Their first topics.
+    /// The first topics of those partitions.
     pub topics_not_copied: Vec<String>,
 }
 
-/// Who coordinates the source's groups. A group without a coordinator is in no list.
+/// The group coordinators of the source. ListGroups omits a group that has no coordinator.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Coordinators {
     /// The leader and its epoch for each partition of `__consumer_offsets`. There is none before the first group.
@@ -51,12 +51,12 @@ pub enum Coordinators {
 }
 
 impl Coordinators {
-    /// Why `Hidden` leaves a doubt.
+    /// Explains why the list of groups may be incomplete with `Hidden`.
     pub const HIDDEN: &str = "the mirror's user has no Describe permission on __consumer_offsets at the source, so \
         the mirror cannot check that all group coordinators are up. If a coordinator is down, its groups may be \
         missing";
 
-    /// Reads an answer that was asked for that topic alone.
+    /// Parses the response to a Metadata request for `__consumer_offsets` alone.
     pub fn of(response: &MetadataResponse) -> Self {
         let Some(topic) = response.topics.first() else { return Self::Hidden };
         match ResponseError::try_from_code(topic.error_code) {
@@ -78,7 +78,8 @@ impl Coordinators {
 /// Topic, partition, error code, offset, leader epoch and metadata.
 type OffsetEntry<'a> = (&'a str, i32, i16, i64, i32, Option<&'a str>);
 
-/// Asks for all offsets of the groups, or of the first one in an old version. Open transactions do not count, and do not delay it.
+/// Requests all offsets of the groups, or only of the first group in an old version. Offsets of open transactions are
+/// not returned, and do not delay the response.
 pub fn committed_request(groups: &[Arc<str>], version: i16) -> OffsetFetchRequest {
     let mut ids = groups.iter().map(|name| GroupId(StrBytes::from_string(name.to_string())));
     if version < MANY_GROUPS {
@@ -88,14 +89,14 @@ pub fn committed_request(groups: &[Arc<str>], version: i16) -> OffsetFetchReques
     OffsetFetchRequest::default().with_groups(groups.collect())
 }
 
-/// The answer for each group that [`committed_request`] has asked about.
+/// Returns the result for each group that [`committed_request`] has named.
 pub fn committed(
     groups: &[Arc<str>],
     version: i16,
     response: &OffsetFetchResponse,
     find: Find<'_>,
 ) -> Vec<GroupResult> {
-    // The two forms of the answer have the same fields in different types.
+    // The two forms of the response have the same fields in different types.
     macro_rules! entries {
         ($topics:expr) => {
             $topics.iter().flat_map(|topic| {
@@ -133,7 +134,7 @@ pub fn start_offsets_request(groups: &[Arc<str>]) -> DescribeShareGroupOffsetsRe
     DescribeShareGroupOffsetsRequest::default().with_groups(groups.collect())
 }
 
-/// The answer for each share group.
+/// Returns the result for each share group.
 pub fn start_offsets(
     groups: &[Arc<str>],
     response: &DescribeShareGroupOffsetsResponse,
@@ -163,7 +164,7 @@ fn offsets<'a>(error_code: i16, entries: impl Iterator<Item = OffsetEntry<'a>>, 
     let mut found = Committed::default();
     match ResponseError::try_from_code(error_code) {
         None => {}
-        // It was deleted after it was listed.
+        // The group was deleted after it was listed.
         Some(ResponseError::GroupIdNotFound) => return Ok(found),
         Some(error) => return Err(error),
     }

@@ -14,7 +14,7 @@ use super::Record;
 /// How many reads one share of the keys gets at most.
 const READS_MAX: u8 = 5;
 
-/// What the command reads next, with `read_committed`.
+/// The next read of the command. It uses `read_committed`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Read {
     /// The compared offsets, for [`Keys::take`].
@@ -38,13 +38,13 @@ pub enum Difference {
 #[derive(Debug)]
 pub struct Keys {
     doubts_max: usize,
-    /// The producers whose transactions a forced cut-over has aborted. The source may have committed them.
+    /// The producers whose transactions a forced cutover has aborted. The source may have committed them.
     forced: BTreeSet<i64>,
     /// The hashes of this round's keys.
     share: RangeInclusive<u64>,
     /// How many reads this round has begun.
     reads: u8,
-    /// The keys in doubt, with the offset of the last value at the source and here.
+    /// The keys that may differ, each with the offset of its last value at the source and in the copy.
     doubts: BTreeMap<u64, [Option<i64>; 2]>,
     first: Option<(i64, Difference)>,
 }
@@ -119,7 +119,7 @@ impl Keys {
         }
     }
 
-    /// Whether a key is in doubt. Otherwise the read of the tails may end.
+    /// Whether any key may still differ. If not, the read of the tails may end.
     pub fn has_doubts(&self) -> bool {
         !self.doubts.is_empty()
     }

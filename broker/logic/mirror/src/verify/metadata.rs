@@ -1,4 +1,4 @@
-//! Compares what a mirror copies beside records: configs, ACLs and group offsets.
+//! Compares the configs, ACLs and group offsets of both clusters.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::api::State;
 use crate::configs::{self, SourceConfig};
 use crate::settings::Settings;
 
-/// The configs of a topic that are in force, by name.
+/// The effective configs of a topic, by name.
 pub type Configs<'a> = BTreeMap<&'a str, SourceConfig<'a>>;
 
 /// Whether the cleaner removes records of the topic.

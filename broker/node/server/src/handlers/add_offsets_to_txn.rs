@@ -1,7 +1,7 @@
-//! AddOffsetsToTxn (key 25): the group whose offsets a transaction will commit.
+//! AddOffsetsToTxn (key 25): names the group whose offsets a transaction will commit.
 //!
-//! Versions 0-4: v2 PRODUCER_FENCED, v3 flexible, v4 TRANSACTION_ABORTABLE. What is added is the group's partition of
-//! `__consumer_offsets`. Source: `KafkaApis.handleAddOffsetsToTxnRequest`.
+//! Versions 0-4: v2 PRODUCER_FENCED, v3 flexible, v4 TRANSACTION_ABORTABLE. The request adds the group's partition of
+//! `__consumer_offsets` to the transaction. Source: `KafkaApis.handleAddOffsetsToTxnRequest`.
 
 use std::sync::Arc;
 

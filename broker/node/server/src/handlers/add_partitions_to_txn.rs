@@ -1,7 +1,8 @@
-//! AddPartitionsToTxn (key 24): what a transaction is about to write to.
+//! AddPartitionsToTxn (key 24): adds partitions to a transaction before the producer writes to them.
 //!
-//! Versions 0-5: v0-3 come from clients, with one transaction; v4+ from brokers, with many, that add or only verify (KIP-890).
-//! One partition that does not exist or is mirrored keeps the others of its transaction out. Source: `KafkaApis.handleAddPartitionsToTxnRequest`.
+//! Versions 0-5: clients send v0-3, with one transaction. Brokers send v4+, with many transactions, to add or only to
+//! verify partitions (KIP-890). If one partition does not exist or is mirrored, no partition of its transaction is
+//! added. Source: `KafkaApis.handleAddPartitionsToTxnRequest`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use milena_metadata::mirror::MirrorState;
 
 /// First version that knows PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;
-/// First version that brokers speak.
+/// First version that brokers send.
 const MANY_TRANSACTIONS: i16 = 4;
 
 type Errors = BTreeMap<(Arc<str>, i32), ResponseError>;
@@ -66,7 +67,7 @@ pub(super) async fn handle(
             write_topic.check(context, topic)
         }
     };
-    // Without a partition the answer has no row for the denial.
+    // Without a partition, the response has no field for the error.
     let is_empty = transaction.topics.iter().all(|topic| topic.partitions.is_empty());
     if allowed.is_err() && is_empty {
         return Answer::Now(response);
@@ -90,7 +91,7 @@ async fn add(
     };
     let denied: BTreeMap<&str, ResponseError> =
         partitions.keys().filter_map(|topic| Some((&**topic, authorize(topic).err()?))).collect();
-    // A broker asks only for a partition that has admitted the batch, and its metadata may be newer.
+    // A broker sends only partitions that have accepted the batch, and its metadata may be newer.
     let mirror_error = |topic: &str, index: i32| {
         let topic = image.topics.by_name(topic).filter(|_| context.version < MANY_TRANSACTIONS)?;
         image.mirrors.refuses_writes(topic.id, index).map(error_of_mirror)
@@ -138,11 +139,11 @@ async fn add(
     if transaction.verify_only {
         return topic_results(&each_once(&partitions), &known.collect());
     }
-    // Here Kafka answers a partition as often as the request names it.
+    // In this case Kafka returns a partition as often as the request names it.
     topic_results(&transaction.topics, &known.collect())
 }
 
-/// During a cut-over, this is an error at which Java and librdkafka both try again after their usual backoff.
+/// During a cutover, this returns an error that both Java and librdkafka retry after their usual backoff.
 fn error_of_mirror(state: MirrorState) -> ResponseError {
     match state {
         MirrorState::Mirroring | MirrorState::Paused | MirrorState::Failed => ResponseError::PolicyViolation,
@@ -152,7 +153,7 @@ fn error_of_mirror(state: MirrorState) -> ResponseError {
     }
 }
 
-/// Each partition once.
+/// The partitions without duplicates.
 fn partitions(topics: &[AddPartitionsToTxnTopic]) -> Partitions {
     let mut partitions = Partitions::new();
     for topic in topics {

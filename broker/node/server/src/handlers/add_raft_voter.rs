@@ -1,6 +1,6 @@
-//! AddRaftVoter (key 80): an observing controller votes in a dynamic quorum from now on.
+//! AddRaftVoter (key 80): makes an observing controller a voter of a dynamic quorum.
 //!
-//! Versions 0-1 (KIP-853): v1 says whether the answer must wait until the change is committed. It always does here.
+//! Versions 0-1 (KIP-853): v1 says whether the response must wait until the change is committed. Milena always waits.
 //! Source: `KafkaRaftClient.handleAddVoterRequest`.
 
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, add_raft_voter_request::Listener};

@@ -1,6 +1,6 @@
-//! AlterConfigs (key 33): replaces all that is set on a resource; deprecated, still sent by older clients.
+//! AlterConfigs (key 33): replaces all configs of a resource. It is deprecated, but older clients still send it.
 //!
-//! Versions 0-2 (v2 flexible). What concerns this broker is validated here, then the controller decides
+//! Versions 0-2 (v2 flexible). This broker validates changes of its own configs, then the controller decides
 //! (`milena_metadata::decide::alter_configs_legacy`). Source: `ConfigAdminManager.preprocess`, `process`.
 
 use kafka_protocol::ResponseError;

@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments (key 45): decided by the controller (`milena_metadata::decide::alter_partition_reassignments`).
 //!
-//! Versions 0-1: v1 can forbid another replication factor.
+//! Versions 0-1: v1 can forbid a change of the replication factor.
 
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,

@@ -1,7 +1,7 @@
 //! AlterReplicaLogDirs (key 34): moves partitions to other log dirs of this broker (KIP-113).
 //!
-//! Versions 0-2 (v2 flexible). The answer comes when the moves have begun; DescribeLogDirs tells how far they are. A path must be the absolute one, letter by
-//! letter. Source: `ReplicaManager.alterReplicaLogDirs`.
+//! Versions 0-2 (v2 flexible). The response is sent when the moves have begun; DescribeLogDirs reports their progress.
+//! A path must equal the log dir's absolute path exactly. Source: `ReplicaManager.alterReplicaLogDirs`.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) async fn handle(
     alter: OnCluster,
 ) -> AlterReplicaLogDirsResponse {
     let allowed = alter.check(context);
-    // Of a partition that is named twice, the last log dir counts.
+    // If a partition is named twice, its last log dir counts.
     let mut wanted: BTreeMap<&str, BTreeMap<i32, &str>> = BTreeMap::new();
     for dir in &request.dirs {
         for topic in &dir.topics {

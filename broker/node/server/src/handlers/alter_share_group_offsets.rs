@@ -1,6 +1,6 @@
 //! AlterShareGroupOffsets (key 91): sets the start offsets of an empty share group, or of a new one (KIP-932).
 //!
-//! Version 0. Denied and unknown topics come first in the answer. Source: `KafkaApis.handleAlterShareGroupOffsetsRequest`.
+//! Version 0. Denied and unknown topics come first in the response. Source: `KafkaApis.handleAlterShareGroupOffsetsRequest`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

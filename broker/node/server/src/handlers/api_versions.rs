@@ -1,9 +1,10 @@
-//! ApiVersions (key 18): what is served, from the same table that dispatches; supported and finalized features.
+//! ApiVersions (key 18): lists the supported APIs, from the table that also dispatches them, and the supported and
+//! finalized features.
 //!
-//! Versions 0-5: v3 flexible with client software name (KIP-511) and features (KIP-584), v4 says features whose
-//! lowest level is 0 (KAFKA-17492), v5 checks the cluster and the node that the client expects (KIP-1242). The response header
-//! is always v0, because the client does not know the broker's versions yet. An unknown version is answered in v0 with
-//! UNSUPPORTED_VERSION and this API's own range.
+//! Versions 0-5: v3 flexible with client software name (KIP-511) and features (KIP-584), v4 includes features whose
+//! lowest level is 0 (KAFKA-17492), v5 checks the cluster and the node that the client expects (KIP-1242). The response
+//! header is always v0, because the client does not know the broker's versions yet. An unknown version gets a v0
+//! response with UNSUPPORTED_VERSION and this API's own range.
 
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError;
@@ -25,7 +26,7 @@ pub(super) fn handle(context: &Context<'_>, request: ApiVersionsRequest) -> ApiV
     if !is_valid(&request, context.version) {
         return ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code());
     }
-    // As in Kafka, only a broker checks, and only after the login. Clients ask again then.
+    // As in Kafka, only a broker checks, and only after authentication. Clients repeat the request then.
     let is_checked = context.connection.endpoint_type == EndpointType::Broker && !context.is_before_login();
     if is_checked && is_misrouted(&request, &context.node.cluster_id, context.node.id) {
         return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
@@ -51,7 +52,7 @@ pub(super) fn handle(context: &Context<'_>, request: ApiVersionsRequest) -> ApiV
             .collect();
         response.finalized_features =
             image.features.iter().filter(|(_, level)| *level > 0).map(|(name, level)| finalized(name, level)).collect();
-        // The quorum keeps it, not the metadata (KIP-853).
+        // The quorum stores `kraft.version`; the metadata does not (KIP-853).
         let kraft_version = context.node.controller.kraft_version();
         if kraft_version > 0 {
             response.finalized_features.push(finalized(KRAFT_VERSION, kraft_version));
@@ -61,7 +62,7 @@ pub(super) fn handle(context: &Context<'_>, request: ApiVersionsRequest) -> ApiV
     response
 }
 
-/// The answer to a version that is not served.
+/// The response to an unsupported version.
 pub(super) fn unsupported_version(correlation_id: i32) -> Reply {
     let own = APIS.iter().filter(|api| api.key == ApiKey::ApiVersions as i16);
     let own =
@@ -80,7 +81,7 @@ fn finalized(name: &str, level: i16) -> FinalizedFeatureKey {
     FinalizedFeatureKey::default().with_name(text(name)).with_min_version_level(level).with_max_version_level(level)
 }
 
-/// The APIs of client metrics are listed only while there is a subscription. Without one, clients have nothing to ask or send.
+/// The APIs of client metrics are listed only while a subscription exists. Without one, clients do not need them.
 fn served(context: &Context<'_>) -> Vec<ApiVersion> {
     let telemetry = [ApiKey::GetTelemetrySubscriptions as i16, ApiKey::PushTelemetry as i16];
     served_on(context.connection.endpoint_type)

@@ -1,4 +1,4 @@
-//! The state that requests leave on their connection.
+//! The state that a connection keeps between its requests.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,7 +20,8 @@ pub struct ConnectionState {
     pub(crate) connected: Arc<Connected>,
     pub(super) share_sessions: OnceLock<SessionOwner>,
     pub(super) fetch_session: Mutex<HiddenSession>,
-    /// Only for another broker: the time of a recent response. A broker awaits each response, so it sends its next request after this.
+    /// Set only if the peer is a broker: the time of a recent response. A broker awaits each response, so it sends its
+    /// next request after this time.
     pub(super) peer_response_at: Mutex<Option<Duration>>,
 }
 

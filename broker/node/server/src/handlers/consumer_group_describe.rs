@@ -55,7 +55,7 @@ pub(super) async fn handle(
     Answer::Now(ConsumerGroupDescribeResponse::default().with_groups(groups))
 }
 
-/// A group is hidden as a whole if one of its assigned topics is.
+/// The client may describe a group only if it may describe all topics assigned to the group.
 fn check_topics(context: &Context<'_>, group: &DescribedGroup, describe: OnTopic) -> Result<(), ResponseError> {
     let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
     let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions);

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat (key 68): a member of a KIP-848 group joins, is alive, tells what it owns, leaves.
+//! ConsumerGroupHeartbeat (key 68): a member of a KIP-848 group joins, heartbeats, reports its partitions or leaves.
 //!
 //! Versions 0-1: v1 regular expressions, member ids made by clients. Source: `GroupCoordinatorService.consumerGroupHeartbeat`.
 
@@ -14,8 +14,8 @@ use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::{OnGroup, OnTopic};
 use crate::coordinators::Answer;
 
-/// librdkafka stops sending heartbeats if a revocation reaches it in the middle of a burst of `subscribe` and `unsubscribe`.
-/// Kafka takes milliseconds to answer, which such a burst does not outlast.
+/// Delays the response to a changed subscription. librdkafka stops sending heartbeats if a revocation reaches it during
+/// a burst of `subscribe` and `unsubscribe`. Kafka takes milliseconds to respond, which is longer than such a burst.
 const RESUBSCRIPTION_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) async fn handle(

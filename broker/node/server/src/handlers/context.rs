@@ -1,4 +1,4 @@
-//! What a handler knows of the request it serves.
+//! The context that a handler gets with each request.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::connection_state::ConnectionState;
 use crate::client_metrics::MetricsClient;
 use crate::node::Node;
 
-/// Whom a listener serves; the numbers are DescribeCluster's.
+/// The type of a listener. The numbers are those of DescribeCluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndpointType {
     /// Clients, and other brokers.
@@ -28,46 +28,45 @@ pub enum EndpointType {
     Controller = 2,
 }
 
-/// What a connection is to its requests.
+/// The properties of a connection that handlers use.
 #[derive(Debug)]
 pub struct ConnectionInfo {
-    /// The listener it came in on.
+    /// The name of the listener that accepted the connection.
     pub listener: Arc<str>,
-    /// Whom that serves.
+    /// The type of that listener.
     pub endpoint_type: EndpointType,
     /// The peer's address.
     pub peer: SocketAddr,
-    /// The address of ours that the peer reached.
+    /// The local address to which the peer connected.
     pub local: SocketAddr,
     /// The identity of the peer. It does not change after authentication.
     pub principal: Principal,
     /// Whether the peer has authenticated with a delegation token.
     pub by_token: bool,
-    /// Its part of the memory that all connections share; a test may have none.
+    /// The connection's share of the memory budget. A test may have none.
     pub account: Option<Arc<MemoryAccount>>,
-    /// The state that its requests have left.
+    /// The state that the connection keeps between requests.
     pub state: ConnectionState,
 }
 
-/// One request's surroundings.
+/// The node, the connection and the header fields of one request.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
-    /// The broker's parts.
     pub node: &'a Arc<Node>,
-    /// Where the request came in.
+    /// The connection that received the request.
     pub connection: &'a ConnectionInfo,
     /// The API key.
     pub key: i16,
     /// The API version.
     pub version: i16,
-    /// Goes back with the answer.
+    /// The response repeats this id.
     pub correlation_id: i32,
-    /// The client's name for itself, empty if it gave none.
+    /// The client id from the header. Empty if the client sent none.
     pub client_id: &'a str,
 }
 
 impl Context<'_> {
-    /// Who asks, as coordinators know it.
+    /// The client's identity, for a coordinator.
     pub fn client(&self) -> Client {
         Client {
             id: Arc::from(self.client_id),
@@ -77,7 +76,7 @@ impl Context<'_> {
         }
     }
 
-    /// Who asks, as a controller knows it.
+    /// The client's identity, for the controller.
     pub(super) fn sender(&self) -> Sender {
         let ConnectionInfo { principal, by_token, peer, .. } = self.connection;
         Sender::Client {
@@ -88,7 +87,7 @@ impl Context<'_> {
         }
     }
 
-    /// Has the controller decide in the client's name, and waits until this broker acts on the outcome.
+    /// Submits a request to the controller on behalf of the client, and waits until this broker has applied the result.
     pub(super) async fn submit<R: Clone>(
         &self,
         call: impl Into<Call<R>>,
@@ -97,7 +96,7 @@ impl Context<'_> {
         self.node.submit(call.into().sent_by(self.sender()), timeout).await
     }
 
-    /// The client as subscriptions to client metrics select it.
+    /// The client's attributes, by which client metrics subscriptions select it.
     pub(super) fn metrics_client(&self, instance_id: Uuid) -> MetricsClient<'_> {
         let [software_name, software_version] = self.connection.state.software();
         MetricsClient {
@@ -120,20 +119,20 @@ impl Context<'_> {
         self.head().api_name()
     }
 
-    /// What an answer must carry, kept by those that answer later.
+    /// The header fields for the response. A handler that responds later keeps them.
     pub fn head(&self) -> Head {
         Head { key: self.key, version: self.version, correlation_id: self.correlation_id }
     }
 }
 
-/// What an answer needs to know of its request.
+/// The fields of the request header that the response needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Head {
     /// The API key.
     pub key: i16,
     /// The API version.
     pub version: i16,
-    /// Goes back with the answer.
+    /// The response repeats this id.
     pub correlation_id: i32,
 }
 
@@ -145,7 +144,7 @@ impl Head {
             .map_or_else(|| super::support::own::name(self.key).unwrap_or("unknown"), |api| api.name)
     }
 
-    /// Room for the frame's length, then the response header.
+    /// Writes a placeholder for the frame's length, then the response header.
     pub fn put(self, frame: &mut BytesMut) {
         frame.put_u32(0);
         put_response_header(frame, api::response_header_version(self.key, self.version), self.correlation_id);

@@ -1,4 +1,4 @@
-//! CreateDelegationToken (key 38): a password with a short life that stands for a user.
+//! CreateDelegationToken (key 38): creates a short-lived credential that authenticates as a user.
 //!
 //! Versions 0-3; v2 is flexible, v3 creates a token for another user (KIP-373). The checks have the order of
 //! `KafkaApis.handleCreateTokenRequest`: connection, permission, types of the renewers.

@@ -1,6 +1,6 @@
 //! CreateTopics (key 19): decided by the controller (`milena_metadata::decide::create_topics`).
 //!
-//! Versions 0-7: v1 validate only and error messages, v2 throttle time, v5 flexible and effective configs in the answer (KIP-525), v7 topic ids.
+//! Versions 0-7: v1 validate only and error messages, v2 throttle time, v5 flexible and effective configs in the response (KIP-525), v7 topic ids.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -15,7 +15,7 @@ use super::support::timeouts::with_timeout;
 use super::support::wire::text;
 use crate::registry_topic::{self, PROTECTED, REFUSED};
 
-/// First version whose answer describes the new topics.
+/// First version whose response describes the new topics.
 const CONFIGS: i16 = 5;
 
 pub(super) async fn handle(
@@ -32,7 +32,7 @@ pub(super) async fn handle(
         if !context.node.protects_topic(&topic.name) {
             return true;
         }
-        // For an existing topic the controller answers TOPIC_ALREADY_EXISTS, which clients expect.
+        // For an existing topic the controller returns TOPIC_ALREADY_EXISTS, which clients expect.
         if !registry_topic::is_fit(topic) && context.node.image().topics.by_name(&topic.name).is_none() {
             denied.insert(topic.name.clone(), REFUSED);
             return false;
@@ -76,7 +76,7 @@ async fn submit(context: &Context<'_>, request: CreateTopicsRequest) -> CreateTo
     .unwrap_or_else(|error| refused(&topics, error))
 }
 
-/// A row without partitions, replicas and configs.
+/// A topic result without partitions, replicas and configs.
 fn empty_result(name: TopicName) -> CreatableTopicResult {
     CreatableTopicResult::default().with_name(name).with_error_message(None)
 }

@@ -1,4 +1,4 @@
-//! DeleteAcls (key 31): decided by the controller. The answer lists the ACLs that each filter removed.
+//! DeleteAcls (key 31): decided by the controller. The response lists the ACLs that each filter removed.
 //!
 //! Versions 0-3 (v1 pattern types, KIP-290; v2 flexible). Source: `AclApis.handleDeleteAcls`.
 

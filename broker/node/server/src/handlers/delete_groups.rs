@@ -1,4 +1,4 @@
-//! DeleteGroups (key 42): groups without members, with their offsets (KIP-229).
+//! DeleteGroups (key 42): deletes groups without members, and their offsets (KIP-229).
 //!
 //! Versions 0-3: v2 flexible, v3 error messages. Kafka has a message, and GROUP_DELETION_FAILED, only for a failure of its plug-in
 //! for topology descriptions, which Milena lacks. Source: `KafkaApis.handleDeleteGroupsRequest`.
@@ -33,7 +33,7 @@ pub(super) async fn handle(
         pending.push((group, reply));
     }
 
-    // All deletions are replicated meanwhile.
+    // All deletions have begun, so they are replicated concurrently.
     let mut results = Vec::with_capacity(pending.len());
     for (group, reply) in pending {
         let error_code = finish(context, &group, reply).await.map_or_else(|error| error.code(), |()| 0);
@@ -48,7 +48,7 @@ async fn call_coordinator(context: &Context<'_>, group: &str) -> Answer<Result<G
     context.node.coordinators.groups.call(group, GroupRequest::DeleteGroup { group: group.into() }).await
 }
 
-/// A share group goes after its state at the share coordinator.
+/// Waits for the deletion. A share group is deleted only after its state at the share coordinator.
 async fn finish(
     context: &Context<'_>,
     group: &str,

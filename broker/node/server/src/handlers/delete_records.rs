@@ -1,8 +1,8 @@
-//! DeleteRecords (key 21): moves the log start offset; files go later.
+//! DeleteRecords (key 21): advances the log start offset. The segment files are deleted later.
 //!
-//! Versions 0-2 (v2 flexible). -1 means the high watermark. The answer waits until no replica on a living broker has the
-//! records. A partition that is named twice counts once, with its last offset. A mirrored partition refuses until it is stopped.
-//! Source: `ReplicaManager.deleteRecords`, `DelayedDeleteRecords`.
+//! Versions 0-2 (v2 flexible). -1 means the high watermark. The response waits until no replica on a live broker has
+//! the records. A partition that is named twice counts once, with its last offset. A mirrored partition rejects the
+//! request until it is stopped. Source: `ReplicaManager.deleteRecords`, `DelayedDeleteRecords`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,7 +65,7 @@ pub(super) async fn handle(
     DeleteRecordsResponse::default().with_topics(topics)
 }
 
-/// Removes all rows of a partition but its last.
+/// Keeps only the last entry of each partition.
 fn keep_last_of_each(request: &mut DeleteRecordsRequest) {
     let mut named: BTreeMap<_, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics.iter_mut().rev() {
@@ -82,7 +82,7 @@ async fn until_deleted_everywhere(partition: &Partition, start: i64, deadline: I
     Ok(partition.tier().map_or(low_watermark, |tier| tier.start))
 }
 
-/// Deletes on this broker. Answers the new log start.
+/// Deletes the records on this broker. Returns the partition and its new log start offset.
 async fn delete(
     context: &Context<'_>,
     image: &MetadataImage,
@@ -108,7 +108,7 @@ async fn delete(
     Ok((partition, start.map_err(|error| code_of(&error))?))
 }
 
-/// The metadata has the start of a tiered log, so that is committed first.
+/// The metadata stores the log start offset of a tiered partition, so the controller commits it first.
 async fn delete_tiered(context: &Context<'_>, partition: &Partition, offset: i64) -> Result<i64, PartitionError> {
     let (leader_epoch, high_watermark) = (partition.check_leader(-1)?, partition.high_watermark());
     let offset = if offset == -1 { high_watermark } else { offset };

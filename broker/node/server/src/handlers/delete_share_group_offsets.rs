@@ -1,6 +1,6 @@
-//! DeleteShareGroupOffsets (key 92): deletes what an empty share group has stored for some topics (KIP-932).
+//! DeleteShareGroupOffsets (key 92): deletes the state of an empty share group for some topics (KIP-932).
 //!
-//! Version 0. The answer has the denied topics first, then the deleted ones, then the others.
+//! Version 0. The response has the denied topics first, then the deleted ones, then the others.
 //! Source: `KafkaApis.handleDeleteShareGroupOffsetsRequest`.
 
 use std::collections::BTreeSet;

@@ -1,7 +1,8 @@
 //! DeleteTopics (key 20): decided by the controller (`milena_metadata::decide::delete_topics`).
 //!
-//! Versions 0-6: v1 throttle time, v4 flexible, v5 error messages, v6 topic ids (KIP-516). With `delete.topic.enable=false` every row
-//! is refused, whether the topic exists or not. The topic of the schema registry is refused with POLICY_VIOLATION.
+//! Versions 0-6: v1 throttle time, v4 flexible, v5 error messages, v6 topic ids (KIP-516). With
+//! `delete.topic.enable=false` every topic is rejected, whether it exists or not. The topic of the schema registry is
+//! rejected with POLICY_VIOLATION.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -41,7 +42,7 @@ pub(super) async fn handle(
         None if !id.is_nil() => {
             delete.check(context, &image.topics.by_id(*id).ok_or(ResponseError::UnknownTopicId)?.name)
         }
-        // The controller refuses a row with both or neither.
+        // The controller rejects an entry that has both a name and an id, or neither.
         _ => Ok(()),
     };
     let check = |key: &(Option<TopicName>, Uuid)| {

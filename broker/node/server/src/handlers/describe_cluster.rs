@@ -1,7 +1,9 @@
-//! DescribeCluster (key 60): the brokers as this listener's clients reach them, or on a controllers' listener the controllers.
+//! DescribeCluster (key 60): lists the brokers with their addresses for this listener. On a controller listener, it
+//! lists the controllers.
 //!
-//! Versions 0-2: v1 endpoint type (KIP-919), v2 fenced brokers (KIP-1073). Asked for the other kind of nodes it answers
-//! MISMATCHED_ENDPOINT_TYPE, for anything else UNSUPPORTED_ENDPOINT_TYPE. Source: `AuthHelper.computeDescribeClusterResponse`.
+//! Versions 0-2: v1 endpoint type (KIP-919), v2 fenced brokers (KIP-1073). A request for the other endpoint type gets
+//! MISMATCHED_ENDPOINT_TYPE, and one for an unknown type UNSUPPORTED_ENDPOINT_TYPE. Source:
+//! `AuthHelper.computeDescribeClusterResponse`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -31,7 +33,7 @@ pub(super) fn handle(
     let refusal = match request.endpoint_type {
         requested if requested == here as i8 => None,
         1 | 2 => Some((
-            // Version 0 is older than the error.
+            // Clients of version 0 do not know MISMATCHED_ENDPOINT_TYPE.
             if context.version == 0 { ResponseError::InvalidRequest } else { ResponseError::MismatchedEndpointType },
             format!("The request was sent to an endpoint of type {of_here}, but we wanted an endpoint of type {other}"),
         )),

@@ -1,8 +1,8 @@
-//! DescribeConfigs (key 32): the configuration in force, where each value comes from, and which values it overrides.
+//! DescribeConfigs (key 32): the effective configs, the source of each value, and the values that it overrides.
 //!
-//! Versions 0-4: v1 sources and synonyms (KIP-226), v3 type and documentation (KIP-569), v4 flexible. A broker's configuration
-//! is told by that broker; the resource "" is the cluster's default, of which only what was set is listed. Source:
-//! `ConfigHelper.describeConfigs`.
+//! Versions 0-4: v1 sources and synonyms (KIP-226), v3 type and documentation (KIP-569), v4 flexible. A broker
+//! describes only its own configs. The broker resource "" is the cluster-wide default, and lists only the keys that are
+//! set. Source: `ConfigHelper.describeConfigs`.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ use milena_config::{ConfigEntry, ConfigSynonym, describe_broker, describe_defaul
 use milena_metadata::decide::validate_topic_name;
 
 const CLIENT_METRICS: i8 = 16;
-/// First version that tells a key's type.
+/// First version with the type of each key.
 const TYPES: i16 = 3;
 
 type ResourceError = (ResponseError, String);
@@ -40,11 +40,11 @@ pub(super) fn handle(
 ) -> DescribeConfigsResponse {
     let permissions = OnConfigs { topic, group, cluster };
     let image = context.node.image();
-    // Kafka answers a resource as often as it is named. An answer is thousands of times as large as its name, so a
-    // frame of a few megabytes would take all memory; no client of Kafka's names one twice.
+    // Kafka returns a resource as often as it is named. A result is thousands of times as large as its name, so a
+    // request of a few megabytes would exhaust the memory. Kafka's own clients never name a resource twice.
     let mut seen = BTreeSet::new();
     let once = request.resources.into_iter().filter(|resource| {
-        // A broker's id may be written with any number of zeros.
+        // A broker id may be written with any number of leading zeros.
         let id = if resource.resource_type == TOPIC { None } else { resource.resource_name.parse::<i32>().ok() };
         let name = if id.is_some() { StrBytes::new() } else { resource.resource_name.clone() };
         seen.insert((resource.resource_type, id, name))
@@ -77,7 +77,7 @@ pub(super) fn handle(
     DescribeConfigsResponse::default().with_results(results.collect())
 }
 
-/// What a key means; `None` if Kafka does not define it.
+/// The documentation of a key. `None` if Kafka does not define the key.
 fn documentation(resource_type: i8, name: &str) -> Option<String> {
     match resource_type {
         TOPIC => topic_config::definition(name).map(|definition| definition.documentation.to_owned()),
@@ -88,7 +88,7 @@ fn documentation(resource_type: i8, name: &str) -> Option<String> {
     }
 }
 
-/// `None` is all; an empty list is all, too.
+/// The requested keys. `None` means all keys, and an empty list in the request also does.
 fn wanted_keys(resource: &DescribeConfigsResource) -> Option<BTreeSet<&str>> {
     let keys = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty())?;
     Some(keys.iter().map(StrBytes::as_str).collect())
@@ -204,7 +204,7 @@ fn config_result(
         .with_config_source(entry.source.id())
         .with_is_sensitive(entry.sensitive)
         .with_synonyms(synonyms.collect())
-        // Kafka says nothing about loggers in a way of its own.
+        // For loggers, Kafka sends an empty documentation instead of null.
         .with_documentation(match entry.source {
             ConfigSource::DynamicBrokerLoggerConfig => Some(StrBytes::default()),
             _ => documentation.map(StrBytes::from_string),

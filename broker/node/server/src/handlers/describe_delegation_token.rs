@@ -1,4 +1,4 @@
-//! DescribeDelegationToken (key 41): tokens with their passwords.
+//! DescribeDelegationToken (key 41): lists tokens, including their HMACs.
 //!
 //! Versions 0-3; v2 is flexible, v3 names the requester (KIP-373). A principal sees the tokens that it owns, has requested
 //! or may renew, and those that the authorizer allows. Source: `KafkaApis.handleDescribeTokensRequest`.

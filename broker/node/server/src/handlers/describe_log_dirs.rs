@@ -1,8 +1,8 @@
-//! DescribeLogDirs (key 35): where the partitions of this broker lie and how large they are.
+//! DescribeLogDirs (key 35): the log dir and the size of each replica on this broker.
 //!
-//! Versions 0-5: v2 flexible, v4 total and usable bytes (KIP-827), v5 cordoned dirs (KIP-1066). Topics
-//! null means all, an empty list none; what is unknown is left out. A disk that hangs has the sizes -1.
-//! Source: `ReplicaManager.describeLogDirs`.
+//! Versions 0-5: v2 flexible, v4 total and usable bytes (KIP-827), v5 cordoned dirs (KIP-1066). A null list of topics
+//! means all, and an empty list none. Unknown partitions are omitted. A disk that hangs reports the sizes -1. Source:
+//! `ReplicaManager.describeLogDirs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use super::support::wire::{text, topic_name};
 /// A replica, with its topic.
 type ReplicaEntry = (Arc<str>, DescribeLogDirsPartition);
 
-/// First version that tells the size of the disk.
+/// First version with the total and usable bytes of the disk.
 const SPACE: i16 = 4;
 
 pub(super) async fn handle(
@@ -67,7 +67,7 @@ pub(super) async fn handle(
     DescribeLogDirsResponse::default().with_results(log_dirs)
 }
 
-/// By topic: a name is kept once, however many partitions it has.
+/// The requested partitions. They are grouped by topic, so that each name is stored only once.
 fn wanted(request: &DescribeLogDirsRequest) -> Option<BTreeMap<&str, BTreeSet<i32>>> {
     let mut wanted: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics.as_ref()? {
@@ -76,7 +76,8 @@ fn wanted(request: &DescribeLogDirsRequest) -> Option<BTreeMap<&str, BTreeSet<i3
     Some(wanted)
 }
 
-/// Every replica and future replica by log dir, each looked at once: what moves meanwhile is listed all the same.
+/// Groups all replicas and future replicas by log dir. Each is visited once, so a replica that moves meanwhile is still
+/// listed.
 fn replicas_by_log_dir(
     replicas: &Replicas,
     is_wanted: impl Fn(&Partition) -> bool,

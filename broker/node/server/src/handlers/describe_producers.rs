@@ -1,7 +1,7 @@
 //! DescribeProducers (key 61): the idempotent and transactional producers a partition knows (KIP-664).
 //!
-//! Version 0. Source: `ReplicaManager.activeProducerState`. A follower answers, too: `kafka-transactions.sh find-hanging
-//! --broker-id` asks a broker about all its replicas.
+//! Version 0. Source: `ReplicaManager.activeProducerState`. Followers also respond, because `kafka-transactions.sh
+//! find-hanging --broker-id` queries all replicas of a broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ pub(super) async fn handle(
 ) -> DescribeProducersResponse {
     let image = context.node.image();
     let mut topics = Vec::with_capacity(request.topics.len());
-    // A partition is answered once, however often it or its topic is named: an answer may be large.
+    // A partition's result may be large, so it is returned only once, however often the request names it.
     let mut seen_by_topic: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics {
         let mut partitions = Vec::new();

@@ -1,4 +1,5 @@
-//! DescribeQuorum (key 55): the voters of the metadata log, how far each is, and where they listen, as the leader knows it.
+//! DescribeQuorum (key 55): the voters of the metadata log with their offsets and endpoints, as the quorum's leader
+//! knows them.
 //!
 //! Versions 0-2: v1 timestamps (KIP-836), v2 directory ids, nodes and messages (KIP-853). The only partition is
 //! `__cluster_metadata-0`. Without a leader that a majority confirms, it gets NOT_LEADER_OR_FOLLOWER, which clients retry.
@@ -47,7 +48,7 @@ pub(super) async fn handle(
         return refuse(context.version, request, ResponseError::NotLeaderOrFollower, &message);
     };
     if context.node.controller.kraft_version() == 0 {
-        // Kafka knows no directories of voters that the configuration names.
+        // Kafka reports no directory ids for the voters of a static quorum.
         status.voters.iter_mut().for_each(|voter| voter.node.directory_id = Uuid::nil());
     }
     let replicas =

@@ -72,7 +72,7 @@ pub(super) async fn handle(
     DescribeShareGroupOffsetsResponse::default().with_groups(groups)
 }
 
-/// Whether Kafka's client of the share coordinator refuses to ask for this topic. Then the whole group fails.
+/// Whether Kafka's share coordinator client would reject this topic. Then the whole group fails.
 fn is_malformed(context: &Context<'_>, group: &str, topic: &RequestedTopic, describe: OnTopic) -> bool {
     (group.is_empty() || topic.partitions.is_empty() || topic.partitions.iter().any(|index| *index < 0))
         && context.node.image().topics.by_name(&topic.topic_name).is_some()
@@ -177,7 +177,7 @@ async fn summaries(
     map_concurrently(partitions, summary).await.into_iter().flatten().collect()
 }
 
-/// Asks each leader once for its high watermarks.
+/// Requests the high watermarks from each leader once.
 async fn end_offsets(
     node: &Node,
     image: &MetadataImage,

@@ -1,7 +1,7 @@
 //! DescribeTopicPartitions (key 75): topics page by page, with their eligible leader replicas (KIP-966).
 //!
-//! Version 0. Sorted by name; at most `max.request.partition.size.limit` partitions an answer, then a cursor.
-//! Source: `DescribeTopicPartitionsRequestHandler`, `KRaftMetadataCache.describeTopicResponse`.
+//! Version 0. Topics are sorted by name. A response has at most `max.request.partition.size.limit` partitions, and a
+//! cursor if more follow. Source: `DescribeTopicPartitionsRequestHandler`, `KRaftMetadataCache.describeTopicResponse`.
 
 use std::collections::BTreeSet;
 
@@ -62,7 +62,7 @@ pub(super) fn handle(
     response
 }
 
-/// A cursor must point into the topics asked for; an empty name fails the whole request.
+/// A cursor must name one of the requested topics. An empty topic name fails the whole request.
 fn check(names: &BTreeSet<String>, cursor: Option<&(String, i32)>) -> Result<(), ResponseError> {
     if names.contains("") {
         return Err(ResponseError::UnknownServerError);
@@ -78,7 +78,7 @@ fn cursor_at(topic: &str, partition: i32) -> Cursor {
     Cursor::default().with_topic_name(topic_name(topic)).with_partition_index(partition)
 }
 
-/// One topic from partition `first` on, and where to go on if it did not fit.
+/// Describes one topic from partition `first` on. Also returns the next partition if `limit` was reached.
 fn describe(
     context: &Context<'_>,
     image: &MetadataImage,

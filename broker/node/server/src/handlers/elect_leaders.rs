@@ -24,7 +24,7 @@ pub(super) async fn handle(
     decided.await.unwrap_or_else(|error| refused(context.version, request, error.code(), None))
 }
 
-/// Version 0 has no place for an error above the rows.
+/// Version 0 has no top-level error code.
 fn refused(version: i16, request: ElectLeadersRequest, code: i16, message: Option<StrBytes>) -> ElectLeadersResponse {
     let result = PartitionResult::default().with_error_code(code).with_error_message(message);
     let topics = request.topic_partitions.into_iter().flatten().map(|topic| {

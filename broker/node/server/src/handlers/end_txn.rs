@@ -1,7 +1,7 @@
-//! EndTxn (key 26): commit or abort.
+//! EndTxn (key 26): commits or aborts a transaction.
 //!
-//! Versions 0-5: v2 PRODUCER_FENCED, v3 flexible, v4 TRANSACTION_ABORTABLE, v5 the producer goes on with the id and epoch in the answer
-//! (KIP-890). Source: `KafkaApis.handleEndTxnRequest`, `TransactionCoordinator.handleEndTransaction`.
+//! Versions 0-5: v2 PRODUCER_FENCED, v3 flexible, v4 TRANSACTION_ABORTABLE, v5 the response has the producer's next id
+//! and epoch (KIP-890). Source: `KafkaApis.handleEndTxnRequest`, `TransactionCoordinator.handleEndTransaction`.
 
 use std::sync::Arc;
 

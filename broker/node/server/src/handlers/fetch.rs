@@ -1,12 +1,13 @@
-//! Fetch (key 1): batches from partitions of this broker, as they lie in the segment files.
+//! Fetch (key 1): returns batches from this broker's partitions, as they are stored in the segment files.
 //!
-//! Versions 0-18: v0-3 are sent message sets ([`converted`]), v1 throttle time, v3 limit of the whole answer (KIP-74), v4
+//! Versions 0-18: v0-3 are sent message sets ([`converted`]), v1 throttle time, v3 limit of the whole response (KIP-74), v4
 //! isolation level and batches (KIP-98), v5 log start offset, v7 sessions (KIP-227), v9 leader epoch (KIP-320), v11 rack (KIP-392), v12
 //! flexible and diverging epochs (KIP-595), v13 topic ids (KIP-516), v15 replica state (KIP-903), v16 node endpoints
 //! (KIP-951), v17 directory id (KIP-853), v18 the follower's high watermark (KIP-1166).
 //!
-//! From v11 on followers serve consumers, too, and a leader may name one that is nearer. `fetch::read` reads and waits; this
-//! handler checks permissions and keeps the session, and `response` makes the rows. Source: `KafkaApis.handleFetchRequest`.
+//! From v11 on, followers also serve consumers, and a leader may name a preferred read replica. `fetch::read` reads and
+//! waits. This handler checks permissions and maintains the session, and `response` builds the response. Source:
+//! `KafkaApis.handleFetchRequest`.
 
 mod converted;
 mod follower;
@@ -42,7 +43,8 @@ const TOPIC_IDS: i16 = 13;
 /// Which topics the sender of a request may read.
 #[derive(Clone, Copy)]
 enum Access {
-    /// A consumer needs this permission for each topic. Every plan checks it again, also within a fetch session.
+    /// A consumer needs this permission for each topic. It is checked whenever a read is planned, also within a fetch
+    /// session.
     Consumer(OnTopic),
     /// A replica may read all topics.
     Replica,
@@ -183,7 +185,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         Ok((reads, conversion_permit)) => {
             (response::make(context, kind, isolation, &mut slots, reads), conversion_permit)
         }
-        // A session stays, and does not remember the rows as sent.
+        // The session continues, and does not record these partitions as sent.
         Err(throttle_time_ms) => (FetchResponse { throttle_time_ms, ..FetchResponse::default() }, None),
     };
     if request.replica.is_mirror {
@@ -212,7 +214,7 @@ fn isolation(level: i8) -> Option<Isolation> {
     }
 }
 
-/// All partitions to read: those of the request, or of its session.
+/// Opens or continues the fetch session. Returns the partitions to read: those of the request, or of its session.
 fn begin_session(
     context: &Context<'_>,
     request: &FetchRequest,
@@ -264,10 +266,10 @@ fn source<'a>(context: &Context<'a>, request: &'a FetchRequest) -> Source<'a> {
     Source::AnyReplica(has_choice.then_some(client))
 }
 
-/// An isolation level that does not exist: Kafka's handler fails as a whole.
+/// Fails the whole request for an unknown isolation level, as Kafka does.
 fn refuse_isolation(context: &Context<'_>, request: &FetchRequest) -> Reply {
     let error_code = ResponseError::UnknownServerError.code();
-    // By id Kafka has not resolved the names yet when it fails, and answers no row.
+    // With topic ids, Kafka fails before it resolves the names, and returns no partitions.
     let topics = if context.version < TOPIC_IDS { &request.topics[..] } else { &[] };
     let refused = |partition| PartitionResponse {
         aborted_transactions: Some(Vec::new()),

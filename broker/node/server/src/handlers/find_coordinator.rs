@@ -1,8 +1,8 @@
-//! FindCoordinator (key 10): which broker keeps a group, a transaction or the state of a share-partition.
+//! FindCoordinator (key 10): finds the coordinator of a group, a transaction or a share-partition.
 //!
-//! Versions 0-6: v1 key type, v3 flexible, v4 many keys (KIP-699), v6 share groups (KIP-932). The first question creates the topic;
-//! the answer is the leader of the key's partition.
-//! Source: `KafkaApis.handleFindCoordinatorRequest`.
+//! Versions 0-6: v1 key type, v3 flexible, v4 many keys (KIP-699), v6 share groups (KIP-932). The first request creates
+//! the internal topic. The coordinator is the leader of the key's partition. Source:
+//! `KafkaApis.handleFindCoordinatorRequest`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -104,7 +104,7 @@ fn coordinator_entry(key_type: i8, key: StrBytes, found: Result<Endpoint, Respon
             .with_error_message(Some(StrBytes::default())),
         Err(error) => entry.with_node_id(BrokerId(-1)).with_port(-1).with_error_code(error.code()).with_error_message(
             Some(match error {
-                // Kafka gives no reason for a denied key, or for a share group's key that is not one.
+                // Kafka sends no message for a denied key, or for a malformed share-partition key.
                 ResponseError::GroupAuthorizationFailed | ResponseError::TransactionalIdAuthorizationFailed => {
                     StrBytes::default()
                 }

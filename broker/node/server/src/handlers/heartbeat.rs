@@ -1,4 +1,4 @@
-//! Heartbeat (key 12): a member of a classic group is alive.
+//! Heartbeat (key 12): keeps the session of a classic group's member alive.
 //!
 //! Versions 0-4: v3 static members, v4 flexible. Source: `GroupCoordinatorService.heartbeat`.
 
@@ -26,7 +26,7 @@ pub(super) async fn handle(
         _ => None,
     };
     let refused = |error| match error {
-        // Members need not know that their coordinator has only just moved here.
+        // A coordinator that is still loading returns no error to its members.
         ResponseError::CoordinatorLoadInProgress => HeartbeatResponse::default(),
         error => HeartbeatResponse::default().with_error_code(error.code()),
     };

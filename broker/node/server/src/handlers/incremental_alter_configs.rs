@@ -1,8 +1,8 @@
-//! IncrementalAlterConfigs (key 44): sets, deletes, extends and shortens single keys (KIP-339).
+//! IncrementalAlterConfigs (key 44): sets, deletes, appends to and subtracts from single keys (KIP-339).
 //!
-//! Versions 0-1 (v1 flexible). What concerns this broker is validated or, for its loggers, done here; then the
-//! controller decides (`milena_metadata::decide::alter_configs`). One bad key leaves its whole resource unchanged.
-//! Source: `ConfigAdminManager.preprocess`.
+//! Versions 0-1 (v1 flexible). This broker validates changes of its own configs, and applies changes of its loggers.
+//! The controller decides the rest (`milena_metadata::decide::alter_configs`). One invalid key leaves its whole
+//! resource unchanged. Source: `ConfigAdminManager.preprocess`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
@@ -104,7 +104,7 @@ fn resource_response(
         .with_error_message(message.map(text))
 }
 
-/// Where a resource goes on.
+/// Whether a resource is forwarded to the controller, or was handled here.
 enum NextStep {
     Controller,
     Done,
@@ -136,7 +136,7 @@ fn preprocess(
 
 fn validate_broker(context: &Context<'_>, resource: &AlterConfigsResource) -> Result<(), ResourceError> {
     let scope = altered_broker(context, &resource.resource_name)?;
-    // Unknown operations are the controller's to refuse.
+    // The controller rejects unknown operations.
     let Some(alterations) = alterations(resource) else { return Ok(()) };
     let image = context.node.image();
     validate_with_files(context, || validate_broker_alter(&context.node.config, &image, scope, &alterations))

@@ -1,4 +1,4 @@
-//! InitializeShareGroupState (key 83): a group coordinator begins the state of share-partitions.
+//! InitializeShareGroupState (key 83): a group coordinator initializes the state of share-partitions.
 //!
 //! Version 0 (KIP-932). Source: `KafkaApis.handleInitializeShareGroupStateRequest`.
 

@@ -1,8 +1,8 @@
-//! JoinGroup (key 11): a member wants to belong to a group.
+//! JoinGroup (key 11): a member joins a classic group.
 //!
-//! Versions 0-9: v1 rebalance timeout, v4 MEMBER_ID_REQUIRED (KIP-394), v5 static members (KIP-345), v6 flexible, v7 protocol type, v8 reason
-//! (KIP-800), v9 skip_assignment (KIP-814). The answer waits until the group's members have come.
-//! Source: `GroupCoordinatorService.joinGroup`.
+//! Versions 0-9: v1 rebalance timeout, v4 MEMBER_ID_REQUIRED (KIP-394), v5 static members (KIP-345), v6 flexible, v7
+//! protocol type, v8 reason (KIP-800), v9 skip_assignment (KIP-814). The response waits until the group's other members
+//! have joined. Source: `GroupCoordinatorService.joinGroup`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};

@@ -19,7 +19,7 @@ pub(super) async fn handle(
         return Answer::Now(LeaveGroupResponse::default().with_error_code(error.code()));
     }
     let group = request.group_id.clone();
-    // Java's consumer says this when it has exceeded `max.poll.interval.ms`.
+    // Java's consumer sends this reason when it has exceeded `max.poll.interval.ms`.
     if request.members.iter().any(|member| member.reason.as_ref().is_some_and(|it| it.contains("poll timeout"))) {
         context.node.counters.groups.on_expulsion(context.node.now(), &context.connection.state.connected, &group);
     }

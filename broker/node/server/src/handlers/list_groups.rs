@@ -25,7 +25,7 @@ pub(super) async fn handle(
     for reply in context.node.coordinators.groups.call_all(group_request).await {
         match reply {
             Ok(GroupReply::ListGroups(listed)) => groups.extend(listed),
-            // It has moved: its new coordinator lists its groups.
+            // The partition has moved to another broker, which lists its groups.
             Ok(_) | Err(ResponseError::NotCoordinator) => {}
             Err(error) => return Answer::Now(ListGroupsResponse::default().with_error_code(error.code())),
         }

@@ -1,11 +1,12 @@
-//! ListOffsets (key 2): the offset of a time, or of one of the special times.
+//! ListOffsets (key 2): finds the offset for a timestamp, or for a special value such as earliest or latest.
 //!
-//! Versions 0-11: v0 where segments begin ([`v0`]), v1 one offset by a record's time (KIP-79), v2 isolation level, v4 leader epoch, v5 OFFSET_NOT_AVAILABLE, v6 flexible, v7 max timestamp (-3,
-//! KIP-734), v8 local start (-4, KIP-405), v9 last tiered (-5, KIP-1005), v10 timeout, v11 earliest pending upload
-//! (-6, KIP-1023). Source: `KafkaApis.handleListOffsetRequest`, `ReplicaManager.fetchOffset`.
+//! Versions 0-11: v0 base offsets of segments ([`v0`]), v1 one offset by record timestamp (KIP-79), v2 isolation level,
+//! v4 leader epoch, v5 OFFSET_NOT_AVAILABLE, v6 flexible, v7 max timestamp (-3, KIP-734), v8 local start (-4, KIP-405),
+//! v9 last tiered (-5, KIP-1005), v10 timeout, v11 earliest pending upload (-6, KIP-1023). Source:
+//! `KafkaApis.handleListOffsetRequest`, `ReplicaManager.fetchOffset`.
 //!
-//! A consumer sees the committed records. Any other replica id sees the whole log, and followers answer the id -2, too.
-//! Unlike in Kafka, a leader that may have a successor tells a consumer only where the log starts.
+//! A consumer sees the committed records. Any other replica id sees the whole log, and followers also serve the id -2.
+//! Unlike in Kafka, a leader that may have been replaced returns only the start of the log to a consumer.
 
 mod v0;
 
@@ -43,12 +44,12 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const CONSUMER: i32 = -1;
 /// The replica id of tools that compare replicas.
 const DEBUGGING: i32 = -2;
-/// First version that answers with a leader epoch.
+/// First version whose response has a leader epoch.
 const LEADER_EPOCH: i16 = 4;
 /// Older clients know LEADER_NOT_AVAILABLE instead.
 const OFFSET_NOT_AVAILABLE: i16 = 5;
 
-/// Timestamp, offset, leader epoch: what a time comes to. -1 where there is none.
+/// The result of a lookup. A field without a value is -1.
 struct FoundOffset {
     timestamp: i64,
     offset: i64,
@@ -117,11 +118,11 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
     encode_with(context.head(), 64, response.outcome(), |frame| response.encode(frame, context.version))
 }
 
-/// The partitions of a request whose end this broker may not know.
+/// The partitions of a request whose end offset here may be stale, because another broker may have become their leader.
 struct MaybeStale(BTreeSet<PartitionId>);
 
 impl MaybeStale {
-    /// Each row is a topic, a partition and a time.
+    /// Each entry of `requested` is a topic, a partition and a timestamp.
     async fn among(context: &Context<'_>, replica_id: i32, requested: Vec<(&str, i32, i64)>) -> Self {
         let partitions = || {
             let image = context.node.image();
@@ -138,12 +139,13 @@ impl MaybeStale {
     }
 }
 
-/// An outdated log start does no harm, and lets consumers read what the last broker of a cluster has.
+/// A stale log start offset is harmless, and lets consumers read from the last running broker of a cluster.
 fn is_start(timestamp: i64) -> bool {
     [EARLIEST, EARLIEST_LOCAL].contains(&timestamp)
 }
 
-/// By topic: a name is looked up once, however many partitions it has.
+/// The partitions that the request names more than once. They are grouped by topic, so that each name is looked up only
+/// once.
 fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeMap<&str, BTreeSet<i32>> {
     let mut seen: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     let mut repeated: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -158,7 +160,8 @@ fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeMap<&str, BTreeSet<
     repeated
 }
 
-/// Runs the searches side by side, because each may wait for remote storage. They come with the places of their rows.
+/// Runs the searches concurrently, because each may wait for remote storage. Each search has the indexes of its topic
+/// and its partition in `topics`.
 async fn search_all(
     context: &Context<'_>,
     request: &ListOffsetsRequest,
@@ -181,11 +184,11 @@ async fn search_all(
     }
 }
 
-/// What is asked of a partition that may answer.
+/// An offset lookup in a replica that may serve the request.
 struct Lookup {
     partition: Arc<Partition>,
     timestamp: i64,
-    /// The end of what the sender may see, exclusive.
+    /// The exclusive end of the offsets that are visible to the sender.
     bound: i64,
     leader_epoch: i32,
     replica_id: i32,
@@ -229,7 +232,7 @@ fn code_for_version(version: i16, error: &PartitionError) -> ResponseError {
     }
 }
 
-/// Checks that this replica answers the replica id. Returns the leader epoch.
+/// Checks that this replica may serve the replica id. Returns the leader epoch.
 fn check_role(partition: &Partition, current_leader_epoch: i32, replica_id: i32) -> Result<i32, ResponseError> {
     // Unlike Fetch, ListOffsets takes only -1 for no epoch.
     if current_leader_epoch < -1 {
@@ -258,7 +261,7 @@ impl Lookup {
         Ok(())
     }
 
-    /// Answers a special time that needs no search.
+    /// Resolves a special timestamp that needs no search.
     fn look_up(&self) -> Result<FoundOffset, PartitionError> {
         let partition = &self.partition;
         let at = |offset| FoundOffset { timestamp: -1, offset, leader_epoch: partition.epoch_at(offset) };
@@ -283,7 +286,7 @@ impl Lookup {
         })
     }
 
-    /// Searches the segments and the tier, compressed batches included.
+    /// Searches the local segments and remote storage, including compressed batches.
     async fn search(&self) -> Result<FoundOffset, PartitionError> {
         let found = match self.timestamp {
             MAX_TIMESTAMP => self.partition.max_timestamp_offset().await?.filter(|found| found.offset < self.bound),
@@ -296,7 +299,7 @@ impl Lookup {
             Some(found) => {
                 Ok(FoundOffset { timestamp: found.timestamp, offset: found.offset, leader_epoch: found.leader_epoch })
             }
-            // The record may be there, and not be visible yet.
+            // The record may exist, but not be visible yet.
             None => self.check_bound().map(|()| NO_OFFSET),
         }
     }

@@ -1,8 +1,8 @@
 //! ListPartitionReassignments (key 46): read from the controller's image
 //! (`milena_metadata::decide::list_partition_reassignments`).
 //!
-//! Version 0. The request's timeout bounds nothing: Kafka's controller reads without a deadline, and clients that leave
-//! the field at 0 get their answer.
+//! Version 0. The request's timeout is ignored: Kafka's controller reads without a deadline, so clients that leave the
+//! field at 0 get their response.
 
 use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,

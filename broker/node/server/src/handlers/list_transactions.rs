@@ -52,9 +52,10 @@ pub(super) async fn handle(
     Answer::Now(response.with_unknown_state_filters(unknown).with_transaction_states(states))
 }
 
-/// Those whose ids match the pattern. Both may be made to take long: no shard and no other connection waits for it, and it ends with this one.
+/// Keeps the transactions whose ids match the pattern. A client can choose both so that matching is slow. So it runs on
+/// a blocking thread, where it delays no shard and no other connection, and stops when this connection closes.
 async fn matching(mut states: Vec<TransactionState>, filter: Arc<TransactionFilter>) -> Vec<TransactionState> {
-    // Its sender goes with this connection.
+    // The sender is dropped when the connection closes.
     let (connection, gone) = oneshot::channel::<()>();
     let matching = milena_replica::env::spawn_blocking(move || {
         let mut gone = gone;

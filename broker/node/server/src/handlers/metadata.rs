@@ -3,8 +3,9 @@
 //! Versions 0-13: v1 controller, v4 auto-creation flag, v8 authorized operations, v9 flexible, v10 topic ids, v12 by
 //! id (KIP-516), v13 top-level error. Source: `KafkaApis.handleTopicMetadataRequest`, `KRaftMetadataCache`.
 //!
-//! A topic that the request creates is answered with an error, as in Kafka ([`unready`]). By the time of that answer it
-//! is there, so the client's next request finds it. While a leader that has just gone is being replaced, the answer waits (`departed`).
+//! As in Kafka, a topic that the request creates is returned with an error ([`unready`]). The topic exists when the
+//! response is sent, so the client's next request finds it. The response waits while a leader that has just stopped is
+//! being replaced (`departed`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,11 +27,12 @@ use super::support::throttling::mutation_payer;
 use super::support::wire::{text, topic_name};
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
-/// Authorized operations that were not asked for.
+/// The value of authorized operations that were not requested.
 const NOT_REQUESTED: i32 = i32::MIN;
 /// First flexible version.
 const FLEXIBLE: i16 = 9;
-/// A response with more partitions takes milliseconds to build, so it leaves the threads that serve connections.
+/// A response with more partitions takes milliseconds to build, so it is built outside the threads that serve
+/// connections.
 const PARTITIONS_INLINE_MAX: usize = 2_000;
 
 pub(super) async fn handle(
@@ -120,7 +122,7 @@ impl RequestedTopics {
         Self::Names(names.filter(|name| seen.insert(name.clone())).collect())
     }
 
-    /// The rows of the answer. Names are authorized by now; ids and the list of all topics are authorized here.
+    /// The topics of the response. Names are already authorized; ids and the list of all topics are authorized here.
     fn describe_all(
         &self,
         context: &Context<'_>,
@@ -133,7 +135,7 @@ impl RequestedTopics {
                 image.topics.iter().filter(|topic| permission.allows(context, &topic.name)).map(describe_one).collect()
             }
             Self::Names(names) => {
-                // Kafka answers what it found first, then what it did not find.
+                // Kafka returns the existing topics first, then the missing ones.
                 let found = names.iter().filter_map(|name| image.topics.by_name(name));
                 let lost = names.iter().filter(|name| image.topics.by_name(name).is_none());
                 found.map(describe_one).chain(lost.map(|name| missing(context, name))).collect()
@@ -148,7 +150,7 @@ impl RequestedTopics {
         }
     }
 
-    /// The topics that are asked for and exist.
+    /// The requested topics that exist.
     fn topics<'a>(&'a self, image: &'a MetadataImage) -> Box<dyn Iterator<Item = &'a Arc<TopicImage>> + 'a> {
         match self {
             Self::All => Box::new(image.topics.iter()),
@@ -161,7 +163,7 @@ impl RequestedTopics {
         self.topics(image).map(|topic| topic.partitions.len()).sum()
     }
 
-    /// Whether a broker leads a partition that is asked for.
+    /// Whether a broker leads a partition of a requested topic.
     fn is_led_by(&self, image: &MetadataImage, broker: i32) -> bool {
         self.topics(image).any(|topic| topic.partitions.values().any(|partition| partition.leader == broker))
     }
@@ -181,7 +183,7 @@ fn check(context: &Context<'_>, request: &MetadataRequest) -> Result<(), Respons
 
 fn refuse_all(request: &MetadataRequest, error: ResponseError) -> MetadataResponse {
     let topics = request.topics.iter().flatten().map(|topic| {
-        // Versions below 12 cannot say a null name.
+        // Versions below 12 cannot encode a null name.
         let name = topic.name.clone().unwrap_or_default();
         MetadataResponseTopic::default()
             .with_error_code(error.code())
@@ -195,7 +197,7 @@ fn refuse_all(request: &MetadataRequest, error: ResponseError) -> MetadataRespon
         .with_error_code(error.code())
 }
 
-/// Creates what is missing. What fails stays missing; the client asks again.
+/// Creates the missing topics. If that fails, the client repeats its request.
 async fn create_missing(context: &Context<'_>, image: &MetadataImage, names: &[String]) {
     let missing: Vec<String> = names
         .iter()
@@ -207,18 +209,18 @@ async fn create_missing(context: &Context<'_>, image: &MetadataImage, names: &[S
     }
 }
 
-/// A row that tells nothing about a topic.
+/// A topic entry with only an error code.
 fn unnamed(error: ResponseError) -> MetadataResponseTopic {
     MetadataResponseTopic::default().with_error_code(error.code()).with_name(None)
 }
 
-/// The error for a topic that has just been created. Kafka with ZooKeeper answered LEADER_NOT_AVAILABLE, and only that makes
-/// kafkajs and ruby-kafka retry. They send no flexible version.
+/// The error for a topic that has just been created. Kafka with ZooKeeper returned LEADER_NOT_AVAILABLE, and only that
+/// error makes kafkajs and ruby-kafka retry. These clients send no flexible version.
 fn unready(version: i16) -> ResponseError {
     if version < FLEXIBLE { ResponseError::LeaderNotAvailable } else { ResponseError::UnknownTopicOrPartition }
 }
 
-/// The row of a topic that did not exist when the request arrived.
+/// The entry for a topic that did not exist when the request arrived.
 fn missing(context: &Context<'_>, name: &str) -> MetadataResponseTopic {
     let error = if validate_topic_name(name).is_err() {
         ResponseError::InvalidTopicException
@@ -252,7 +254,7 @@ fn describe_partition(
     index: i32,
     partition: &PartitionRegistration,
 ) -> MetadataResponsePartition {
-    // This broker may have heard that it is fenced, and lack the metadata that says so.
+    // This broker may know that it is fenced before its metadata shows that.
     let has_resigned = |id| id == context.node.id && context.node.replicas.host().mandate.is_fenced_since(image.offset);
     let leader = image.brokers.get(partition.leader).filter(|broker| !broker.fenced && !has_resigned(broker.id));
     let error = match leader {

@@ -1,7 +1,7 @@
-//! From a frame to an answer: one file for every API, one table for what is served.
+//! Dispatches request frames to handlers. Each API has one file, and one table lists the supported APIs.
 //!
-//! `apis!` makes the dispatch, the ApiVersions answer and `docs/compatibility.md` from the same lines. Handlers
-//! never import each other; what two share lives in a module named after it. A handler is a flat ladder of checks, then one call.
+//! `apis!` generates the dispatch, the ApiVersions response and `docs/compatibility.md` from the same lines. Handlers
+//! never import each other; shared code is in `support`. A handler is a sequence of checks, followed by one call.
 
 #![deny(unused_variables, unused_must_use, reason = "a handler must check the permissions that it is given")]
 
@@ -109,26 +109,26 @@ pub use support::outcome::Outcome;
 pub use support::served_on::served_on;
 use support::{own, permission, throttling};
 
-/// Room for the client ids that exist.
+/// Large enough for a header with a usual client id.
 const USUAL_HEADER_BYTES: usize = 128;
-/// A client id of the largest length, and tagged fields that nobody has defined yet.
+/// Large enough for a client id of the maximum length, and for future tagged fields.
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 
-/// What a request comes to.
+/// The result of handling a request.
 pub enum Reply {
-    /// One piece of memory, the frame's length included.
+    /// A response in one buffer, including the frame's length.
     Response(Bytes, Outcome),
-    /// Memory and file ranges.
+    /// A response that consists of buffers and file ranges.
     Chunks(Vec<Chunk>, Outcome),
-    /// The state has changed; the answer waits for replicas or a disk.
+    /// The state has changed; the response waits for replicas or a disk.
     Later(Pin<Box<dyn Future<Output = Reply> + Send>>),
-    /// `acks=0`: the client does not listen.
+    /// No response, as for a Produce with `acks=0`.
     Nothing,
-    /// No answer: the connection is closed, for this reason.
+    /// No response. The connection is closed, for this reason.
     Close(String),
 }
 
-/// One line of the table.
+/// A supported API: one entry of [`APIS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Api {
     /// The API key.
@@ -143,9 +143,10 @@ pub struct Api {
     pub permissions: &'static [(&'static str, &'static str)],
 }
 
-/// The lines: `Name min..=max => module (road) [permissions];`. The road is `message` (decode, call, encode) or `raw` (the handler
-/// sees the body's bytes and makes the reply), with `async` if the handler may wait and `later` if its answer may.
-/// The handler gets one more argument for each [`permission`].
+/// Each line has the form `Name min..=max => module (kind) [permissions];`. With the kind `message`, the macro decodes
+/// the request and encodes the response. With `raw`, the handler gets the body's bytes and builds the [`Reply`].
+/// `async` is added if the handler may wait, and `later` if its response may wait while the connection reads further
+/// requests. The handler gets one more argument for each [`permission`].
 macro_rules! apis {
     ($($(#[$note:meta])* $name:ident $min:literal..=$max:literal => $module:ident ($($kind:tt)+)
         [$($operation:ident $on:ident),*];)*) => {
@@ -278,7 +279,7 @@ apis! {
     UnregisterController 0..=0 => unregister_controller (message async) [Alter OnCluster];
 }
 
-/// Serves one frame. Errors that Kafka answers by closing the connection come back as [`Reply::Close`].
+/// Serves one request frame. Returns [`Reply::Close`] for the errors at which Kafka closes the connection.
 pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: BytesMut) -> Reply {
     let Some((key, version, correlation_id)) = peek(&frame) else {
         return Reply::Close("the request is shorter than its header".to_owned());
@@ -331,7 +332,7 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
     }
 }
 
-/// API key, version and correlation id: what an answer needs even if nothing else can be read.
+/// Reads the API key, version and correlation id. They are enough for a response, even if the rest is unreadable.
 fn peek(frame: &[u8]) -> Option<(i16, i16, i32)> {
     let (key, rest) = frame.split_first_chunk()?;
     let (version, rest) = rest.split_first_chunk()?;
@@ -339,8 +340,8 @@ fn peek(frame: &[u8]) -> Option<(i16, i16, i32)> {
     Some((i16::from_be_bytes(*key), i16::from_be_bytes(*version), i32::from_be_bytes(*correlation_id)))
 }
 
-/// Cuts the header off. Its bytes are copied, so that a client id kept for long does not keep the frame, and the body
-/// stays one mutable piece.
+/// Removes the header from the frame. Its bytes are copied, so that a long-lived client id does not keep the frame
+/// alive, and the body stays one mutable buffer.
 fn take_head(frame: &mut BytesMut) -> Result<RequestHead, FrameError> {
     let (most, all) = (frame.len().min(USUAL_HEADER_BYTES), frame.len().min(HEADER_BYTES_MAX));
     let parse = |length: usize| {
@@ -357,7 +358,8 @@ fn decode<T: Decodable>(context: &Context<'_>, body: BytesMut) -> Result<T, Repl
     T::decode(&mut body, version).map_err(|error| undecodable(context, &error))
 }
 
-/// A body and its version; one below the crate's floor is brought up to it first.
+/// Returns a body and its version. A request below the lowest version that `kafka-protocol` decodes is first converted
+/// to that version.
 fn at_floor(context: &Context<'_>, body: BytesMut) -> Result<(Bytes, i16), Reply> {
     let Context { key, version, .. } = *context;
     match legacy::floor(key).filter(|floor| version < *floor) {
@@ -377,7 +379,7 @@ fn respond<T: Encodable + HasOutcome>(context: &Context<'_>, message: &T) -> Rep
     encode(context.head(), message)
 }
 
-/// A coordinator's answer may wait for others; the connection goes on meanwhile.
+/// Encodes a coordinator's response, which may not be ready yet. The connection reads further requests meanwhile.
 fn respond_later<T: Encodable + HasOutcome + Send + 'static>(context: &Context<'_>, response: Answer<T>) -> Reply {
     let head = context.head();
     match response {
@@ -398,7 +400,8 @@ fn encode<T: Encodable + HasOutcome>(head: Head, message: &T) -> Reply {
     })
 }
 
-/// Writes an answer by hand or by the crate; what cannot be written closes the connection and is an error of ours.
+/// Builds a response frame whose body `write` encodes. An encoding error is a bug in this broker, and closes the
+/// connection.
 fn encode_with<E: std::fmt::Display>(
     head: Head,
     size: usize,
@@ -414,14 +417,14 @@ fn encode_with<E: std::fmt::Display>(
     Reply::Response(finish(frame), outcome)
 }
 
-/// Fills in the length that [`Head::put`] left open.
+/// Fills in the length for which [`Head::put`] wrote a placeholder.
 fn finish(mut frame: BytesMut) -> Bytes {
     let length = (frame.len() - 4) as u32;
     (&mut frame[..4]).put_u32(length);
     frame.freeze()
 }
 
-/// `docs/compatibility.md`, so that the page cannot say anything the table does not.
+/// Generates `docs/compatibility.md` from [`APIS`], so that the page always matches the code.
 pub fn compatibility_page() -> String {
     let mut page = String::from(include_str!("compatibility_head.md"));
     let range = |min: i16, max: i16| if min == max { min.to_string() } else { format!("{min}-{max}") };

@@ -1,8 +1,9 @@
-//! OffsetCommit (key 8): remember how far a group has read.
+//! OffsetCommit (key 8): stores the committed offsets of a group.
 //!
-//! Versions 0-10: v1 generation and timestamp, v2-4 retention time, v6 leader epoch, v7 static members, v8 flexible, v9 member epoch
-//! (KIP-848), v10 topic ids. (v0 went to ZooKeeper once; it is kept with all others.) Partitions that do not exist are refused here,
-//! the others by the group's coordinator. Source: `KafkaApis.handleOffsetCommitRequest`.
+//! Versions 0-10: v1 generation and timestamp, v2-4 retention time, v6 leader epoch, v7 static members, v8 flexible, v9
+//! member epoch (KIP-848), v10 topic ids. Kafka stored v0 offsets in ZooKeeper; Milena stores them like all others.
+//! This handler rejects partitions that do not exist, and the group's coordinator checks the others. Source:
+//! `KafkaApis.handleOffsetCommitRequest`.
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
@@ -35,7 +36,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: On
     }
 }
 
-/// v1 alone says of each offset when it was committed.
+/// Only v1 has a commit timestamp for each offset.
 fn decode(context: &Context<'_>, body: BytesMut) -> Result<(OffsetCommitRequest, Vec<Timestamp>), Reply> {
     if context.version <= COMMIT_TIMESTAMPS {
         return offset_commit::decode_request(&body, context.version).map_err(|error| undecodable(context, &error));
@@ -98,7 +99,8 @@ async fn commit(
     })
 }
 
-/// The part of a topic that is allowed and exists, with name and id, and the answer for the rest.
+/// Splits a topic into the partitions that exist and are authorized, and an error response for the others. The first
+/// part gets both the topic's name and its id.
 fn check(
     context: &Context<'_>,
     image: &MetadataImage,
@@ -151,7 +153,7 @@ fn error_per_partition(
     }
 }
 
-/// Refused rows join those of their topic.
+/// Adds the rejected partitions to the entries of their topics.
 fn merge(topics: &mut Vec<OffsetCommitResponseTopic>, refused: Vec<OffsetCommitResponseTopic>) {
     for refused_topic in refused {
         match topics

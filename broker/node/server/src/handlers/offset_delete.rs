@@ -1,4 +1,4 @@
-//! OffsetDelete (key 47): forget how far a group has read some partitions (KIP-496).
+//! OffsetDelete (key 47): deletes a group's committed offsets for some partitions (KIP-496).
 //!
 //! Version 0. Source: `KafkaApis.handleOffsetDeleteRequest`.
 
@@ -46,7 +46,7 @@ pub(super) async fn handle(
         OffsetDeleteResponse::default().with_error_code(error.code())
     });
     response.await.map(|mut response| {
-        // An error of the whole request says all.
+        // The rejected partitions are not added to a response with a top-level error.
         if response.error_code != 0 {
             return response;
         }

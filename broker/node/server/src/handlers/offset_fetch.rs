@@ -1,8 +1,9 @@
-//! OffsetFetch (key 9): how far groups have read.
+//! OffsetFetch (key 9): returns the committed offsets of groups.
 //!
-//! Versions 0-10: v2 all topics of a group (null) and an error for the whole, v5 leader epoch, v6 flexible, v7 require_stable (KIP-447),
-//! v8 many groups (KIP-709), v9 member epoch (KIP-848), v10 topic ids. To the coordinator every version looks like v8 and later.
-//! Source: `KafkaApis.handleOffsetFetchRequest`, `OffsetFetchResponse.Builder`.
+//! Versions 0-10: v2 all topics of a group (null) and a top-level error, v5 leader epoch, v6 flexible, v7
+//! require_stable (KIP-447), v8 many groups (KIP-709), v9 member epoch (KIP-848), v10 topic ids. The coordinator gets
+//! every version in the form of v8 and later. Source: `KafkaApis.handleOffsetFetchRequest`,
+//! `OffsetFetchResponse.Builder`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -67,7 +68,7 @@ fn only_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
     OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_member_epoch(-1).with_topics(topics)
 }
 
-/// Each partition of a group twice at most, and so each group as a whole: see [`TwiceAtMost`].
+/// Keeps each partition of a group, and each request for a whole group, at most twice. See [`TwiceAtMost`].
 fn twice_at_most(mut groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
     let (mut whole, mut partitions) = (TwiceAtMost::new(), TwiceAtMost::new());
     groups.retain_mut(|OffsetFetchRequestGroup { group_id, topics, .. }| {
@@ -142,7 +143,7 @@ async fn fetch(
     for topic in &mut response.topics {
         identify(&image, by_id, topic);
     }
-    // An offset of a topic that is gone cannot be told by id.
+    // A deleted topic has no id, so its offsets cannot be returned in a version with topic ids.
     response.topics.retain(|topic| !by_id || !topic.topic_id.is_nil() || has_errors(topic));
     response
 }
@@ -151,7 +152,7 @@ fn has_errors(topic: &OffsetFetchResponseTopics) -> bool {
     topic.partitions.iter().any(|partition| partition.error_code != 0)
 }
 
-/// Each version names a topic in one way.
+/// Keeps only the topic's id or only its name, as the version requires.
 fn identify(image: &MetadataImage, by_id: bool, topic: &mut OffsetFetchResponseTopics) {
     if !by_id {
         topic.topic_id = Uuid::nil();
@@ -178,7 +179,7 @@ fn refused_topic(topic: &OffsetFetchRequestTopics, error: ResponseError) -> Offs
         .with_partitions(partitions.collect())
 }
 
-/// The answer of v0-7: one group, without its name.
+/// The response of v0-7: one group, without its name.
 fn single(version: i16, group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     let topics = group.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|partition| {
@@ -199,7 +200,8 @@ fn single(version: i16, group: OffsetFetchResponseGroup) -> OffsetFetchResponse 
 mod tests {
     use super::*;
 
-    /// A number of four bytes asked for a row with four kilobytes of metadata, as often as it fitted into a frame.
+    /// Each partition index of four bytes could return four kilobytes of metadata, as often as it fitted into a
+    /// request.
     #[test]
     fn what_is_named_again_and_again_is_answered_twice() {
         let topic = |name: &'static str, indexes: &[i32]| {

@@ -1,7 +1,8 @@
 //! OffsetForLeaderEpoch (key 23): where an epoch ends in this leader's log (KIP-101, KIP-320).
 //!
-//! Versions 0-4 (v1 the epoch in the answer, v2 the client's leader epoch, v3 replica id, v4 flexible). An epoch that is unknown, -1 or newer than the latest answers -1/-1
-//! without an error. Source: `ReplicaManager.lastOffsetForLeaderEpoch`.
+//! Versions 0-4: v1 the epoch in the response, v2 the client's leader epoch, v3 replica id, v4 flexible. An epoch that
+//! is unknown, -1 or newer than the latest gets -1/-1 without an error. Source:
+//! `ReplicaManager.lastOffsetForLeaderEpoch`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
@@ -26,7 +27,8 @@ pub(super) fn handle(
         let allowed = if is_broker { Ok(()) } else { describe.check(context, &topic.topic) };
         let found = |requested| {
             allowed?;
-            // A former leader asks (`successors`). It must hear of a later epoch also from a broker that has lost its replica.
+            // A former leader sends this request (`successors`). It must learn of a later epoch even from a broker that
+            // has lost its replica.
             if request.replica_id.0 >= 0 && is_outdated(&image, &topic.topic, requested) {
                 return Err(ResponseError::FencedLeaderEpoch);
             }

@@ -1,13 +1,14 @@
 //! Produce (key 0): append record batches to partitions this broker leads.
 //!
-//! Versions 0-13: v0-2 carry message sets, which become one batch (or batches: 3.9 lets them), v1 throttle time, v2
-//! time of the append, v3 transactional id, v5 log start offset, v8 record errors (KIP-467), v9 flexible, v10 current leader in the answer
-//! (KIP-951), v11 TRANSACTION_ABORTABLE, v12 implicit transaction partitions (KIP-890), v13 topic ids (KIP-516).
+//! Versions 0-13: v0-2 carry message sets, which become one batch (as in Kafka 3.9, they may also carry batches), v1
+//! throttle time, v2 log append time, v3 transactional id, v5 log start offset, v8 record errors (KIP-467), v9
+//! flexible, v10 current leader in the response (KIP-951), v11 TRANSACTION_ABORTABLE, v12 implicit transaction
+//! partitions (KIP-890), v13 topic ids (KIP-516).
 //!
-//! Order of checks, as in `KafkaApis.handleProduceRequest`: transactional id, topic authorization, existence, batch format;
-//! then acks, internal topics, the transaction, leadership, min in-sync replicas, a mirror, size, batch, producer state. With `acks=0`
-//! there is no answer: an error closes the connection instead. A partition named twice gets one row, for its last
-//! batch.
+//! Order of checks, as in `KafkaApis.handleProduceRequest`: transactional id, topic authorization, existence, batch
+//! format; then acks, internal topics, the transaction, leadership, min in-sync replicas, a mirror, size, batch,
+//! producer state. With `acks=0` there is no response: an error closes the connection instead. A partition that is
+//! named twice appears once in the response, and only its last batch is appended.
 
 mod transaction;
 
@@ -48,13 +49,13 @@ use milena_replica::replica::partition::{AckWait, AppendFailure, Appended, Parti
 
 /// First version whose records are batches.
 const BATCHES: i16 = 3;
-/// First version whose clients know KAFKA_STORAGE_ERROR. To those before it is an unknown error, with which they give the
-/// records up; told to look for the leader again they try again, as Kafka had them do up to 2.7.
+/// First version whose clients know KAFKA_STORAGE_ERROR. Older clients would give up on the records, so they get
+/// NOT_LEADER_OR_FOLLOWER and retry, as with Kafka up to 2.7.
 const STORAGE_ERROR: i16 = 4;
 const TOPIC_IDS: i16 = 13;
-/// First version whose answer has room for record errors and a message.
+/// First version whose response has record errors and an error message.
 const RECORD_ERRORS: i16 = 8;
-/// First version whose answer names the current leader.
+/// First version whose response names the current leader.
 const CURRENT_LEADER: i16 = 10;
 /// The one client that may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -68,7 +69,7 @@ const UNCOUNTED_ERRORS: [ResponseError; 6] = [
     ResponseError::KafkaStorageError,
 ];
 
-/// What became of one partition's records.
+/// The result of the append to one partition.
 struct PartitionResult {
     index: i32,
     outcome: Outcome,
@@ -95,10 +96,10 @@ impl From<ResponseError> for ProduceError {
     }
 }
 
-/// The rows of one topic, in the order of the request.
+/// The results for one topic, in the order of the request.
 struct TopicResult {
     name: TopicName,
-    /// As the request has it: nil before v13.
+    /// The topic id from the request. Nil before v13.
     topic_id: Uuid,
     known_id: Option<Uuid>,
     partitions: Vec<PartitionResult>,
@@ -137,7 +138,7 @@ pub(super) async fn handle(
 
     let node = Arc::clone(context.node);
     let listener = Arc::clone(&context.connection.listener);
-    // From now on, not from when the answers before this one have left.
+    // The timeout starts now, and not when the earlier responses have been sent.
     let deadline = tokio::time::Instant::now() + Duration::from_millis(timeout_ms.max(0) as u64);
     Reply::Later(Box::pin(async move {
         let topics = await_acks(topics, deadline).await;
@@ -259,7 +260,7 @@ fn find_topic<'a>(
     image.topics.by_name(&requested.name).map(|topic| &**topic).ok_or(ResponseError::UnknownTopicOrPartition)
 }
 
-/// Keeps a refusal for the doctor and the console.
+/// Records an error for the doctor and the console.
 fn record_error(context: &Context<'_>, topic: Option<&TopicImage>, bytes: usize, error: &ProduceError) {
     let node = context.node;
     let client = &context.connection.state.connected;
@@ -282,7 +283,7 @@ fn transactional_header(partition: &ProducePartition) -> Option<BatchHeader> {
     header.attributes.is_transactional().then_some(header)
 }
 
-/// The batches about which the transaction's coordinator has a say: those that are not refused already.
+/// The transactional batches to verify with the coordinator. Omits those that fail an earlier check.
 fn transactional_batches<'a>(
     context: &Context<'_>,
     topics: &[ProduceTopic],
@@ -302,7 +303,7 @@ fn transactional_batches<'a>(
     batches
 }
 
-/// A partition named twice counts with its last batch.
+/// Keeps only the last batch of a partition that is named more than once.
 fn keep_last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition> {
     if partitions.len() < 2 {
         return partitions;
@@ -320,7 +321,8 @@ fn keep_last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition>
     kept
 }
 
-/// Appends, and treats a batch after a refused one as [`produce_errors`](super::support::produce_errors) says.
+/// Appends a batch. After a rejected batch, later batches get the same error: see
+/// [`produce_errors`](super::support::produce_errors).
 async fn append_in_order(
     context: &Context<'_>,
     topic_key: Uuid,
@@ -352,7 +354,7 @@ async fn append_in_order(
     })
 }
 
-/// Names the mirror that makes a partition refuse producers.
+/// The error message for a partition that rejects producers because it is mirrored.
 fn mirror_message(context: &Context<'_>, topic: &TopicImage, index: i32, code: i16) -> Option<String> {
     let rest = match ResponseError::try_from_code(code)? {
         ResponseError::PolicyViolation => "The topic is read-only until the mirror is stopped.",
@@ -430,14 +432,14 @@ fn error_of_append(failure: &AppendFailure, log_start_offset: i64) -> ProduceErr
             tracing::error!(target: "kafka.server.ReplicaManager", "Error processing append operation: {error}");
             ResponseError::KafkaStorageError
         }
-        // The partition has said it, once.
+        // The partition has already logged these errors.
         AppendError::DiskFull(_) | AppendError::Corrupt(_) | AppendError::Offline => ResponseError::KafkaStorageError,
     };
     code.into()
 }
 
-/// Codes and texts of `LogValidator` and `ReplicaManager.appendToLocalLog`. Only what the append itself finds is
-/// answered with the log's start; an earlier refusal says -1.
+/// Codes and messages as in `LogValidator` and `ReplicaManager.appendToLocalLog`. Only errors of the append itself
+/// report the log start offset; errors of earlier checks report -1.
 fn error_of_validation(error: &ValidationError, log_start_offset: i64) -> ProduceError {
     ProduceError {
         code: error.code(),
@@ -467,7 +469,8 @@ async fn await_ack(wait: AckWait, deadline: tokio::time::Instant) -> Result<(), 
     }
 }
 
-/// Names the leader in the rows that this broker does not lead, or no longer. Returns where these leaders are.
+/// Sets the current leader of each partition that failed with NOT_LEADER_OR_FOLLOWER. Returns the endpoints of these
+/// leaders.
 fn add_current_leaders(node: &Node, listener: &str, topics: &mut [TopicResult]) -> Vec<NodeEndpoint> {
     let mut leaders = BTreeSet::new();
     for topic in topics {

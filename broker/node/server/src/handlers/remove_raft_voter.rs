@@ -1,4 +1,4 @@
-//! RemoveRaftVoter (key 81): a controller of a dynamic quorum votes no longer and goes on as an observer.
+//! RemoveRaftVoter (key 81): turns a voter of a dynamic quorum into an observer.
 //!
 //! Version 0 (KIP-853). Source: `KafkaRaftClient.handleRemoveVoterRequest`.
 

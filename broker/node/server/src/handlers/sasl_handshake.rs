@@ -1,6 +1,7 @@
 //! SaslHandshake (key 17): refused outside of a SASL exchange, which `server::authentication` runs.
 //!
-//! Versions 0-1. Kafka answers ILLEGAL_SASL_STATE and keeps the connection (`KafkaApis.handleSaslHandshakeRequest`).
+//! Versions 0-1. Kafka returns ILLEGAL_SASL_STATE and keeps the connection open
+//! (`KafkaApis.handleSaslHandshakeRequest`).
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};

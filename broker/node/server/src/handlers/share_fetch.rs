@@ -26,16 +26,17 @@ use crate::share::{Delivered, Failure, Fetch};
 
 /// The `ShareAcquireMode` in which `MaxRecords` is rounded up to the end of a batch.
 const BATCH_OPTIMIZED: i8 = 0;
-/// The `ShareAcquireMode` in which `MaxRecords` holds exactly.
+/// The `ShareAcquireMode` in which `MaxRecords` is an exact limit.
 const RECORD_LIMIT: i8 = 1;
-/// A request with more partitions and batches of acknowledgements may hold memory that others wait for (`dense_requests`).
+/// A request with more partitions and acknowledgement batches than this may hold memory that other requests wait for
+/// (`dense_requests`).
 const MANY_ENTRIES: usize = 1000;
 /// Such a request waits no longer than this, which is the default of clients.
 const MANY_ENTRIES_WAIT_MS: i32 = 500;
 /// Maximum unknown partitions in one session. More would use up the limit of all sessions.
 const UNKNOWN_KEPT_MAX: usize = 100;
 
-/// The rows of an answer, in the order of the fetch.
+/// The partitions of a response, in the order of the fetch.
 type PartitionResponses = Vec<(PartitionId, FetchedPartition)>;
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: OnGroup, read_topic: OnTopic) -> Reply {
@@ -53,7 +54,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: On
     let response = match Box::pin(serve(context, &request, wait, read_group, read_topic)).await {
         Ok(response) => response,
         Err(error) => {
-            // The member would otherwise ask again at once.
+            // Without this delay, the member would retry at once.
             if let (ResponseError::ShareSessionLimitReached, Some(deadline)) = (error, wait.deadline) {
                 tokio::time::sleep_until(deadline).await;
             }
@@ -195,11 +196,11 @@ async fn fetch(
     if has_too_many || request.max_records <= 0 || request.max_bytes <= 0 {
         partitions.clear();
     }
-    // A successor may have confirmed the acceptance of records that are available here.
+    // A new leader may have confirmed acknowledgements for records that are still available here.
     let doubtful = context.node.successors.doubtful(|| partitions.iter().copied().collect()).await;
     let refused = partitions.extract_if(.., |partition| doubtful.contains(partition));
     entries.extend(refused.map(|partition| (partition, failed(ResponseError::NotLeaderOrFollower, None))));
-    // The metadata may still name this broker, and the member would then ask again at once.
+    // The metadata may still name this broker as the leader, and the member would then retry at once.
     if let Some(deadline) = wait.deadline.filter(|_| partitions.is_empty() && !doubtful.is_empty()) {
         tokio::time::sleep_until(deadline).await;
     }
@@ -246,7 +247,7 @@ fn partition_response(outcome: Result<Delivered, Failure>) -> FetchedPartition {
             ..Default::default()
         },
         Err(Failure::Partition(error)) => failed(code_of(&error), None),
-        // Java's consumer throws on these errors, although they pass. After an empty answer it asks again.
+        // Java's consumer throws on these errors, although they are temporary. After an empty response it retries.
         Err(Failure::State(StateError {
             error: ResponseError::CoordinatorNotAvailable | ResponseError::OffsetNotAvailable,
             ..

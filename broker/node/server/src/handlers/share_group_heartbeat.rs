@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat (key 76): a member of a share group joins, is alive, leaves (KIP-932).
+//! ShareGroupHeartbeat (key 76): a member of a share group joins, heartbeats or leaves (KIP-932).
 //!
 //! Version 1. Source: `KafkaApis.handleShareGroupHeartbeat`.
 

@@ -65,7 +65,7 @@ pub(super) async fn handle(
     }
 }
 
-/// A group is hidden as a whole if one topic of its topology is.
+/// The client may describe a group only if it may describe all topics of the group's topology.
 fn check_topics(context: &Context<'_>, group: &DescribedGroup, describe: OnTopic) -> Result<(), ResponseError> {
     let parts = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
     let mut topics = parts.flat_map(|part| {

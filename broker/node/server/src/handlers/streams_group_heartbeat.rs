@@ -1,7 +1,8 @@
-//! StreamsGroupHeartbeat (key 88): a member of a streams group joins, is alive, tells what it runs, leaves (KIP-1071).
+//! StreamsGroupHeartbeat (key 88): a member of a streams group joins, heartbeats, reports its tasks or leaves
+//! (KIP-1071).
 //!
-//! Versions 0 and 1. Missing internal topics are created in the background, with the client's rights and against its quota.
-//! A later heartbeat hears of a failure. Source: `KafkaApis.handleStreamsGroupHeartbeat`.
+//! Versions 0 and 1. Missing internal topics are created in the background, with the client's permissions and against
+//! its quota. The response to a later heartbeat reports a failure. Source: `KafkaApis.handleStreamsGroupHeartbeat`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -85,7 +86,7 @@ fn refused(error: ResponseError, message: Option<String>) -> StreamsGroupHeartbe
     }
 }
 
-/// As much of a text as a string on the wire may have.
+/// Truncates a text to the maximum length of a protocol string.
 fn clipped(text: &str) -> Arc<str> {
     text[..text.floor_char_boundary(i16::MAX as usize)].into()
 }
@@ -117,7 +118,7 @@ fn check_topics(
     topics.iter().try_for_each(|topic| describe.check(context, topic)).map_err(|error| (error, None))
 }
 
-/// Starts a task for the topics that no other task is creating. It ends with the controller's answer.
+/// Starts a task for the topics that no other task is creating. It ends with the controller's response.
 fn begin_creation(context: &Context<'_>, missing: &[TopicInfo], retry_after: Duration) {
     let (node, now) = (context.node, context.node.clock.monotonic());
     let mut known = node.streams_topics.lock();

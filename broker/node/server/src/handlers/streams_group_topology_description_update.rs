@@ -1,7 +1,7 @@
 //! StreamsGroupTopologyDescriptionUpdate (key 93): a member of a streams group sends a description of its topology (KIP-1331).
 //!
-//! Version 0. Kafka stores descriptions through a Java plug-in. This broker answers as Kafka does without one, and its
-//! heartbeats never ask for a description. Source: `KafkaApis.handleStreamsGroupTopologyDescriptionUpdate`.
+//! Version 0. Kafka stores descriptions through a Java plug-in. This broker responds as Kafka does without one, and its
+//! heartbeat responses never request a description. Source: `KafkaApis.handleStreamsGroupTopologyDescriptionUpdate`.
 
 use kafka_protocol::ResponseError;
 use milena_protocol::messages::streams_group::{

@@ -1,7 +1,7 @@
-//! SyncGroup (key 14): a member asks for its assignment; the leader brings everybody's.
+//! SyncGroup (key 14): a member requests its assignment. The group's leader sends the assignments of all members.
 //!
-//! Versions 0-5: v3 static members, v4 flexible, v5 protocol type and name, which must be there. The answer waits for the leader's.
-//! Source: `GroupCoordinatorService.syncGroup`.
+//! Versions 0-5: v3 static members, v4 flexible, v5 requires protocol type and name. The response waits for the
+//! leader's request. Source: `GroupCoordinatorService.syncGroup`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit (key 28): offsets that count when the transaction is committed.
+//! TxnOffsetCommit (key 28): stores offsets that take effect when the transaction is committed.
 //!
 //! Versions 0-6: v2 leader epoch, v3 flexible, group metadata (KIP-447), v4 TRANSACTION_ABORTABLE, v5 adds the group's partition of
 //! `__consumer_offsets` to the transaction (KIP-890); older clients have done that by AddOffsetsToTxn, which is verified.
@@ -82,8 +82,8 @@ pub(super) async fn handle(
     })
 }
 
-/// Removes the partitions that the client may not use or that do not exist, and returns the answer for them. The topics that
-/// remain get both their name and their id.
+/// Removes the partitions that the client may not use or that do not exist, and returns their error responses. The
+/// remaining topics get both their name and their id.
 fn take_refused(
     context: &Context<'_>,
     read: OnTopic,
@@ -137,8 +137,9 @@ fn merge(
     topics
 }
 
-/// The group's partition must be in the transaction, or the marker would never reach it. There is nothing to ask while it has offsets of it.
-/// If the transaction ends between the question and the append, the guard in the answer is void and nothing is appended.
+/// Verifies that the group's partition is in the transaction, because otherwise it would never get the marker. The
+/// coordinator is not asked if the partition already has offsets of this transaction. If the transaction ends between
+/// the verification and the append, the returned guard is invalid and nothing is appended.
 async fn admit(
     context: &Context<'_>,
     image: &MetadataImage,
@@ -160,7 +161,7 @@ async fn admit(
         producer_epoch: producer.producer_epoch,
         base_sequence: NO_SEQUENCE,
     };
-    // Whatever keeps this broker from the partition, another one has the group.
+    // If this broker cannot use the partition, for any reason, it is not the group's coordinator.
     let offsets = partition_by_name(context, image, OFFSETS_TOPIC, partition);
     let offsets = offsets.map_err(|_| ResponseError::NotCoordinator)?;
     let guard = match offsets.begin_verification(writer, support.verification(), context.node.now()).await {

@@ -1,7 +1,7 @@
 //! UpdateFeatures (key 57): decided by the controller (`milena_metadata::decide::update_features`).
 //!
-//! Versions 0-2: v1 upgrade type and validate only (KIP-778), v2 one error for all features instead of rows. The request's
-//! timeout has no effect, as in Kafka.
+//! Versions 0-2: v1 upgrade type and validate only (KIP-778), v2 one top-level error instead of a result for each
+//! feature. The request's timeout has no effect, as in Kafka.
 
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 

@@ -1,7 +1,8 @@
-//! UpdateRaftVoter (key 82): a voter tells where it listens from now on, and which versions of the quorum's protocol it supports.
+//! UpdateRaftVoter (key 82): a voter reports its current endpoints, and the versions of `kraft.version` that it
+//! supports.
 //!
-//! Version 0 (KIP-853), on the controllers' listener only. Only the leader of the quorum takes it; others name the leader.
-//! Order of the checks as in `KafkaRaftClient.handleUpdateVoterRequest`.
+//! Version 0 (KIP-853), on controller listeners only. Only the quorum's leader accepts the request; other nodes return
+//! the current leader. The order of checks is that of `KafkaRaftClient.handleUpdateVoterRequest`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::update_raft_voter_request::Listener;
@@ -41,7 +42,7 @@ pub(super) async fn handle(
     UpdateRaftVoterResponse::default().with_error_code(error_code).with_current_leader(leader)
 }
 
-/// Why another node, or the one that asks, knows better who leads.
+/// The error to return if the request's epoch is not the current one, or this node is not the leader.
 fn not_for_this_node(quorum: &QuorumStatus, node_id: i32, epoch: i32) -> Option<ResponseError> {
     if epoch < quorum.leader_epoch {
         Some(ResponseError::FencedLeaderEpoch)

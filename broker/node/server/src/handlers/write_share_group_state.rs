@@ -1,4 +1,5 @@
-//! WriteShareGroupState (key 85): the leader of a partition stores what a share group has finished and released.
+//! WriteShareGroupState (key 85): the leader of a partition stores which records a share group has finished or
+//! released.
 //!
 //! Versions 0-1 (KIP-932): v1 counts the finished records (KIP-1226). Source: `KafkaApis.handleWriteShareGroupStateRequest`.
 

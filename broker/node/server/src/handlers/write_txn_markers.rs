@@ -1,4 +1,5 @@
-//! WriteTxnMarkers (key 27): end transactions in partitions of this broker; from coordinators and `kafka-transactions abort`.
+//! WriteTxnMarkers (key 27): ends transactions in this broker's partitions. Coordinators and `kafka-transactions abort`
+//! send it.
 //!
 //! Versions 0-2: v1 flexible, v2 the transaction version of each marker (KIP-1228). Source: `KafkaApis.handleWriteTxnMarkersRequest`.
 
@@ -22,7 +23,7 @@ pub(super) async fn handle(
 ) -> WriteTxnMarkersResponse {
     let mut markers = request.markers;
     let allowed = if alter.allows(context) { Ok(()) } else { cluster_action.check(context) };
-    // Kafka knows partitions only: a topic or a marker that names none has no row.
+    // As in Kafka, the response omits a topic or a marker without partitions.
     markers.retain_mut(|marker| {
         marker.topics.retain(|topic| !topic.partition_indexes.is_empty());
         !marker.topics.is_empty()
@@ -37,7 +38,7 @@ pub(super) async fn handle(
     let mut results: Vec<WritableTxnMarkerResult> = Vec::with_capacity(markers.len());
     for marker in markers {
         let result = marker_result(marker, &mut outcomes);
-        // A producer has one row, however many markers name it.
+        // A producer has one result, however many markers name it.
         match results.iter_mut().find(|known| known.producer_id == result.producer_id) {
             Some(known) => known.topics.extend(result.topics),
             None => results.push(result),
@@ -60,7 +61,7 @@ fn by_partition(marker: &WritableTxnMarker) -> Box<dyn Iterator<Item = Marker<'_
     }))
 }
 
-/// The rows of one marker, with the next `outcomes`.
+/// The result of one marker. It takes one item of `outcomes` for each partition.
 fn marker_result(
     marker: WritableTxnMarker,
     outcomes: &mut impl Iterator<Item = Result<(), ResponseError>>,

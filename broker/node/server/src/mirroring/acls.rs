@@ -98,7 +98,8 @@ pub(super) async fn adopt(link: &Link, joining: &mut [SourceTopic]) -> Result<()
     Ok(())
 }
 
-/// All ACLs of the source, or why it refuses them. `None` if it has no authorizer. Fails if it does not answer.
+/// Returns all ACLs of the source, or why it rejects the request. `None` if it has no authorizer. Fails if it does not
+/// respond.
 async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
     let request = acl::request_for_all();
     let response = match link.source.call(None, move |_| request).await {
@@ -116,7 +117,7 @@ async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
     })
 }
 
-/// Decides on the newest image. `None` if the last cut-over has ended meanwhile.
+/// Chooses the ACLs to copy, with the newest metadata image. `None` if the last cutover has ended meanwhile.
 fn wanted(
     link: &Link,
     source: &[Acl],
@@ -184,7 +185,7 @@ fn has_ended(state: MirrorState) -> bool {
     matches!(state, MirrorState::Ending | MirrorState::Forced | MirrorState::Stopped)
 }
 
-/// Reads the source's SCRAM users. The list is only a hint, so a refusal is not reported as a trouble.
+/// Reads the source's SCRAM users. The list is only a hint, so a failure is not reported.
 async fn learn_scram_users(link: &Link, found: &mut RoundReport) {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
     if let Ok(response) = link.source.call(None, move |_| request).await {

@@ -1,4 +1,4 @@
-//! The rounds in which one broker copies topics, configs and ACLs: the unfenced broker with the lowest id.
+//! Copies topics, configs and ACLs in periodic rounds. Only the unfenced broker with the lowest id does this.
 //!
 //! A round only compares both clusters and submits the difference, so it can be cancelled or repeated at any point.
 
@@ -20,10 +20,10 @@ use crate::node::Node;
 pub(super) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum time between two checks of the metadata, which may change thousands of times a second.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Maximum new troubles that one round logs.
+/// Maximum new errors that one round logs.
 const LOGGED_MAX: usize = 10;
 
-/// What the last round has found.
+/// The report of the last round, and the lock that serializes the rounds.
 #[derive(Default)]
 pub(super) struct Status {
     /// Held during a round.
@@ -31,7 +31,7 @@ pub(super) struct Status {
     found: Mutex<Arc<RoundReport>>,
 }
 
-/// What a round reports.
+/// The results of one round.
 #[derive(Default)]
 pub(super) struct RoundReport {
     pub(super) errors: BTreeSet<MirrorError>,
@@ -52,7 +52,7 @@ impl Status {
 }
 
 impl RoundReport {
-    /// Whatever the round has not compared is not seen.
+    /// Adds the comparisons to the description. A comparison that the round has not made is `NotSeen`.
     pub(super) fn add_comparisons(&self, described: &mut api::Mirror) {
         let reason =
             self.failure.as_deref().unwrap_or("the mirror has not compared this cluster with the source cluster yet");
@@ -64,7 +64,7 @@ impl RoundReport {
         }
     }
 
-    /// Notes a trouble of one topic, or of the mirror.
+    /// Records an error of one topic, or of the whole mirror.
     pub(super) fn error(&mut self, topic: Option<&str>, message: impl Into<String>) {
         let message = message.into().replace(char::is_control, " ");
         self.errors.insert(MirrorError { topic: topic.map(str::to_owned), group: None, message });
@@ -88,10 +88,10 @@ pub(super) async fn run(link: Arc<Link>) {
     }
 }
 
-/// Runs a round after the one that is under way. It does nothing on the other brokers.
+/// Runs a round, after any round in progress has ended. Does nothing unless this broker is in charge.
 ///
 /// # Errors
-/// The source or the controller does not answer. A topic that cannot be copied is only a trouble.
+/// The source or the controller does not respond. A topic that cannot be copied appears only in the round's report.
 pub(super) async fn round(link: &Link) -> Result<(), String> {
     let _turn = link.admin.turn.lock().await;
     let mut found = RoundReport::default();
@@ -126,7 +126,7 @@ async fn copy(link: &Link, found: &mut RoundReport) -> Result<(), String> {
 
 /// Waits until this broker has all metadata that is committed now.
 pub(super) async fn catch_up(node: &Node) -> Result<(), ResponseError> {
-    // The request changes nothing, and its answer waits for the active controller's offset.
+    // The request changes nothing, and its response waits for the active controller's offset.
     let request = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
     node.submit((0, request), CONTROLLER_TIMEOUT).await.map(|_| ())
 }
@@ -139,7 +139,7 @@ pub(super) fn is_in_charge(node: &Node, image: &MetadataImage) -> bool {
     image.brokers.alive().next().is_some_and(|broker| broker.id == node.id)
 }
 
-/// The part of the metadata whose change calls for a round.
+/// The part of the metadata whose change triggers a round.
 #[derive(PartialEq, Eq)]
 struct RoundTrigger {
     mirror: Arc<Mirror>,

@@ -21,7 +21,8 @@ use super::topics::{Topics, list};
 /// A topic of the source, and configs for its copy.
 type Configured<'a> = (&'a str, Listed, BTreeMap<String, String>);
 
-/// The topics whose configs can be copied. Each of the others is a trouble, unless the source has just deleted it.
+/// Returns the topics whose configs can be copied. Reports an error for each other topic, unless the source has just
+/// deleted it.
 pub(super) async fn read<'a>(
     link: &Link,
     topics: &Topics<'a>,
@@ -68,7 +69,7 @@ pub(super) async fn update(link: &Link, topics: &Topics<'_>, found: &mut RoundRe
     Ok(())
 }
 
-/// Asks for these keys of the topics, or for all.
+/// Builds a DescribeConfigs request for these keys of the topics, or for all keys.
 pub(super) fn description_of<'a>(
     topics: impl Iterator<Item = &'a str>,
     keys: Option<&[&str]>,
@@ -109,7 +110,7 @@ fn configured<'a>(
     configured
 }
 
-/// The configs in a topic's row of the answer, or why there are none.
+/// The configs in a topic's result, or why there are none.
 pub(super) fn in_force(result: Option<&DescribeConfigsResult>) -> Result<BTreeMap<&str, SourceConfig<'_>>, String> {
     let result = result.ok_or("the source's DescribeConfigs response does not include this topic")?;
     match ResponseError::try_from_code(result.error_code) {

@@ -1,7 +1,7 @@
 //! Copies the records of the mirrored partitions that this broker leads. [`milena_mirror::copy`] decides.
 //!
-//! One task looks at all these partitions: regularly, after a change of the metadata, and when one of them asks for it. It never waits
-//! for the source, the controller or a disk. It owns the tasks that do, so they end with it.
+//! One task scans all these partitions: periodically, after a change of the metadata, and when a partition requests it.
+//! This task never waits for the source, the controller or a disk. It owns the tasks that do, so they end with it.
 
 mod cleanup;
 mod fetcher;
@@ -29,12 +29,11 @@ use crate::node::Node;
 use fetcher::Fetchers;
 use led::LedPartition;
 
-/// The shortest pause between two looks at the partitions.
-/// Changes that arrive meanwhile share the next look and one report request.
+/// The minimum interval between two scans. Changes that arrive meanwhile share the next scan and one report request.
 const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(40);
-/// The longest pause between two looks.
+/// The maximum interval between two scans.
 const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(500);
-/// How often to ask for the Metadata of all topics. A former leader may go on answering fetches.
+/// How often to request the Metadata of all topics. A former leader may continue to serve fetches.
 const METADATA_INTERVAL: Duration = Duration::from_secs(10);
 
 type ById = BTreeMap<(Uuid, i32), Arc<LedPartition>>;
@@ -43,7 +42,7 @@ type ById = BTreeMap<(Uuid, i32), Arc<LedPartition>>;
 #[derive(Default)]
 pub(crate) struct Status {
     led: Mutex<Arc<ById>>,
-    /// Asks for the next look.
+    /// Triggers the next scan.
     scan_needed: Notify,
 }
 
@@ -61,7 +60,7 @@ impl Status {
     }
 }
 
-/// The tasks that the looks have started.
+/// The tasks that the scans have started.
 struct Tasks {
     fetchers: Fetchers,
     log_operations: JoinSet<()>,
@@ -91,7 +90,7 @@ pub(crate) async fn run(link: Arc<Link>) {
     let mut followed = None;
     loop {
         let (began, image) = (Instant::now(), link.node.image());
-        // A partition whose disk is slow follows the metadata later.
+        // A partition with a slow disk applies the metadata later, so this is repeated until all have applied it.
         if followed != Some(image.offset) {
             followed = follow(&link, &image).then_some(image.offset);
         }
@@ -109,7 +108,8 @@ pub(crate) async fn run(link: Arc<Link>) {
 }
 
 impl Tasks {
-    /// Starts what the partitions need. Returns the pause until the next look, or `None` if there is no partition.
+    /// Starts the tasks that the partitions need. Returns the time until the next scan, or `None` if there is no
+    /// partition.
     fn scan(&mut self, link: &Arc<Link>) -> Option<Duration> {
         let (by_id, now) = (link.copying.all(), now(&link.node));
         let all: Vec<_> = by_id.values().collect();
@@ -168,7 +168,8 @@ fn is_free(task: &mut JoinSet<()>) -> bool {
     task.is_empty()
 }
 
-/// Updates the partitions and their terms from `image`. Returns false if a local partition has not applied that image yet.
+/// Updates the partitions and their metadata from `image`. Returns false if a local partition has not applied that
+/// image yet.
 fn follow(link: &Link, image: &MetadataImage) -> bool {
     let (before, mut after, mut is_settled) = (link.copying.all(), BTreeMap::new(), true);
     for (topic_id, mirrored) in image.mirrors.topics_of(&link.name) {
@@ -181,7 +182,8 @@ fn follow(link: &Link, image: &MetadataImage) -> bool {
             };
             let Some(metadata) = metadata(image, mirrored, partition, registration) else { continue };
             let known = before.get(&(topic_id, *index)).filter(|led| Arc::ptr_eq(&led.partition, partition));
-            // Every call to the log names the epoch of these terms, so a partition in another epoch refuses it.
+            // Every call to the log passes the leader epoch of this metadata, so a partition in another epoch rejects
+            // it.
             is_settled &= partition.leader_epoch() == Some(metadata.leader_epoch);
             let led = match known {
                 Some(led) => Arc::clone(led),

@@ -1,4 +1,4 @@
-//! What this broker knows of its mirrors: the metadata, and what its own tasks have seen.
+//! Describes the mirrors from the metadata and from the results of this broker's tasks.
 
 use milena_metadata::acl::{Acl, PatternType};
 use milena_metadata::mirror::{Mirror, MirrorState, MirroredPartition, MirroredTopic, Parting};
@@ -45,7 +45,7 @@ fn describe_mirror(node: &Node, image: &MetadataImage, mirror: &Mirror) -> api::
     described
 }
 
-/// Notes an ACL in the topics that it closes. They are sorted by name.
+/// Adds an ACL to the `fences` of the topics that it covers. `topics` must be sorted by name.
 fn add_fence(topics: &mut [api::Topic], acl: &Acl) {
     let name = &*acl.resource_name;
     let pattern = if acl.pattern_type == PatternType::Prefixed { " --resource-pattern-type prefixed" } else { "" };

@@ -1,4 +1,4 @@
-//! Finds the topics of this cluster that a mirror may take over, because the source has a stopped copy of them.
+//! Finds the topics of this cluster that allow a failback, because the source has a stopped copy of them.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,8 @@ struct Offer<'a> {
     copy: &'a Topic,
 }
 
-/// The topics that join or have diverged. Each topic of `own` that does not join is a trouble. The topics of `stopped` were copies
-/// themselves.
+/// Returns the topics that join the mirror or have diverged. Reports an error for each topic of `own` that does not
+/// join. The topics of `stopped` were mirrored here earlier.
 pub(super) async fn offered(
     link: &Link,
     image: &MetadataImage,
@@ -91,7 +91,7 @@ fn by_leader(image: &MetadataImage, offers: &[Offer<'_>]) -> BTreeMap<i32, Vec<(
     partitions
 }
 
-/// A partition is left out if its leader does not answer.
+/// A partition is left out if its leader does not respond.
 async fn high_watermarks(node: &Node, partitions: BTreeMap<i32, Vec<(Uuid, i32)>>) -> BTreeMap<(Uuid, i32), i64> {
     let mut known = BTreeMap::new();
     for (leader, partitions) in partitions {

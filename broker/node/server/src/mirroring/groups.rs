@@ -1,7 +1,8 @@
 //! Copies the offsets of the source's groups whose coordinator here is this broker.
 //!
-//! A round lists the groups at every broker of the source, reads their offsets, finds the ends of their partitions here,
-//! and brings the offsets to the coordinator. `milena_mirror::offsets` decides what is brought.
+//! A round lists the groups at every broker of the source, reads their offsets, finds the end offsets of their
+//! partitions in this cluster, and writes the offsets to the coordinator. `milena_mirror::offsets` decides which
+//! offsets are written.
 
 mod ends;
 mod listing;
@@ -35,10 +36,10 @@ const REFRESH_PAUSE: Duration = Duration::from_millis(500);
 const CONCURRENCY_MAX: usize = 200;
 const ERRORS_MAX: usize = 100;
 
-/// What the rounds of one mirror have found.
+/// The results of one mirror's rounds.
 #[derive(Default)]
 pub(crate) struct Status {
-    /// A round holds this lock, so that an older answer of the source never follows a newer one.
+    /// A round holds this lock, so that an older response of the source never follows a newer one.
     source_groups: tokio::sync::Mutex<SourceGroups>,
     /// Each group, with the time at which the source was asked for its offsets.
     groups: Mutex<Vec<(Group, Timestamp)>>,
@@ -57,7 +58,7 @@ impl Status {
         groups.iter().map(|(group, at)| Group { age_ms: now.saturating_sub(*at).max(0), ..group.clone() }).collect()
     }
 
-    /// Adds what the last list of the source's groups has shown.
+    /// Adds the result of the last listing of the source's groups to the description.
     pub(crate) fn add_list(&self, described: &mut api::Mirror) {
         let unseen =
             || Comparison::NotSeen("the mirror has not listed the groups of the source cluster yet".to_owned());
@@ -67,13 +68,13 @@ impl Status {
         }
     }
 
-    /// What the last round could not copy.
+    /// The errors of the last round.
     pub(crate) fn errors(&self) -> Vec<MirrorError> {
         self.errors.lock().clone()
     }
 }
 
-/// The first troubles of a round.
+/// The errors of a round. It keeps the first `ERRORS_MAX` in sort order.
 #[derive(Default)]
 struct RoundErrors(Mutex<BTreeSet<MirrorError>>);
 
@@ -111,7 +112,7 @@ pub(crate) async fn run(link: Arc<Link>) {
     }
 }
 
-/// Copies the offsets that the source has now. The error is the first trouble.
+/// Copies the offsets that the source has now. Returns the first error if that keeps failing.
 pub(crate) async fn refresh(link: &Link) -> Result<(), MirrorError> {
     let deadline = Instant::now() + REFRESH_TIME;
     loop {
@@ -123,7 +124,7 @@ pub(crate) async fn refresh(link: &Link) -> Result<(), MirrorError> {
     }
 }
 
-/// Returns the first trouble.
+/// Returns the round's first error.
 async fn round(link: &Link) -> Option<MirrorError> {
     let (mut source_groups, errors) = (link.groups.source_groups.lock().await, RoundErrors::default());
     let has_topics = link.node.image().mirrors.topics_of(&link.name).next().is_some();

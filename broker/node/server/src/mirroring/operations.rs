@@ -1,4 +1,4 @@
-//! What operators ask of mirrors. The handler of ClusterMirrors has checked their permissions.
+//! The operators' operations on mirrors. The handler of ClusterMirrors has checked the permissions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,21 +40,21 @@ impl OperationError {
         Self::new(error, no_controller(error))
     }
 
-    /// A refusal whose cause may be temporary.
+    /// An error whose cause may be temporary.
     fn unavailable(message: impl Into<String>) -> Self {
         Self::new(ResponseError::BrokerNotAvailable, message)
     }
 }
 
-/// Refuses a name that no mirror may have. The others are safe in a log line.
+/// Rejects an invalid mirror name. A valid name is safe in a log line.
 pub(crate) fn check_name(name: &str) -> Result<(), OperationError> {
     validate_topic_name(name).map_err(|_| {
         OperationError::invalid("a mirror name must consist of 1 to 249 ASCII letters, digits, '.', '_' and '-'")
     })
 }
 
-/// Checks that the cluster's version allows mirrors.
-/// The controller checks this too, but a controller of an earlier release cannot read the change, and never answers.
+/// Checks that the cluster's version allows mirrors. The controller checks this too, but a controller of an earlier
+/// release cannot read the change, and never responds.
 pub(crate) async fn check_version(node: &Node) -> Result<(), OperationError> {
     if node.image().is_joined() {
         let message = "Mirrors do not work while Milena brokers are joined to an Apache Kafka cluster";
@@ -138,7 +138,7 @@ pub(crate) async fn refresh(
     }
 }
 
-/// Makes these diverged topics failed ones.
+/// Marks these diverged topics as failed.
 pub(crate) async fn fail_diverged(node: &Node, name: &str, topics: &[String]) -> Result<(), OperationError> {
     link(node, name).await?.fail_diverged(topics).await.map_err(OperationError::invalid)
 }

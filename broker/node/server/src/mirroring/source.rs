@@ -1,9 +1,9 @@
-//! How a broker reaches the source of a mirror: as a client, with the mirror's own credentials.
+//! Connects a broker to the source of a mirror, as a client with the mirror's own credentials.
 //!
 //! Every new connection checks the cluster's id, and the broker's id if it is meant for one broker. A connection is replaced
 //! before its SASL session ends. `keys` reads the configuration, and `error` explains failures.
 //!
-//! Absent: retries, and tasks. A caller asks again after its own pause.
+//! Absent: retries, and tasks. A caller retries after its own backoff.
 
 mod error;
 mod keys;
@@ -41,11 +41,11 @@ const IDLE_MAX: usize = 4;
 const ANY_BROKER_FOR: Duration = Duration::from_secs(30);
 /// How many known brokers are tried before `bootstrap.servers`.
 const KNOWN_TRIED: usize = 4;
-/// How long one address may take before the next one is tried beside it.
+/// How long to wait for one address before the next one is tried in parallel.
 const HEAD_START: Duration = Duration::from_secs(1);
 /// The version of ApiVersions that names the expected broker (KIP-1242).
 const IDENTITY_VERSION: i16 = 5;
-/// The `milena.version` that brings ClusterMirrors.
+/// The first `milena.version` with ClusterMirrors.
 const MIRRORS_VERSION: i16 = 4;
 /// Maximum size of the source's description of its mirrors.
 const MIRRORS_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -58,7 +58,7 @@ pub(crate) struct Source(Arc<Shared>);
 
 struct Shared {
     keys: Keys,
-    /// The id that every broker must have. Without a given one, the first answer sets it.
+    /// The id that every broker must have. Without a given one, the first response sets it.
     cluster_id: OnceLock<Arc<str>>,
     state: Mutex<State>,
 }
@@ -84,13 +84,13 @@ struct OpenConnection {
     opened_at: Instant,
 }
 
-/// A connection of its own to one broker. It connects again after an error, a cancelled call or the end of its SASL session.
+/// A dedicated connection to one broker. It reconnects after an error, a cancelled call or the end of its SASL session.
 #[derive(Debug)]
 pub(crate) struct SourceConnection {
     source: Source,
     broker: i32,
     open: OpenConnection,
-    /// Whether the last request has not been answered.
+    /// Whether the last request got no response.
     is_response_missing: bool,
 }
 
@@ -105,7 +105,7 @@ impl Source {
         Self(Arc::new(Shared { keys, cluster_id, state: Mutex::default() }))
     }
 
-    /// The brokers, and these topics or all. It creates no topic, and its answer has the cluster's id.
+    /// Requests the brokers, and these topics or all. Creates no topic. The response always has the cluster id.
     pub(crate) async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, SourceError> {
         let mut open = self.connect_to_any().await?;
         let response = self.load_metadata(&mut open, topics, Step::Request).await?;
@@ -113,7 +113,7 @@ impl Source {
         Ok(response)
     }
 
-    /// Asks one broker, or any. `make` gets the highest version that both sides speak.
+    /// Sends a request to one broker, or to any. `make` gets the highest version that both sides support.
     pub(crate) async fn call<R: Request>(
         &self,
         broker: Option<i32>,
@@ -122,7 +122,7 @@ impl Source {
         self.call_up_to(broker, i16::MAX, make).await
     }
 
-    /// The same with no version above `highest`.
+    /// As [`Self::call`], with no version above `highest`.
     pub(crate) async fn call_up_to<R: Request>(
         &self,
         broker: Option<i32>,
@@ -277,7 +277,8 @@ impl Source {
         Ok(access)
     }
 
-    /// After a refusal, the next connection reads the references again. The secrets that they name may have changed.
+    /// After a rejection, the next connection resolves the config provider references again, because their secrets may
+    /// have changed.
     fn read_again_after(&self, failure: SourceError) -> SourceError {
         if failure.is_refusal() && self.0.keys.has_references() {
             self.0.state.lock().access = None;
@@ -329,8 +330,8 @@ impl std::fmt::Debug for Source {
 }
 
 impl OpenConnection {
-    /// Fails if another broker of the cluster answers. A broker before Kafka 4.4 cannot tell its id, so it must name our address
-    /// as that of `broker`.
+    /// Fails if the peer is another broker of the cluster. A broker before Kafka 4.4 cannot confirm its id, so its
+    /// Metadata must list the peer's address for `broker`.
     async fn check_broker(&mut self, broker: i32, metadata: &MetadataResponse) -> Result<(), SourceError> {
         if !self.connection.serves(API_VERSIONS, IDENTITY_VERSION) {
             let is_there = brokers_of(metadata).get(&broker) == Some(&self.peer.address);
@@ -355,12 +356,12 @@ impl OpenConnection {
 }
 
 impl SourceConnection {
-    /// The highest version of a request that both sides speak.
+    /// The highest version of a request that both sides support.
     pub(crate) fn version<R: Request>(&self) -> Result<i16, SourceError> {
         self.open.connection.version::<R>(i16::MAX).map_err(|error| self.open.peer.failed(Step::Request, &error))
     }
 
-    /// Sends a request, and waits while the bytes of its answer keep coming.
+    /// Sends a request and waits for the response. The timeout restarts whenever bytes arrive.
     pub(crate) async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, SourceError> {
         if self.is_response_missing || !self.open.connection.is_ready() {
             self.open = self.source.connect_to(self.broker).await?;
@@ -387,7 +388,7 @@ fn brokers_of(metadata: &MetadataResponse) -> BTreeMap<i32, Address> {
     brokers.collect()
 }
 
-/// Reads the answer to `DescribeClusterMirrors`.
+/// Reads the response to `DescribeClusterMirrors`.
 fn described_mirrors(response: &[u8]) -> Result<Vec<api::Mirror>, String> {
     let unreadable = || "returned an unreadable description of its mirrors".to_owned();
     let (code, json) = response.split_first_chunk().ok_or_else(unreadable)?;

@@ -1,4 +1,5 @@
-//! One round: the ACLs first, so that a new topic is never without them; then new topics and partitions; then configs.
+//! One round of copying: first the ACLs, so that a new topic never exists without them; then new topics and partitions;
+//! then configs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,7 +74,7 @@ pub(super) async fn copy(
     Ok(())
 }
 
-/// Makes these diverged topics failed ones. It compares them anew, on this broker.
+/// Marks these diverged topics as failed. This broker first compares them with the source again.
 pub(super) async fn fail_diverged(link: &Link, names: &[String]) -> Result<(), String> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let (source, image, mut found) = (list(link, Some(&names)).await?, link.node.image(), RoundReport::default());
@@ -92,7 +93,7 @@ fn has_diverged(topic: &SourceTopic) -> bool {
     topic.joins.as_ref().is_some_and(|join| join.divergence.is_some())
 }
 
-/// Some topics of the source, or all.
+/// Lists the named topics of the source, or all.
 pub(super) async fn list(link: &Link, names: Option<&[&str]>) -> Result<BTreeMap<String, Listed>, String> {
     let metadata = link.source.metadata(names).await.map_err(|error| error.to_string())?;
     Ok(listed(&metadata))

@@ -9,7 +9,7 @@ use milena_replica::replica::partition::Partition;
 use milena_share::Batch;
 use milena_storage::{AbortedTransaction, disk};
 
-/// After a batch below this size, one read takes many headers.
+/// After a batch below this size, one read fetches a block with many headers.
 const SMALL_BATCH_BYTES: usize = 2 * 1024;
 /// The size of such a read.
 const BLOCK_BYTES: usize = 32 * 1024;
@@ -55,7 +55,7 @@ impl Batches {
         first.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[last]
     }
 
-    /// Goes on after the batches that are known. `None` if a read fails.
+    /// Continues after the batches that were already found. `None` if a read fails.
     fn read(&mut self, range: &FileRange, wanted: &Range<Offset>, aborted: &[AbortedTransaction]) -> Option<()> {
         let (mut block, mut block_start, mut size) = (Vec::new(), 0, usize::MAX);
         loop {

@@ -34,7 +34,7 @@ use uuid::Uuid;
 use super::Counts;
 use super::batches::Batches;
 
-/// Maximum attempts of a broker at a time. Each holds one read, one batch of letters and one connection.
+/// Maximum concurrent attempts of a broker. Each holds one read, one batch of dead letters and one connection.
 const ATTEMPTS_AT_ONCE: usize = 8;
 /// Maximum bytes of one read, unless its first batch is larger.
 const READ_BYTES_MAX: i32 = 1 << 20;
@@ -70,7 +70,7 @@ pub(super) struct Written {
 /// The source records that were read for the letters.
 enum Source {
     Batches(Chunk),
-    /// The letters of the records below this offset have no copies.
+    /// No source record is available below this offset, so those dead letters contain no copy of the record.
     NothingBelow(Offset),
 }
 
@@ -80,7 +80,7 @@ impl DeadLetterTopics {
         Self { node: Arc::clone(node), brokers: brokers.with_own_connections(), has_authorizer, attempts }
     }
 
-    /// Writes the letters for the first of the `dead` records. After a failure some may be written nevertheless.
+    /// Writes the dead letters for a prefix of the `dead` records. Some may have been written even after a failure.
     pub(super) async fn write(
         &self,
         key: &SharePartitionKey,
@@ -155,7 +155,8 @@ impl DeadLetterTopics {
         if composed.settled == 0 { Err(io::ErrorKind::InvalidData.into()) } else { Ok(composed) }
     }
 
-    /// Reads the first batches with these offsets. It waits for the tier, and for the high watermark of a new leader.
+    /// Reads the first batches with these offsets. Waits for remote storage, and for the high watermark of a new
+    /// leader.
     async fn read(&self, partition: &Partition, offsets: Range<Offset>) -> Result<Source, PartitionError> {
         let (waiter, first) = (FetchWaiter::new(), offsets.start);
         loop {
@@ -217,7 +218,7 @@ impl DeadLetterTopics {
         let result = response.topics.first().ok_or_else(|| failed("the CreateTopics response is empty"))?;
         let obstacle = match ResponseError::try_from_code(result.error_code) {
             None => return Ok(()),
-            // The task of another partition was faster.
+            // The task of another partition has created the topic.
             Some(ResponseError::TopicAlreadyExists) => Obstacle::Failing,
             Some(_) => Obstacle::Missing,
         };
@@ -256,7 +257,7 @@ impl DeadLetterTopics {
     async fn append(&self, topic_id: Uuid, index: i32, records: BytesMut) -> io::Result<()> {
         let partition = self.node.replicas.get(topic_id, index).map_err(io::Error::other)?;
         let now = self.node.now();
-        // The end of the window drops this future, but must not interrupt an append.
+        // This future is dropped when the window ends, and that must not interrupt an append.
         let appending = tokio::spawn(async move { partition.append(records, AppendOrigin::Client, -1, now).await });
         let appended = appending.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
         let Some(wait) = appended.wait else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! Reads and acquires records for one ShareFetch, and waits for some without polling.
+//! Reads and acquires records for one ShareFetch. If there are none, it waits without polling.
 //!
 //! Appends wake the fetch, and so do changes of a window. It plans and checks its reads as Fetch does (`fetch::read`).
 //! Source: `DelayedShareFetch`, `ShareFetchUtils`.
@@ -29,13 +29,13 @@ use crate::coordinators::StateError;
 /// slow consumer starts such a comparison, so it would otherwise never get a record.
 const COMPARISON_WAIT: Duration = Duration::from_secs(3);
 
-/// What a member fetches.
+/// One ShareFetch of a member.
 pub struct Fetch<'a> {
     /// The sessions and windows.
     pub shares: &'a Arc<Shares>,
     /// The group's id.
     pub group: &'a Arc<str>,
-    /// What holds for the group.
+    /// The group's effective configuration.
     pub config: &'a ShareConfig,
     /// The member, and its limits of records.
     pub request: AcquireRequest,
@@ -43,25 +43,25 @@ pub struct Fetch<'a> {
     pub min_bytes: i32,
     /// The limit of all partitions together. The first batch may exceed it.
     pub max_bytes: i32,
-    /// How long it may wait.
+    /// How long the fetch may wait.
     pub wait: Wait,
 }
 
-/// What one partition has for the member.
+/// The records that one partition delivers to the member.
 #[derive(Debug, Default)]
 pub struct Delivered {
     /// Whole batches.
     pub records: Option<Chunk>,
-    /// The offsets among them that the member holds now.
+    /// The offsets in these batches that the member has acquired.
     pub acquired: Vec<AcquiredRecords>,
 }
 
 /// Why a partition delivers nothing.
 #[derive(Debug)]
 pub enum Failure {
-    /// This broker does not lead it, or its storage failed.
+    /// This broker does not lead the partition, or its storage failed.
     Partition(PartitionError),
-    /// The share coordinator did not give or take its state.
+    /// The partition's state could not be read from or written to the share coordinator.
     State(StateError),
 }
 
@@ -74,17 +74,17 @@ impl Failure {
 
 /// One partition of a fetch.
 struct PartitionFetch {
-    /// This fetch waits for the comparison of the window with the stored state.
+    /// Whether this fetch waits for the comparison of the window with the stored state.
     is_comparing: bool,
     key: SharePartitionKey,
-    /// Its window at the last look.
+    /// The partition's window at the last attempt.
     window: Option<Arc<SharePartition>>,
     /// `None` while the window loads or is full.
     outcome: Option<Result<Delivered, Failure>>,
     stored: Stored,
 }
 
-/// A partition whose window would deliver these offsets.
+/// A partition whose window allows acquiring records at the offset `from`.
 struct Acquirable<'r> {
     entry: &'r mut PartitionFetch,
     partition: Arc<Partition>,
@@ -113,7 +113,7 @@ impl Fetch<'_> {
             };
             let (Some(missing_bytes), Some(deadline)) = (missing_bytes, deadline) else { break };
             waiter.expect(count, missing_bytes);
-            // Whether woken or late: the next attempt decides.
+            // After a wakeup or a timeout, the next attempt decides whether to respond.
             let _ = timeout_at(deadline, waiter.woken()).await;
             tokio::task::consume_budget().await;
         }
@@ -132,7 +132,7 @@ impl Fetch<'_> {
         outcomes
     }
 
-    /// Makes records available again that are not sent after all.
+    /// Makes acquired records available again, because they are not sent.
     pub fn take_back(&self, partition: PartitionId, delivered: &Delivered) {
         if let Some(window) = self.shares.window(self.group, partition) {
             self.take_back_from(&window, delivered);
@@ -144,7 +144,7 @@ impl Fetch<'_> {
         window.waiters.wake_all();
     }
 
-    /// Looks at all partitions once. Returns how many bytes to wait for, or `None` if the fetch is to be answered.
+    /// Tries all partitions once. Returns how many bytes to wait for, or `None` if the fetch should respond now.
     async fn attempt(
         &self,
         entries: &mut [PartitionFetch],
@@ -166,7 +166,8 @@ impl Fetch<'_> {
                     open.extend(found.map(|(partition, window, from)| Acquirable { entry, partition, window, from }));
                 }
                 Err(failure) => {
-                    // Answer at once only if the leader changed during the wait. After other errors a client would spin.
+                    // Respond at once only if the leader changed during the wait. After other errors a client would
+                    // retry in a busy loop.
                     has_news |= entry.window.is_some() && !failure.is_persistent();
                     is_any_led |= failure.is_persistent();
                     entry.outcome = Some(Err(failure));
@@ -272,7 +273,7 @@ impl Fetch<'_> {
         read.missing_bytes(&wanted.iter().collect::<Vec<_>>()).await
     }
 
-    /// Reads what the window wants, and acquires records of it.
+    /// Reads the offsets that the window can deliver, and acquires records among them.
     async fn deliver(
         &self,
         partition: &Partition,

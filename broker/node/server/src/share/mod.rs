@@ -2,12 +2,13 @@
 //!
 //! ```text
 //!  ShareFetch -> session -> for each partition: window -> read the log -> acquire -> file ranges
-//!  acknowledgements, ended locks -> window -> one write at a time to the share coordinator -> answer
+//!  acknowledgements, expired locks -> window -> one write at a time to the share coordinator -> response
 //!  rejected and exhausted records -> stored -> dead-letter topic -> archived
 //! ```
 //!
-//! `milena-share` decides; this module reads, waits and stores. A window exists while its group has a session on this broker,
-//! or has dead letters to write. Source: `SharePartitionManager`.
+//! A window holds the in-flight records of one group in one partition. `milena-share` makes the decisions; this module
+//! reads, waits and stores. A window exists while its group has a session on this broker, or has dead letters to write.
+//! Source: `SharePartitionManager`.
 
 mod batches;
 mod dead_letter_topic;
@@ -43,7 +44,7 @@ pub use partition::{SharePartition, Stored};
 
 /// The share sessions and windows of this broker.
 pub struct Shares {
-    /// What members have done with their records.
+    /// Counters of acknowledged records and dead letters, for the metrics.
     pub counts: Counts,
     replicas: Arc<Replicas>,
     live: Arc<LiveConfig>,
@@ -70,17 +71,17 @@ pub struct Counts {
     pub released: Meter,
     pub rejected: Meter,
     pub renewed: Meter,
-    /// Records whose locks have ended.
+    /// Records whose acquisition locks have expired.
     pub lock_timeouts: Meter,
     /// Records that were written to dead-letter topics.
     pub dead_letters: Meter,
-    /// Attempts to write a batch of them.
+    /// Attempts to write a batch of dead letters.
     pub dead_letter_requests: Meter,
-    /// Those of the attempts that have failed.
+    /// Failed attempts to write a batch of dead letters.
     pub failed_dead_letter_requests: Meter,
 }
 
-/// What the metrics show.
+/// A snapshot of the sessions and windows, for the metrics.
 #[derive(Debug)]
 pub struct Summary {
     /// The number of sessions.
@@ -91,15 +92,15 @@ pub struct Summary {
     pub windows: Vec<WindowSummary>,
 }
 
-/// One window.
+/// The size of one window.
 #[derive(Debug)]
 pub struct WindowSummary {
     pub group: Arc<str>,
     pub topic: Arc<str>,
     pub partition: i32,
-    /// Its width in offsets.
+    /// The width of the window in offsets.
     pub in_flight: usize,
-    /// The number of its runs.
+    /// The number of offset ranges that the window tracks.
     pub ranges: usize,
 }
 
@@ -126,7 +127,6 @@ impl std::fmt::Debug for SessionOwner {
 }
 
 impl Shares {
-    /// No sessions yet.
     pub fn new(
         node: &Arc<ReplicaNode>,
         states: &Arc<ShareStates>,
@@ -154,7 +154,7 @@ impl Shares {
         self.has_stopped.send_replace(true);
     }
 
-    /// What holds for a group now.
+    /// The group's current effective configuration.
     pub fn config(&self, group: &Arc<str>) -> ShareConfig {
         ShareConfig::of(group, &self.replicas.image(), &self.live.settings().share)
     }
@@ -234,8 +234,9 @@ impl Shares {
         }
     }
 
-    /// The window for this leadership; one that is missing begins to load. Its next change wakes `waiter`, and so does its end.
-    /// `None` if the group's last session has ended meanwhile: nobody would drop the window.
+    /// Returns the window for this leader epoch, and starts to load it if it is missing. The window wakes `waiter` at
+    /// its next change or its end. `None` if the group's last session has ended meanwhile, because nothing would remove
+    /// a new window.
     fn open(
         self: &Arc<Self>,
         key: &SharePartitionKey,
@@ -256,7 +257,7 @@ impl Shares {
         Some(window)
     }
 
-    /// Removes a window, unless another one has taken its place.
+    /// Removes a window, unless another one has replaced it.
     fn forget(&self, key: &SharePartitionKey, window: &Arc<SharePartition>) {
         let mut tables = self.tables.lock();
         if tables.partitions.get(key).is_some_and(|known| Arc::ptr_eq(known, window)) {

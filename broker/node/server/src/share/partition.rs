@@ -1,7 +1,9 @@
-//! The window of one group and one partition, and the task that loads it, stores its changes and ends its locks.
+//! The window of in-flight records of one group and one partition, and the task that loads it, stores its changes and
+//! expires its locks.
 //!
-//! One write to the share coordinator is under way at a time; all changes of that time go into the next one. While the coordinator
-//! is out of reach, members keep their locks, and the write is repeated. If it refuses, the window is forgotten.
+//! Only one write to the share coordinator is in flight at a time. Changes made meanwhile go into the next write. While
+//! the coordinator is unreachable, members keep their locks, and the write is retried. If the coordinator rejects the
+//! write, the window is discarded.
 //!
 //! A window that may have outlived its group's members is compared with the stored state before it delivers or writes again.
 
@@ -36,7 +38,7 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 const IDLE_MS: Millis = 30_000;
 /// After this time without a fetch, the group may have been empty, and an administrator may have reset it.
 const UNUSED_MS: Millis = 2_000;
-/// Members are sent to look for the leader, and find a new window.
+/// The error for a window that has ended. Members look up the leader again, and get a new window.
 const GONE: StateError = StateError { error: ResponseError::NotLeaderOrFollower, message: None };
 
 const LOGGER: &str = "kafka.server.share.SharePartition";
@@ -72,10 +74,10 @@ enum Usage {
 struct State {
     /// `None` before it is loaded, and after its end.
     window: Option<Window>,
-    /// Why it could not be loaded.
+    /// Why the window could not be loaded.
     failure: Option<StateError>,
     usage: Usage,
-    /// Why its dead letters are not written.
+    /// Why the window's dead letters cannot be written.
     blocked: Option<BlockedLetters>,
     /// The `share.auto.offset.reset` that chose the start offset, until it is stored. A new leader could choose a higher offset.
     unstored_choice: Option<OffsetReset>,
@@ -87,7 +89,7 @@ struct State {
     has_warned: bool,
     /// The requests that wait for the next change.
     confirmations: Vec<Confirmation>,
-    /// When the task wakes by itself.
+    /// When the task's timer expires.
     wakes_at: Millis,
 }
 
@@ -235,7 +237,7 @@ impl SharePartition {
         (ranges, if must_store { self.store(&mut state) } else { Stored::default() })
     }
 
-    /// As [`Window::acknowledge`]. The member must not be answered before the wait has ended.
+    /// As [`Window::acknowledge`]. The response must not be sent before the wait has ended.
     ///
     /// # Errors
     /// As [`Window::acknowledge`].
@@ -247,7 +249,7 @@ impl SharePartition {
         config: &ShareConfig,
     ) -> Result<Stored, AcknowledgeError> {
         let (mut state, now) = (self.state.lock(), shares.now());
-        // Nobody holds a record of a window that is still loading.
+        // No member holds a record of a window that is still loading.
         let mut empty = Window::new(Offset::MIN, &[]);
         let counted = state.usable().unwrap_or(&mut empty).acknowledge(member, batches, now, config)?;
         self.note_lock(&mut state, now, config);
@@ -281,7 +283,7 @@ impl SharePartition {
         self.work.notify_one();
     }
 
-    /// Asks for the next change to be stored.
+    /// Makes the task store the window's state. The result waits for that write.
     fn store(&self, state: &mut State) -> Stored {
         let (sender, receiver) = oneshot::channel();
         state.window.iter_mut().for_each(Window::store_again);
@@ -290,7 +292,7 @@ impl SharePartition {
         Stored(Some((Instant::now() + COORDINATOR_TIMEOUT, receiver)))
     }
 
-    /// Wakes the task if a lock that begins now would end before the task wakes by itself.
+    /// Wakes the task if a lock that begins now would expire before the task's timer.
     fn note_lock(&self, state: &mut State, now: Millis, config: &ShareConfig) {
         let lock_ends = now + Millis::from(config.record_lock_duration_ms);
         if lock_ends < state.wakes_at {
@@ -333,7 +335,7 @@ impl SharePartition {
             let written = shares.states.write(&self.key, write).await.map_err(for_members);
             let is_refused = self.on_written(&written);
             for confirmation in confirmations {
-                // The request may have gone with its connection.
+                // The request may have been dropped with its connection.
                 let _ = confirmation.send(written.clone());
             }
             if is_refused {
@@ -381,7 +383,7 @@ impl SharePartition {
         is_current
     }
 
-    /// Returns whether the coordinator has refused the write for good.
+    /// Returns whether the coordinator has rejected the write permanently.
     fn on_written(&self, written: &Result<(), StateError>) -> bool {
         let state = &mut *self.state.lock();
         let Some(window) = &mut state.window else { return true };
@@ -432,7 +434,7 @@ impl SharePartition {
         Ok(origin)
     }
 
-    /// Where a group begins that has no start offset.
+    /// The start offset for a group that has none, according to `share.auto.offset.reset`.
     async fn first_offset(&self, shares: &Shares, reset: OffsetReset) -> Result<Offset, PartitionError> {
         let (partition, _) = shares.led(&self.key)?;
         let age_ms = match reset {
@@ -455,7 +457,8 @@ fn origin(stored: &StoredState) -> Origin {
     }
 }
 
-/// Whether a read shows that the offsets were reset or deleted. The coordinator calls the read of a deleted state invalid.
+/// Whether a read shows that the offsets were reset or deleted. The coordinator returns INVALID_REQUEST for a deleted
+/// state.
 fn is_replaced(read: Result<Origin, &StateError>, confirmed: Origin, last_sent: Offset) -> bool {
     match read {
         Ok(stored) => !stored.continues(confirmed, last_sent),
@@ -463,7 +466,7 @@ fn is_replaced(read: Result<Origin, &StateError>, confirmed: Origin, last_sent: 
     }
 }
 
-/// The error that members get for one of the share coordinator. Source: `SharePartition.fetchPersisterError`.
+/// Translates an error of the share coordinator for members. Source: `SharePartition.fetchPersisterError`.
 fn for_members(StateError { error, message }: StateError) -> StateError {
     let error = match error {
         ResponseError::NotCoordinator

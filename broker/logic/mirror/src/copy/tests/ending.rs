@@ -1,4 +1,4 @@
-//! The cut-over, and the time after it.
+//! The cutover, and the time after it.
 
 use super::*;
 
@@ -59,7 +59,7 @@ fn the_end_is_not_the_early_high_watermark_of_a_new_leader() {
 #[test]
 fn the_end_needs_the_metadata_of_all_brokers() {
     let mut world = World::caught_up();
-    // The former leader still answers, and the new one does not.
+    // The former leader still responds, and the new one does not.
     let newer = Route { leader: 2, leader_epoch: 4, ..world.route };
     world.listings = Some(vec![Listing::Found(world.route), Listing::Found(newer)]);
     world.set(MirrorState::Ending);

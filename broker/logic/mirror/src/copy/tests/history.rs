@@ -118,7 +118,7 @@ fn a_former_leader_with_a_short_log_fails_nothing() {
     world.elect_here();
     world.source = Log::of([batch(0, 10, 2)]);
     world.route.leader_epoch = 2;
-    // The brokers with newer Metadata do not answer.
+    // The brokers with newer Metadata do not respond.
     world.listings = Some(vec![Listing::Found(world.route)]);
     world.check_waits("the source ends at offset 10");
 

@@ -18,7 +18,7 @@ fn wanted(index: i32, offset: Offset) -> PartitionRequest {
     PartitionRequest { name: TopicPartition::new("t", index), request }
 }
 
-/// An answer whose partitions end at 9.
+/// A response whose partitions end at 9.
 fn response(session_id: i32, partitions: &[(i32, &'static str)]) -> FetchResponse {
     let partition_data = |&(index, records): &(i32, &'static str)| {
         let partition_data = PartitionData::default().with_partition_index(index).with_high_watermark(9);

@@ -1,10 +1,12 @@
-//! Fetch v0-3: consumers that know no batches are sent message sets of magic 0 (v0-1) or 1 (v2-3).
+//! Fetch v0-3: down-converts batches to message sets of magic 0 (v0-1) or 1 (v2-3).
 //!
-//! They read up to the high watermark and are sent neither headers nor control batches. v0-2 limit each partition only;
-//! the limit is kept to, except that one message comes in any case. (Kafka 3.9 sends nothing then, and such a consumer
-//! waits for ever.) An answer holds [`RESPONSE_BYTES_MAX`]: partitions beyond that limit come back empty and are fetched next
-//! time. v3's clients move the partitions that were served to the end; older clients do not, so with them each request
-//! begins with another partition. zstd is answered with UNSUPPORTED_COMPRESSION_TYPE (KIP-110).
+//! These consumers read up to the high watermark, and receive neither headers nor control batches. v0-2 have only a
+//! limit for each partition. The response respects it, except that it always has at least one message. (Kafka 3.9 sends
+//! nothing in that case, and the consumer waits forever.)
+//!
+//! A response holds at most [`RESPONSE_BYTES_MAX`]. Partitions beyond that limit are returned empty. Clients of v3 move
+//! the served partitions to the end of their next request. Older clients do not, so the conversion begins with a
+//! different partition in each of their requests. zstd gets UNSUPPORTED_COMPRESSION_TYPE (KIP-110).
 
 use std::sync::Arc;
 
@@ -22,7 +24,7 @@ use tokio::time::Instant;
 
 use super::{Context, ResponseError, code_of};
 
-/// First version with a limit for the whole answer, which the client keeps fair.
+/// First version with a limit for the whole response. Its clients rotate the order of their partitions.
 const MAX_BYTES: i16 = 3;
 
 /// The format that a version's consumers understand; `None` for batches.
@@ -34,7 +36,7 @@ pub(super) fn magic(version: i16) -> Option<Magic> {
     }
 }
 
-/// The answer's rows, with their message sets, and what is to be held until the answer is made of them.
+/// Returns the partitions with their message sets, and a permit that the caller must hold until the response is built.
 pub(super) async fn read<'a>(
     context: &Context<'a>,
     read: &Read<'_>,
@@ -56,7 +58,8 @@ pub(super) async fn read<'a>(
         }
 
         drop(permit);
-        // All that lies before the end is nothing to these consumers. Answered now, they would ask again at once.
+        // The remaining batches yield no messages for these consumers. After an immediate response they would fetch
+        // again at once.
         read.more(slots).await;
     }
 }
@@ -139,7 +142,7 @@ pub(super) fn code_of_conversion(error: &ConvertError) -> ResponseError {
     }
 }
 
-/// As Kafka does, a topic whose configuration asks for zstd is not looked into.
+/// As in Kafka, a topic with `compression.type=zstd` fails without a check of its batches.
 fn stores_zstd(context: &Context<'_>, image: &MetadataImage, topic: &str) -> bool {
     context.node.log_config(image, topic).compression_type == CompressionType::Zstd
 }

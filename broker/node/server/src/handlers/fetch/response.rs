@@ -1,4 +1,4 @@
-//! Makes the answer to a consumer from the rows of its read, and tells the fetch session what the consumer hears.
+//! Builds the response to a consumer's Fetch from the partition reads, and records in the fetch session what is sent.
 
 use std::sync::Arc;
 
@@ -19,21 +19,20 @@ use super::super::support::endpoints::{current_leader, endpoint};
 use super::{Context, code_of, converted, topic_of};
 
 const NODE_ENDPOINTS: i16 = 16;
-/// First version whose clients know KAFKA_STORAGE_ERROR; those before are told to look for the leader again.
+/// First version whose clients know KAFKA_STORAGE_ERROR. Older clients get NOT_LEADER_OR_FOLLOWER instead.
 const STORAGE_ERROR: i16 = 6;
 
-/// An answer that is being made.
 struct ResponseBuilder<'a> {
     context: &'a Context<'a>,
     topics: Vec<TopicResponse>,
     last_topic: Option<TopicKey>,
-    /// The rows of partitions that the consumer cannot see in the metadata.
+    /// The reads of partitions that are unknown, or that the consumer may not read.
     unknown: Vec<PartitionRead>,
-    /// The leaders that rows name.
+    /// The brokers that the response names as current leaders.
     leaders: Vec<i32>,
 }
 
-/// The answer with `reads`, and in a full fetch also with the quiet slots.
+/// Builds the response from `reads`. A full fetch also lists the partitions that had nothing new to read.
 pub(super) fn make(
     context: &Context<'_>,
     kind: Kind,
@@ -74,7 +73,7 @@ pub(super) fn add_losses(context: &Context<'_>, response: &mut FetchResponse) {
 }
 
 impl ResponseBuilder<'_> {
-    /// Adds a row. If it begins a topic, that gets `capacity` for so many rows.
+    /// Adds a partition. If it begins a new topic, that topic allocates space for `capacity` partitions.
     fn add(&mut self, read: PartitionRead, capacity: usize) {
         if !read.is_known() {
             return self.unknown.push(read);
@@ -116,7 +115,7 @@ impl ResponseBuilder<'_> {
         let is_unknown_error = error == ResponseError::KafkaStorageError && self.context.version < STORAGE_ERROR;
         let sent_error = if is_unknown_error { ResponseError::NotLeaderOrFollower } else { error };
         let mut response = PartitionResponse::new(wanted.partition, sent_error.code());
-        // Rows that no read was tried for carry an empty list, those whose read failed none.
+        // The list is empty if no read was attempted, and null if the read failed.
         response.aborted_transactions = (!is_known).then(Vec::new);
 
         if matches!(failure, Failure::Partition(_))
@@ -131,7 +130,8 @@ impl ResponseBuilder<'_> {
     }
 
     fn finish(mut self) -> FetchResponse {
-        // Kafka answers the partitions that it has read first, then unknown topic ids, then the other refused partitions.
+        // Kafka returns the partitions that it has read first, then unknown topic ids, then the other rejected
+        // partitions.
         let mut unknown = std::mem::take(&mut self.unknown);
         unknown.sort_by_key(|read| !matches!(read.outcome, Err(Failure::UnknownTopicId)));
         for PartitionRead { wanted, outcome, .. } in unknown {

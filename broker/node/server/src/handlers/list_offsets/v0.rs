@@ -1,8 +1,8 @@
-//! ListOffsets v0: where segments begin that were last changed before a time, and the log's end.
+//! ListOffsets v0: the base offsets of the segments that were last modified before a time, and the log end offset.
 //!
-//! Consumers of Kafka 0.8 and 0.9 find the ends of a log with it: timestamp -1 and one offset is the end, -2 the start.
-//! The times are those of the files, not of records. A consumer, replica id -1, sees nothing above the high watermark.
-//! A partition named twice is answered twice. Source: `KafkaApis.handleListOffsetRequestV0`,
+//! Consumers of Kafka 0.8 and 0.9 request one offset to find the bounds of a log: timestamp -1 for the end, and -2 for
+//! the start. The times are those of the files, not of records. A consumer (replica id -1) sees nothing above the high
+//! watermark. A partition that is named twice is returned twice. Source: `KafkaApis.handleListOffsetRequestV0`,
 //! `UnifiedLog.legacyFetchOffsetsBefore`, `Partition.legacyFetchOffsetsForTimestamp` of Kafka 3.9.
 
 use std::convert::Infallible;
@@ -18,10 +18,10 @@ use super::{
     partition_by_name,
 };
 
-/// Offsets in one answer: a row of 16 bytes may ask for as many as its log has segments, and there may be 65 thousand
-/// rows in a MiB. Rows beyond this limit are refused.
+/// Maximum offsets in one response. A request entry of 16 bytes may ask for one offset per segment, and a MiB holds 65
+/// thousand entries. Entries beyond this limit are rejected.
 const OFFSETS_MAX: usize = 1 << 20;
-/// Any leader epoch will do.
+/// Skips the check of the leader epoch.
 const ANY_EPOCH: i32 = -1;
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
@@ -80,7 +80,7 @@ async fn find(
     check_role(&partition, ANY_EPOCH, replica_id)?;
     maybe_stale.check(&partition, requested.timestamp)?;
 
-    // Kafka fails to make a list of fewer than no elements.
+    // Kafka fails with this error if the count is negative.
     let count_max = usize::try_from(requested.max_num_offsets).map_err(|_| ResponseError::UnknownServerError)?;
     let offsets = look_up(&partition, requested.timestamp, count_max, context.node.now())
         .await
@@ -97,13 +97,13 @@ async fn look_up(
     let offsets = match timestamp {
         EARLIEST => vec![partition.log_start_offset(); count_max.min(1)],
         LATEST => partition.read(|reader| reader.segment_offsets_before(None, count_max, now))?,
-        // The times of files are asked of the disk.
+        // The modification times of the files are read from the disk.
         timestamp => partition.search(|reader| reader.segment_offsets_before(Some(timestamp), count_max, now)).await?,
     };
     Ok(offsets)
 }
 
-/// Offsets above the high watermark are not for consumers, who are told of the high watermark instead of all of them.
+/// Replaces all offsets above the high watermark by the high watermark, because consumers must not see them.
 fn visible(mut offsets: Vec<i64>, high_watermark: i64) -> Vec<i64> {
     let hidden = offsets.iter().take_while(|offset| **offset > high_watermark).count();
     if hidden > 0 {

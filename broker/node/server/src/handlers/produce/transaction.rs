@@ -1,8 +1,9 @@
-//! The transaction that a Produce request writes to: does its coordinator know the partitions (KIP-890)?
+//! Verifies with the transaction coordinator that the partitions of a Produce request are in the transaction (KIP-890).
 //!
-//! From v12 on writing adds a partition to the transaction. Older clients have said so before, which is verified: a partition that the
-//! coordinator does not know would never get a marker. Only a batch that begins the transaction in its partition costs a question.
-//! Source: `ReplicaManager.handleProduceAppend`, `maybeSendPartitionsToTransactionCoordinator`.
+//! From v12 on, a write adds its partition to the transaction. Older clients send AddPartitionsToTxn first, and the
+//! broker verifies that, because a partition that the coordinator does not know would never get a marker. Only a batch
+//! that begins the transaction in its partition needs a request to the coordinator. Source:
+//! `ReplicaManager.handleProduceAppend`, `maybeSendPartitionsToTransactionCoordinator`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,13 +28,14 @@ use crate::coordinators::TransactionSupport;
 const ABORTABLE: i16 = 11;
 /// First version that adds partitions by writing.
 const ADDS_PARTITION: i16 = 12;
-/// Markers in partitions of this broker are written in less: the configured backoff is where doubling ends.
+/// The backoff doubles from this value up to the configured one. Markers in local partitions are written faster than
+/// the configured backoff.
 const FIRST_BACKOFF: Duration = Duration::from_millis(1);
 
 /// How each transactional batch of a request may be appended.
 pub(super) type Admissions = BTreeMap<(Uuid, i32), Result<AppendOrigin, ProduceError>>;
 
-/// A transactional batch and where it goes.
+/// A transactional batch and its partition.
 pub(super) struct Batch<'a> {
     pub(super) topic: &'a TopicImage,
     pub(super) index: i32,
@@ -76,7 +78,8 @@ pub(super) async fn admit(
     let mut pause = FIRST_BACKOFF;
     loop {
         let (admissions, is_ending) = admit_once(context, transactional_id, producer, batches, support).await;
-        // The transaction before this one is about to end: waiting here is cheaper than sending everything again.
+        // The previous transaction is about to end. Waiting here is cheaper than a retry of the whole request by the
+        // producer.
         if !is_ending || support != TransactionSupport::AddPartition || started.elapsed() >= backoff_max {
             return Ok(admissions);
         }
@@ -85,7 +88,7 @@ pub(super) async fn admit(
     }
 }
 
-/// Also whether the coordinator is busy with the end of a transaction.
+/// One attempt. Also returns whether the coordinator is still ending the previous transaction.
 async fn admit_once(
     context: &Context<'_>,
     transactional_id: &str,
@@ -122,7 +125,8 @@ async fn admit_once(
     (admissions, is_ending)
 }
 
-/// What a producer hears for an error of its coordinator: old ones do not try again for all that pass.
+/// Translates a coordinator's error for the producer. Old producers do not retry all retriable coordinator errors, so
+/// those become NOT_ENOUGH_REPLICAS.
 fn error_of_coordinator(error: ResponseError, support: TransactionSupport) -> ProduceError {
     let underlying = match error {
         ResponseError::InvalidTxnState => {

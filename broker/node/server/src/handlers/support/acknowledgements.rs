@@ -1,4 +1,5 @@
-//! What ShareFetch and ShareAcknowledge have in common: the member, its acknowledgements, and the way to another leader.
+//! Code that ShareFetch and ShareAcknowledge share: identifies the member, applies its acknowledgements, and names the
+//! current leaders.
 //!
 //! Source: `KafkaApis.handleAcknowledgements`.
 
@@ -22,7 +23,7 @@ const MEMBER_ID_MAX: usize = 36;
 /// An error code and its message.
 pub(crate) type Verdict = (i16, Option<Arc<str>>);
 
-/// The sender of a request, if share groups are served and it may read its group.
+/// The member that sent a request, if share groups are enabled and it may read its group.
 pub(crate) fn member(
     context: &Context<'_>,
     read: OnGroup,
@@ -50,12 +51,14 @@ pub(crate) fn check_partition(
     if topic.partitions.contains_key(&index) { Ok(()) } else { Err(ResponseError::UnknownTopicOrPartition) }
 }
 
-/// Acknowledgements that the windows have taken or refused. Their answer waits for the share coordinator.
+/// Acknowledgements that were accepted or rejected locally. The result of the accepted ones waits for the share
+/// coordinator.
 #[derive(Default)]
 pub(crate) struct Acknowledged(BTreeMap<PartitionId, Result<Stored, Verdict>>);
 
 impl Acknowledged {
-    /// Hands the acknowledgements of a request to the windows. Of a partition that it names twice, the last ones count.
+    /// Applies the acknowledgements of a request to the share-partitions. If a partition is named twice, its last entry
+    /// counts.
     pub(crate) fn begin(
         context: &Context<'_>,
         read: OnTopic,
@@ -89,7 +92,7 @@ impl Acknowledged {
             });
             acknowledged.insert(partition, outcome);
         }
-        // As in Kafka, partitions without acknowledgements are answered only beside others.
+        // As in Kafka, partitions without acknowledgements are returned only if another partition has some.
         acknowledged.retain(|_, outcome| has_batches || outcome.is_err());
         Self(acknowledged)
     }
@@ -114,7 +117,7 @@ impl Acknowledged {
     }
 }
 
-/// The leaders that an answer names to a member that has asked the wrong broker (KIP-951).
+/// The current leaders that a response names to a member that sent its request to the wrong broker (KIP-951).
 #[derive(Default)]
 pub(crate) struct Leaders(BTreeSet<i32>);
 

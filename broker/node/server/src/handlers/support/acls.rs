@@ -1,4 +1,4 @@
-//! What DescribeAcls, CreateAcls and DeleteAcls share.
+//! Code that DescribeAcls, CreateAcls and DeleteAcls share.
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
@@ -27,7 +27,7 @@ pub(crate) fn decode_known<T: Decodable>(
     Ok(request)
 }
 
-/// Has the controller change ACLs. An error is the code and the message for every row of the answer.
+/// Submits a change of ACLs to the controller. An error has the code and the message for every entry of the response.
 pub(crate) async fn change<R: Clone>(
     context: &Context<'_>,
     call: impl Into<Call<R>>,

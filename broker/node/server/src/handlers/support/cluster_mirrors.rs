@@ -1,7 +1,8 @@
 //! ClusterMirrors, a request of our own: `milena_mirror::api` has its JSON.
 //!
-//! Permissions come first, so a stranger learns nothing and makes no broker connect anywhere. The body may hold passwords, so no
-//! message repeats any of it but names and patterns. Every change is logged with its principal.
+//! Permissions are checked first, so an unauthorized client learns nothing and cannot make the broker open a
+//! connection. The body may hold passwords, so messages quote only its names and patterns. Every change is logged with
+//! its principal.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ const BODY_BYTES_MAX: usize = 2 << 20;
 /// Maximum size of a body that is read for a client without ALTER.
 const DESCRIBE_BYTES_MAX: usize = 1024;
 
-/// Returns the error code and what follows it.
+/// Returns the error code and the rest of the response body.
 pub(super) async fn handle(context: &Context<'_>, body: &[u8]) -> (i16, Vec<u8>) {
     match serve(context, body).await {
         Ok(json) => (0, json),
@@ -38,7 +39,7 @@ async fn serve(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, OperationE
         .map_err(|error| OperationError::new(ResponseError::UnknownServerError, error.to_string()))
 }
 
-/// The request, if the client may make it.
+/// Parses the request, and checks the client's permission for it.
 fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, OperationError> {
     let alter = OnCluster::listed(Alter);
     let bytes_max = if alter.allows(context) { BODY_BYTES_MAX } else { DESCRIBE_BYTES_MAX };
@@ -58,7 +59,7 @@ fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, OperationError> 
     request.map_err(OperationError::invalid)
 }
 
-/// Returns the topics of the answer.
+/// Returns the topics of the response.
 async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>, OperationError> {
     let (node, mut topics) = (context.node, Vec::new());
     operations::check_version(node).await?;

@@ -117,7 +117,7 @@ pub(crate) fn error_of_alteration(error: InvalidAlteration) -> (ResponseError, S
     }
 }
 
-/// Sorts the rows of an answer into the order of the request's resources. A resource may be named more than once.
+/// Sorts the results into the order of the request's resources. A resource may be named more than once.
 pub(crate) fn in_order<K: Ord, R>(order: &[K], results: Vec<(K, R)>) -> Vec<R> {
     let mut by_key: BTreeMap<K, VecDeque<R>> = BTreeMap::new();
     for (key, result) in results {

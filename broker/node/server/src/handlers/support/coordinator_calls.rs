@@ -1,4 +1,4 @@
-//! Asks the coordinators of groups and transactions.
+//! Sends requests to the coordinators of groups and transactions.
 
 use std::sync::Arc;
 
@@ -11,10 +11,11 @@ use milena_coordinator::transaction::request::{TransactionReply, TransactionRequ
 use crate::coordinators::{Answer, Coordinators};
 use crate::handlers::context::Context;
 
-/// So many rows of a request wait together for the replicas of their coordinators. Each takes kilobytes meanwhile.
+/// Maximum entries of a request that wait concurrently for their coordinators. Each uses kilobytes of memory meanwhile.
 const CONCURRENCY_MAX: usize = 500;
 
-/// Answers the groups or transactions of a request in their order. They share their waits for replicas.
+/// Serves the groups or transactions of a request concurrently, so that their waits for replication overlap. The
+/// results keep the order of `entries`.
 pub(crate) async fn map_concurrently<T, F: Future>(entries: Vec<T>, serve: impl Fn(T) -> F) -> Vec<F::Output> {
     let (mut results, mut rest) = (Vec::with_capacity(entries.len()), entries.into_iter());
     while rest.len() > 0 {
@@ -23,7 +24,8 @@ pub(crate) async fn map_concurrently<T, F: Future>(entries: Vec<T>, serve: impl 
     results
 }
 
-/// Sends a request to the coordinator of a group. `refused` makes the answer if this broker has no such coordinator.
+/// Sends a request to the coordinator of a group. `extract` takes the response from the reply. `refused` builds the
+/// response if the call fails, for example because this broker is not the coordinator.
 pub(crate) async fn call_group_coordinator<T: Send + 'static>(
     context: &Context<'_>,
     group: &str,
@@ -38,8 +40,8 @@ pub(crate) async fn call_group_coordinator<T: Send + 'static>(
     })
 }
 
-/// Sends a request to the coordinator of a transaction and returns the producer id and epoch to use from now on. If the
-/// coordinator needs a new producer id, takes one and asks again.
+/// Sends a request to the coordinator of a transaction, and returns the producer id and epoch to use from now on. If
+/// the coordinator needs a new producer id, allocates one and repeats the request.
 pub(crate) async fn call_for_producer(
     context: &Context<'_>,
     transactional_id: &str,

@@ -1,4 +1,4 @@
-//! Where clients reach the brokers and the controllers of the cluster.
+//! The addresses at which clients reach the brokers and the controllers.
 
 use std::net::IpAddr;
 
@@ -22,8 +22,8 @@ pub(crate) struct Endpoint {
     pub(crate) rack: Option<StrBytes>,
 }
 
-/// Who leads a partition, and its leader epoch. A client that is sent away goes there at once (KIP-951). The replica here hears of another leader before
-/// the metadata that requests see has it.
+/// The leader and the leader epoch of a partition, so that a rejected client can go to the leader at once (KIP-951).
+/// The local replica is checked first, because it learns of a new leader before the published metadata image has it.
 pub(crate) fn current_leader(node: &Node, topic_id: Uuid, partition: i32) -> Option<(i32, LeaderEpoch)> {
     let known_here = node.replicas.get(topic_id, partition).ok().and_then(|partition| {
         let published = partition.published();
@@ -43,7 +43,8 @@ pub(crate) fn endpoint(context: &Context<'_>, broker: &BrokerRegistration) -> Op
     advertised(context.node, &context.connection.listener, broker, reached)
 }
 
-/// The same without a request. `reached` replaces the registered host. A dynamic `advertised.listeners` outranks both.
+/// As [`endpoint`], without a request. `reached` replaces the registered host. A dynamic `advertised.listeners`
+/// overrides both.
 pub(crate) fn advertised(
     node: &Node,
     listener: &str,
@@ -72,16 +73,16 @@ pub(crate) fn controllers(context: &Context<'_>) -> Vec<Endpoint> {
     all
 }
 
-/// The voters at the addresses that `controller.quorum.voters` or the metadata log gives them. A lone one is where it
-/// says, or where it was reached.
+/// The voters, with their addresses from `controller.quorum.voters` or the metadata log. If this node is the only voter
+/// of a dynamic quorum, it has its advertised address, or else the address to which the client connected.
 fn voters(context: &Context<'_>, quorum: &QuorumStatus) -> Vec<Endpoint> {
     if context.node.controller.kraft_version() == 0 {
         let voters = context.node.config.quorum.voters.iter();
         return voters.map(|voter| without_rack(voter.node_id, text(&voter.host), voter.port)).collect();
     }
     let id = context.node.id;
-    // A new controller knows no voters yet, and names nobody. Java's admin client then asks again; after a list without the
-    // active controller it would wait for `metadata.max.age.ms`.
+    // A new controller knows no voters yet, and returns an empty list. Java's admin client then retries. After a list
+    // without the active controller it would wait for `metadata.max.age.ms`.
     if !quorum.voters.is_empty() && quorum.voters.iter().all(|voter| voter.node.id == id) {
         let local = context.connection.local;
         let advertised = context.node.config.controller_listeners.first().map(|listener| &listener.advertised);
@@ -93,7 +94,7 @@ fn voters(context: &Context<'_>, quorum: &QuorumStatus) -> Vec<Endpoint> {
     quorum.voters.iter().filter_map(|voter| endpoint_of_controller(context, voter)).collect()
 }
 
-/// Its listener with the name of this request's listener, or else its first one.
+/// The controller's listener with the same name as this request's listener, or else its first listener.
 fn endpoint_of_controller(context: &Context<'_>, member: &QuorumReplica) -> Option<Endpoint> {
     let listeners = &member.endpoints.0;
     let listener = listeners.iter().find(|it| *it.name == *context.connection.listener).or(listeners.first())?;
@@ -104,7 +105,7 @@ fn without_rack(id: i32, host: StrBytes, port: u16) -> Endpoint {
     Endpoint { id: BrokerId(id), host, port: i32::from(port), rack: None }
 }
 
-/// An address as clients are told it.
+/// Formats an IP address as a host for clients.
 fn shown(ip: IpAddr) -> StrBytes {
     if ip.is_loopback() { StrBytes::from_static_str("localhost") } else { text(&ip.to_string()) }
 }

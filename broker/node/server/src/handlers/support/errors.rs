@@ -58,7 +58,7 @@ pub(crate) fn code_of(error: &PartitionError) -> ResponseError {
         PartitionError::Refused(refusal) => code_of_refusal(*refusal),
         // Never OFFSET_OUT_OF_RANGE, at which a consumer would skip records. The download has logged its failure.
         PartitionError::Tier(_) => ResponseError::UnknownServerError,
-        // The topic was deleted meanwhile, or an earlier line has reported why the log is offline.
+        // The topic was deleted meanwhile, or an earlier log line has reported why the log is offline.
         PartitionError::Storage(StorageError::Offline | StorageError::Broken(_)) => ResponseError::KafkaStorageError,
         // Retention or the deletion of a topic can remove a file between the plan of a read and the read.
         PartitionError::Storage(StorageError::Disk(error)) if error.source.kind() == ErrorKind::NotFound => {

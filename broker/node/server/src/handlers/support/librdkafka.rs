@@ -1,4 +1,4 @@
-//! A workaround for consumers that are built on librdkafka, whose OffsetFetch meets a moving coordinator.
+//! A workaround for consumers based on librdkafka that send OffsetFetch while their coordinator is moving.
 //!
 //! After an assignment, librdkafka asks for the committed offsets. If the whole group is refused with NOT_COORDINATOR or
 //! COORDINATOR_NOT_AVAILABLE, it reports one error and never asks again: the consumer keeps its partitions and reads
@@ -6,7 +6,7 @@
 //! group keeps its error, which makes librdkafka look for the coordinator, and every partition gets that code beside it.
 //!
 //! Needed by librdkafka 2.0.2 to 2.12.1, the oldest and newest releases that were tried. Other clients get
-//! Kafka's answer, without partitions.
+//! Kafka's response, without partitions.
 
 use kafka_protocol::ResponseError::{
     self, CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator, UnstableOffsetCommit,

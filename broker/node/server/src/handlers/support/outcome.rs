@@ -1,10 +1,10 @@
-//! The error codes of an answer, taken from the message before it is encoded.
+//! The error codes of a response, taken from the message before it is encoded.
 //!
-//! A reply carries them to the connection, which counts them once, when it sends the answer.
+//! A reply carries them to the connection, which counts them once, when it sends the response.
 
 use milena_protocol::fetch_response::FetchResponse;
 
-/// The messages of the `kafka-protocol` crate, and our own in place of some.
+/// The messages of the `kafka-protocol` crate, with Milena's replacements for some.
 mod messages {
     pub(crate) use kafka_protocol::messages::*;
     pub(crate) use milena_protocol::messages::share_fetch::{ShareAcknowledgeResponse, ShareFetchResponse};
@@ -14,10 +14,10 @@ mod messages {
     pub(crate) use milena_protocol::messages::write_txn_markers::WriteTxnMarkersResponse;
 }
 
-/// How a request ended. It allocates only if there is an error.
+/// The errors of a response, for the metrics. It allocates only if there is an error.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// Each error code of the answer but NONE, and how often it occurs.
+    /// Each error code of the response except NONE, and how often it occurs.
     pub errors: Vec<(i16, u32)>,
     /// Whether the request is a Fetch of a follower.
     pub is_replication: bool,
@@ -55,7 +55,7 @@ impl HasOutcome for FetchResponse {
     }
 }
 
-/// The lines: `Response: path, path;`. A path leads through arrays to an error code.
+/// Each line has the form `Response: path, path;`. A path leads through array fields to an error code.
 macro_rules! error_codes {
     ($($response:ident: $($($field:ident).+),+;)*) => {
         $(impl HasOutcome for messages::$response {

@@ -1,8 +1,8 @@
 //! The requests that Kafka does not have. ApiVersions does not list them.
 //!
-//! Each has only version 0, with header version 1. Each answer has header version 0 and begins with an error code.
+//! Each has only version 0, with header version 1. Each response has header version 0 and begins with an error code.
 //!
-//! | request | permission | body | answer |
+//! | request | permission | body | response |
 //! |---|---|---|---|
 //! | DescribeActivity | DESCRIBE on the cluster | none | JSON (`milena_metrics::activity`) |
 //! | HighWatermarks | CLUSTER_ACTION | topic ids and partitions | an offset for each, or -1 where this broker does not lead |
@@ -211,7 +211,8 @@ async fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
     serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
 }
 
-/// Each partition is named by its first replica that is online.
+/// The partitions without a leader that wait for other brokers. Only the first online replica of a partition reports
+/// it.
 fn waiting(context: &Context<'_>) -> Vec<(String, i32, Vec<i32>)> {
     let image = context.node.image();
     let partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
@@ -278,7 +279,7 @@ fn topics(context: &Context<'_>) -> Vec<TopicRates> {
     rates.collect()
 }
 
-/// How many are open, and the busiest.
+/// The number of open connections, and the busiest of them.
 fn connections(context: &Context<'_>) -> (usize, Vec<Connection>) {
     let mut open = context.node.counters.clients.open();
     open.sort_by_cached_key(|it| std::cmp::Reverse((it.bytes_in.rates().last + it.bytes_out.rates().last) as u64));

@@ -26,7 +26,7 @@ pub(crate) struct On<R> {
     resource: PhantomData<R>,
 }
 
-/// The permission for an operation on the cluster, which has no name to supply.
+/// The permission for an operation on the cluster. Its checks need no resource name.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OnCluster(On<Cluster>);
 
@@ -70,7 +70,7 @@ impl<R: Resource> On<R> {
         Self { operation, resource: PhantomData }
     }
 
-    /// Decides about a resource that the request names, and logs the decision.
+    /// Authorizes the operation on a resource that the request names, and logs the decision.
     pub(crate) fn check(self, context: &Context<'_>, name: &str) -> Result<(), ResponseError> {
         let node = context.node;
         let Some(authorizer) = &node.config.authorizer else { return Ok(()) };
@@ -89,7 +89,7 @@ impl<R: Resource> On<R> {
         Err(R::DENIED)
     }
 
-    /// Decides without a log line: to filter a list, or where another permission would do as well.
+    /// Authorizes without logging. Use it to filter a list, or where another permission would also be sufficient.
     #[must_use]
     pub(crate) fn allows(self, context: &Context<'_>, name: &str) -> bool {
         let Some(authorizer) = &context.node.config.authorizer else { return true };
@@ -147,7 +147,7 @@ impl OnCluster {
     }
 }
 
-/// The image to decide by; `None` if its ACLs matter and may be outdated.
+/// The metadata image for authorization. `None` if its ACLs may be stale, unless the client is a super user.
 fn current_image(context: &Context<'_>, authorizer: &Authorizer) -> Option<Arc<MetadataImage>> {
     let is_current = context.node.has_current_acls.load(Ordering::Acquire);
     (is_current || authorizer.is_super_user(&context.connection.principal)).then(|| context.node.image())

@@ -1,11 +1,13 @@
-//! Gives the batches after a refused one the same error, where Kafka says OUT_OF_ORDER_SEQUENCE_NUMBER.
+//! Returns the error of a rejected batch for the following batches too, where Kafka returns
+//! OUT_OF_ORDER_SEQUENCE_NUMBER.
 //!
-//! A producer has up to five batches under way. If the first finds no topic, no leader or too few replicas, and the second comes just after
-//! that has changed, the second is out of order. librdkafka then raises its epoch, and so duplicates every batch whose outcome it
-//! does not know, in all partitions. With the first batch's error it only tries again.
+//! A producer has up to five batches in flight. If the first finds no topic, no leader or too few replicas, and the
+//! second arrives just after that has changed, the second is out of order. librdkafka then bumps its epoch, and so
+//! duplicates every batch whose outcome it does not know, in all partitions. With the first batch's error it only
+//! retries.
 //!
-//! If the log does not know the producer, Kafka even accepts the second batch: any sequence number may begin. librdkafka then
-//! reports the first one as delivered, too, although it is lost.
+//! If the log does not know the producer, Kafka even accepts the second batch, because a new producer may begin with
+//! any sequence number. librdkafka then reports the first batch as delivered too, although it is lost.
 //!
 //! This covers one connection to one leader. `milena_partition_core` has the rule for a change of the leader (`sequence_gaps`).
 
@@ -21,9 +23,10 @@ use milena_partition_core::is_after;
 use milena_protocol::ProducerId;
 use uuid::Uuid;
 
-/// After this time, Produce is answered as if no batch had been refused.
+/// How long the error of a rejected batch affects later batches.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
-/// Maximum partitions remembered before unknown ones are left out. A client can invent any number of these.
+/// Above this number of remembered partitions, errors of unknown partitions are not stored. A client can invent any
+/// number of those.
 const PARTITIONS_MAX: usize = 4096;
 
 /// Identifies a topic as a request names it, whether it exists or not: by its id, or by a hash of its name.

@@ -9,22 +9,21 @@ pub(crate) const DUPLICATE_NAME: &str = "Duplicate topic name.";
 
 /// Accepts each name twice at most.
 ///
-/// Kafka answers a name as often as a request repeats it. The answer can be a million times as large as the name, so that
-/// a small request could use up all memory. Kafka's own clients never repeat a name.
+/// Kafka returns a result as often as a request repeats its name. A result can be a million times as large as the name,
+/// so a small request could exhaust the memory. Kafka's own clients never repeat a name.
 pub(crate) struct TwiceAtMost<T>(BTreeSet<(T, bool)>);
 
 impl<T: Clone + Ord> TwiceAtMost<T> {
-    /// No name has been accepted yet.
     pub(crate) fn new() -> Self {
         Self(BTreeSet::new())
     }
 
-    /// Whether this is the first or the second time that `name` comes.
+    /// Whether this is the first or the second occurrence of `name`.
     pub(crate) fn accepts(&mut self, name: T) -> bool {
         self.0.insert((name.clone(), false)) || self.0.insert((name, true))
     }
 
-    /// Removes every name that comes for the third time or later.
+    /// Removes the third and later occurrences of each name.
     pub(crate) fn of(mut names: Vec<T>) -> Vec<T> {
         let mut named = Self::new();
         names.retain(|name| named.accepts(name.clone()));

@@ -1,4 +1,5 @@
-//! Which APIs a listener serves: all but one on a broker's, those of `ControllerApis` on the controllers'.
+//! The APIs that each type of listener serves. A broker listener serves all but UpdateRaftVoter, and a controller
+//! listener those of Kafka's `ControllerApis`.
 
 use kafka_protocol::messages::ApiKey;
 use milena_protocol::api::key_of;
@@ -6,7 +7,7 @@ use milena_protocol::api::key_of;
 use crate::handlers::context::EndpointType;
 use crate::handlers::{APIS, Api};
 
-/// The APIs of `ControllerApis` that are no business between nodes.
+/// The APIs of `ControllerApis`, without the internal requests between nodes other than UpdateRaftVoter.
 const ON_CONTROLLERS: [i16; 30] = [
     key_of("SaslHandshake"),
     key_of("ApiVersions"),
@@ -40,7 +41,7 @@ const ON_CONTROLLERS: [i16; 30] = [
     key_of("UnregisterController"),
 ];
 
-/// What is served on listeners of this type.
+/// The APIs that listeners of this type serve.
 pub fn served_on(endpoint_type: EndpointType) -> impl Iterator<Item = &'static Api> {
     APIS.iter().filter(move |api| match endpoint_type {
         EndpointType::Broker => api.key != ApiKey::UpdateRaftVoter as i16,

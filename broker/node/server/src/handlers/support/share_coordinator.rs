@@ -1,4 +1,4 @@
-//! Asks this broker's share coordinator about the partitions of a request (keys 83 to 87).
+//! Passes the partitions of a request to this broker's share coordinator (keys 83 to 87).
 //!
 //! Source: `ShareCoordinatorService`.
 
@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::coordinator_calls::map_concurrently;
 use crate::handlers::context::Context;
 
-/// The answer for one partition.
+/// The share coordinator's reply for one partition.
 pub(crate) struct PartitionReply {
     pub(crate) partition: i32,
     pub(crate) error_code: i16,
@@ -40,8 +40,8 @@ impl PartitionReply {
 /// The partitions of a request, by topic.
 pub(crate) type Topics = Vec<(Uuid, Vec<(i32, StateRequest)>)>;
 
-/// Answers each partition once; its last row counts. As in Kafka, the answer is empty if the group's id is, or if a topic has no
-/// partitions.
+/// Returns one reply for each partition. If a partition is named twice, its last entry counts. As in Kafka, the result
+/// is empty if the group id is empty, or if a topic has no partitions.
 pub(crate) async fn call_share_coordinator(
     context: &Context<'_>,
     allowed: Result<(), ResponseError>,

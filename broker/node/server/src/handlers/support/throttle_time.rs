@@ -1,4 +1,4 @@
-//! Writes `throttle_time_ms` into an encoded answer. The schema tells where the field is, so handlers need not know of quotas.
+//! Writes `throttle_time_ms` into an encoded response. The schema tells where the field is, so handlers need not know of quotas.
 
 use bytes::BytesMut;
 use milena_protocol::api;

@@ -1,8 +1,8 @@
 //! Charges requests to the quotas of their clients (KIP-13, KIP-124, KIP-599).
 //!
-//! A request that exceeds a quota is served and answered at once. The answer carries the longest throttle time of all its
-//! quotas, and the connection reads no request for that long (KIP-219). Only Fetch and ShareFetch differ: their answers are empty.
-//! Fetches of followers and transaction markers are exempt.
+//! A request that exceeds a quota is served without delay. The response carries the longest throttle time of all its
+//! quotas, and the connection reads no request for that long (KIP-219). Only Fetch and ShareFetch differ: their
+//! throttled responses are empty. Fetches of followers and transaction markers are exempt.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -49,7 +49,7 @@ fn is_exempt(context: &Context<'_>) -> bool {
         // These handlers charge consumers themselves.
         Ok(ApiKey::Fetch | ApiKey::ShareFetch) => true,
         Ok(ApiKey::WriteTxnMarkers) => OnCluster::listed(AclOperation::ClusterAction).allows(context),
-        // It comes before the login, when the user is not known yet.
+        // ApiVersions may arrive before authentication, when the user is not known yet.
         Ok(ApiKey::ApiVersions) => context.is_before_login(),
         _ => false,
     }
@@ -68,7 +68,7 @@ impl ConsumerQuotas {
         (bytes.is_some() || time.is_some()).then_some(Self { bytes, time })
     }
 
-    /// An answer with more bytes would always be throttled.
+    /// The size above which a response would always be throttled.
     pub(crate) fn bytes_max(&self, context: &Context<'_>) -> i32 {
         self.bytes.as_ref().map_or(i32::MAX, |quota| context.node.quotas.fetch_bytes_max(quota))
     }

@@ -1,4 +1,4 @@
-//! What the four APIs of delegation tokens (KIP-48) share.
+//! Code that the four APIs of delegation tokens (KIP-48) share.
 
 use kafka_protocol::ResponseError;
 use milena_metadata::decide::Call;
@@ -7,10 +7,11 @@ use milena_protocol::principal::Principal;
 use super::timeouts::ADMIN_TIMEOUT;
 use crate::handlers::context::Context;
 
-/// The times in an answer with an error.
+/// The value of the timestamps in a response with an error.
 pub(crate) const NO_TIMESTAMP: i64 = -1;
 
-/// The peer must have authenticated, and not by a token: a token must not outlive its limit by making another one.
+/// The peer must have authenticated, and not with a token. Otherwise a token could exceed its lifetime by creating
+/// another token.
 pub(crate) fn check_connection(context: &Context<'_>) -> Result<(), ResponseError> {
     if context.connection.by_token || context.connection.principal == Principal::anonymous() {
         return Err(ResponseError::DelegationTokenRequestNotAllowed);
@@ -18,7 +19,7 @@ pub(crate) fn check_connection(context: &Context<'_>) -> Result<(), ResponseErro
     Ok(())
 }
 
-/// Checks the connection, and has the controller decide the request of its principal.
+/// Checks the connection, and submits the request to the controller with the connection's principal.
 pub(crate) async fn submit<T, R: Clone>(context: &Context<'_>, version: i16, request: T) -> Result<R, ResponseError>
 where
     (i16, T, Principal): Into<Call<R>>,

@@ -1,4 +1,4 @@
-//! Changes of the metadata quorum's voters: what AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter share.
+//! Changes the voters of the metadata quorum, for AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::permission::OnCluster;
 use super::wire::text;
 use crate::handlers::context::Context;
 
-/// Has the leader of the quorum change a voter. The code is 0 if it did.
+/// Sends a change of a voter to the quorum's leader. Returns the error code, which is 0 on success, and a message.
 pub(crate) async fn change(
     context: &Context<'_>,
     request: VoterRequest,

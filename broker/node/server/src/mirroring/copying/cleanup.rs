@@ -1,4 +1,4 @@
-//! Reads when the source removes tombstones and markers, for the partitions that this broker leads.
+//! Reads the source's `cleanup.policy` and `delete.retention.ms` for the partitions that this broker leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ const RETENTION: &str = "delete.retention.ms";
 /// Maximum topics in one request.
 const BATCH: usize = 1_000;
 
-/// Starts a task if a partition needs a reading.
+/// Starts a task if the configs of a partition are due to be read.
 pub(super) fn start(link: &Arc<Link>, all: &[&Arc<LedPartition>], task: &mut JoinSet<()>, at: Now) {
     let mut topics: BTreeMap<Arc<str>, Vec<Arc<LedPartition>>> = BTreeMap::new();
     for led in all.iter().filter(|led| led.copy.lock().needs_cleanup(link.settings.refresh_interval_ms as i64, at)) {

@@ -1,4 +1,5 @@
-//! The connections to the source's leaders. Each asks for its partitions, and hands the answers to them.
+//! The connections to the source's leaders. Each sends the requests of its partitions, and passes the responses to
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,16 +20,18 @@ use super::now;
 use crate::mirroring::source::{SourceConnection, SourceError};
 use crate::mirroring::{LOGGER, Link};
 
-/// The sizes of an answer. The largest carries 100 MB/s over a round trip of 50 ms, with time left for the append.
+/// The range of a response's size limit. The maximum allows 100 MB/s over a round trip of 50 ms, with time left for the
+/// append.
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 const RESPONSE_BYTES_MIN: u64 = 16 << 10;
-/// One round of answers of all fetchers takes at most this part of the process's memory. The appends copy it once.
+/// The responses of one round of all fetchers use at most this fraction of the process's memory. The appends copy them
+/// once.
 const MEMORY_PART: u64 = 32;
-/// How many answers' worth of records may wait for slow appends.
+/// Maximum size of the records that wait for slow appends, as a multiple of the response size limit.
 const RESPONSES_WAITING_MAX: usize = 4;
 /// How long the source may hold a Fetch without records.
 const WAIT_MS: i32 = 500;
-/// The wait of a probe, and of a Fetch while a partition is appending or its cut-over is ending.
+/// The wait of a probe, and of a Fetch while a partition is appending or its cutover is ending.
 const SHORT_WAIT_MS: i32 = 50;
 /// How long the next Fetch waits for the appends. It leaves out the partitions that take longer.
 const APPEND_WAIT: Duration = Duration::from_millis(100);
@@ -68,7 +71,7 @@ struct Fetcher {
     has_warned: bool,
 }
 
-/// The questions of one request.
+/// The partitions of one request, each with its part of the request.
 #[derive(Default)]
 struct PartitionRequests<'a> {
     partitions: Vec<&'a Arc<LedPartition>>,
@@ -122,7 +125,7 @@ impl Fetchers {
 }
 
 impl Shared {
-    /// The size limit of one answer. With a throttle, all fetchers together get at most one second's worth of bytes.
+    /// The size limit of one response. With a throttle, all fetchers together get at most one second's worth of bytes.
     fn response_bytes_max(&self) -> usize {
         let all = self.link.settings.throttled_rate.unwrap_or(u64::MAX).min(self.memory_bytes);
         (all / self.count.load(Ordering::Relaxed).max(1) as u64).clamp(RESPONSE_BYTES_MIN, RESPONSE_BYTES_MAX) as usize
@@ -147,7 +150,7 @@ impl Fetcher {
         while self.tasks.join_next().await.is_some() {}
     }
 
-    /// Asks all questions once, and waits until the next round may begin.
+    /// Sends the pending requests of all partitions once, and waits until the next round may begin.
     async fn round(&mut self, partitions: &[Arc<LedPartition>]) {
         let (began, at) = (Instant::now(), now(&self.shared.link.node));
         let (mut bounds, mut probes, mut fetches) =
@@ -276,7 +279,7 @@ impl Fetcher {
         }
     }
 
-    /// Gives each partition its answer, and starts the work on its log. Returns the size of the records.
+    /// Passes each response to its partition, and starts the append or the comparison. Returns the size of the records.
     fn distribute(&mut self, requests: &PartitionRequests<'_>, responses: Vec<Option<SourceResponse>>) -> usize {
         let link = &self.shared.link;
         let (at, mut all_bytes, mut has_news) = (now(&link.node), 0, false);

@@ -1,4 +1,4 @@
-//! Asks the source who leads its partitions, and whether it mirrors ours.
+//! Requests the leaders of the source's partitions, and checks whether the source mirrors this cluster's partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum brokers that are asked at once.
 const BROKERS_AT_ONCE: usize = 16;
 
-/// Asks any broker about these partitions.
+/// Requests the Metadata of these partitions from any broker.
 pub(super) async fn query_any_broker(link: Arc<Link>, partitions: Vec<Arc<LedPartition>>) {
     let Some(response) = first_response(&link, &partitions, &topics(&partitions)).await else { return };
     apply_metadata(&link, &partitions, &[response], None);
 }
 
-/// Asks every broker.
+/// Requests the Metadata of these partitions from every broker.
 pub(super) async fn query_all_brokers(link: Arc<Link>, partitions: Vec<Arc<LedPartition>>) {
     let topics = topics(&partitions);
     let Some(first) = first_response(&link, &partitions, &topics).await else { return };
@@ -49,7 +49,8 @@ pub(super) async fn query_all_brokers(link: Arc<Link>, partitions: Vec<Arc<LedPa
     apply_metadata(&link, &partitions, &responses, Some(are_all));
 }
 
-/// Finds out whether the source's records after the stop offsets are a copy of ours. Without an answer, they count as its own.
+/// Checks whether the source's records after the stop offsets were mirrored from this cluster. If the request fails,
+/// they count as written at the source.
 pub(super) async fn check_writers(link: Arc<Link>) {
     let (all, at) = (link.copying.all(), now(&link.node));
     let unchecked: Vec<_> = all.values().filter(|led| led.copy.lock().needs_writer_check(at)).collect();
@@ -95,7 +96,7 @@ fn apply_metadata(
         let name = &led.partition.topic_partition;
         let listings: Vec<_> = responses.iter().map(|response| response.of(&name.topic, name.partition)).collect();
         let mut copy = led.copy.lock();
-        // The copy may have come to need all brokers' Metadata while the request was under way.
+        // The copy may have begun to need the Metadata of all brokers while the request was in flight.
         if are_all.is_some() || copy.metadata_need(at).is_some_and(|need| need != MetadataNeed::AllBrokers) {
             copy.on_listings(&listings, are_all == Some(true), at);
         }

@@ -19,13 +19,14 @@ use tokio::time::timeout;
 use super::now;
 use crate::mirroring::{LOGGER, Link};
 
-/// How long an append waits for the commit of the one before. After that, the next append shows what is wrong.
+/// How long an append waits for the previous append to be committed. After a timeout, the next append reports any
+/// error.
 const COMMIT_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) struct LedPartition {
     pub(super) partition: Arc<Partition>,
     pub(super) copy: Mutex<PartitionCopy>,
-    /// Whether a task works on an answer. The partition asks nothing meanwhile.
+    /// Whether a task is processing a response. The partition sends no request meanwhile.
     is_processing: AtomicBool,
     has_log_operation: AtomicBool,
 }
@@ -53,12 +54,12 @@ impl LedPartition {
         self.is_processing.load(Ordering::Acquire)
     }
 
-    /// `None` if another task works on an answer. That happens when the partition moves to another fetcher.
+    /// `None` if another task is processing a response. That happens when the partition moves to another fetcher.
     pub(super) fn begin_processing(self: &Arc<Self>) -> Option<ResponseGuard> {
         (!self.is_processing.swap(true, Ordering::AcqRel)).then(|| ResponseGuard(Arc::clone(self)))
     }
 
-    /// Starts the next work on the log, unless the last one is still under way.
+    /// Starts the next operation on the log, unless the previous one is still in progress.
     pub(super) fn start_log_operation(self: &Arc<Self>, link: &Arc<Link>, tasks: &mut JoinSet<()>, at: Now) {
         if self.has_log_operation.load(Ordering::Acquire) {
             return;
@@ -130,13 +131,13 @@ impl LedPartition {
         }
         self.copy.lock().on_aborted(&aborted);
 
-        // A damaged index must not hold a forced cut-over. Nothing then counts as shared.
+        // A corrupt index must not block a forced cutover. No offset then counts as shared with the source.
         let offsets = self.partition.last_aborts().await.unwrap_or((0, 0));
         self.copy.lock().on_last_aborts(offsets);
         Ok(())
     }
 
-    /// Takes an answer. Returns what must be appended, and in which leader epoch.
+    /// Processes a response. Returns the batches to append, and the leader epoch for the append.
     pub(super) fn decide(
         &self,
         request: &SourceRequest,
@@ -151,7 +152,7 @@ impl LedPartition {
 }
 
 impl ResponseGuard {
-    /// Compares the answer with our last batch.
+    /// Compares the response with our last batch.
     pub(super) async fn compare(self, link: Arc<Link>, request: SourceRequest, response: SourceResponse) {
         let (response, last_batch) = match self.0.partition.last_batch().await {
             Ok(last_batch) => (response, last_batch),
@@ -168,7 +169,7 @@ impl ResponseGuard {
     /// Appends, and waits until the previous append is committed. So the copy goes no faster than its followers.
     pub(super) async fn append(self, link: Arc<Link>, mut append: Append, leader_epoch: LeaderEpoch) {
         let (partition, node, at) = (&self.0.partition, &link.node, append.at);
-        // The log modifies the batches, so they are copied. Copying also frees the rest of the answer.
+        // The log modifies the batches, so they are copied. Copying also frees the rest of the response.
         let records = BytesMut::from(&std::mem::take(&mut append.records)[..]);
         let mut outcome = Ok(at);
         if append.moves_log {

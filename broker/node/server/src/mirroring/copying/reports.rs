@@ -1,4 +1,4 @@
-//! Tells the controller what the partitions have found, and which topics have failed.
+//! Reports the state of mirrored partitions and the failed topics to the controller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ const BATCH_MAX: usize = 2_000;
 /// How long the controller may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why a partition cannot go on, as one leadership has found.
+/// The reason why a partition's copy has failed in one leader epoch.
 struct Failure {
     led: Arc<LedPartition>,
     leader_epoch: LeaderEpoch,
     reason: Arc<str>,
 }
 
-/// Starts a task if there is something to tell.
+/// Starts a task if there is something to report.
 pub(super) fn start(link: &Arc<Link>, all: &[&Arc<LedPartition>], task: &mut JoinSet<()>, now: Now) {
     let (mut reports, mut failures) = (Vec::new(), Vec::new());
     for led in all {
@@ -80,7 +80,7 @@ async fn fail(link: &Link, mut failures: Vec<Failure>) -> bool {
             link.name
         );
     }
-    // An operator may resume the topic before the next look sees it as failed.
+    // An operator may resume the topic before the next scan sees it as failed.
     for failure in failures {
         failure.led.copy.lock().restart();
     }

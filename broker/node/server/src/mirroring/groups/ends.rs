@@ -1,4 +1,4 @@
-//! Finds out how far group offsets may go in each partition here.
+//! Finds the upper limit for copied group offsets in each partition of this cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::RoundErrors;
 use crate::mirroring::Link;
 use crate::node::Node;
 
-/// Time limit for the answer of another broker of this cluster.
+/// Time limit for the response of another broker of this cluster.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The stopped partitions that the source mirrors from this cluster, each with the epoch of its stop.
@@ -50,7 +50,8 @@ pub(super) async fn find(
     ends
 }
 
-/// Leaves out the partitions whose offsets at the source are copies of ours. They would come back in a circle, and undo a reset.
+/// Removes the partitions whose group offsets at the source were mirrored from this cluster. Copying those offsets back
+/// would undo a reset.
 async fn skip_followed_back(
     link: &Link,
     image: &MetadataImage,
@@ -116,7 +117,7 @@ async fn source_ids(
     ids
 }
 
-/// Asks each leader once. It leaves out the partitions that have a stop offset.
+/// Requests the high watermarks from each leader once. Skips the partitions that have a stop offset.
 async fn high_watermarks(
     node: &Node,
     image: &MetadataImage,

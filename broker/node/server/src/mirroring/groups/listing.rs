@@ -1,4 +1,4 @@
-//! Lists the source's groups. The broker that lists a group is its coordinator, so a group without one is in no list.
+//! Lists the source's groups. Only its coordinator lists a group, so a group without a coordinator is missing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,8 @@ pub(super) struct Listed {
     pub(super) coordinator: i32,
 }
 
-/// The groups that the mirror copies, and whether these are all. Without a trouble, none of the `known` groups is missing.
+/// Returns the groups that the mirror copies, and whether the list is complete. Unless an error is recorded, no
+/// existing group of `known` is missing.
 pub(super) async fn list(link: &Link, known: &[Arc<str>], errors: &RoundErrors) -> (Vec<Listed>, Comparison) {
     let mut listed = Vec::new();
     let outcome = list_into(&mut listed, link, known, errors).await;

@@ -17,9 +17,10 @@ use crate::mirroring::Link;
 use crate::mirroring::source::SourceError;
 
 const GROUPS_PER_REQUEST: usize = 200;
-/// Requests that one broker gets at the same time if each can name only one group. As many connections stay open.
+/// Maximum concurrent requests to a broker that supports only one group per request. The same number of connections
+/// stays open.
 const SINGLE_REQUESTS: usize = 4;
-/// What an offset takes beside its metadata.
+/// Estimated memory of an offset, without its metadata.
 const OFFSET_BYTES: usize = 200;
 
 /// A group with its offsets in mirrored partitions.
@@ -29,7 +30,7 @@ pub(super) struct Read {
     pub(super) committed: Committed,
 }
 
-/// The groups whose offsets the source has named. Share groups come last, because they are slower to write.
+/// Returns the groups whose offsets the source has returned. Share groups come last, because they are slower to write.
 pub(super) async fn read(link: &Link, image: &MetadataImage, listed: Vec<Listed>, errors: &RoundErrors) -> Vec<Read> {
     let mut lists: BTreeMap<(bool, i32), Vec<Arc<str>>> = BTreeMap::new();
     for Listed { name, is_share_group, coordinator } in listed {
@@ -92,7 +93,8 @@ impl Reader<'_> {
         read
     }
 
-    /// The answers for the first groups, at least for one. `version` is that of the last request to this broker.
+    /// Returns the results for the first groups, at least for one. `version` is the version of the last request to this
+    /// broker.
     async fn committed(
         &self,
         broker: i32,
@@ -116,7 +118,7 @@ impl Reader<'_> {
         Ok(all)
     }
 
-    /// Returns the version of the request, and the answers.
+    /// Returns the version of the request, and the results.
     async fn offset_fetch(&self, broker: i32, groups: &[Arc<str>]) -> Result<(i16, Vec<GroupResult>), SourceError> {
         let mut used = 0;
         let make = |version: i16| {

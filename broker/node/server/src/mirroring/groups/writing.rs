@@ -1,4 +1,4 @@
-//! Brings the offsets of one group to its coordinator, which is this broker.
+//! Writes the offsets of one group to its coordinator, which is this broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::node::Node;
 /// Maximum partitions of one group that wait for the share coordinator at the same time.
 const CONCURRENCY_MAX: usize = 100;
 
-/// Returns the group as it is afterwards, or the cause of the failure and its cure.
+/// Returns the group's state after the write, or a message with the cause of the failure and the fix.
 pub(super) async fn write(
     node: &Node,
     name: &Arc<str>,

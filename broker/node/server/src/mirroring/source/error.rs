@@ -1,4 +1,5 @@
-//! Why a request to the source fails, and which key fixes that. No message contains a secret.
+//! Errors of requests to the source. Each message names the cause and, where possible, the key to fix. No message
+//! contains a secret.
 
 use std::{fmt, io};
 
@@ -10,7 +11,7 @@ use milena_sasl::ClientError;
 /// Maximum characters of the source's own text in a message.
 const TEXT_CHARS_MAX: usize = 400;
 
-/// A failure to ask the source. If several addresses fail, the smallest error in sort order is the most informative.
+/// A failed request to the source. If several addresses fail, the smallest error in sort order is the most informative.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct SourceError {
@@ -22,9 +23,9 @@ pub(crate) struct SourceError {
 enum Kind {
     /// The keys cannot be used, or one side does not accept the other.
     Refused,
-    /// An address of `bootstrap.servers` gives no answer.
+    /// An address of `bootstrap.servers` does not respond.
     NoResponse,
-    /// An address that the source has named gives no answer.
+    /// An address from the source's Metadata does not respond.
     NoResponseFromBroker,
     Unsupported,
 }
@@ -37,12 +38,13 @@ pub(super) struct Peer {
     pub(super) address: Address,
 }
 
-/// How far a connection has come. A server that expects another protocol just closes the connection, so this is the only hint.
+/// The stage at which a connection failed. A server that expects another protocol just closes the connection, so this
+/// is the only hint.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Step {
     /// TCP, TLS, SASL and ApiVersions.
     Greeting { has_tls: bool },
-    /// The first request that a listener with SASL does not answer.
+    /// The first request that a listener with SASL rejects before authentication.
     FirstWithoutSasl,
     /// Any later request.
     Request,
@@ -57,12 +59,12 @@ impl SourceError {
         Self { kind: Kind::NoResponseFromBroker, message: format!("broker {broker} of the source is not running") }
     }
 
-    /// Whether the source lacks the request.
+    /// Whether the source does not support the request.
     pub(crate) fn is_unsupported(&self) -> bool {
         self.kind == Kind::Unsupported
     }
 
-    /// Whether the source answers, but does not accept the mirror or its request.
+    /// Whether the mirror's keys are unusable, or one side rejects the other.
     pub(crate) fn is_refusal(&self) -> bool {
         self.kind == Kind::Refused
     }
@@ -129,7 +131,7 @@ impl Peer {
         }
     }
 
-    /// The key that has this address.
+    /// The config key from which this address comes.
     fn key(&self) -> &'static str {
         if self.broker.is_some() { "advertised.listeners of the source" } else { "bootstrap.servers" }
     }

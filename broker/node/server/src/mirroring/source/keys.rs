@@ -1,4 +1,4 @@
-//! Reads the keys with which a mirror connects, and decides what the node grants to it.
+//! Reads the keys with which a mirror connects, and decides which of the node's secrets and files the mirror may use.
 //!
 //! The creator of a mirror chooses the address that receives its credentials. So a mirror gets no secret and no file of the node,
 //! except through a provider with `allow.mirrors`, and no AWS credentials, except with [`NODE_CREDENTIALS`]. Of the JVM options,
@@ -35,13 +35,13 @@ pub(super) struct Keys {
     grants_aws_key: bool,
 }
 
-/// All that is needed to open a connection.
+/// The settings for opening a connection.
 pub(super) struct Access {
     /// At least one.
     pub(super) bootstrap: Vec<Address>,
     pub(super) connector: Connector,
     pub(super) client_id: String,
-    /// `request.timeout.ms`: how long to wait for the next bytes of an answer.
+    /// `request.timeout.ms`: how long to wait for the next bytes of a response.
     pub(super) request_timeout: Duration,
 }
 

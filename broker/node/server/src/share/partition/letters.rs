@@ -14,9 +14,9 @@ use crate::share::dead_letter_topic::{Failure, Written};
 
 /// Maximum letters of one attempt.
 const LETTERS_MAX: usize = 1_000;
-/// The pause after a failed attempt is doubled up to the second value.
+/// The initial and the maximum backoff. It doubles after each failed attempt.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
-/// This many failures of a write are not reported, because a change of the leader causes some.
+/// Number of failed writes that are not reported, because a leader change causes a few failures.
 const QUIET_FAILURES: u32 = 4;
 /// After this many failures, an unused window checks again whether its group was reset or deleted.
 /// An abandoned window checks after each failure.
@@ -83,7 +83,8 @@ impl SharePartition {
         }
     }
 
-    /// The stored state was replaced, so the window ends. That also ends its report to the doctor.
+    /// Warns that pending dead letters are discarded because the stored state was replaced. The window ends, and the
+    /// doctor no longer reports it.
     pub(super) fn warn_of_dropped_letters(&self, shares: &Shares) {
         let count = self.state.lock().window.as_ref().map_or(0, Window::dead_count);
         if count > 0 {
@@ -121,13 +122,14 @@ impl SharePartition {
         }
     }
 
-    /// Letters can wait for long. Meanwhile a new group may have taken the name, and must not get this window's state.
+    /// Dead letters can wait for a long time. Meanwhile a new group may have taken the same id, and must not get this
+    /// window's state.
     fn doubt_if_unused(&self, shares: &Shares) {
         let state = &mut *self.state.lock();
         state.is_doubted |= state.usage != Usage::Used || shares.now() - state.used_at > UNUSED_MS;
     }
 
-    /// Keeps a failure for the doctor, and logs it if its kind is new.
+    /// Records a failure for the doctor, and logs it if its kind has changed.
     fn block(&self, shares: &Shares, config: &DeadLetterConfig, (obstacle, reason): Failure) {
         let mut blocked = BlockedLetters {
             group: self.key.group.to_string(),
