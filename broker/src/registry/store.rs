@@ -241,7 +241,7 @@ impl Store {
             authorize: &|need: &Need| authorize(&self.node, call.caller, need),
             list_bytes_max: self.budget.responses,
         };
-        self.state.borrow().image.answer(call.request, &settings, self.node.now())
+        self.state.borrow().image.respond(call.request, &settings, self.node.now())
     }
 
     /// Reads to the end of the topic. Concurrent callers share one read, which begins after all of them have called.

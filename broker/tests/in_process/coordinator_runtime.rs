@@ -11,7 +11,7 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use milena::Broker;
-use milena::coordinators::{Answer, Memory, Runtime, Surroundings};
+use milena::coordinators::{Deferred, Memory, Runtime, ShardContext};
 use milena::node::Node;
 use milena_coordinator::{
     CoordinatorRecord, Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, RecordError, Shard, Ticket,
@@ -222,7 +222,7 @@ async fn start(disk: &SimDisk) -> Running {
 fn runtime(node: &Node) -> Arc<Runtime<Sums>> {
     Runtime::new(
         TOPIC,
-        Surroundings {
+        ShardContext {
             replicas: Arc::clone(&node.replicas),
             live: Arc::clone(&node.live),
             settings: |_| &(),
@@ -252,16 +252,16 @@ impl Running {
     /// Waits until the shard has read its log: on a busy machine that takes longer than a request waits for it.
     async fn is_loaded(&self) {
         let loads = async {
-            while self.asked(Ask::Sum("a")).await.settled().await == Err(ResponseError::CoordinatorLoadInProgress) {}
+            while self.asked(Ask::Sum("a")).await.wait().await == Err(ResponseError::CoordinatorLoadInProgress) {}
         };
         tokio::time::timeout(PATIENCE, loads).await.expect("it is loaded in time");
     }
 
     async fn call(&self, request: Ask) -> Result<i64, ResponseError> {
-        tokio::time::timeout(PATIENCE, self.asked(request).await.settled()).await.expect("an answer in time")
+        tokio::time::timeout(PATIENCE, self.asked(request).await.wait()).await.expect("an answer in time")
     }
 
-    async fn asked(&self, request: Ask) -> Answer<Result<i64, ResponseError>> {
+    async fn asked(&self, request: Ask) -> Deferred<Result<i64, ResponseError>> {
         self.sums.call("any key", request).await
     }
 }
@@ -370,9 +370,9 @@ async fn records_that_are_true_by_themselves_may_take_several_batches() {
 async fn who_is_parked_is_answered_by_a_request_or_by_time() {
     let running = start(&SimDisk::new(1)).await;
     let parked = running.asked(Ask::Sleep(Millis::MAX / 2)).await;
-    assert!(matches!(parked, Answer::Later(_)));
+    assert!(matches!(parked, Deferred::Later(_)));
     assert_eq!(running.call(Ask::Wake).await, Ok(0));
-    assert_eq!(parked.settled().await, Ok(0));
+    assert_eq!(parked.wait().await, Ok(0));
     assert_eq!(running.call(Ask::Sleep(5)).await, Ok(0));
     running.broker.shutdown().await;
 }
@@ -397,7 +397,7 @@ async fn who_is_parked_is_sent_away_when_the_leadership_ends() {
     let topic = DeleteTopicState::default().with_name(Some(TopicName(StrBytes::from_static_str(TOPIC))));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1);
     running.broker.node().submit(Operation::DeleteTopics { version: 6, request }, PATIENCE).await.unwrap();
-    let answer = tokio::time::timeout(PATIENCE, parked.settled()).await.expect("an answer in time");
+    let answer = tokio::time::timeout(PATIENCE, parked.wait()).await.expect("an answer in time");
     assert_eq!(answer, Err(ResponseError::NotCoordinator));
     assert_eq!(running.call(Ask::Sum("a")).await, Err(ResponseError::NotCoordinator));
     running.broker.shutdown().await;
@@ -444,7 +444,7 @@ async fn what_comes_after_the_end_of_its_transaction_is_refused() {
         }
         let request = Ask::AddLater(added("a", 1, 0), producer);
         let origin = AppendOrigin::VerifiedCoordinator(guard);
-        let answer = running.sums.call_as("any key", request, origin).await.settled().await;
+        let answer = running.sums.call_as("any key", request, origin).await.wait().await;
         assert_eq!(answer, if is_ended { Err(ResponseError::InvalidTxnState) } else { Ok(1) });
         running.sums.end_transaction(0, None, producer, marker, AppendOrigin::PLAIN_MARKER).await.unwrap();
     }
@@ -470,7 +470,7 @@ async fn older_metadata_ends_no_shard() {
         () = std::future::ready(()) => {}
     }
     assert_eq!(running.call(Ask::Wake).await, Ok(0));
-    assert_eq!(tokio::time::timeout(PATIENCE, parked.settled()).await.expect("an answer in time"), Ok(0));
+    assert_eq!(tokio::time::timeout(PATIENCE, parked.wait()).await.expect("an answer in time"), Ok(0));
     running.broker.shutdown().await;
 }
 
@@ -481,7 +481,7 @@ async fn who_asks_a_coordinator_that_has_stopped_is_sent_away() {
     let sums = runtime(running.broker.node());
     let (_stop, stopped) = watch::channel(true);
     Arc::clone(&sums).follow(running.broker.node().controller.changes(), stopped).await;
-    let answer = sums.call("any key", Ask::Sum("a")).await.settled().await;
+    let answer = sums.call("any key", Ask::Sum("a")).await.wait().await;
     assert_eq!(answer, Err(ResponseError::NotCoordinator));
     running.broker.shutdown().await;
 }

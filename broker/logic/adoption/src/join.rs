@@ -46,8 +46,9 @@ pub fn check(image: &MetadataImage) -> Findings {
 /// The replicas that this broker has reported as offline, of partitions with other replicas.
 fn withheld(image: &MetadataImage, node_id: i32) -> impl Iterator<Item = (TopicPartition, &PartitionRegistration)> {
     let is_offline = move |partition: &PartitionRegistration| {
-        let place = image.brokers.get(node_id).zip(partition.directory(node_id));
-        partition.replicas.len() > 1 && place.is_some_and(|(broker, directory)| !broker.has_online_directory(directory))
+        let location = image.brokers.get(node_id).zip(partition.directory(node_id));
+        partition.replicas.len() > 1
+            && location.is_some_and(|(broker, directory)| !broker.has_online_directory(directory))
     };
     image.topics.iter().filter(|topic| !image.is_tiered(&topic.name)).flat_map(move |topic| {
         let offline = topic.partitions.iter().filter(move |(_, partition)| is_offline(partition));

@@ -72,12 +72,12 @@ impl ReadError {
 
     fn in_file(self, path: &Path) -> Self {
         match self {
-            Self::Corrupt(reason) => Self::damaged(path, &reason),
+            Self::Corrupt(reason) => Self::corrupt(path, &reason),
             refused @ Self::Refused(_) => refused,
         }
     }
 
-    fn damaged(path: &Path, reason: &str) -> Self {
+    fn corrupt(path: &Path, reason: &str) -> Self {
         Self::Corrupt(format!("{} is corrupt: {reason}", path.display()))
     }
 }
@@ -162,7 +162,7 @@ fn read_listed(disk: &dyn Disk, dir: &Path, listing: &[DirEntry]) -> Result<Kraf
             && (index + 1 < segments.len()
                 || file.has_later_header(is_later_batch).map_err(ReadError::of_disk(path))?)
         {
-            return Err(ReadError::damaged(path, &format!("the batch at byte {position} is invalid")));
+            return Err(ReadError::corrupt(path, &format!("the batch at byte {position} is invalid")));
         }
     }
     let Walk { replay, end_offset, epoch, .. } = walk;
@@ -179,14 +179,14 @@ fn read_snapshot(disk: &dyn Disk, path: &Path, replay: &mut Replay) -> Result<()
     let mut next_offset = None;
     while let Some(batch) = file.next_batch().map_err(ReadError::of_disk(path))? {
         if next_offset.replace(batch.header().next_offset()).is_some_and(|next| next != batch.header().base_offset) {
-            return Err(ReadError::damaged(path, "a batch is missing"));
+            return Err(ReadError::corrupt(path, "a batch is missing"));
         }
         replay.batch(&batch, i64::MIN).map_err(|error| ReadError::from(error).in_file(path))?;
     }
 
     match file.stopped_at() {
-        Some(position) => Err(ReadError::damaged(path, &format!("the batch at byte {position} is invalid"))),
-        None if !replay.is_at_footer() => Err(ReadError::damaged(path, "the snapshot has no footer")),
+        Some(position) => Err(ReadError::corrupt(path, &format!("the batch at byte {position} is invalid"))),
+        None if !replay.is_at_footer() => Err(ReadError::corrupt(path, "the snapshot has no footer")),
         None => Ok(()),
     }
 }

@@ -42,7 +42,7 @@ pub(crate) struct Driver<S: Shard> {
     /// Tickets that wait for an answer.
     pub(crate) parked: BTreeMap<u64, Millis>,
     replies: BTreeMap<u64, S::Reply>,
-    asked: u64,
+    submitted: u64,
 }
 
 /// Adds up from scratch what [`Shard::weight`] keeps up to date.
@@ -63,7 +63,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
             effects: Vec::new(),
             parked: BTreeMap::new(),
             replies: BTreeMap::new(),
-            asked: 0,
+            submitted: 0,
         };
         driver.reload();
         driver
@@ -71,11 +71,11 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
 
     /// Asks, and returns the ticket under which the answer will be.
     pub(crate) fn submit(&mut self, request: S::Request) -> Ticket {
-        self.asked += 1;
-        let ticket = Ticket { id: self.asked, seed: self.asked.wrapping_mul(0x9e37_79b9_7f4a_7c15) };
+        self.submitted += 1;
+        let ticket = Ticket { id: self.submitted, seed: self.submitted.wrapping_mul(0x9e37_79b9_7f4a_7c15) };
         self.parked.insert(ticket.id, self.now);
         let outcome = self.shard.decide(self.at(), ticket, request);
-        self.carry_out(outcome, Some(ticket));
+        self.execute(outcome, Some(ticket));
         ticket
     }
 
@@ -99,9 +99,9 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
             assert!(rounds_at_once < 10_000, "the deadline {deadline} stays due at {}", self.now);
             self.now = self.now.max(deadline);
             let outcome = self.shard.expire(self.at());
-            if !self.carry_out(outcome, None) {
+            if !self.execute(outcome, None) {
                 let outcome = self.shard.postpone(self.at());
-                self.carry_out(outcome, None);
+                self.execute(outcome, None);
             }
         }
         self.now = until;
@@ -111,7 +111,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
     pub(crate) fn publish(&mut self, image: MetadataImage, delta: &MetadataDelta) {
         self.image = image;
         let outcome = self.shard.on_image(self.at(), delta);
-        self.carry_out(outcome, None);
+        self.execute(outcome, None);
     }
 
     /// A marker arrives in the shard's partition.
@@ -131,7 +131,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
             }
         }
         let outcome = self.shard.loaded(self.at());
-        self.carry_out(outcome, None);
+        self.execute(outcome, None);
     }
 
     /// The records of the log, without their places.
@@ -154,12 +154,12 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
     }
 
     /// Whether the log took it, or what was decided instead.
-    fn carry_out(&mut self, mut outcome: Outcome<S>, asker: Option<Ticket>) -> bool {
+    fn execute(&mut self, mut outcome: Outcome<S>, caller: Option<Ticket>) -> bool {
         if !outcome.is_divisible && self.batch_bytes_max < usize::MAX && self.is_too_large(&outcome.records) {
             let Some(request) = outcome.if_refused.take() else { return false };
-            let ticket = asker.unwrap_or(Ticket { id: 0, seed: 0 });
+            let ticket = caller.unwrap_or(Ticket { id: 0, seed: 0 });
             let outcome = self.shard.decide(self.at(), ticket, request);
-            return self.carry_out(outcome, asker);
+            return self.execute(outcome, caller);
         }
         self.shard.check(&outcome).unwrap();
         let needs_apply = outcome.needs_apply(&self.shard);
@@ -173,7 +173,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
         for soft in outcome.soft {
             self.shard.apply_soft(soft);
         }
-        let reply = outcome.reply.map(|reply| (asker.expect("somebody asked"), reply));
+        let reply = outcome.reply.map(|reply| (caller.expect("somebody asked"), reply));
         for (ticket, reply) in reply.into_iter().chain(outcome.replies) {
             assert!(self.parked.remove(&ticket.id).is_some(), "{ticket:?} was not waiting");
             self.replies.insert(ticket.id, reply);

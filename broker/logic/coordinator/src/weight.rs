@@ -12,11 +12,11 @@ use crate::small_map::SmallMap;
 
 /// Nobody may grow beyond such a part of what it has and of the room that is left: a few with much keep nobody else out, and an answer that
 /// tells all about one group is no larger.
-const PART: usize = 16;
+const MEMORY_DIVISOR: usize = 16;
 
 /// Whether something may weigh `after` that weighs `before`, while there is `memory_available`.
 pub(crate) fn fits(before: usize, after: usize, memory_available: usize) -> bool {
-    after <= before || after.saturating_mul(PART) <= memory_available.saturating_add(before)
+    after <= before || after.saturating_mul(MEMORY_DIVISOR) <= memory_available.saturating_add(before)
 }
 
 /// What takes memory because a client said so.
@@ -38,18 +38,18 @@ pub(crate) fn text<'a>(texts: impl IntoIterator<Item = &'a Option<Arc<str>>>) ->
 
 /// What a shard keeps, by names, and what all of it weighs together. Reads go to the map itself.
 #[derive(Debug)]
-pub(crate) struct Kept<V> {
+pub(crate) struct WeighedMap<V> {
     entries: BTreeMap<Arc<str>, V>,
     weight: usize,
 }
 
-impl<V> Default for Kept<V> {
+impl<V> Default for WeighedMap<V> {
     fn default() -> Self {
         Self { entries: BTreeMap::new(), weight: 0 }
     }
 }
 
-impl<V> Deref for Kept<V> {
+impl<V> Deref for WeighedMap<V> {
     type Target = BTreeMap<Arc<str>, V>;
 
     fn deref(&self) -> &Self::Target {
@@ -57,7 +57,7 @@ impl<V> Deref for Kept<V> {
     }
 }
 
-impl<V: Weigh> Kept<V> {
+impl<V: Weigh> WeighedMap<V> {
     /// Replaces an entry, or adds one.
     pub(crate) fn insert(&mut self, name: Arc<str>, value: V) {
         self.weight = self.weight - self.weight_of(&name) + name.len() + value.weight();
@@ -95,7 +95,7 @@ impl<V: Weigh> Kept<V> {
     }
 }
 
-impl<V> Weigh for Kept<V> {
+impl<V> Weigh for WeighedMap<V> {
     fn weight(&self) -> usize {
         self.weight
     }
@@ -103,18 +103,18 @@ impl<V> Weigh for Kept<V> {
 
 /// The same for maps that decisions copy: a copy shares its values with its original.
 #[derive(Clone, Debug)]
-pub(crate) struct Weighed<V> {
+pub(crate) struct WeighedSmallMap<V> {
     entries: SmallMap<Arc<str>, V>,
     weight: usize,
 }
 
-impl<V> Default for Weighed<V> {
+impl<V> Default for WeighedSmallMap<V> {
     fn default() -> Self {
         Self { entries: SmallMap::default(), weight: 0 }
     }
 }
 
-impl<V> Deref for Weighed<V> {
+impl<V> Deref for WeighedSmallMap<V> {
     type Target = SmallMap<Arc<str>, V>;
 
     fn deref(&self) -> &Self::Target {
@@ -122,7 +122,7 @@ impl<V> Deref for Weighed<V> {
     }
 }
 
-impl<V: Weigh + Clone> Weighed<V> {
+impl<V: Weigh + Clone> WeighedSmallMap<V> {
     /// Replaces an entry, and returns the one before.
     pub(crate) fn insert(&mut self, name: Arc<str>, value: V) -> Option<V> {
         self.weight += name.len() + value.weight();
@@ -150,7 +150,7 @@ impl<V: Weigh + Clone> Weighed<V> {
     }
 }
 
-impl<V> Weigh for Weighed<V> {
+impl<V> Weigh for WeighedSmallMap<V> {
     fn weight(&self) -> usize {
         self.weight
     }
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_map_weighs_what_is_in_it() {
-        let mut map = Weighed::default();
+        let mut map = WeighedSmallMap::default();
         for (name, value) in [("one", 10), ("two", 20), ("one", 5)] {
             map.insert(name.into(), value);
         }
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn so_does_what_a_shard_keeps() {
-        let mut kept = Kept::default();
+        let mut kept = WeighedMap::default();
         for (name, value) in [("one", 10), ("two", 20), ("one", 5)] {
             kept.insert(name.into(), value);
         }

@@ -7,7 +7,7 @@ use milena_schema::{Format, Json};
 
 use crate::contract::Contract;
 use crate::members::{member, number, object};
-use crate::subject::{self, Place};
+use crate::subject::{self, SubjectVersion};
 use crate::words::Words;
 
 /// An MD5.
@@ -73,7 +73,7 @@ impl Definition {
     }
 
     /// Whether both have the same type and refer to the same versions, in any order.
-    pub(crate) fn has_frame_of(&self, other: &Self, subject: &str) -> bool {
+    pub(crate) fn has_same_type_and_references(&self, other: &Self, subject: &str) -> bool {
         let targets = |definition: &Self| {
             let mut targets: Vec<_> =
                 definition.references.iter().map(|link| (link.name.clone(), link.target(subject))).collect();
@@ -111,7 +111,7 @@ impl Link {
     }
 
     /// The version that this reference names, when a schema of the subject `parent` has the reference.
-    pub(crate) fn target(&self, parent: &str) -> Place {
+    pub(crate) fn target(&self, parent: &str) -> SubjectVersion {
         (subject::qualified(&self.subject, subject::context(parent)), self.version)
     }
 }

@@ -1,11 +1,11 @@
 //! The schema registry: the records of its topic, the image that they make, and the answers of the REST API.
 //!
-//! [`Image::apply`] takes the records in the order of the log. [`Image::answer`] changes nothing: it returns a response, and the
+//! [`Image::apply`] takes the records in the order of the log. [`Image::respond`] changes nothing: it returns a response, and the
 //! records that must be committed before the response is sent.
 //! An id or a GUID never names two schemas. `docs/schemas-api.md` has the formats.
 
-mod answer;
 mod contract;
+mod decide;
 mod definition;
 mod image;
 mod level;
@@ -18,7 +18,7 @@ mod subject;
 mod tests;
 mod words;
 
-pub use answer::{Need, Outcome, Settings};
+pub use decide::{Need, Outcome, Settings};
 pub use image::{Image, Losses, Notes};
 pub use level::Level;
 pub use request::Request;

@@ -6,7 +6,7 @@ use milena_schema::{Format, Json};
 
 use crate::definition::{Definition, Digest, digest_text, integer, parse_digest};
 use crate::members::{member, number, object};
-use crate::subject::{self, Place};
+use crate::subject::{self, SubjectVersion};
 use crate::words::Words;
 
 /// A key, and a value or a tombstone.
@@ -20,7 +20,7 @@ const KNOWN_MEMBERS: [&str; 9] =
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
-    Schema(Place),
+    Schema(SubjectVersion),
     /// The config or the mode of a subject or a context.
     Setting(Kind, String),
     /// Deletes the versions up to a number softly.
@@ -90,7 +90,7 @@ pub(crate) fn context_members(context: &str) -> [(&'static str, Json); 2] {
 /// The value of a SCHEMA record.
 #[derive(Debug)]
 pub(crate) struct Version {
-    pub(crate) place: Place,
+    pub(crate) key: SubjectVersion,
     pub(crate) id: i32,
     pub(crate) guid: Digest,
     pub(crate) is_deleted: bool,
@@ -101,12 +101,12 @@ pub(crate) struct Version {
     pub(crate) position: u64,
     pub(crate) words: Words,
     /// The digests, set once the text has been parsed.
-    pub(crate) prints: OnceLock<Prints>,
+    pub(crate) digests: OnceLock<Digests>,
 }
 
 /// Digests of a schema as this registry prints it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Prints {
+pub(crate) struct Digests {
     pub(crate) plain: Digest,
     pub(crate) normalized: Digest,
     /// The digests of the two lists of `Schema::message_indexes`.
@@ -118,15 +118,15 @@ pub(crate) struct Prints {
 }
 
 impl Version {
-    pub(crate) fn new(place: Place, id: i32, definition: Definition) -> Self {
+    pub(crate) fn new(key: SubjectVersion, id: i32, definition: Definition) -> Self {
         let (guid, words) = (definition.guid(), definition.words());
-        let prints = OnceLock::new();
-        Self { place, id, guid, is_deleted: false, definition, others: Vec::new(), position: 0, words, prints }
+        let digests = OnceLock::new();
+        Self { key, id, guid, is_deleted: false, definition, others: Vec::new(), position: 0, words, digests }
     }
 
-    pub(crate) fn read(place: Place, value: &Json) -> Option<Self> {
+    pub(crate) fn read(key: SubjectVersion, value: &Json) -> Option<Self> {
         member(value, "schema")?;
-        let mut version = Self::new(place, integer(value.get("id")?)?, Definition::read(value).ok()?);
+        let mut version = Self::new(key, integer(value.get("id")?)?, Definition::read(value).ok()?);
         version.guid = value.get("guid").and_then(Json::as_str).and_then(parse_digest).unwrap_or(version.guid);
         version.is_deleted = value.get("deleted") == Some(&Json::Bool(true));
         let others = value.as_object()?.iter().filter(|(name, _)| !KNOWN_MEMBERS.contains(&name.as_str()));
@@ -144,9 +144,9 @@ impl Version {
     }
 
     /// Another version with the same id, GUID and text.
-    pub(crate) fn copied_to(&self, place: Place) -> Self {
+    pub(crate) fn copied_to(&self, key: SubjectVersion) -> Self {
         let others = self.others.iter().filter(|(name, _)| name == "guid").cloned().collect();
-        Self { guid: self.guid, others, ..Self::new(place, self.id, self.definition.clone()) }
+        Self { guid: self.guid, others, ..Self::new(key, self.id, self.definition.clone()) }
     }
 
     pub(crate) fn to_value(&self, is_deleted: bool) -> Json {
@@ -160,11 +160,11 @@ impl Version {
     }
 
     pub(crate) fn subject(&self) -> &str {
-        &self.place.0
+        &self.key.0
     }
 
     pub(crate) fn number(&self) -> i32 {
-        self.place.1
+        self.key.1
     }
 
     pub(crate) fn context(&self) -> &str {

@@ -32,9 +32,9 @@ pub(crate) enum Route {
     Guid(Digest),
     IdsOfGuid(Digest),
     Read(String, Read),
-    Register(String, Offer),
+    Register(String, SubmittedSchema),
     /// A version, or the whole subject.
-    Delete(String, Option<Which>),
+    Delete(String, Option<VersionSelector>),
     /// Reads the config or the mode of a subject or a context.
     GetSetting(Kind, String),
     PutSetting(Kind, String, Json),
@@ -55,24 +55,24 @@ pub(crate) enum IdPart {
 #[derive(Debug, Clone)]
 pub(crate) enum Read {
     Versions,
-    Version(Which),
-    Text(Which),
-    Referrers(Which),
+    Version(VersionSelector),
+    Text(VersionSelector),
+    Referrers(VersionSelector),
     WithMetadata,
-    LookUp(Offer),
+    LookUp(SubmittedSchema),
     /// Checks compatibility with one version, or with the versions that the level selects.
-    Compatibility(Option<Which>, Offer),
+    Compatibility(Option<VersionSelector>, SubmittedSchema),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Which {
+pub(crate) enum VersionSelector {
     Latest,
     Number(i32),
 }
 
 /// A schema that a client sends.
 #[derive(Debug, Clone)]
-pub(crate) struct Offer {
+pub(crate) struct SubmittedSchema {
     pub(crate) definition: Definition,
     pub(crate) id: Option<i32>,
     /// The GUID that an import brings.
@@ -157,11 +157,11 @@ fn route(method: &str, segments: &[&str], context: &str, body: &[u8]) -> Result<
         ("GET", ["schemas", "guids", text]) => Route::Guid(guid(text)?),
         ("GET", ["schemas", "guids", text, "ids"]) => Route::IdsOfGuid(guid(text)?),
         ("GET", ["subjects"]) => Route::Subjects,
-        ("POST", ["subjects", subject]) => read(subject, Read::LookUp(offer(body)?)),
+        ("POST", ["subjects", subject]) => read(subject, Read::LookUp(submitted_schema(body)?)),
         ("DELETE", ["subjects", subject]) => Route::Delete(name(subject), None),
         ("GET", ["subjects", subject, "metadata"]) => read(subject, Read::WithMetadata),
         ("GET", ["subjects", subject, "versions"]) => read(subject, Read::Versions),
-        ("POST", ["subjects", subject, "versions"]) => Route::Register(name(subject), offer(body)?),
+        ("POST", ["subjects", subject, "versions"]) => Route::Register(name(subject), submitted_schema(body)?),
         ("GET", ["subjects", subject, "versions", version]) => read(subject, Read::Version(which(version)?)),
         ("DELETE", ["subjects", subject, "versions", version]) => Route::Delete(name(subject), Some(which(version)?)),
         ("GET", ["subjects", subject, "versions", version, "schema"]) => read(subject, Read::Text(which(version)?)),
@@ -170,7 +170,7 @@ fn route(method: &str, segments: &[&str], context: &str, body: &[u8]) -> Result<
         }
         ("POST", ["compatibility", "subjects", subject, "versions", version @ ..]) if version.len() <= 1 => {
             let version = version.first().copied().map(which).transpose()?;
-            read(subject, Read::Compatibility(version, offer(body)?))
+            read(subject, Read::Compatibility(version, submitted_schema(body)?))
         }
         ("GET" | "PUT" | "DELETE", [kind @ ("config" | "mode"), scope @ ..]) if scope.len() <= 1 => {
             let kind = if *kind == "config" { Kind::Config } else { Kind::Mode };
@@ -189,11 +189,11 @@ fn not_found() -> Response {
     Response::error(404, 404, "HTTP 404 Not Found")
 }
 
-fn which(text: &str) -> Result<Which, Response> {
+fn which(text: &str) -> Result<VersionSelector, Response> {
     match text.trim().parse() {
-        Ok(-1) => Ok(Which::Latest),
-        Ok(number @ 1..) => Ok(Which::Number(number)),
-        _ if text.eq_ignore_ascii_case("latest") => Ok(Which::Latest),
+        Ok(-1) => Ok(VersionSelector::Latest),
+        Ok(number @ 1..) => Ok(VersionSelector::Number(number)),
+        _ if text.eq_ignore_ascii_case("latest") => Ok(VersionSelector::Latest),
         _ => Err(Response::error(
             422,
             42202,
@@ -205,7 +205,7 @@ fn which(text: &str) -> Result<Which, Response> {
     }
 }
 
-fn offer(body: &[u8]) -> Result<Offer, Response> {
+fn submitted_schema(body: &[u8]) -> Result<SubmittedSchema, Response> {
     let body = json_object(body)?;
     let definition = Definition::read(&body).map_err(Response::invalid_schema)?;
     definition.contract.check()?;
@@ -222,7 +222,7 @@ fn offer(body: &[u8]) -> Result<Offer, Response> {
     let number = |name: &str| integer_in(&body, name);
     let (id, version) = (number("id")?.filter(|id| *id >= 0), number("version")?.filter(|version| *version > 0));
     let guid = body.get("guid").and_then(Json::as_str).and_then(parse_digest);
-    Ok(Offer { definition, id, guid, version })
+    Ok(SubmittedSchema { definition, id, guid, version })
 }
 
 fn integer_in(body: &Json, name: &str) -> Result<Option<i32>, Response> {

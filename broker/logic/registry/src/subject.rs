@@ -9,7 +9,7 @@ pub(crate) const ANY_CONTEXT: &str = ":*:";
 const NAME_BYTES_MAX: usize = 4096;
 
 /// A subject and the number of a version.
-pub(crate) type Place = (String, i32);
+pub(crate) type SubjectVersion = (String, i32);
 
 /// The context and the rest.
 pub(crate) fn split(subject: &str) -> (&str, &str) {

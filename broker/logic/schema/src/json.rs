@@ -250,17 +250,17 @@ impl Parser<'_> {
             Ok(())
         })?;
 
-        let mut places = BTreeMap::new();
-        let places: Vec<usize> = members
+        let mut positions = BTreeMap::new();
+        let positions: Vec<usize> = members
             .iter()
             .map(|(key, _)| {
-                let next = places.len();
-                *places.entry(key.as_str()).or_insert(next)
+                let next = positions.len();
+                *positions.entry(key.as_str()).or_insert(next)
             })
             .collect();
         let mut unique = Vec::with_capacity(members.len());
-        for (member, place) in members.into_iter().zip(places) {
-            match unique.get_mut(place) {
+        for (member, position) in members.into_iter().zip(positions) {
+            match unique.get_mut(position) {
                 Some(earlier) => *earlier = member,
                 None => unique.push(member),
             }
@@ -350,7 +350,7 @@ pub(crate) mod tests {
         }
 
         /// Replaces up to two bytes with one byte, or with none.
-        pub(crate) fn damaged(&mut self, bytes: &[u8]) -> Vec<u8> {
+        pub(crate) fn corrupted(&mut self, bytes: &[u8]) -> Vec<u8> {
             let start = self.below(bytes.len());
             let end = bytes.len().min(start + self.below(3));
             let new = [self.pick(b"\"\\{}[],:-0.eu#~%/ \xc3")];
@@ -383,7 +383,7 @@ pub(crate) mod tests {
             let value = random.value(3);
             for text in [value.to_string(), format!("{value:#}")] {
                 assert_eq!(Json::parse(&text).as_ref(), Ok(&value), "{text}");
-                if let Ok(other) = Json::from_bytes(&random.damaged(text.as_bytes())) {
+                if let Ok(other) = Json::from_bytes(&random.corrupted(text.as_bytes())) {
                     assert_eq!(Json::parse(&other.to_string()), Ok(other));
                 }
             }

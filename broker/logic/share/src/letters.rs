@@ -113,8 +113,10 @@ impl Letters<'_> {
         let fits = copy_bytes <= self.bytes_max && bytes_alone(copy) <= self.bytes_max;
         let (key, value) = if fits { copy } else { (None, None) };
         // Half of the limit, because the topic's `compression.type` can make a batch larger.
-        let room = (self.bytes_max / 2).min(BATCH_BYTES_MAX);
-        if composed.batch.count() > 0 && composed.batch.uncompressed_bytes() + bytes_alone((key, value)) > room {
+        let batch_bytes_max = (self.bytes_max / 2).min(BATCH_BYTES_MAX);
+        if composed.batch.count() > 0
+            && composed.batch.uncompressed_bytes() + bytes_alone((key, value)) > batch_bytes_max
+        {
             return false;
         }
 

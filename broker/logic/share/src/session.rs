@@ -209,9 +209,9 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(&member("g", "a"), 7, 1).unwrap();
         update(&mut sessions, &[0], &[]);
-        let answers = [false, false, true, false, false]
+        let responds = [false, false, true, false, false]
             .map(|has_error| sessions.must_respond(&member("g", "a"), (Uuid::nil(), 0), false, has_error));
-        assert_eq!(answers, [true, false, true, true, false]);
+        assert_eq!(responds, [true, false, true, true, false]);
     }
 
     #[test]

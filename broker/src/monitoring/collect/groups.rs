@@ -42,7 +42,7 @@ pub(super) struct Groups {
 
 impl Groups {
     pub(super) async fn gather(node: &Node, detail: Detail) -> Self {
-        let mut all = node.coordinators.groups.look_at_all(REQUEST_TIMEOUT, GroupShard::summaries).await.concat();
+        let mut all = node.coordinators.groups.read_all(REQUEST_TIMEOUT, GroupShard::summaries).await.concat();
         if !detail.has_exporter {
             return Self { all, ..Self::default() };
         }

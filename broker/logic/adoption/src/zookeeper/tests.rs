@@ -339,17 +339,17 @@ fn a_refusal_names_a_few_cases_and_counts_the_others() {
 proptest! {
     #[test]
     fn garbage_is_refused_or_gives_a_sound_image(
-        damage in prop::collection::vec((any::<Index>(), any::<Index>(), "[-%/\"0-9,é]{0,12}", 0..3_usize), 1..3),
+        corruptions in prop::collection::vec((any::<Index>(), any::<Index>(), "[-%/\"0-9,é]{0,12}", 0..3_usize), 1..3),
     ) {
         let mut kafka = dumped(KAFKA_3_9);
-        for (which, place, text, cut) in damage {
+        for (which, position, text, cut) in corruptions {
             let mut path = kafka.znodes.keys().nth(which.index(kafka.znodes.len())).unwrap().clone();
             let mut znode = kafka.znodes[&path].clone();
-            let place = place.index(znode.data.len() + 1);
+            let position = position.index(znode.data.len() + 1);
             if cut == 0 {
                 path += &text;
             } else {
-                znode.data.splice(place..znode.data.len().min(place + cut), text.bytes());
+                znode.data.splice(position..znode.data.len().min(position + cut), text.bytes());
             }
             kafka.znodes.insert(path, znode);
         }

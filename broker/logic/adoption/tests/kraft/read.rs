@@ -73,7 +73,7 @@ fn comparable(mut log: KraftLog) -> KraftLog {
 }
 
 #[track_caller]
-fn assert_damaged(log: Result<KraftLog, ReadError>, part: &str) {
+fn assert_corrupt(log: Result<KraftLog, ReadError>, part: &str) {
     let Err(ReadError::Corrupt(reason)) = log else { panic!("{log:?}") };
     assert_says(&[reason], &[part]);
 }
@@ -165,7 +165,7 @@ fn a_snapshot_that_is_cut_at_any_byte_is_damaged() {
     let disk = SimDisk::new(1);
     for len in 0..whole.len() {
         put(&disk, in_log(&name), &whole[..len]);
-        assert_damaged(read(&disk), &name);
+        assert_corrupt(read(&disk), &name);
     }
 }
 
@@ -176,7 +176,7 @@ fn a_changed_byte_before_the_last_batch_is_damage() {
     for index in 0..first.len() {
         let mut changed = first.clone();
         changed[index] ^= 0x10;
-        assert_damaged(read_segments(false, &[(0, &[changed, last.clone()])]), FIRST_SEGMENT);
+        assert_corrupt(read_segments(false, &[(0, &[changed, last.clone()])]), FIRST_SEGMENT);
     }
 }
 
@@ -209,10 +209,10 @@ fn a_gap_or_a_torn_batch_between_segments_is_damage() {
     let second = |offset| [batch(offset, 1, &[&creation("b")])];
     let sound = [first.clone()];
     assert_eq!(summary(read_segments(false, &[(0, &sound), (1, &second(1))])), (1, 2, "ab".into()));
-    assert_damaged(read_segments(false, &[(0, &sound), (2, &second(2))]), "offset 2 where offset 1 is expected");
-    assert_damaged(read_segments(false, &[(0, &[first[..30].to_vec()]), (1, &[])]), "at byte 0");
-    assert_damaged(read_segments(false, &[(1, &second(1))]), "offset 1 where offset 0 is expected");
-    assert_damaged(read_segments(true, &[(101, &second(101))]), "offset 101 where offset 100 is expected");
+    assert_corrupt(read_segments(false, &[(0, &sound), (2, &second(2))]), "offset 2 where offset 1 is expected");
+    assert_corrupt(read_segments(false, &[(0, &[first[..30].to_vec()]), (1, &[])]), "at byte 0");
+    assert_corrupt(read_segments(false, &[(1, &second(1))]), "offset 1 where offset 0 is expected");
+    assert_corrupt(read_segments(true, &[(101, &second(101))]), "offset 101 where offset 100 is expected");
 }
 
 #[test]
@@ -231,8 +231,8 @@ fn only_a_transaction_that_has_ended_counts() {
     assert_eq!(summary(check(&[END, &c])), (1, 5, "abc".into()));
     assert_eq!(summary(check(&[ABORT, &c])), (1, 5, "ac".into()));
     assert_eq!(summary(check(&[&c])), (1, 4, "a".into()));
-    assert_damaged(check(&[BEGIN]), "type 23 at offset 3");
-    assert_damaged(check(&[END, END]), "type 24 at offset 4");
+    assert_corrupt(check(&[BEGIN]), "type 23 at offset 3");
+    assert_corrupt(check(&[END, END]), "type 24 at offset 4");
 }
 
 #[test]
@@ -277,9 +277,9 @@ fn replay_is_as_tolerant_as_kafkas() {
     let image = log.unwrap().image;
     assert_eq!((image.acls.iter().count(), image.features.iter().count()), (1, 0));
 
-    assert_damaged(check(&[Record::Partition(partition(&[1], &[1]))]), "contradicts");
-    assert_damaged(check(&[Record::RemoveTopic(RemoveTopicRecord { topic_id: Uuid::from_u128(5) })]), "contradicts");
-    assert_damaged(check(&[topic("a", 1), topic("a", 2)]), "contradicts");
+    assert_corrupt(check(&[Record::Partition(partition(&[1], &[1]))]), "contradicts");
+    assert_corrupt(check(&[Record::RemoveTopic(RemoveTopicRecord { topic_id: Uuid::from_u128(5) })]), "contradicts");
+    assert_corrupt(check(&[topic("a", 1), topic("a", 2)]), "contradicts");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubsc
 use kafka_protocol::protocol::{Decodable, Encodable};
 use milena_protocol::guard;
 
-use super::text::kept;
+use super::text::to_arc;
 
 /// The protocol type of consumers.
 pub(super) const CONSUMER: &str = "consumer";
@@ -22,7 +22,7 @@ const VERSION_MAX: i16 = 3;
 pub(super) fn subscribed_topics(metadata: &Bytes) -> Option<Vec<Arc<str>>> {
     let (_, subscription) = split_version(metadata)?;
     let subscription: ConsumerProtocolSubscription = read("ConsumerProtocolSubscription", 0, subscription)?;
-    Some(subscription.topics.iter().map(kept).collect())
+    Some(subscription.topics.iter().map(to_arc).collect())
 }
 
 /// A whole subscription; `None` for bytes that are none.
@@ -95,8 +95,8 @@ mod tests {
     fn an_assignment_comes_in_the_version_of_the_subscription() {
         let topic = TopicPartition::default().with_topic(TopicName(wire("a"))).with_partitions(vec![2, 5]);
         let given = ConsumerProtocolAssignment::default().with_assigned_partitions(vec![topic]).with_user_data(None);
-        for (asked, spoken) in [(0_i16, 0), (2, 2), (99, 3)] {
-            let bytes = assignment_bytes(&given, &Bytes::copy_from_slice(&asked.to_be_bytes()));
+        for (requested, spoken) in [(0_i16, 0), (2, 2), (99, 3)] {
+            let bytes = assignment_bytes(&given, &Bytes::copy_from_slice(&requested.to_be_bytes()));
             assert_eq!(bytes[..2], [0, spoken]);
             assert_eq!(assignment(&bytes), Some(given.clone()));
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::NO_ROOM;
+use super::OUT_OF_MEMORY;
 use super::config::GroupKind;
 use super::consumer::assignor::AssignorError;
 use super::text::clipped;
@@ -22,7 +22,7 @@ pub(super) enum GroupError {
     #[error("The request is malformed.")]
     Malformed,
     #[error("The coordinator is out of memory.")]
-    NoRoom,
+    OutOfMemory,
     #[error("The group is not empty.")]
     NotEmpty,
     #[error("ServerAssignor {name} is not supported. Supported assignors: {}.", supported.join(", "))]
@@ -90,7 +90,7 @@ impl GroupError {
         match self {
             Self::InvalidRequest(_) | Self::InvalidValue(_) => ResponseError::InvalidRequest,
             Self::InvalidTopology(_) => ResponseError::StreamsInvalidTopology,
-            Self::NoRoom => NO_ROOM,
+            Self::OutOfMemory => OUT_OF_MEMORY,
             Self::NotEmpty => ResponseError::NonEmptyGroup,
             Self::UnsupportedAssignor { .. } => ResponseError::UnsupportedAssignor,
             Self::KindNotFound(..) | Self::GroupNotFound(_) | Self::OtherKind(..) | Self::CannotUpgrade { .. } => {

@@ -10,7 +10,7 @@ use super::{Group, GroupShard, GroupSoft};
 use crate::shard::{Outcome, RecordContext, Shard as _};
 
 /// Whether the outcome replaces one group, and its records change nothing else.
-pub(super) fn carries_its_group(shard: &GroupShard, outcome: &Outcome<GroupShard>) -> bool {
+pub(super) fn replaces_its_group(shard: &GroupShard, outcome: &Outcome<GroupShard>) -> bool {
     let [GroupSoft::Put(name, group)] = outcome.soft.as_slice() else { return false };
     // A classic group is no draft. Its records may be only the tombstones of the empty group that it replaces.
     let is_draft = !matches!(group, Group::Classic(_)) && !outcome.records.is_empty();
@@ -47,9 +47,9 @@ fn replays_to(shard: &GroupShard, name: &Arc<str>, records: &[GroupRecord], expe
         copy.apply(RecordContext { offset: 0, producer: None }, record.clone());
     }
     match (copy.groups.get(name), expected) {
-        (Some(Group::Consumer(replayed)), Group::Consumer(expected)) => replayed.has_facts_of(expected),
-        (Some(Group::Share(replayed)), Group::Share(expected)) => replayed.has_facts_of(expected),
-        (Some(Group::Streams(replayed)), Group::Streams(expected)) => replayed.has_facts_of(expected),
+        (Some(Group::Consumer(replayed)), Group::Consumer(expected)) => replayed.has_same_stored_state(expected),
+        (Some(Group::Share(replayed)), Group::Share(expected)) => replayed.has_same_stored_state(expected),
+        (Some(Group::Streams(replayed)), Group::Streams(expected)) => replayed.has_same_stored_state(expected),
         _ => false,
     }
 }

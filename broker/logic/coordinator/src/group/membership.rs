@@ -39,8 +39,8 @@ pub struct Committer<'a> {
 impl Committer<'_> {
     /// Whether it may commit for a consumer or streams group without being a member.
     fn needs_no_member(&self, is_group_empty: bool) -> bool {
-        let says_nothing = self.generation == -1 && self.member_id.is_empty() && self.instance_id.is_none();
-        self.generation < 0 && is_group_empty || self.is_transactional && says_nothing
+        let has_no_identity = self.generation == -1 && self.member_id.is_empty() && self.instance_id.is_none();
+        self.generation < 0 && is_group_empty || self.is_transactional && has_no_identity
     }
 }
 
@@ -134,9 +134,9 @@ impl Group {
     }
 
     /// A commit that was not transactional and passed its check shows that the member lives.
-    pub fn commit_touches(&self, member_id: &str, now: Millis) -> Option<GroupSoft> {
+    pub fn touch_on_commit(&self, member_id: &str, now: Millis) -> Option<GroupSoft> {
         match self {
-            Group::Classic(group) => group.commit_touches(member_id, now),
+            Group::Classic(group) => group.touch_on_commit(member_id, now),
             Group::Consumer(_) | Group::Share(_) | Group::Streams(_) => None,
         }
     }

@@ -58,13 +58,13 @@ use share::ShareGroup;
 use streams::StreamsGroup;
 use text::wire;
 
-use crate::weight::{Kept, Weigh, fits};
+use crate::weight::{Weigh, WeighedMap, fits};
 
 /// When a group is tried again whose records the log refuses.
 const POSTPONED_MS: Millis = 30_000;
 
 /// What clients hear that bring more than there is memory for: they ask again, as when the coordinator's disk is full.
-const NO_ROOM: ResponseError = ResponseError::CoordinatorNotAvailable;
+const OUT_OF_MEMORY: ResponseError = ResponseError::CoordinatorNotAvailable;
 
 /// Whose log lines these are in Kafka.
 const LOG: &str = "kafka.coordinator.group.GroupMetadataManager";
@@ -75,7 +75,7 @@ pub type At<'a> = Moment<'a, GroupSettings>;
 /// The groups of one partition of `__consumer_offsets`.
 #[derive(Debug)]
 pub struct GroupShard {
-    groups: Kept<Group>,
+    groups: WeighedMap<Group>,
     readers: Readers,
     offsets: Offsets,
     deadlines: Deadlines,
@@ -224,18 +224,23 @@ impl GroupShard {
 
     /// A decision that would make a group take too much of the memory that is left is not carried out: who asked comes again later.
     /// Whoever brings no more than before always may.
-    fn within_room(&self, at: At<'_>, outcome: Outcome<Self>, refusal: impl FnOnce() -> GroupReply) -> Outcome<Self> {
-        let is_fine = |soft: &GroupSoft| match soft {
+    fn enforce_memory_limit(
+        &self,
+        at: At<'_>,
+        outcome: Outcome<Self>,
+        refusal: impl FnOnce() -> GroupReply,
+    ) -> Outcome<Self> {
+        let fits_in_memory = |soft: &GroupSoft| match soft {
             GroupSoft::Put(name, group) => {
                 fits(self.groups.weight_of(name), name.len() + group.weight(), at.memory_available)
             }
             _ => true,
         };
-        if outcome.soft.iter().all(is_fine) { outcome } else { Outcome::reply(refusal()) }
+        if outcome.soft.iter().all(fits_in_memory) { outcome } else { Outcome::reply(refusal()) }
     }
 
     /// A simple group outlives its offsets, until it is deleted or retention is looked at.
-    fn keep_for_a_while(&mut self, names: impl IntoIterator<Item = Arc<str>>) {
+    fn keep_as_empty_groups(&mut self, names: impl IntoIterator<Item = Arc<str>>) {
         for name in names {
             if !self.groups.contains_key(&name) {
                 let group = ClassicGroup::new(Arc::clone(&name), NO_TIMESTAMP);
@@ -254,7 +259,7 @@ impl GroupShard {
     }
 
     /// Adds, changes or removes the group of this name, and keeps the readers of topics up to date.
-    fn change(&mut self, name: &Arc<str>, change: impl FnOnce(&mut Kept<Group>, &Arc<str>)) {
+    fn change(&mut self, name: &Arc<str>, change: impl FnOnce(&mut WeighedMap<Group>, &Arc<str>)) {
         // Each request brings its own copy of the name. One is enough.
         let name = Arc::clone(self.groups.get_key_value(name).map_or(name, |(known, _)| known));
         let before = subscriptions(self.groups.get(&name));
@@ -273,7 +278,7 @@ impl Shard for GroupShard {
 
     fn new(_leader_epoch: i32) -> Self {
         Self {
-            groups: Kept::default(),
+            groups: WeighedMap::default(),
             readers: Readers::default(),
             offsets: Offsets::default(),
             deadlines: Deadlines::default(),
@@ -291,7 +296,9 @@ impl Shard for GroupShard {
                         classic::join(self, at, ticket, &client, &request)
                     }
                 };
-                self.within_room(at, outcome, || classic::join_error(client.version, &request.member_id, NO_ROOM))
+                self.enforce_memory_limit(at, outcome, || {
+                    classic::join_error(client.version, &request.member_id, OUT_OF_MEMORY)
+                })
             }
             GroupRequest::SyncGroup { client, request } => {
                 let outcome = match self.groups.get(&*request.group_id.0) {
@@ -300,7 +307,7 @@ impl Shard for GroupShard {
                         classic::sync(self, at, ticket, &client, &request)
                     }
                 };
-                self.within_room(at, outcome, || classic::sync_error(NO_ROOM))
+                self.enforce_memory_limit(at, outcome, || classic::sync_error(OUT_OF_MEMORY))
             }
             GroupRequest::Heartbeat { client, request } => match self.groups.get(&*request.group_id.0) {
                 Some(Group::Consumer(group)) => consumer::classic_member::heartbeat(group, at, &request),
@@ -316,15 +323,15 @@ impl Shard for GroupShard {
             },
             GroupRequest::ConsumerGroupHeartbeat { client, request } => {
                 let outcome = consumer::heartbeat(self, at, ticket, &client, &request);
-                self.within_room(at, outcome, || consumer::refused(&GroupError::NoRoom))
+                self.enforce_memory_limit(at, outcome, || consumer::refused(&GroupError::OutOfMemory))
             }
             GroupRequest::ShareGroupHeartbeat { client, request } => {
                 let outcome = share::heartbeat(self, at, &client, &request);
-                self.within_room(at, outcome, || share::refused(&GroupError::NoRoom))
+                self.enforce_memory_limit(at, outcome, || share::refused(&GroupError::OutOfMemory))
             }
             GroupRequest::StreamsGroupHeartbeat { client, request } => {
                 let outcome = streams::heartbeat(self, at, &client, &request);
-                self.within_room(at, outcome, || streams::refused(&GroupError::NoRoom))
+                self.enforce_memory_limit(at, outcome, || streams::refused(&GroupError::OutOfMemory))
             }
             GroupRequest::OffsetCommit { client, request, commit_timestamps } => {
                 offsets::commit(self, at, &client, &request, &commit_timestamps)
@@ -369,7 +376,7 @@ impl Shard for GroupShard {
         match record {
             GroupRecord::OffsetCommit { group, topic, partition, value } => {
                 let without_offsets = self.offsets.apply(at, group, topic, partition, value);
-                self.keep_for_a_while(without_offsets);
+                self.keep_as_empty_groups(without_offsets);
             }
             GroupRecord::GroupMetadata { group, value } => classic::apply(self, group, value),
             GroupRecord::ConsumerGroupMetadata { .. }
@@ -385,7 +392,7 @@ impl Shard for GroupShard {
     }
 
     fn supersedes_records(&self, outcome: &Outcome<Self>) -> bool {
-        finished::carries_its_group(self, outcome)
+        finished::replaces_its_group(self, outcome)
     }
 
     fn on_high_watermark(&mut self, high_watermark: Offset) {
@@ -413,7 +420,7 @@ impl Shard for GroupShard {
 
     fn complete_transaction(&mut self, producer: ProducerIdAndEpoch, result: TransactionResult) {
         let without_offsets = self.offsets.complete_transaction(producer, result);
-        self.keep_for_a_while(without_offsets);
+        self.keep_as_empty_groups(without_offsets);
     }
 
     fn on_image(&self, at: At<'_>, delta: &MetadataDelta) -> Outcome<Self> {

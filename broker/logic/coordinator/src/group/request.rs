@@ -242,10 +242,11 @@ pub fn transactional_response(request: &TxnOffsetCommitRequest, error_code: i16)
 
 /// One topic of such a response.
 pub fn transactional_topic(topic: &TxnOffsetCommitRequestTopic, error_code: i16) -> TxnOffsetCommitResponseTopic {
-    let row = TxnOffsetCommitResponsePartition::default().with_error_code(error_code);
-    let rows = topic.partitions.iter().map(|asked| row.clone().with_partition_index(asked.partition_index));
+    let response = TxnOffsetCommitResponsePartition::default().with_error_code(error_code);
+    let partitions =
+        topic.partitions.iter().map(|requested| response.clone().with_partition_index(requested.partition_index));
     TxnOffsetCommitResponseTopic::default()
         .with_name(topic.name.clone())
         .with_topic_id(topic.topic_id)
-        .with_partitions(rows.collect())
+        .with_partitions(partitions.collect())
 }

@@ -30,10 +30,10 @@ fn list(groups: &mut Groups, states: &[&str], types: &[&str]) -> Vec<String> {
     let owned = |filter: &[&str]| filter.iter().map(|&wanted| wanted.to_owned()).collect();
     let request = GroupRequest::ListGroups { client: client("admin", 5), states: owned(states), types: owned(types) };
     let GroupReply::ListGroups(listed) = groups.call(request) else { panic!() };
-    let row = |group: &kafka_protocol::messages::list_groups_response::ListedGroup| {
+    let entry = |group: &kafka_protocol::messages::list_groups_response::ListedGroup| {
         format!("{}/{}/{}/{}", &*group.group_id, group.group_type, group.protocol_type, group.group_state)
     };
-    listed.iter().map(row).collect()
+    listed.iter().map(entry).collect()
 }
 
 /// `stable` has two members, `left` had one, `simple` has an offset and nothing else.

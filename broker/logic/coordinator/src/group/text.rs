@@ -13,7 +13,7 @@ pub(super) fn wire(text: &str) -> StrBytes {
 }
 
 /// For the state: a copy, so that the frame can go.
-pub(super) fn kept(text: &StrBytes) -> Arc<str> {
+pub(super) fn to_arc(text: &StrBytes) -> Arc<str> {
     Arc::from(text.as_str())
 }
 

@@ -19,7 +19,7 @@ use milena_protocol::Offset;
 pub(super) const BATCHES_MAX: usize = 40_000;
 
 impl ShareStateShard {
-    pub(super) fn answer(
+    pub(super) fn decide_request(
         &self,
         at: At<'_>,
         key: SharePartitionKey,
@@ -84,7 +84,7 @@ fn initialize(
         delivery_complete_count: if start_offset == -1 { -1 } else { 0 },
         ..ShareSnapshotValue::default()
     };
-    check_room(at, &key, state, &value)?;
+    check_memory(at, &key, state, &value)?;
     Ok(next_snapshot(at, key, value))
 }
 
@@ -147,7 +147,7 @@ fn change(
 ) -> Result<ShareStateRecord, StateError> {
     let value = updated(&state.value, &update);
     check_count(value.state_batches.len())?;
-    check_room(at, &key, Some(state), &value)?;
+    check_memory(at, &key, Some(state), &value)?;
 
     let is_snapshot_due = state.updates >= at.settings.updates_per_snapshot;
     Ok(if is_snapshot_due { next_snapshot(at, key, value) } else { ShareStateRecord::Update(key, update) })
@@ -192,7 +192,7 @@ fn check_count(batches: usize) -> Result<(), StateError> {
     Ok(())
 }
 
-fn check_room(
+fn check_memory(
     at: At<'_>,
     key: &SharePartitionKey,
     before: Option<&State>,

@@ -143,7 +143,7 @@ impl Shard for ShareStateShard {
         }
 
         let soft = if is_reset { vec![ShareStateSoft::Reset(key.clone(), at.now)] } else { Vec::new() };
-        match self.answer(at, key, request) {
+        match self.decide_request(at, key, request) {
             Ok((reply, record)) => Outcome { records: record.into_iter().collect(), soft, ..Outcome::reply(Ok(reply)) },
             Err(error) => Outcome::reply(Err(error)),
         }

@@ -71,7 +71,7 @@ fn write((state_epoch, leader_epoch): (i32, i32), start_offset: Offset, batches:
     })
 }
 
-fn ask(states: &mut States, partition: i32, request: StateRequest) -> Result<StateReply, ResponseError> {
+fn send(states: &mut States, partition: i32, request: StateRequest) -> Result<StateReply, ResponseError> {
     let key = SharePartitionKey { group: "g".into(), topic_id: TOPIC, partition };
     states.call((key, request, None)).map_err(|refusal| refusal.error)
 }
@@ -93,14 +93,14 @@ fn a_change_that_may_be_older_than_the_last_reset_is_refused() {
             let mut states = states();
             states.advance(10);
             let sent_after = Some(states.now);
-            ask(&mut states, 0, reset.clone()).unwrap();
+            send(&mut states, 0, reset.clone()).unwrap();
             event(&mut states);
 
             for late in [initialize(1, 3), write((1, 0), 9, &[]), StateRequest::Delete] {
                 let refusal = states.call((key.clone(), late, sent_after)).unwrap_err();
                 assert_eq!(refusal.error, ResponseError::CoordinatorNotAvailable);
             }
-            assert_eq!(ask(&mut states, 0, StateRequest::Summary).unwrap().summary.start_offset, start_offset);
+            assert_eq!(send(&mut states, 0, StateRequest::Summary).unwrap().summary.start_offset, start_offset);
             states.advance(1);
             states.call((key.clone(), initialize(1, 3), Some(states.now))).unwrap();
         }
@@ -111,9 +111,9 @@ fn a_change_that_may_be_older_than_the_last_reset_is_refused() {
 #[test]
 fn a_batch_that_ends_at_the_highest_offset_is_refused() {
     let mut states = states();
-    ask(&mut states, 0, initialize(0, 0)).unwrap();
+    send(&mut states, 0, initialize(0, 0)).unwrap();
     for (last_offset, expected) in [(Offset::MAX - 1, None), (Offset::MAX, Some(InvalidRequest))] {
-        assert_eq!(ask(&mut states, 0, write((0, 0), 0, &[batch(5, last_offset, 0, 1)])).err(), expected);
+        assert_eq!(send(&mut states, 0, write((0, 0), 0, &[batch(5, last_offset, 0, 1)])).err(), expected);
     }
 }
 
@@ -129,9 +129,9 @@ fn checks_come_in_kafkas_order() {
         (PARTITIONS, StateRequest::Summary, unknown),
         (PARTITIONS, StateRequest::Delete, unknown),
     ] {
-        assert_eq!(ask(&mut states, partition, request), Err(error));
+        assert_eq!(send(&mut states, partition, request), Err(error));
     }
-    assert_eq!(ask(&mut states, 0, StateRequest::Summary).unwrap().summary.start_offset, -1);
+    assert_eq!(send(&mut states, 0, StateRequest::Summary).unwrap().summary.start_offset, -1);
     assert!(states.log.is_empty());
 }
 
@@ -139,8 +139,8 @@ fn checks_come_in_kafkas_order() {
 #[test]
 fn older_epochs_are_fenced_and_minus_one_is_refused() {
     let mut states = states();
-    ask(&mut states, 0, initialize(5, -1)).unwrap();
-    ask(&mut states, 0, read(3)).unwrap();
+    send(&mut states, 0, initialize(5, -1)).unwrap();
+    send(&mut states, 0, read(3)).unwrap();
     for (request, error) in [
         (initialize(4, 0), FencedStateEpoch),
         (initialize(-1, 0), InvalidRequest),
@@ -151,18 +151,18 @@ fn older_epochs_are_fenced_and_minus_one_is_refused() {
         (write((4, 3), 0, &[]), FencedStateEpoch),
         (write((-1, 3), 0, &[]), InvalidRequest),
     ] {
-        assert_eq!(ask(&mut states, 0, request), Err(error));
+        assert_eq!(send(&mut states, 0, request), Err(error));
     }
 
-    ask(&mut states, 0, initialize(5, 10)).unwrap();
-    assert_eq!(ask(&mut states, 0, read(2)), Err(FencedLeaderEpoch));
+    send(&mut states, 0, initialize(5, 10)).unwrap();
+    assert_eq!(send(&mut states, 0, read(2)), Err(FencedLeaderEpoch));
 }
 
 #[test]
 fn a_decision_that_undoes_something_breaks_an_invariant() {
     invariant::return_errors_on_this_thread();
     let mut states = states();
-    ask(&mut states, 0, initialize(5, 10)).unwrap();
+    send(&mut states, 0, initialize(5, 10)).unwrap();
     let (key, state) = states.shard.states.first_key_value().unwrap();
     let refusal = |record| states.shard.check(&Outcome { records: vec![record], ..Outcome::default() }).unwrap_err();
 
@@ -179,16 +179,16 @@ fn late_requests_undo_nothing() {
     for request in
         [initialize(1, -1), write((1, 0), 10, &accepted), write((1, 0), 5, &[batch(5, 13, 0, 2)]), initialize(1, -1)]
     {
-        ask(&mut states, 0, request).unwrap();
+        send(&mut states, 0, request).unwrap();
     }
-    let reply = ask(&mut states, 0, read(0)).unwrap();
+    let reply = send(&mut states, 0, read(0)).unwrap();
     assert_eq!((reply.summary.start_offset, reply.batches), (10, vec![batch(10, 11, 0, 2), batch(12, 15, 2, 1)]));
 }
 
 #[test]
 fn the_count_of_finished_records_falls_only_when_the_start_offset_rises() {
     let mut states = states();
-    ask(&mut states, 0, initialize(0, 0)).unwrap();
+    send(&mut states, 0, initialize(0, 0)).unwrap();
     for (start_offset, delivery_complete_count, expected) in [(5, 3, 3), (5, 2, 3), (4, 9, 3), (-1, 9, 3), (6, 1, 1)] {
         let write = StateWrite {
             state_epoch: 0,
@@ -197,17 +197,17 @@ fn the_count_of_finished_records_falls_only_when_the_start_offset_rises() {
             delivery_complete_count,
             state_batches: Vec::new(),
         };
-        ask(&mut states, 0, StateRequest::Write(write)).unwrap();
-        assert_eq!(ask(&mut states, 0, StateRequest::Summary).unwrap().summary.delivery_complete_count, expected);
+        send(&mut states, 0, StateRequest::Write(write)).unwrap();
+        assert_eq!(send(&mut states, 0, StateRequest::Summary).unwrap().summary.delivery_complete_count, expected);
     }
 }
 
 #[test]
 fn every_read_writes_a_record_and_a_snapshot_follows_the_updates() {
     let mut states = states();
-    ask(&mut states, 0, initialize(1, 0)).unwrap();
+    send(&mut states, 0, initialize(1, 0)).unwrap();
     for _ in 0..8 {
-        ask(&mut states, 0, read(0)).unwrap();
+        send(&mut states, 0, read(0)).unwrap();
     }
     let letter = |record: &_| if matches!(record, ShareStateRecord::Update(..)) { 'u' } else { 'S' };
     assert_eq!(states.records().iter().map(letter).collect::<String>(), "SuuuSuuuS");
@@ -217,8 +217,8 @@ fn every_read_writes_a_record_and_a_snapshot_follows_the_updates() {
 fn an_idle_shard_needs_one_record_for_each_state_and_writes_no_more() {
     let mut states = states();
     for partition in 0..PARTITIONS {
-        ask(&mut states, partition, initialize(1, 0)).unwrap();
-        ask(&mut states, partition, if partition < 110 { read(0) } else { StateRequest::Delete }).unwrap();
+        send(&mut states, partition, initialize(1, 0)).unwrap();
+        send(&mut states, partition, if partition < 110 { read(0) } else { StateRequest::Delete }).unwrap();
     }
     states.advance(2 * SWEEP_MS);
     assert_eq!((states.shard.first_needed_offset(), states.log.len()), (240, 350));
@@ -232,7 +232,7 @@ fn an_idle_shard_needs_one_record_for_each_state_and_writes_no_more() {
 fn states_end_with_their_topic_also_if_the_shard_misses_the_deletion() {
     for hears_of_it in [true, false] {
         let mut states = states();
-        ask(&mut states, 0, initialize(1, 0)).unwrap();
+        send(&mut states, 0, initialize(1, 0)).unwrap();
         let without = MetadataImage::default();
         if hears_of_it {
             let delta = MetadataDelta::between(&states.image, &without);
@@ -249,18 +249,18 @@ fn states_end_with_their_topic_also_if_the_shard_misses_the_deletion() {
 #[test]
 fn batches_and_memory_are_limited() {
     let mut states = states();
-    ask(&mut states, 0, initialize(1, 0)).unwrap();
+    send(&mut states, 0, initialize(1, 0)).unwrap();
     let most: Vec<_> = (0..BATCHES_MAX as i64).map(|index| batch(2 * index + 2, 2 * index + 2, 2, 1)).collect();
     states.memory = 1_000_000;
-    assert_eq!(ask(&mut states, 0, write((1, 0), 0, &most)), Err(ResponseError::CoordinatorNotAvailable));
+    assert_eq!(send(&mut states, 0, write((1, 0), 0, &most)), Err(ResponseError::CoordinatorNotAvailable));
 
     states.memory = usize::MAX;
-    ask(&mut states, 0, write((1, 0), 0, &most)).unwrap();
-    assert_eq!(ask(&mut states, 0, write((1, 0), 0, &[batch(0, 0, 0, 1)])), Err(InvalidRequest));
+    send(&mut states, 0, write((1, 0), 0, &most)).unwrap();
+    assert_eq!(send(&mut states, 0, write((1, 0), 0, &[batch(0, 0, 0, 1)])), Err(InvalidRequest));
 
     states.memory = 0;
-    assert_eq!(ask(&mut states, 1, initialize(1, 0)), Err(ResponseError::CoordinatorNotAvailable));
-    ask(&mut states, 0, write((1, 0), 100, &[batch(101, 101, 0, 1)])).unwrap();
+    assert_eq!(send(&mut states, 1, initialize(1, 0)), Err(ResponseError::CoordinatorNotAvailable));
+    send(&mut states, 0, write((1, 0), 100, &[batch(101, 101, 0, 1)])).unwrap();
 }
 
 #[derive(Clone, Debug)]
@@ -293,11 +293,11 @@ proptest! {
         for (partition, step) in steps {
             match step {
                 Step::Reset(start_offset) => {
-                    ask(&mut states, partition, initialize(1, start_offset)).unwrap();
+                    send(&mut states, partition, initialize(1, start_offset)).unwrap();
                     model.insert(partition, (start_offset, Vec::new()));
                 }
                 Step::Write(start_offset, batches) => {
-                    let written = ask(&mut states, partition, write((1, 0), start_offset, &batches));
+                    let written = send(&mut states, partition, write((1, 0), start_offset, &batches));
                     prop_assert_eq!(written.is_ok(), model.contains_key(&partition));
                     if let Some((start, all)) = model.get_mut(&partition) {
                         *start = start_offset.max(*start);
@@ -305,7 +305,7 @@ proptest! {
                     }
                 }
                 Step::Delete => {
-                    ask(&mut states, partition, StateRequest::Delete).unwrap();
+                    send(&mut states, partition, StateRequest::Delete).unwrap();
                     model.remove(&partition);
                 }
                 Step::Wait => states.advance(SWEEP_MS),

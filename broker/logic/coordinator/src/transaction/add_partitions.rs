@@ -53,13 +53,13 @@ impl TransactionShard {
         &self,
         transactional_id: &str,
         producer: ProducerIdAndEpoch,
-        asked: &Partitions,
+        requested: &Partitions,
     ) -> Outcome<Self> {
         let (known, error) = match self.writable(transactional_id, producer) {
             Ok(transaction) => (transaction.partitions(), ResponseError::TransactionAbortable),
             Err(error) => (None, error),
         };
-        let mut missing = asked.clone();
+        let mut missing = requested.clone();
         if let Some(known) = known {
             partitions::remove(&mut missing, known);
         }

@@ -42,7 +42,7 @@ impl TransactionShard {
         if transaction.state.awaits_markers() {
             return refuse(ResponseError::ConcurrentTransactions);
         }
-        if expected.is_some_and(|expected| !is_of(transaction, expected)) {
+        if expected.is_some_and(|expected| !is_valid_producer(transaction, expected)) {
             return refuse(ResponseError::ProducerFenced);
         }
         match transaction.state {
@@ -54,7 +54,7 @@ impl TransactionShard {
                 outcome
             }
             TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
-                let (producer, last_epoch) = match next(transaction, expected, new_producer_id) {
+                let (producer, last_epoch) = match next_producer(transaction, expected, new_producer_id) {
                     Ok(Some(next)) => next,
                     Ok(None) => return Outcome::reply(TransactionReply::NeedsProducerId),
                     Err(error) => return refuse(error),
@@ -71,13 +71,13 @@ impl TransactionShard {
 
 /// Whether what a producer names can be a transactional id's: its producer id, or the one before if that had no epochs left and the
 /// producer has not heard of the new one.
-fn is_of(transaction: &Transaction, expected: ProducerIdAndEpoch) -> bool {
+fn is_valid_producer(transaction: &Transaction, expected: ProducerIdAndEpoch) -> bool {
     expected.producer_id == transaction.value.producer_id
         || expected.producer_id == transaction.value.previous_producer_id && expected.producer_epoch >= LAST_EPOCH
 }
 
 /// What the producer goes on with, and the epoch with which it may ask for that again; `None` without the producer id that it needs.
-fn next(
+fn next_producer(
     transaction: &Transaction,
     expected: Option<ProducerIdAndEpoch>,
     new_producer_id: Option<ProducerId>,

@@ -77,7 +77,7 @@ impl TransactionFilter {
         self.pattern.as_ref().is_none_or(|pattern| pattern.matches(transactional_id))
     }
 
-    fn names(&self, transaction: &Transaction, wall: Timestamp) -> bool {
+    fn accepts(&self, transaction: &Transaction, wall: Timestamp) -> bool {
         self.states.as_ref().is_none_or(|states| states.contains(&transaction.state))
             && (self.producer_ids.is_empty() || self.producer_ids.contains(&transaction.value.producer_id))
             && (self.duration_ms < 0 || wall - transaction.value.transaction_start_timestamp_ms > self.duration_ms)
@@ -116,7 +116,7 @@ impl TransactionShard {
     }
 
     pub(super) fn list(&self, wall: Timestamp, filter: &TransactionFilter) -> Outcome<Self> {
-        let named = self.transactions.iter().filter(|(_, transaction)| filter.names(transaction, wall));
+        let named = self.transactions.iter().filter(|(_, transaction)| filter.accepts(transaction, wall));
         let listed = named.map(|(id, transaction)| {
             Listed::default()
                 .with_transactional_id(TransactionalId(text(id)))

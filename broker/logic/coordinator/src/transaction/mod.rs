@@ -43,7 +43,7 @@ use settings::TransactionSettings;
 use timers::{Ages, Timers};
 use transition::Transaction;
 
-use crate::weight::{Kept, Weigh, fits};
+use crate::weight::{Weigh, WeighedMap, fits};
 
 /// From this `transaction.version` on, the end of a transaction raises the epoch of its producer.
 const EPOCH_BUMP_VERSION: i16 = 2;
@@ -52,7 +52,7 @@ const EPOCH_BUMP_VERSION: i16 = 2;
 #[derive(Debug)]
 pub struct TransactionShard {
     coordinator_epoch: i32,
-    transactions: Kept<Transaction>,
+    transactions: WeighedMap<Transaction>,
     ages: Ages,
     timers: Timers,
 }
@@ -73,12 +73,12 @@ pub enum TransactionSoft {
 impl TransactionShard {
     /// A decision that would take too much of the memory that is left is not carried out: who asked comes again later, as when the
     /// coordinator's disk is full.
-    fn within_room(&self, at: Moment<'_, TransactionSettings>, outcome: Outcome<Self>) -> Outcome<Self> {
-        let is_fine = outcome.records.iter().all(|TransactionRecord { transactional_id, value }| {
+    fn enforce_memory_limit(&self, at: Moment<'_, TransactionSettings>, outcome: Outcome<Self>) -> Outcome<Self> {
+        let fits_in_memory = outcome.records.iter().all(|TransactionRecord { transactional_id, value }| {
             let after = value.as_ref().map_or(0, |value| transactional_id.len() + value.weight());
             fits(self.transactions.weight_of(transactional_id), after, at.memory_available)
         });
-        if is_fine { outcome } else { refuse(ResponseError::CoordinatorNotAvailable) }
+        if fits_in_memory { outcome } else { refuse(ResponseError::CoordinatorNotAvailable) }
     }
 }
 
@@ -93,7 +93,7 @@ impl Shard for TransactionShard {
     fn new(leader_epoch: i32) -> Self {
         Self {
             coordinator_epoch: leader_epoch,
-            transactions: Kept::default(),
+            transactions: WeighedMap::default(),
             ages: Ages::default(),
             timers: Timers::default(),
         }
@@ -109,7 +109,7 @@ impl Shard for TransactionShard {
             } => {
                 let timeout_ms = transaction_timeout_ms;
                 let outcome = self.init_producer_id(at, transactional_id, timeout_ms, expected, new_producer_id);
-                self.within_room(at, outcome)
+                self.enforce_memory_limit(at, outcome)
             }
             TransactionRequest::AddPartitions {
                 transactional_id,
@@ -119,7 +119,7 @@ impl Shard for TransactionShard {
             } => {
                 let version = client_transaction_version;
                 let outcome = self.add_partitions(at, transactional_id, producer, &partitions, version);
-                self.within_room(at, outcome)
+                self.enforce_memory_limit(at, outcome)
             }
             TransactionRequest::VerifyPartitions { transactional_id, producer, partitions } => {
                 self.verify_partitions(&transactional_id, producer, &partitions)
@@ -212,7 +212,7 @@ impl Shard for TransactionShard {
     }
 
     fn expire(&self, at: Moment<'_, Self::Settings>) -> Outcome<Self> {
-        self.age(at)
+        self.on_timer(at)
     }
 
     /// Tombstones of ids are all that time writes.

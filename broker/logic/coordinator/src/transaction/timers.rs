@@ -22,7 +22,7 @@ const EXPIRED_AT_ONCE: usize = 1000;
 /// So many transactions are aborted at once: after a long pause all may be late, and each has a task of its own.
 const ABORTED_AT_ONCE: usize = 1000;
 /// When the next ones have their turn.
-const ABORTS_GO_ON_MS: Millis = 100;
+const ABORT_BATCH_DELAY_MS: Millis = 100;
 
 type ByTime = BTreeSet<(Timestamp, Arc<str>)>;
 
@@ -48,18 +48,18 @@ pub(super) struct Ages {
 
 impl Ages {
     pub(super) fn add(&mut self, transactional_id: &Arc<str>, transaction: &Transaction) {
-        if let Some((ages, time)) = self.place_of(transaction) {
+        if let Some((ages, time)) = self.index_of(transaction) {
             ages.insert((time, Arc::clone(transactional_id)));
         }
     }
 
     pub(super) fn remove(&mut self, transactional_id: &Arc<str>, transaction: &Transaction) {
-        if let Some((ages, time)) = self.place_of(transaction) {
+        if let Some((ages, time)) = self.index_of(transaction) {
             ages.remove(&(time, Arc::clone(transactional_id)));
         }
     }
 
-    fn place_of(&mut self, transaction: &Transaction) -> Option<(&mut ByTime, Timestamp)> {
+    fn index_of(&mut self, transaction: &Transaction) -> Option<(&mut ByTime, Timestamp)> {
         match transaction.state {
             TransactionState::Ongoing => Some((&mut self.ongoing, transaction.ends_at())),
             state if state.is_idle() => Some((&mut self.idle, transaction.value.transaction_last_update_timestamp_ms)),
@@ -87,11 +87,11 @@ impl TransactionShard {
         }
     }
 
-    pub(super) fn age(&self, at: Moment<'_, TransactionSettings>) -> Outcome<Self> {
+    pub(super) fn on_timer(&self, at: Moment<'_, TransactionSettings>) -> Outcome<Self> {
         if self.timers.abort_at.is_some_and(|due| due <= at.now) {
             let effects = self.timed_out(at);
             let is_last = effects.len() < ABORTED_AT_ONCE;
-            let next = if is_last { next_abort(at) } else { TransactionSoft::AbortAt(at.now + ABORTS_GO_ON_MS) };
+            let next = if is_last { next_abort(at) } else { TransactionSoft::AbortAt(at.now + ABORT_BATCH_DELAY_MS) };
             return Outcome { soft: vec![next], effects, ..Outcome::default() };
         }
         if self.timers.expire_at.is_none_or(|due| due > at.now) {

@@ -11,14 +11,14 @@ use super::Image;
 use super::parsed::DEPTH_MAX;
 use crate::definition::{Definition, Digest, digest};
 use crate::record::Version;
-use crate::subject::Place;
+use crate::subject::SubjectVersion;
 
 /// Computes meanings, and that of each referenced version only once.
 struct Meanings<'a> {
     image: &'a Image,
     /// Whether all spellings of a referenced schema count as one. That needs parsing, and may differ between releases.
     ignores_spelling: bool,
-    known: BTreeMap<&'a Place, Digest>,
+    known: BTreeMap<&'a SubjectVersion, Digest>,
 }
 
 impl<'a> Meanings<'a> {
@@ -40,15 +40,15 @@ impl<'a> Meanings<'a> {
     }
 
     fn of_referenced(&mut self, version: &'a Version, depth: usize) -> Digest {
-        if let Some(known) = self.known.get(&version.place) {
+        if let Some(known) = self.known.get(&version.key) {
             return *known;
         }
         // This entry ends a circle of references.
-        self.known.insert(&version.place, Digest::default());
-        let print = self.ignores_spelling.then(|| self.image.prints(version)).flatten();
+        self.known.insert(&version.key, Digest::default());
+        let print = self.ignores_spelling.then(|| self.image.digests(version)).flatten();
         let text = print.map_or_else(|| digest(&version.definition.text), |print| print.normalized);
         let meaning = digest(&(hex(text) + &self.of_references(version.subject(), &version.definition, depth)));
-        self.known.insert(&version.place, meaning);
+        self.known.insert(&version.key, meaning);
         meaning
     }
 }
@@ -65,11 +65,12 @@ impl Image {
 
     pub(crate) fn with_guid(&self, guid: Digest) -> impl Iterator<Item = &Version> {
         let from = self.guids.range((guid, (String::new(), i32::MIN))..);
-        from.take_while(move |(known, _)| *known == guid).filter_map(|(_, place)| self.version(place))
+        from.take_while(move |(known, _)| *known == guid)
+            .filter_map(|(_, subject_version)| self.version(subject_version))
     }
 
     /// Two versions that have this GUID and different schemas.
-    pub(crate) fn rivals_for(&self, guid: Digest) -> Option<[&Version; 2]> {
+    pub(crate) fn guid_conflict(&self, guid: Digest) -> Option<[&Version; 2]> {
         let mut versions = self.with_guid(guid);
         let first = versions.next()?;
         let mut meanings = Meanings { image: self, ignores_spelling: true, known: BTreeMap::new() };

@@ -77,7 +77,7 @@ fn text_of(value: &Json) -> &str {
 
 impl Image {
     /// Whether the records fit into the budget. Those that replace larger ones always do.
-    pub(crate) fn has_room_for(&self, records: &[Record]) -> bool {
+    pub(crate) fn has_memory_for(&self, records: &[Record]) -> bool {
         let (mut added, mut freed) = (0, 0);
         for (key, bytes) in records.iter().filter_map(|(key, value)| Some((key, value.as_ref()?))) {
             let value = Json::from_bytes(bytes).unwrap_or(Json::Null);

@@ -19,12 +19,12 @@ use crate::definition::{Digest, integer};
 use crate::level::Level;
 use crate::members::member;
 use crate::record::{Key, Kind, Record, Version};
-use crate::subject::{self, Place};
+use crate::subject::{self, SubjectVersion};
 use memory::Memory;
 pub use notes::Notes;
 pub(crate) use parsed::Parsed;
 pub use reservations::Losses;
-use reservations::{Earlier, Skip};
+use reservations::{IdsBeforeReload, Skip};
 pub(crate) use reservations::{Reservation, SKIPPED_IDS};
 
 /// A context and an id.
@@ -33,19 +33,19 @@ type Id = (String, i32);
 /// All subjects, schemas and settings.
 #[derive(Debug, Default)]
 pub struct Image {
-    versions: BTreeMap<Place, Version>,
+    versions: BTreeMap<SubjectVersion, Version>,
     /// The versions of each id, by their position.
-    uses: BTreeMap<(Id, u64), Place>,
-    guids: BTreeSet<(Digest, Place)>,
+    uses: BTreeMap<(Id, u64), SubjectVersion>,
+    guids: BTreeSet<(Digest, SubjectVersion)>,
     /// A version, and one that refers to it.
-    referrers: BTreeSet<(Place, Place)>,
+    referrers: BTreeSet<(SubjectVersion, SubjectVersion)>,
     texts: BTreeSet<Arc<str>>,
     reserved: BTreeMap<Id, Reservation>,
     /// Reserved ids that have no reservation record yet. Compaction could erase all traces of them.
     unsaved: BTreeSet<Id>,
     /// Whether `unsaved` has ids that the log has lost.
     owes_reservations: bool,
-    earlier: Earlier,
+    earlier: IdsBeforeReload,
     log_start: i64,
     skip: Option<Skip>,
     /// Ids whose versions have had different texts.
@@ -111,7 +111,7 @@ impl Image {
 
     fn apply_tombstone(&mut self, key: Key) {
         match key {
-            Key::Schema(place) => self.remove(&place),
+            Key::Schema(subject_version) => self.remove(&subject_version),
             Key::Setting(kind, scope) => drop(self.settings.remove(&(kind, scope))),
             Key::Context(context) => drop(self.contexts.remove(&context)),
             Key::Reserved(context, id) if self.reserved(&context, id).is_some() => {
@@ -123,18 +123,18 @@ impl Image {
 
     fn apply_value(&mut self, key: Key, value: Json) -> Option<()> {
         match key {
-            Key::Schema(place) => {
-                let Some(version) = Version::read(place.clone(), &value) else {
+            Key::Schema(subject_version) => {
+                let Some(version) = Version::read(subject_version.clone(), &value) else {
                     // Reserve two ids: that of the version that this unreadable record replaces in compaction, and
                     // the record's own.
-                    self.reserve_id_of(&place);
+                    self.reserve_id_of(&subject_version);
                     self.reserve(
-                        (subject::context(&place.0).to_owned(), integer(value.get("id")?)?),
+                        (subject::context(&subject_version.0).to_owned(), integer(value.get("id")?)?),
                         Reservation::default(),
                     );
                     return None;
                 };
-                self.remove(&place);
+                self.remove(&subject_version);
                 self.insert(version);
             }
             Key::Setting(kind, scope) => {
@@ -154,8 +154,8 @@ impl Image {
             }
             Key::ClearSubject(scope) => {
                 let cleared = self.within(&scope).filter(|version| version.is_deleted);
-                for place in cleared.map(|version| version.place.clone()).collect::<Vec<_>>() {
-                    self.remove(&place);
+                for subject_version in cleared.map(|version| version.key.clone()).collect::<Vec<_>>() {
+                    self.remove(&subject_version);
                 }
             }
             Key::Context(context) => drop(self.contexts.insert(context)),
@@ -178,7 +178,7 @@ impl Image {
             self.memory.stored += version.definition.text.len();
             self.texts.insert(Arc::clone(&version.definition.text));
         }
-        self.checks.waiting.insert(version.place.clone());
+        self.checks.waiting.insert(version.key.clone());
 
         let id = (version.context().to_owned(), version.id);
         match self.named(&id.0, id.1) {
@@ -189,27 +189,30 @@ impl Image {
                 self.unsaved.remove(&id);
             }
         }
-        self.uses.insert((id, version.position), version.place.clone());
-        self.guids.insert((version.guid, version.place.clone()));
+        self.uses.insert((id, version.position), version.key.clone());
+        self.guids.insert((version.guid, version.key.clone()));
         for link in &version.definition.references {
-            self.referrers.insert((link.target(version.subject()), version.place.clone()));
+            self.referrers.insert((link.target(version.subject()), version.key.clone()));
         }
-        self.versions.insert(version.place.clone(), version);
+        self.versions.insert(version.key.clone(), version);
     }
 
-    fn remove(&mut self, place: &Place) {
-        if self.version(place).is_some_and(|version| self.uses(version.context(), version.id).nth(1).is_none()) {
-            self.reserve_id_of(place);
+    fn remove(&mut self, subject_version: &SubjectVersion) {
+        if self
+            .version(subject_version)
+            .is_some_and(|version| self.uses(version.context(), version.id).nth(1).is_none())
+        {
+            self.reserve_id_of(subject_version);
         }
-        let Some(version) = self.versions.remove(place) else { return };
+        let Some(version) = self.versions.remove(subject_version) else { return };
         self.uses.remove(&((version.context().to_owned(), version.id), version.position));
-        self.guids.remove(&(version.guid, place.clone()));
+        self.guids.remove(&(version.guid, subject_version.clone()));
         for link in &version.definition.references {
-            self.referrers.remove(&(link.target(version.subject()), place.clone()));
+            self.referrers.remove(&(link.target(version.subject()), subject_version.clone()));
         }
         self.cache.get_mut().clear();
-        self.checks.waiting.remove(place);
-        self.checks.flaws.remove(place);
+        self.checks.waiting.remove(subject_version);
+        self.checks.flaws.remove(subject_version);
 
         // Only this version and `texts` have the text.
         if Arc::strong_count(&version.definition.text) == 2 {
@@ -225,8 +228,8 @@ impl Image {
         self.versions.values()
     }
 
-    pub(crate) fn version(&self, place: &Place) -> Option<&Version> {
-        self.versions.get(place)
+    pub(crate) fn version(&self, subject_version: &SubjectVersion) -> Option<&Version> {
+        self.versions.get(subject_version)
     }
 
     pub(crate) fn versions<'a>(&'a self, subject: &str) -> impl DoubleEndedIterator<Item = &'a Version> + use<'a> {
@@ -245,7 +248,9 @@ impl Image {
     /// The versions with this id, in the order of the log.
     pub(crate) fn uses<'a>(&'a self, context: &str, id: i32) -> impl Iterator<Item = &'a Version> + use<'a> {
         let id = (context.to_owned(), id);
-        self.uses.range((id.clone(), 0)..=(id, u64::MAX)).filter_map(|(_, place)| self.version(place))
+        self.uses
+            .range((id.clone(), 0)..=(id, u64::MAX))
+            .filter_map(|(_, subject_version)| self.version(subject_version))
     }
 
     /// The version whose schema this id names.
@@ -260,15 +265,16 @@ impl Image {
     }
 
     /// A version that has this id, but not the schema that the id names.
-    pub(crate) fn rival(&self, context: &str, id: i32) -> Option<&Version> {
+    pub(crate) fn id_conflict(&self, context: &str, id: i32) -> Option<&Version> {
         let mut uses = self.doubtful.contains(&(context.to_owned(), id)).then(|| self.uses(context, id))?;
         let first = uses.next()?;
         uses.find(|other| !self.is_same(first, other))
     }
 
-    pub(crate) fn referrers<'a>(&'a self, target: &'a Place) -> impl Iterator<Item = &'a Version> {
+    pub(crate) fn referrers<'a>(&'a self, target: &'a SubjectVersion) -> impl Iterator<Item = &'a Version> {
         let from = self.referrers.range((target.clone(), (String::new(), i32::MIN))..);
-        from.take_while(move |(known, _)| known == target).filter_map(|(_, place)| self.version(place))
+        from.take_while(move |(known, _)| known == target)
+            .filter_map(|(_, subject_version)| self.version(subject_version))
     }
 
     /// The highest version of a subject that a schema refers to, even if that version is lost.

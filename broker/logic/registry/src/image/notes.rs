@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_schema::Origin;
 
-use super::parsed::Unparsed;
+use super::parsed::ParseError;
 use super::{Id, Image};
 use crate::definition::{Digest, digest_text};
 use crate::record::Version;
-use crate::subject::Place;
+use crate::subject::SubjectVersion;
 
 /// Maximum number of lines in a list of [`Notes`].
 const LINES_MAX: usize = 100;
@@ -20,9 +20,9 @@ const VERSION_BYTES: usize = 256;
 /// What the checks of the stored texts have found.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
-    pub(super) waiting: BTreeSet<Place>,
+    pub(super) waiting: BTreeSet<SubjectVersion>,
     /// Why clients cannot load a version.
-    pub(super) flaws: BTreeMap<Place, String>,
+    pub(super) flaws: BTreeMap<SubjectVersion, String>,
     /// The GUIDs that have named two schemas.
     shared_guids: BTreeSet<Digest>,
 }
@@ -55,21 +55,22 @@ impl Image {
     pub fn check_texts(&mut self) -> bool {
         let mut bytes = 0;
         while bytes < CHECKED_BYTES
-            && let Some(place) = self.checks.waiting.pop_first()
+            && let Some(subject_version) = self.checks.waiting.pop_first()
         {
-            let Some(version) = self.version(&place) else { continue };
+            let Some(version) = self.version(&subject_version) else { continue };
             bytes += version.definition.text.len() + VERSION_BYTES * (1 + version.definition.references.len());
             let flaw = match self.parse(version.subject(), &version.definition, Origin::Stored) {
                 Ok(schema) => schema.flaw(),
-                Err(Unparsed::Invalid(reason)) => version.definition.format().map(|_| format!("{reason:.300}")),
-                Err(Unparsed::NoMemory) => None,
+                Err(ParseError::Invalid(reason)) => version.definition.format().map(|_| format!("{reason:.300}")),
+                Err(ParseError::NoMemory) => None,
             };
             // Many subjects may share one id, and one comparison serves them all.
             let first = self.named(version.context(), version.id).unwrap_or(version);
-            let is_copy = first.place != place && first.guid == version.guid && first.definition == version.definition;
-            let shared = (!is_copy && self.rivals_for(version.guid).is_some()).then_some(version.guid);
+            let is_copy =
+                first.key != subject_version && first.guid == version.guid && first.definition == version.definition;
+            let shared = (!is_copy && self.guid_conflict(version.guid).is_some()).then_some(version.guid);
             self.checks.shared_guids.extend(shared);
-            self.checks.flaws.extend(flaw.map(|flaw| (place, flaw)));
+            self.checks.flaws.extend(flaw.map(|flaw| (subject_version, flaw)));
             self.trim_cache();
         }
         bytes > 0
@@ -85,11 +86,11 @@ impl Image {
         let guids =
             self.checks.shared_guids.iter().filter(|guid| self.with_guid(**guid).any(|version| !version.is_deleted));
         let shared_guids = guids.filter_map(|guid| {
-            let [one, other] = self.rivals_for(*guid)?.map(named);
+            let [one, other] = self.guid_conflict(*guid)?.map(named);
             Some(format!("{} is the GUID of both {one} and {other}", digest_text(*guid).as_str()?))
         });
-        let unloadable = self.checks.flaws.iter().filter_map(|(place, flaw)| {
-            self.version(place)
+        let unloadable = self.checks.flaws.iter().filter_map(|(subject_version, flaw)| {
+            self.version(subject_version)
                 .filter(|version| !version.is_deleted)
                 .map(|version| format!("{}: {flaw}", named(version)))
         });
@@ -99,7 +100,7 @@ impl Image {
             schemas: ids.len(),
             unknown_keys: self.unknown_keys,
             bad_records: self.bad_records,
-            conflicts: self.doubtful.iter().filter(|(context, id)| self.rival(context, *id).is_some()).count(),
+            conflicts: self.doubtful.iter().filter(|(context, id)| self.id_conflict(context, *id).is_some()).count(),
             shared_guids: shared_guids.take(LINES_MAX).collect(),
             unloadable: unloadable.take(LINES_MAX).collect(),
             stored_bytes,

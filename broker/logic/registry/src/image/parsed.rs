@@ -10,8 +10,8 @@ use milena_schema::{Origin, REFERENCES_MAX, Reference, Schema};
 use super::Image;
 use super::memory::Charge;
 use crate::definition::{Definition, digest};
-use crate::record::{Prints, Version};
-use crate::subject::Place;
+use crate::record::{Digests, Version};
+use crate::subject::SubjectVersion;
 
 /// Maximum length of a chain of references.
 pub(super) const DEPTH_MAX: usize = 64;
@@ -23,7 +23,7 @@ const CACHED_BYTES_MAX: usize = 32 << 20;
 const OVERHEAD_BYTES: usize = 2048;
 
 /// Parsed versions. The cache is emptied when it is full.
-pub(super) type Cache = BTreeMap<Place, Arc<Parsed>>;
+pub(super) type Cache = BTreeMap<SubjectVersion, Arc<Parsed>>;
 
 /// A parsed schema that counts against the memory budget.
 #[derive(Debug)]
@@ -44,13 +44,13 @@ impl Deref for Parsed {
 
 /// Why a schema was not parsed.
 #[derive(Debug)]
-pub(crate) enum Unparsed {
+pub(crate) enum ParseError {
     /// The reason, for a developer.
     Invalid(String),
     NoMemory,
 }
 
-impl fmt::Display for Unparsed {
+impl fmt::Display for ParseError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
             Self::Invalid(reason) => reason,
@@ -68,46 +68,46 @@ struct Referred<'a> {
     /// The referenced versions. Each comes after the versions that it refers to.
     order: Vec<&'a Version>,
     /// The longest chain of references below each.
-    depths: BTreeMap<&'a Place, usize>,
+    depths: BTreeMap<&'a SubjectVersion, usize>,
     bytes: usize,
 }
 
 impl Image {
     /// Parses a schema of `subject`.
-    pub(crate) fn parse(&self, subject: &str, definition: &Definition, origin: Origin) -> Result<Parsed, Unparsed> {
+    pub(crate) fn parse(&self, subject: &str, definition: &Definition, origin: Origin) -> Result<Parsed, ParseError> {
         let mut referred = Referred::default();
-        self.gather(subject, definition, 0, &mut referred).map_err(Unparsed::Invalid)?;
+        self.gather(subject, definition, 0, &mut referred).map_err(ParseError::Invalid)?;
         let mut schemas = Cache::new();
         for version in referred.order {
             let parse = || self.parse_with(version.subject(), &version.definition, Origin::Stored, &schemas);
-            let (subject, number) = &version.place;
+            let (subject, number) = &version.key;
             let schema = self.cached(version, parse).map_err(|error| match error {
-                Unparsed::Invalid(reason) => {
-                    Unparsed::Invalid(format!("in version {number} of the subject '{subject}': {reason}"))
+                ParseError::Invalid(reason) => {
+                    ParseError::Invalid(format!("in version {number} of the subject '{subject}': {reason}"))
                 }
-                Unparsed::NoMemory => error,
+                ParseError::NoMemory => error,
             })?;
-            schemas.insert(version.place.clone(), schema);
+            schemas.insert(version.key.clone(), schema);
         }
         self.parse_with(subject, definition, origin, &schemas)
     }
 
-    pub(crate) fn parsed(&self, version: &Version) -> Result<Arc<Parsed>, Unparsed> {
+    pub(crate) fn parsed(&self, version: &Version) -> Result<Arc<Parsed>, ParseError> {
         self.cached(version, || self.parse(version.subject(), &version.definition, Origin::Stored))
     }
 
-    pub(crate) fn prints(&self, version: &Version) -> Option<Prints> {
-        if let Some(prints) = version.prints.get() {
-            return Some(*prints);
+    pub(crate) fn digests(&self, version: &Version) -> Option<Digests> {
+        if let Some(digests) = version.digests.get() {
+            return Some(*digests);
         }
         let schema = self.parsed(version).ok()?;
-        Some(*version.prints.get_or_init(|| Prints::of(&schema)))
+        Some(*version.digests.get_or_init(|| Digests::of(&schema)))
     }
 
     /// Whether two versions of one context have the same schema, in any spelling.
     pub(crate) fn is_same(&self, one: &Version, other: &Version) -> bool {
-        let normalized = |version| self.prints(version).map(|prints| prints.normalized);
-        one.definition.has_frame_of(&other.definition, one.subject())
+        let normalized = |version| self.digests(version).map(|digests| digests.normalized);
+        one.definition.has_same_type_and_references(&other.definition, one.subject())
             && one.definition.contract.canonical() == other.definition.contract.canonical()
             && (one.definition.text == other.definition.text
                 || normalized(one).is_some_and(|print| normalized(other) == Some(print)))
@@ -141,9 +141,9 @@ impl Image {
                     link.name, target.1, target.0
                 )
             })?;
-            if !referred.depths.contains_key(&version.place) {
+            if !referred.depths.contains_key(&version.key) {
                 let below = self.gather(version.subject(), &version.definition, depth + 1, referred)?;
-                referred.depths.insert(&version.place, below);
+                referred.depths.insert(&version.key, below);
                 referred.order.push(version);
                 referred.bytes += version.definition.text.len();
                 if referred.order.len() > REFERENCES_MAX || referred.bytes > REFERRED_BYTES_MAX {
@@ -152,7 +152,7 @@ impl Image {
                     ));
                 }
             }
-            longest = longest.max(referred.depths[&version.place] + 1);
+            longest = longest.max(referred.depths[&version.key] + 1);
         }
         if longest > DEPTH_MAX { Err(too_deep()) } else { Ok(longest) }
     }
@@ -160,17 +160,17 @@ impl Image {
     fn cached(
         &self,
         version: &Version,
-        parse: impl FnOnce() -> Result<Parsed, Unparsed>,
-    ) -> Result<Arc<Parsed>, Unparsed> {
+        parse: impl FnOnce() -> Result<Parsed, ParseError>,
+    ) -> Result<Arc<Parsed>, ParseError> {
         // An uncommitted version is not cached, because another schema may still get its subject and number.
-        if !self.version(&version.place).is_some_and(|stored| std::ptr::eq(stored, version)) {
+        if !self.version(&version.key).is_some_and(|stored| std::ptr::eq(stored, version)) {
             return parse().map(Arc::new);
         }
-        if let Some(schema) = self.cache.lock().get(&version.place) {
+        if let Some(schema) = self.cache.lock().get(&version.key) {
             return Ok(Arc::clone(schema));
         }
         let schema = Arc::new(parse()?);
-        self.cache.lock().insert(version.place.clone(), Arc::clone(&schema));
+        self.cache.lock().insert(version.key.clone(), Arc::clone(&schema));
         Ok(schema)
     }
 
@@ -181,8 +181,8 @@ impl Image {
         definition: &Definition,
         origin: Origin,
         schemas: &Cache,
-    ) -> Result<Parsed, Unparsed> {
-        let unknown = || Unparsed::Invalid("schemaType must be AVRO, PROTOBUF or JSON".to_owned());
+    ) -> Result<Parsed, ParseError> {
+        let unknown = || ParseError::Invalid("schemaType must be AVRO, PROTOBUF or JSON".to_owned());
         let format = definition.format().ok_or_else(unknown)?;
         let links = definition.references.iter().filter_map(|link| Some((link, schemas.get(&link.target(subject))?)));
         let (references, held): (Vec<_>, _) = links
@@ -194,23 +194,23 @@ impl Image {
         let weight = OVERHEAD_BYTES + names + format.weight(&definition.text);
 
         // Parsing and printing each need a temporary copy.
-        let room = self.charge(2 * weight)?;
-        let schema =
-            Schema::parse(format, &definition.text, &references, origin).map_err(|error| Unparsed::Invalid(error.0))?;
-        drop(room);
+        let temporary = self.charge(2 * weight)?;
+        let schema = Schema::parse(format, &definition.text, &references, origin)
+            .map_err(|error| ParseError::Invalid(error.0))?;
+        drop(temporary);
         Ok(Parsed { _charge: self.charge(weight + schema.cost())?, schema: Arc::new(schema), _references: held })
     }
 
-    fn charge(&self, bytes: usize) -> Result<Charge, Unparsed> {
+    fn charge(&self, bytes: usize) -> Result<Charge, ParseError> {
         let again = || {
             self.cache.lock().clear();
             self.memory.charge(bytes)
         };
-        self.memory.charge(bytes).or_else(again).ok_or(Unparsed::NoMemory)
+        self.memory.charge(bytes).or_else(again).ok_or(ParseError::NoMemory)
     }
 }
 
-impl Prints {
+impl Digests {
     pub(crate) fn of(schema: &Schema) -> Self {
         Self {
             plain: digest(&schema.compared(false)),

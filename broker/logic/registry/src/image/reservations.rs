@@ -8,7 +8,7 @@ use super::{Id, Image};
 use crate::definition::{Definition, Digest, digest, digest_text, integer, parse_digest};
 use crate::members::{number, object};
 use crate::record::{Key, Record, Version};
-use crate::subject::Place;
+use crate::subject::SubjectVersion;
 
 /// How many ids are left unused, if ids may have been given out that the log lacks.
 pub(crate) const SKIPPED_IDS: i32 = 100_000;
@@ -36,7 +36,7 @@ pub(super) struct Skip {
 
 /// The ids that an image knew before the log was read anew.
 #[derive(Debug, Default)]
-pub(super) struct Earlier {
+pub(super) struct IdsBeforeReload {
     ids: BTreeMap<Id, Reservation>,
     /// Whether the log has lost records at its end.
     has_diverged: bool,
@@ -84,7 +84,7 @@ impl Image {
 
     /// Reserves the ids that the image had before [`Image::restart`] and now lacks. Call it at the end of the log.
     pub fn finish_load(&mut self) -> Losses {
-        let Earlier { ids, has_diverged } = std::mem::take(&mut self.earlier);
+        let IdsBeforeReload { ids, has_diverged } = std::mem::take(&mut self.earlier);
         let (mut losses, mut highest) = (Losses::default(), BTreeMap::new());
         for ((context, id), reservation) in ids {
             if self.named(&context, id).is_some() {
@@ -186,7 +186,7 @@ impl Image {
         }
     }
 
-    pub(crate) fn reserving(&self, (context, id): Id, reservation: Reservation, now_ms: i64) -> Vec<Record> {
+    pub(crate) fn reservation_records(&self, (context, id): Id, reservation: Reservation, now_ms: i64) -> Vec<Record> {
         let guid = reservation
             .guid
             .into_iter()
@@ -200,11 +200,12 @@ impl Image {
     /// The records of the reservations that the log lacks, the highest id first.
     pub(crate) fn missing_reservations(&self, now_ms: i64) -> Vec<Record> {
         let ids = self.unsaved.iter().rev().take(RESERVATIONS_MAX);
-        ids.flat_map(|id| self.reserving(id.clone(), self.reserved(&id.0, id.1).unwrap_or_default(), now_ms)).collect()
+        ids.flat_map(|id| self.reservation_records(id.clone(), self.reserved(&id.0, id.1).unwrap_or_default(), now_ms))
+            .collect()
     }
 
-    pub(super) fn reserve_id_of(&mut self, place: &Place) {
-        if let Some(version) = self.version(place) {
+    pub(super) fn reserve_id_of(&mut self, subject_version: &SubjectVersion) {
+        if let Some(version) = self.version(subject_version) {
             self.reserve((version.context().to_owned(), version.id), self.reservation_of(version));
         }
     }

@@ -77,7 +77,7 @@ fn a_client_finds_the_text_that_another_registry_printed_without_parsing_the_res
     for number in 1..=300 {
         registry.adopt(&format!("s{number}"), 1, number, &sorted(&text(number)), "");
     }
-    let parsed = |registry: &Registry| registry.image.all().filter(|version| version.prints.get().is_some()).count();
+    let parsed = |registry: &Registry| registry.image.all().filter(|version| version.digests.get().is_some()).count();
     assert_eq!((registry.image.notes().schemas, parsed(&registry)), (300, 0));
 
     registry.check_field("POST /subjects/s299", &body(&text(299), ""), "id", "299");

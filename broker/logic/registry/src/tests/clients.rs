@@ -22,9 +22,9 @@ fn a_map_is_found_in_every_spelling_and_registered_with_its_own_indexes() {
     // An earlier release has stored both spellings like this.
     registry.adopt(":.old:s", 1, 7, &format!("syntax = \"proto3\";\n{shorthand}"), r#","schemaType":"PROTOBUF""#);
     registry.register(":.old:s", &map_last, 8);
-    for (offer, id) in [(explicit, 7), (protobuf(&shorthand, ""), 7), (map_last, 8)] {
-        registry.register(":.old:s", &offer, id);
-        registry.check_field("POST /subjects/:.old:s", &offer, "id", &id.to_string());
+    for (submitted, id) in [(explicit, 7), (protobuf(&shorthand, ""), 7), (map_last, 8)] {
+        registry.register(":.old:s", &submitted, id);
+        registry.check_field("POST /subjects/:.old:s", &submitted, "id", &id.to_string());
     }
 }
 

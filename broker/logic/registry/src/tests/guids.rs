@@ -25,8 +25,8 @@ fn equal_texts_share_a_guid_only_if_they_are_one_schema() {
 
     let text = r#"{"type":"string","title":"t"}"#;
     for (subject, schema_type) in [("a", "AVRO"), ("j", "JSON")] {
-        let offer = body(text, &format!(r#","schemaType":"{schema_type}""#));
-        let guid = field(&registry.call(&format!("POST /subjects/{subject}/versions"), &offer), "guid");
+        let submitted = body(text, &format!(r#","schemaType":"{schema_type}""#));
+        let guid = field(&registry.call(&format!("POST /subjects/{subject}/versions"), &submitted), "guid");
         registry.check_field(&format!("GET /schemas/guids/{guid}"), "", "schemaType", schema_type);
     }
     assert_eq!(registry.notes().shared_guids, [""; 0]);

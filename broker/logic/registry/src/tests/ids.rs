@@ -48,16 +48,16 @@ impl Model {
     fn step(&mut self, (action, subject, schema, id, version, mut bits): Step) {
         let subject = SUBJECTS[subject];
         let path = format!("/subjects/{subject}");
-        let offer = |members: &str| match TYPES.get(schema) {
+        let submitted = |members: &str| match TYPES.get(schema) {
             Some(name) if bits % 2 == 0 => body(&avro("Order", "amount", name), members),
             Some(name) => body(&avro("Order", "amount", name).replace(',', " , "), members),
             None => body(&avro("Invoice", "order", "Order"), &(reference("Order", "base", 1) + members)),
         };
         match action {
-            0..3 => self.register(subject, schema, &offer("")),
+            0..3 => self.register(subject, schema, &submitted("")),
             3..5 => {
                 self.registry.call(&format!("PUT /mode/{subject}?force=true"), r#"{"mode":"IMPORT"}"#);
-                self.register(subject, schema, &offer(&format!(r#","id":{id},"version":{version}"#)));
+                self.register(subject, schema, &submitted(&format!(r#","id":{id},"version":{version}"#)));
                 self.registry.call(&format!("DELETE /mode/{subject}"), "");
             }
             5..10 => {
@@ -68,12 +68,12 @@ impl Model {
                 }
             }
             _ => {
-                let before = self.answers();
+                let before = self.responses();
                 self.registry.compact(|| {
                     bits = bits.rotate_left(1);
                     action == 10 || bits % 2 == 0
                 });
-                assert_eq!(self.answers(), before);
+                assert_eq!(self.responses(), before);
             }
         }
     }
@@ -108,7 +108,7 @@ impl Model {
         }
     }
 
-    fn answers(&mut self) -> [String; 2] {
+    fn responses(&mut self) -> [String; 2] {
         ["/schemas?deleted=true", "/contexts"].map(|path| self.registry.call(&format!("GET {path}"), "").body)
     }
 }

@@ -70,7 +70,7 @@ impl Registry {
             authorize: &authorize,
             list_bytes_max: 1 << 20,
         };
-        let outcome = self.image.answer(&request, &settings, 7);
+        let outcome = self.image.respond(&request, &settings, 7);
         assert!(outcome.records.is_empty() || request.is_write() && outcome.response.status < 300, "{line}");
         for (key, value) in outcome.records {
             self.image.apply(&key, value.as_deref());

@@ -255,9 +255,9 @@ fn damaged_schemas_and_records_cause_no_panic() {
             let mut text: Vec<char> = generated.text.chars().collect();
             let (to, from) = (dice.below(text.len()), dice.below(text.len()));
             text[to] = text[from];
-            let damaged = Generated { reference: generated.reference.clone(), text: text.into_iter().collect() };
-            if let Some(damaged) = golden::parse(&damaged, Origin::Stored) {
-                _ = (damaged.problems_reading(&schema), damaged.encode(&value), damaged.decode(&bytes));
+            let corrupted = Generated { reference: generated.reference.clone(), text: text.into_iter().collect() };
+            if let Some(corrupted) = golden::parse(&corrupted, Origin::Stored) {
+                _ = (corrupted.problems_reading(&schema), corrupted.encode(&value), corrupted.decode(&bytes));
             }
 
             let mut bytes = bytes.clone();

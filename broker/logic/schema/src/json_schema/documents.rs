@@ -20,7 +20,7 @@ pub(super) enum Draft {
 
 /// A value in one of the documents. Document 0 is the schema itself.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct Location<'a> {
     pub(super) document: usize,
     pub(super) value: &'a Json,
 }
@@ -29,9 +29,9 @@ pub(super) struct Place<'a> {
 pub(super) struct Documents<'a> {
     roots: Vec<(&'a Json, Draft)>,
     /// What a URI means in one document: a part with an `$id` or an anchor, or a reference.
-    names: BTreeMap<(usize, String), Place<'a>>,
+    names: BTreeMap<(usize, String), Location<'a>>,
     /// The first meaning of a URI in any document.
-    shared_names: BTreeMap<String, Place<'a>>,
+    shared_names: BTreeMap<String, Location<'a>>,
     /// The base URI of each object that has a `$ref`.
     bases: BTreeMap<*const Json, Rc<str>>,
     /// The members of the objects that a JSON pointer has passed.
@@ -49,9 +49,9 @@ impl<'a> Documents<'a> {
         while let Some((root, references, name)) = found.get(documents.roots.len()).cloned() {
             let document = documents.roots.len();
             documents.roots.push((root, draft(root)));
-            let place = Place { document, value: root };
-            let base = documents.index(place, &name.as_str().into())?;
-            documents.name(document, name, place)?;
+            let location = Location { document, value: root };
+            let base = documents.index(location, &name.as_str().into())?;
+            documents.name(document, name, location)?;
 
             for Reference { name, schema } in references {
                 let Parsed::Json(schema) = &schema.0 else {
@@ -66,15 +66,15 @@ impl<'a> Documents<'a> {
                     return Err(Error(format!("the schema refers to more than {REFERENCES_MAX} schemas")));
                 }
                 for uri in [join(&base, name), join("", name)] {
-                    documents.name(document, uri, Place { document: number, value: &schema.document })?;
+                    documents.name(document, uri, Location { document: number, value: &schema.document })?;
                 }
             }
         }
         Ok(documents)
     }
 
-    pub(super) fn draft(&self, place: Place<'a>) -> Draft {
-        self.roots[place.document].1
+    pub(super) fn draft(&self, location: Location<'a>) -> Draft {
+        self.roots[location.document].1
     }
 
     pub(super) fn spend(&mut self, bytes: usize) -> Result<(), Error> {
@@ -87,14 +87,14 @@ impl<'a> Documents<'a> {
     }
 
     /// The target of a `$ref` in the object at `from`.
-    pub(super) fn resolve(&mut self, from: Place<'a>, target: &str) -> Result<Option<Place<'a>>, Error> {
+    pub(super) fn resolve(&mut self, from: Location<'a>, target: &str) -> Result<Option<Location<'a>>, Error> {
         let base = self.bases.get(&std::ptr::from_ref(from.value)).map_or_else(Rc::default, Rc::clone);
         self.spend(base.len() + target.len())?;
         let (address, fragment) = split(target);
         let fragment = percent_decoded(fragment);
 
         // Many schemas have an `$id` that is not meant as a base URI, so the unresolved address is tried too.
-        let root = Place { value: self.roots[from.document].0, ..from };
+        let root = Location { value: self.roots[from.document].0, ..from };
         let as_written = if address.is_empty() { Some(root) } else { self.named(from.document, join("", address)) };
         let uri = join(&base, address);
         for start in [self.named(from.document, uri.clone()), as_written].into_iter().flatten() {
@@ -111,12 +111,12 @@ impl<'a> Documents<'a> {
         Ok(None)
     }
 
-    fn named(&self, document: usize, uri: String) -> Option<Place<'a>> {
+    fn named(&self, document: usize, uri: String) -> Option<Location<'a>> {
         let shared = self.shared_names.get(&uri);
         self.names.get(&(document, uri)).or(shared).copied()
     }
 
-    fn follow(&mut self, start: Place<'a>, pointer: &str) -> Option<Place<'a>> {
+    fn follow(&mut self, start: Location<'a>, pointer: &str) -> Option<Location<'a>> {
         let mut value = start.value;
         for step in pointer.split('/').skip(1) {
             value = if let Json::Object(members) = value {
@@ -127,43 +127,43 @@ impl<'a> Documents<'a> {
                 value.as_array()?.get(step.parse::<usize>().ok()?)?
             };
         }
-        Some(Place { value, ..start })
+        Some(Location { value, ..start })
     }
 
-    fn name(&mut self, document: usize, uri: String, place: Place<'a>) -> Result<(), Error> {
+    fn name(&mut self, document: usize, uri: String, location: Location<'a>) -> Result<(), Error> {
         self.spend(2 * uri.len() + 128)?;
-        self.shared_names.entry(uri.clone()).or_insert(place);
-        self.names.entry((document, uri)).or_insert(place);
+        self.shared_names.entry(uri.clone()).or_insert(location);
+        self.names.entry((document, uri)).or_insert(location);
         Ok(())
     }
 
-    /// Notes the names and base URIs at and below `place`. Returns its own base URI.
-    fn index(&mut self, place: Place<'a>, base: &Rc<str>) -> Result<Rc<str>, Error> {
+    /// Notes the names and base URIs at and below `location`. Returns its own base URI.
+    fn index(&mut self, location: Location<'a>, base: &Rc<str>) -> Result<Rc<str>, Error> {
         self.spend(16)?;
-        let text = |keyword| place.value.get(keyword).and_then(Json::as_str);
-        let id = text(if self.draft(place) == Draft::Four { "id" } else { "$id" });
+        let text = |keyword| location.value.get(keyword).and_then(Json::as_str);
+        let id = text(if self.draft(location) == Draft::Four { "id" } else { "$id" });
         let (address, fragment) = split(id.unwrap_or_default());
         let own: Rc<str> = if address.is_empty() { Rc::clone(base) } else { join(base, address).into() };
         if !address.is_empty() {
-            self.name(place.document, own.to_string(), place)?;
+            self.name(location.document, own.to_string(), location)?;
         }
         // Before 2019-09, an `$id` beside a `$ref` has no effect. At the root, its authors mean it as the document's address.
-        let is_root = std::ptr::eq(place.value, self.roots[place.document].0);
-        let is_ignored = self.draft(place) != Draft::Later && text("$ref").is_some() && !is_root;
+        let is_root = std::ptr::eq(location.value, self.roots[location.document].0);
+        let is_ignored = self.draft(location) != Draft::Later && text("$ref").is_some() && !is_root;
         let base = if is_ignored { Rc::clone(base) } else { own };
         for anchor in [Some(fragment), text("$anchor"), text("$dynamicAnchor")].into_iter().flatten() {
             if !anchor.is_empty() && !anchor.starts_with('/') {
-                self.name(place.document, format!("{base}#{anchor}"), place)?;
-                self.name(place.document, format!("#{anchor}"), place)?;
+                self.name(location.document, format!("{base}#{anchor}"), location)?;
+                self.name(location.document, format!("#{anchor}"), location)?;
             }
         }
         if REF_KEYWORDS.into_iter().any(|keyword| text(keyword).is_some()) {
-            self.bases.insert(place.value, Rc::clone(&base));
+            self.bases.insert(location.value, Rc::clone(&base));
         }
 
-        let members = place.value.as_object().unwrap_or_default().iter().map(|(_, member)| member);
-        for value in members.chain(place.value.as_array().unwrap_or_default()) {
-            self.index(Place { value, ..place }, &base)?;
+        let members = location.value.as_object().unwrap_or_default().iter().map(|(_, member)| member);
+        for value in members.chain(location.value.as_array().unwrap_or_default()) {
+            self.index(Location { value, ..location }, &base)?;
         }
         Ok(base)
     }

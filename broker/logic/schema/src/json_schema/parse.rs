@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::decimal::Decimal;
-use super::documents::{Documents, Draft, Place, REF_KEYWORDS};
+use super::documents::{Documents, Draft, Location, REF_KEYWORDS};
 use super::rule::{
     ANYTHING, BOUNDS, Bound, Id, Items, NOTHING, NUMBER, Node, Properties, ROOT, Rule, TYPE_NAMES, key, short,
 };
@@ -29,7 +29,7 @@ pub(super) fn nodes(root: &Json, references: &[Reference], origin: Origin) -> Re
         origin,
         is_used: true,
     };
-    match parser.schema(Place { document: 0, value: root }) {
+    match parser.schema(Location { document: 0, value: root }) {
         Some(ROOT) => parser.finish()?,
         Some(boolean) => parser.nodes.push(vec![Rule::Also(boolean)]),
         None => return Err(Error("a JSON Schema must be an object, true or false".to_owned())),
@@ -61,8 +61,8 @@ struct Parser<'a> {
     nodes: Vec<Node>,
     ids: BTreeMap<*const Json, Id>,
     /// The nodes that have no rules yet. A queue keeps a long chain of `$ref` off the stack.
-    waiting: VecDeque<(Id, Place<'a>)>,
-    definitions: Vec<Place<'a>>,
+    waiting: VecDeque<(Id, Location<'a>)>,
+    definitions: Vec<Location<'a>>,
     origin: Origin,
     /// Whether the nodes in `waiting` are reachable from the root.
     is_used: bool,
@@ -99,11 +99,11 @@ struct Rules {
 
 impl<'a> Parser<'a> {
     /// The node of a value, if it is a schema.
-    fn schema(&mut self, place: Place<'a>) -> Option<Id> {
-        match place.value {
+    fn schema(&mut self, location: Location<'a>) -> Option<Id> {
+        match location.value {
             Json::Bool(is_open) => Some(if *is_open { ANYTHING } else { NOTHING }),
-            Json::Object(_) => Some(*self.ids.entry(place.value).or_insert_with(|| {
-                self.waiting.push_back((self.nodes.len(), place));
+            Json::Object(_) => Some(*self.ids.entry(location.value).or_insert_with(|| {
+                self.waiting.push_back((self.nodes.len(), location));
                 self.nodes.push(Vec::new());
                 self.nodes.len() - 1
             })),
@@ -111,49 +111,49 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn schemas(&mut self, place: Place<'a>) -> Option<Vec<Id>> {
-        place.value.as_array()?.iter().map(|value| self.schema(Place { value, ..place })).collect()
+    fn schemas(&mut self, location: Location<'a>) -> Option<Vec<Id>> {
+        location.value.as_array()?.iter().map(|value| self.schema(Location { value, ..location })).collect()
     }
 
-    fn named_schemas(&mut self, place: Place<'a>) -> Result<BTreeMap<String, Id>, Fault> {
+    fn named_schemas(&mut self, location: Location<'a>) -> Result<BTreeMap<String, Id>, Fault> {
         let mut named = BTreeMap::new();
-        for (name, value) in place.value.as_object().ok_or(NAMED_SCHEMAS)? {
+        for (name, value) in location.value.as_object().ok_or(NAMED_SCHEMAS)? {
             self.documents.spend(name.len() + 64)?;
-            match self.schema(Place { value, ..place }) {
+            match self.schema(Location { value, ..location }) {
                 Some(id) => _ = named.insert(name.clone(), id),
-                None if self.is_strict(place) => return Err(NAMED_SCHEMAS.into()),
+                None if self.is_strict(location) => return Err(NAMED_SCHEMAS.into()),
                 None => _ = named.insert(name.clone(), ANYTHING),
             }
         }
         Ok(named)
     }
 
-    fn is_strict(&self, place: Place<'a>) -> bool {
-        self.origin != Origin::Stored && place.document == 0
+    fn is_strict(&self, location: Location<'a>) -> bool {
+        self.origin != Origin::Stored && location.document == 0
     }
 
     fn finish(&mut self) -> Result<(), Error> {
-        while let Some((id, place)) = self.waiting.pop_front() {
-            self.nodes[id] = self.node(place)?;
+        while let Some((id, location)) = self.waiting.pop_front() {
+            self.nodes[id] = self.node(location)?;
         }
         Ok(())
     }
 
-    fn node(&mut self, place: Place<'a>) -> Result<Node, Error> {
+    fn node(&mut self, location: Location<'a>) -> Result<Node, Error> {
         let mut rules = Rules {
             list: Vec::new(),
             items: Items { first: Vec::new(), others: ANYTHING },
             properties: Properties { named: BTreeMap::new(), patterns: BTreeMap::new(), others: ANYTHING },
         };
         // Before 2019-09, the keywords beside a `$ref` have no effect.
-        let is_link = self.documents.draft(place) != Draft::Later && place.value.get("$ref").is_some();
-        for (keyword, value) in place.value.as_object().unwrap_or_default() {
+        let is_link = self.documents.draft(location) != Draft::Later && location.value.get("$ref").is_some();
+        for (keyword, value) in location.value.as_object().unwrap_or_default() {
             if is_link && !["$ref", "default", "definitions", "$defs"].contains(&keyword.as_str()) {
                 continue;
             }
-            match self.keyword(place, keyword, value, &mut rules) {
+            match self.keyword(location, keyword, value, &mut rules) {
                 Err(Fault::Other(error)) => return Err(error),
-                Err(Fault::Expected(expected)) if self.is_strict(place) => {
+                Err(Fault::Expected(expected)) if self.is_strict(location) => {
                     return Err(Error(format!("\"{keyword}\" must be {expected}, not {}", short(&value.to_string()))));
                 }
                 Err(Fault::Expected(_)) => rules.list.push(Rule::Unchecked),
@@ -174,8 +174,14 @@ impl<'a> Parser<'a> {
         Ok(list)
     }
 
-    fn keyword(&mut self, object: Place<'a>, keyword: &str, value: &'a Json, rules: &mut Rules) -> Result<(), Fault> {
-        let place = Place { value, ..object };
+    fn keyword(
+        &mut self,
+        object: Location<'a>,
+        keyword: &str,
+        value: &'a Json,
+        rules: &mut Rules,
+    ) -> Result<(), Fault> {
+        let location = Location { value, ..object };
         let draft = self.documents.draft(object);
         let is_later = matches!(draft, Draft::Later | Draft::Unnamed);
         let has = |keyword| object.value.get(keyword).is_some();
@@ -201,21 +207,21 @@ impl<'a> Parser<'a> {
             "uniqueItems" => list.extend(value.as_bool().ok_or("true or false")?.then_some(Rule::UniqueItems)),
             "required" => list.push(self.required(value)?),
 
-            "prefixItems" if is_later => rules.items.first = self.schemas(place).ok_or("an array of schemas")?,
-            "items" if is_tuple() => rules.items.first = self.schemas(place).ok_or("an array of schemas")?,
-            "items" => rules.items.others = self.schema(place).ok_or(SCHEMA)?,
-            "additionalItems" if is_tuple() => rules.items.others = self.schema(place).ok_or(SCHEMA)?,
-            "properties" => rules.properties.named = self.named_schemas(place)?,
-            "patternProperties" => rules.properties.patterns = self.named_schemas(place)?,
-            "additionalProperties" => rules.properties.others = self.schema(place).ok_or(SCHEMA)?,
+            "prefixItems" if is_later => rules.items.first = self.schemas(location).ok_or("an array of schemas")?,
+            "items" if is_tuple() => rules.items.first = self.schemas(location).ok_or("an array of schemas")?,
+            "items" => rules.items.others = self.schema(location).ok_or(SCHEMA)?,
+            "additionalItems" if is_tuple() => rules.items.others = self.schema(location).ok_or(SCHEMA)?,
+            "properties" => rules.properties.named = self.named_schemas(location)?,
+            "patternProperties" => rules.properties.patterns = self.named_schemas(location)?,
+            "additionalProperties" => rules.properties.others = self.schema(location).ok_or(SCHEMA)?,
             "unevaluatedProperties"
                 if is_later && !has("additionalProperties") && !APPLICATORS.into_iter().any(has) =>
             {
-                rules.properties.others = self.schema(place).ok_or(SCHEMA)?;
+                rules.properties.others = self.schema(location).ok_or(SCHEMA)?;
             }
             "dependencies" | "dependentRequired" | "dependentSchemas" if is_later || keyword == "dependencies" => {
                 for (name, value) in value.as_object().ok_or("an object")? {
-                    let id = if let Some(id) = self.schema(Place { value, ..place }) {
+                    let id = if let Some(id) = self.schema(Location { value, ..location }) {
                         id
                     } else {
                         let required = self.required(value)?;
@@ -227,21 +233,21 @@ impl<'a> Parser<'a> {
             }
 
             "allOf" | "anyOf" | "oneOf" => {
-                let ids = self.schemas(place).filter(|ids| !ids.is_empty()).ok_or(SCHEMAS)?;
+                let ids = self.schemas(location).filter(|ids| !ids.is_empty()).ok_or(SCHEMAS)?;
                 match keyword {
                     "allOf" => list.extend(ids.into_iter().map(Rule::Also)),
                     "anyOf" => list.push(Rule::Union(ids)),
                     _ => list.extend([Rule::Union(ids), Rule::Unchecked]),
                 }
             }
-            "not" => list.push(Rule::Not(self.schema(place).ok_or(SCHEMA)?)),
+            "not" => list.push(Rule::Not(self.schema(location).ok_or(SCHEMA)?)),
             _ if REF_KEYWORDS.contains(&keyword) => list.push(self.link(object, value.as_str().ok_or("a string")?)?),
-            "definitions" | "$defs" if self.is_strict(place) => {
+            "definitions" | "$defs" if self.is_strict(location) => {
                 let members = value.as_object().ok_or(NAMED_SCHEMAS)?;
-                self.definitions.extend(members.iter().map(|(_, value)| Place { value, ..place }));
+                self.definitions.extend(members.iter().map(|(_, value)| Location { value, ..location }));
             }
             "if" | "then" | "else" | "contains" | "propertyNames" | "unevaluatedItems" | "unevaluatedProperties" => {
-                self.schema(place).ok_or(SCHEMA)?;
+                self.schema(location).ok_or(SCHEMA)?;
                 list.push(Rule::Unchecked);
             }
             "format" => list.push(Rule::Unchecked),
@@ -254,8 +260,8 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn link(&mut self, object: Place<'a>, target: &str) -> Result<Rule, Error> {
-        match self.documents.resolve(object, target)?.and_then(|place| self.schema(place)) {
+    fn link(&mut self, object: Location<'a>, target: &str) -> Result<Rule, Error> {
+        match self.documents.resolve(object, target)?.and_then(|location| self.schema(location)) {
             Some(id) => Ok(Rule::Also(id)),
             None if self.is_strict(object) && self.is_used => Err(Error(format!(
                 "the $ref \"{}\" matches no schema in this document or its references. The registry does not download \

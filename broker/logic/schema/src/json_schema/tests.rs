@@ -272,8 +272,8 @@ fn a_damaged_schema_causes_no_panic() {
     let mut random = Random::seeded();
     for _ in 0..500 {
         let text = random_schema(&mut random, 2).replace('\'', "\"");
-        let damaged = String::from_utf8_lossy(&random.damaged(text.as_bytes())).into_owned();
-        let Ok(stored) = parse(&damaged, &[], Origin::Stored) else { continue };
+        let corrupted = String::from_utf8_lossy(&random.corrupted(text.as_bytes())).into_owned();
+        let Ok(stored) = parse(&corrupted, &[], Origin::Stored) else { continue };
         let whole = schema(&text);
         assert!(
             stored.problems_reading(&whole, false).len() <= 20 && whole.problems_reading(&stored, true).len() <= 20

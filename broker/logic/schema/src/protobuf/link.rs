@@ -190,7 +190,7 @@ fn resolve_type(context: &Context<'_>, scope: &str, user: &str, name: &mut TypeN
         && context.resolve(scope, short, false)?.is_some_and(|other| other.full_name == full);
 
     let text = if is_clear { short.to_owned() } else { format!(".{full}") };
-    *name = TypeName { text, full, place: Some((found.position, found.symbol)) };
+    *name = TypeName { text, full, target: Some((found.position, found.symbol)) };
     Ok(found.symbol)
 }
 
@@ -206,8 +206,8 @@ fn resolve_defaults(unit: &mut Unit, budget: &Budget) -> Result<(), Error> {
     }
     let fields =
         unit.file.messages.iter_mut().flat_map(|message| message.fields.iter_mut().chain(&mut message.extensions));
-    for (place, default) in fields.filter_map(|field| field.default.as_mut()).zip(defaults) {
-        *place = default;
+    for (slot, default) in fields.filter_map(|field| field.default.as_mut()).zip(defaults) {
+        *slot = default;
     }
     Ok(())
 }

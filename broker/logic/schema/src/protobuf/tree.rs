@@ -162,7 +162,7 @@ impl Field {
 
     /// The index of the field's message, if that is in the same file.
     pub(super) fn own_message(&self) -> Option<usize> {
-        if let Some((0, Symbol::Message(index))) = self.type_name.place { Some(index) } else { None }
+        if let Some((0, Symbol::Message(index))) = self.type_name.target { Some(index) } else { None }
     }
 }
 
@@ -184,7 +184,7 @@ pub(super) struct TypeName {
     /// Set by linking, without a leading dot.
     pub full: String,
     /// Set by linking: the position of its file in `Unit::units`, and its place there.
-    pub place: Option<(usize, Symbol)>,
+    pub target: Option<(usize, Symbol)>,
 }
 
 impl From<String> for TypeName {

@@ -72,7 +72,7 @@ pub(super) struct Member<'a> {
 
 impl<'a> Member<'a> {
     fn target(self) -> Option<(&'a Unit, Symbol)> {
-        let (position, symbol) = self.field.type_name.place?;
+        let (position, symbol) = self.field.type_name.target?;
         Some((position.checked_sub(1).map_or(self.unit, |index| &self.unit.visible[index]), symbol))
     }
 

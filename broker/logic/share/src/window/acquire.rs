@@ -44,7 +44,7 @@ struct Delivery<'a> {
     acquired: State,
     config: &'a ShareConfig,
     /// How many more records it may take.
-    room: i64,
+    records_left: i64,
     ranges: Vec<AcquiredRecords>,
 }
 
@@ -83,16 +83,16 @@ impl Window {
 
         // A full window takes no new records, and still delivers those inside it.
         let free = i64::from(config.partition_max_record_locks) - self.width();
-        let (room, end) = match free {
+        let (records_left, end) = match free {
             1.. => (request.max_records.min(free), last.offsets.end),
             _ => (request.max_records, last.offsets.end.min(self.end())),
         };
         let lock_ends = now + Millis::from(config.record_lock_duration_ms);
         let acquired = State::Acquired { member: Arc::clone(&request.member), lock_ends };
-        let mut delivery = Delivery { request, batches, acquired, config, room, ranges: Vec::new() };
+        let mut delivery = Delivery { request, batches, acquired, config, records_left, ranges: Vec::new() };
 
         let mut offset = first.offsets.start.max(self.start_offset);
-        while offset < end && delivery.room > 0 {
+        while offset < end && delivery.records_left > 0 {
             offset = match self.run_at(offset) {
                 Some((_, run)) => self.acquire_again(&mut delivery, offset..run.portion.end.min(end)),
                 None => self.acquire_new(&mut delivery, offset..self.next_run(offset).min(end)),
@@ -118,7 +118,7 @@ impl Window {
 
     /// Acquires the beginning of `unknown`, which has no run. Returns where the new runs end.
     fn acquire_new(&mut self, delivery: &mut Delivery<'_>, unknown: Range<Offset>) -> Offset {
-        let limit = unknown.end.min(unknown.start.saturating_add(delivery.room));
+        let limit = unknown.end.min(unknown.start.saturating_add(delivery.records_left));
         let cut_batch = delivery.batches.iter().find(|batch| batch.offsets.contains(&(limit - 1)));
         let end =
             cut_batch.map_or(limit, |batch| batch.offsets.end.min(unknown.end).min(limit.saturating_add(ROUNDING_MAX)));
@@ -129,7 +129,7 @@ impl Window {
             if border == end || border - start >= delivery.request.batch_size.max(1) {
                 self.runs.insert(start, Run::new(start..border, State::Available, 0));
                 let taken = start..if delivery.request.is_exact { limit } else { border };
-                delivery.room -= taken.end - taken.start;
+                delivery.records_left -= taken.end - taken.start;
                 delivery.ranges.push(self.take(taken, &delivery.acquired));
                 start = border;
             }
@@ -149,11 +149,11 @@ impl Window {
         let available: Vec<(Offset, Run)> = available.map(|(first, run)| (*first, run.clone())).collect();
         let is_halved = available.iter().any(|(_, run)| run.delivery_count >= halved_from);
         if is_halved && !(delivery.request.is_first && delivery.ranges.is_empty()) {
-            delivery.room = 0;
+            delivery.records_left = 0;
             return part.end;
         }
 
-        let (mut taken, mut most) = (0, if delivery.request.is_exact { delivery.room } else { i64::MAX });
+        let (mut taken, mut most) = (0, if delivery.request.is_exact { delivery.records_left } else { i64::MAX });
         for (first, run) in available {
             if limit > 2 && run.delivery_count == limit - 1 {
                 most = 1;
@@ -174,7 +174,7 @@ impl Window {
             }
             taken += count;
         }
-        delivery.room = if is_halved { 0 } else { delivery.room - taken };
+        delivery.records_left = if is_halved { 0 } else { delivery.records_left - taken };
         part.end
     }
 

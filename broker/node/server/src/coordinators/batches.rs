@@ -9,23 +9,23 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 /// Maximum requests in flight to one broker, each on its own connection. A request may wait for a slow replica.
-const UNDER_WAY_MAX: usize = 4;
+const IN_FLIGHT_MAX: usize = 4;
 /// Maximum questions in one request.
-const QUESTIONS_MAX: usize = 500;
+const ITEMS_MAX: usize = 500;
 
 /// Sends questions of one kind.
 pub(super) trait Sender: Send + Sync + 'static {
-    type Question: Send + Sync;
-    type Answer: Send;
+    type Item: Send + Sync;
+    type Response: Send;
 
     /// The key that matches an answer to its question. A request contains each key once at most.
-    fn key(question: &Self::Question) -> i64;
+    fn key(item: &Self::Item) -> i64;
 
     /// Returns the answers in the order of the questions.
-    fn send(&self, broker: i32, questions: Vec<Self::Question>) -> impl Future<Output = Vec<Self::Answer>> + Send;
+    fn send(&self, broker: i32, items: Vec<Self::Item>) -> impl Future<Output = Vec<Self::Response>> + Send;
 }
 
-type Waiting<S> = (<S as Sender>::Question, oneshot::Sender<<S as Sender>::Answer>);
+type Waiting<S> = (<S as Sender>::Item, oneshot::Sender<<S as Sender>::Response>);
 
 /// The questions for one broker, and the number of tasks that send them.
 type Queue<S> = (VecDeque<Waiting<S>>, usize);
@@ -42,32 +42,32 @@ impl<S: Sender> Batches<S> {
     }
 
     /// Queues a question and returns its answer, or `None` if this broker stops. A cancelled call sends nothing more.
-    pub(super) async fn call(self: &Arc<Self>, broker: i32, question: S::Question) -> Option<S::Answer> {
-        let (caller, answer) = oneshot::channel();
+    pub(super) async fn call(self: &Arc<Self>, broker: i32, item: S::Item) -> Option<S::Response> {
+        let (caller, response) = oneshot::channel();
         {
             let mut queues = self.queues.lock();
             let (waiting, tasks) = queues.entry(broker).or_default();
-            waiting.push_back((question, caller));
-            if *tasks < UNDER_WAY_MAX {
+            waiting.push_back((item, caller));
+            if *tasks < IN_FLIGHT_MAX {
                 *tasks += 1;
                 tokio::spawn(Arc::clone(self).send_all(broker));
             }
         }
-        answer.await.ok()
+        response.await.ok()
     }
 
     /// Sends a question at once, in a request of its own.
-    pub(super) async fn ask_alone(&self, broker: i32, question: S::Question) -> Option<S::Answer> {
-        self.sender.send(broker, vec![question]).await.pop()
+    pub(super) async fn call_unbatched(&self, broker: i32, item: S::Item) -> Option<S::Response> {
+        self.sender.send(broker, vec![item]).await.pop()
     }
 
     /// Sends batches to a broker until its queue is empty.
     async fn send_all(self: Arc<Self>, broker: i32) {
         while let Some(batch) = self.take(broker) {
-            let (questions, callers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-            for (caller, answer) in callers.into_iter().zip(self.sender.send(broker, questions).await) {
+            let (items, callers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+            for (caller, response) in callers.into_iter().zip(self.sender.send(broker, items).await) {
                 // The call may have been cancelled.
-                let _ = caller.send(answer);
+                let _ = caller.send(response);
             }
         }
     }
@@ -78,7 +78,7 @@ impl<S: Sender> Batches<S> {
         let (waiting, tasks) = queues.get_mut(&broker)?;
         let (mut batch, mut keys) = (Vec::new(), BTreeSet::new());
         for entry in std::mem::take(waiting).into_iter().filter(|(_, caller)| !caller.is_closed()) {
-            if batch.len() < QUESTIONS_MAX && keys.insert(S::key(&entry.0)) {
+            if batch.len() < ITEMS_MAX && keys.insert(S::key(&entry.0)) {
                 batch.push(entry);
             } else {
                 waiting.push_back(entry);
@@ -102,17 +102,17 @@ mod tests {
     struct Doubler(Mutex<Vec<Vec<i64>>>);
 
     impl Sender for Doubler {
-        type Question = i64;
-        type Answer = i64;
+        type Item = i64;
+        type Response = i64;
 
-        fn key(question: &i64) -> i64 {
-            *question
+        fn key(item: &i64) -> i64 {
+            *item
         }
 
-        async fn send(&self, _broker: i32, questions: Vec<i64>) -> Vec<i64> {
-            self.0.lock().push(questions.clone());
+        async fn send(&self, _broker: i32, items: Vec<i64>) -> Vec<i64> {
+            self.0.lock().push(items.clone());
             tokio::time::sleep(Duration::from_secs(1)).await;
-            questions.iter().map(|number| number * 2).collect()
+            items.iter().map(|number| number * 2).collect()
         }
     }
 
@@ -120,13 +120,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_comes_while_all_connections_are_busy_goes_together() {
         let batches = Batches::new(Doubler::default());
-        let ask = async |(at, number): (u64, i64)| {
+        let call = async |(at, number): (u64, i64)| {
             tokio::time::sleep(Duration::from_millis(at)).await;
-            let patience = Duration::from_millis(if number == 7 { 1 } else { 10_000 });
-            tokio::time::timeout(patience, batches.call(2, number)).await.ok().flatten()
+            let timeout = Duration::from_millis(if number == 7 { 1 } else { 10_000 });
+            tokio::time::timeout(timeout, batches.call(2, number)).await.ok().flatten()
         };
-        let answers = join_all((0..).step_by(10).zip([1, 2, 3, 4, 5, 6, 7, 5, 8]).map(ask)).await;
-        assert_eq!(answers, [Some(2), Some(4), Some(6), Some(8), Some(10), Some(12), None, Some(10), Some(16)]);
+        let responses = join_all((0..).step_by(10).zip([1, 2, 3, 4, 5, 6, 7, 5, 8]).map(call)).await;
+        assert_eq!(responses, [Some(2), Some(4), Some(6), Some(8), Some(10), Some(12), None, Some(10), Some(16)]);
         let requests: [&[i64]; 6] = [&[1], &[2], &[3], &[4], &[5, 6, 8], &[5]];
         assert_eq!(*batches.sender.0.lock(), requests);
     }

@@ -28,25 +28,25 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::answer::Answer;
+use super::deferred::Deferred;
 use super::loader::{LoadError, load};
 use super::memory::ShardUsage;
-use super::runtime::Surroundings;
+use super::runtime::ShardContext;
 
 /// How long a shard waits before it tries again what the disk or the replicas refused.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// A timer that comes this late tells that the process stood still: what members have sent meanwhile is heard first.
 const STALLED_MS: Millis = 1_000;
 /// A new partition is loaded long before its first client would ask again: a request waits this long for it.
-const SHORT_LOAD: Duration = Duration::from_millis(50);
+const LOAD_WAIT_MAX: Duration = Duration::from_millis(50);
 
-type Answered<S> = oneshot::Sender<Result<<S as Shard>::Reply, ResponseError>>;
+type ReplySender<S> = oneshot::Sender<Result<<S as Shard>::Reply, ResponseError>>;
 
 /// A shard and the leadership it lives in.
-pub(super) struct Led<S: Shard> {
+pub(super) struct LedShard<S: Shard> {
     pub(super) leader_epoch: LeaderEpoch,
     partition: Arc<Partition>,
-    around: Arc<Surroundings<S>>,
+    context: Arc<ShardContext<S>>,
     status: tokio::sync::Mutex<Status<S>>,
     /// When the shard's task wakes by itself.
     wakes_at: AtomicI64,
@@ -62,7 +62,7 @@ pub(super) struct Led<S: Shard> {
 
 /// What became of something that nobody asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ran {
+enum InternalOutcome {
     Done,
     /// The log does not take such records.
     Refused,
@@ -77,7 +77,7 @@ enum Status<S: Shard> {
 
 struct Active<S: Shard> {
     shard: S,
-    parked: HashMap<u64, Answered<S>>,
+    parked: HashMap<u64, ReplySender<S>>,
     tickets: u64,
     /// Member ids come from it: nobody can guess the next one.
     seeds: StdRng,
@@ -86,16 +86,20 @@ struct Active<S: Shard> {
     /// What it has loaded lies below. An earlier leader may have acknowledged any of it.
     loaded_end: Offset,
     memory: ShardUsage,
-    /// The first needed offset and `end`, as they were at the last [`Led::prune`].
+    /// The first needed offset and `end`, as they were at the last [`LedShard::prune`].
     next_cut: (Offset, Offset),
 }
 
-impl<S: Shard> Led<S> {
-    pub(super) fn new(partition: Arc<Partition>, leader_epoch: LeaderEpoch, around: Arc<Surroundings<S>>) -> Arc<Self> {
+impl<S: Shard> LedShard<S> {
+    pub(super) fn new(
+        partition: Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+        context: Arc<ShardContext<S>>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             leader_epoch,
             partition,
-            around,
+            context,
             status: tokio::sync::Mutex::new(Status::Loading),
             wakes_at: AtomicI64::new(Millis::MAX),
             wake: Notify::new(),
@@ -106,7 +110,7 @@ impl<S: Shard> Led<S> {
     }
 
     /// Whether it keeps a partition of this topic: one of the same name may have taken its place.
-    pub(super) fn is_of(&self, topic_id: Uuid) -> bool {
+    pub(super) fn is_of_topic(&self, topic_id: Uuid) -> bool {
         self.partition.topic_id == topic_id
     }
 
@@ -117,7 +121,7 @@ impl<S: Shard> Led<S> {
     }
 
     /// Reads the shard's state; `None` unless it is loaded. The state may be ahead of what is replicated.
-    pub(super) async fn look<T>(&self, read: impl FnOnce(&S) -> T) -> Option<T> {
+    pub(super) async fn read_state<T>(&self, read: impl FnOnce(&S) -> T) -> Option<T> {
         match &*self.status.lock().await {
             Status::Active(active) if !self.has_ended() => Some(read(&active.shard)),
             _ => None,
@@ -154,8 +158,8 @@ impl<S: Shard> Led<S> {
     }
 
     /// Loads the shard, then wakes it when something is due, until the leadership ends. Owned by nobody: it ends by itself.
-    pub(super) async fn live(self: Arc<Self>) {
-        if let Some(active) = self.begin().await {
+    pub(super) async fn run(self: Arc<Self>) {
+        if let Some(active) = self.activate().await {
             *self.status.lock().await = Status::Active(Box::new(active));
             self.is_loaded.send_replace(true);
             self.serve().await;
@@ -168,20 +172,20 @@ impl<S: Shard> Led<S> {
     }
 
     /// A shard that stands on everything in the log and has begun what follows from it.
-    async fn begin(self: &Arc<Self>) -> Option<Active<S>> {
-        let mut active = self.load_patiently().await?;
+    async fn activate(self: &Arc<Self>) -> Option<Active<S>> {
+        let mut active = self.load_with_retries().await?;
         while !self.has_ended() {
-            let outcome = self.around.moment(|at| active.shard.loaded(at));
-            match self.carry_out(&mut active, outcome, AppendOrigin::Coordinator).await {
+            let outcome = self.context.with_moment(|at| active.shard.loaded(at));
+            match self.execute(&mut active, outcome, AppendOrigin::Coordinator).await {
                 Ok(_) => return Some(active),
-                Err(error) => self.pause(error).await,
+                Err(error) => self.back_off(error).await,
             }
         }
         None
     }
 
     /// Loads the shard, and begins again after a failure that passes. `None` if it fails for good, or the leadership ends.
-    async fn load_patiently(self: &Arc<Self>) -> Option<Active<S>> {
+    async fn load_with_retries(self: &Arc<Self>) -> Option<Active<S>> {
         let (name, mut has_warned) = (&self.partition.topic_partition, false);
         while !self.has_ended() {
             let this = Arc::clone(self);
@@ -191,14 +195,14 @@ impl<S: Shard> Led<S> {
                 Err(_) if !self.partition.is_offline() && self.partition.leader_epoch() != Some(self.leader_epoch) => {
                     break;
                 }
-                Err(error) if error.passes() => {
+                Err(error) if error.is_retriable() => {
                     if !std::mem::replace(&mut has_warned, true) {
                         tracing::warn!(
                             target: "kafka.coordinator",
                             "Cannot load the coordinator state from {name} yet; retrying: {error}"
                         );
                     }
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
                 Err(error) => {
                     tracing::error!(
@@ -218,11 +222,11 @@ impl<S: Shard> Led<S> {
             self.sleep().await;
             let changes = std::mem::take(&mut *self.changes.lock());
             for change in changes {
-                self.run(|shard, at| shard.on_image(at, &change.delta)).await;
+                self.execute_internal(|shard, at| shard.on_image(at, &change.delta)).await;
             }
             while self.is_due().await && !self.has_ended() {
-                if self.run(S::expire).await == Ran::Refused {
-                    self.run(S::postpone).await;
+                if self.execute_internal(S::expire).await == InternalOutcome::Refused {
+                    self.execute_internal(S::postpone).await;
                 }
             }
         }
@@ -233,21 +237,21 @@ impl<S: Shard> Led<S> {
     }
 
     /// The partition took nothing: a full disk, too few replicas. What is due stays due.
-    async fn pause(&self, error: ResponseError) {
+    async fn back_off(&self, error: ResponseError) {
         let name = &self.partition.topic_partition;
         tracing::warn!(
             target: "kafka.coordinator",
             "The coordinator cannot write pending records to {name}; retrying: {error}"
         );
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 
     fn load(&self) -> Result<Active<S>, LoadError> {
         let end = self.partition.reader().log_end_offset();
         let mut shard = S::new(self.leader_epoch);
         load(&self.partition, &mut shard, end)?;
-        let seeds = StdRng::seed_from_u64(self.around.seed(&self.partition.topic_partition, self.leader_epoch));
-        let mut memory = ShardUsage::new(&self.around.memory);
+        let seeds = StdRng::seed_from_u64(self.context.seed(&self.partition.topic_partition, self.leader_epoch));
+        let mut memory = ShardUsage::new(&self.context.memory);
         memory.set_bytes(shard.weight());
         Ok(Active { shard, parked: HashMap::new(), tickets: 0, seeds, end, loaded_end: end, memory, next_cut: (0, 0) })
     }
@@ -264,19 +268,19 @@ impl<S: Shard> Led<S> {
             self.wakes_at.store(deadline, Ordering::Release);
             deadline
         };
-        let wait = Duration::from_millis(deadline.saturating_sub(self.around.now()).max(0).unsigned_abs());
+        let wait = Duration::from_millis(deadline.saturating_sub(self.context.now()).max(0).unsigned_abs());
         tokio::select! {
             () = self.wake.notified() => {}
             () = tokio::time::sleep(wait), if deadline < Millis::MAX => {
-                if self.around.now() - deadline > STALLED_MS {
-                    tokio::time::sleep(RETRY).await;
+                if self.context.now() - deadline > STALLED_MS {
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
             }
         }
     }
 
     async fn is_due(&self) -> bool {
-        let now = self.around.now();
+        let now = self.context.now();
         match &*self.status.lock().await {
             Status::Active(active) => active.shard.deadline().is_some_and(|deadline| deadline <= now),
             Status::Loading | Status::Ended => false,
@@ -284,24 +288,24 @@ impl<S: Shard> Led<S> {
     }
 
     /// Has the shard decide something that nobody asked for, again and again until it is written or refused for good.
-    async fn run(&self, decide: impl Fn(&S, Moment<'_, S::Settings>) -> Outcome<S>) -> Ran {
+    async fn execute_internal(&self, decide: impl Fn(&S, Moment<'_, S::Settings>) -> Outcome<S>) -> InternalOutcome {
         while !self.has_ended() {
-            let ran = {
+            let result = {
                 let mut status = self.status.lock().await;
-                let Status::Active(active) = &mut *status else { return Ran::Done };
-                let outcome = self.around.moment(|at| decide(&active.shard, at));
+                let Status::Active(active) = &mut *status else { return InternalOutcome::Done };
+                let outcome = self.context.with_moment(|at| decide(&active.shard, at));
                 // Nobody's: no request has this number.
                 let ticket = Ticket { id: 0, seed: active.seeds.next_u64() };
-                self.settle(active, ticket, outcome, AppendOrigin::Coordinator).await
+                self.execute_with_fallback(active, ticket, outcome, AppendOrigin::Coordinator).await
             };
-            match ran {
-                Ok(_) => return Ran::Done,
+            match result {
+                Ok(_) => return InternalOutcome::Done,
                 // To try it again and again would keep every other group or transaction from what is due to it.
-                Err(ResponseError::UnknownServerError) => return Ran::Refused,
-                Err(error) => self.pause(error).await,
+                Err(ResponseError::UnknownServerError) => return InternalOutcome::Refused,
+                Err(error) => self.back_off(error).await,
             }
         }
-        Ran::Done
+        InternalOutcome::Done
     }
 
     /// Decides one request. `origin`: what is known of the transaction that its records belong to.
@@ -309,24 +313,24 @@ impl<S: Shard> Led<S> {
         &self,
         request: S::Request,
         origin: AppendOrigin,
-    ) -> Answer<Result<S::Reply, ResponseError>> {
+    ) -> Deferred<Result<S::Reply, ResponseError>> {
         if !*self.is_loaded.borrow() {
-            let _ = tokio::time::timeout(SHORT_LOAD, self.is_loaded.subscribe().wait_for(|loaded| *loaded)).await;
+            let _ = tokio::time::timeout(LOAD_WAIT_MAX, self.is_loaded.subscribe().wait_for(|loaded| *loaded)).await;
         }
         let mut status = self.status.lock().await;
         let active = match &mut *status {
-            _ if self.has_ended() => return Answer::Now(Err(ResponseError::NotCoordinator)),
+            _ if self.has_ended() => return Deferred::Now(Err(ResponseError::NotCoordinator)),
             Status::Active(active) => active,
-            Status::Loading => return Answer::Now(Err(ResponseError::CoordinatorLoadInProgress)),
-            Status::Ended => return Answer::Now(Err(ResponseError::NotCoordinator)),
+            Status::Loading => return Deferred::Now(Err(ResponseError::CoordinatorLoadInProgress)),
+            Status::Ended => return Deferred::Now(Err(ResponseError::NotCoordinator)),
         };
         active.tickets += 1;
         active.shard.on_high_watermark(self.partition.high_watermark());
         let ticket = Ticket { id: active.tickets, seed: active.seeds.next_u64() };
-        let outcome = self.around.moment(|at| active.shard.decide(at, ticket, request));
-        let (reply, wait) = match self.settle(active, ticket, outcome, origin).await {
+        let outcome = self.context.with_moment(|at| active.shard.decide(at, ticket, request));
+        let (reply, wait) = match self.execute_with_fallback(active, ticket, outcome, origin).await {
             Ok(settled) => settled,
-            Err(error) => return Answer::Now(Err(error)),
+            Err(error) => return Deferred::Now(Err(error)),
         };
         // Not before: a caller that goes away while the log is busy must leave no trace.
         let parked = reply.is_none().then(|| {
@@ -339,14 +343,14 @@ impl<S: Shard> Led<S> {
         }
         drop(status);
         match (reply, parked, wait) {
-            (Some(reply), _, None) => Answer::Now(Ok(reply)),
+            (Some(reply), _, None) => Deferred::Now(Ok(reply)),
             (Some(reply), _, Some(wait)) => {
                 // From now on: the caller may wait for other answers first.
-                let deadline = Instant::now() + self.around.commit_timeout();
-                Answer::Later(Box::pin(async move { committed(wait, deadline).await.map(|()| reply) }))
+                let deadline = Instant::now() + self.context.commit_timeout();
+                Deferred::Later(Box::pin(async move { committed(wait, deadline).await.map(|()| reply) }))
             }
             (None, Some(parked), _) => {
-                Answer::Later(Box::pin(async move { parked.await.unwrap_or(Err(ResponseError::NotCoordinator)) }))
+                Deferred::Later(Box::pin(async move { parked.await.unwrap_or(Err(ResponseError::NotCoordinator)) }))
             }
             (None, None, _) => {
                 unreachable!("a coordinator request that has no reply yet must be registered as waiting")
@@ -363,7 +367,7 @@ impl<S: Shard> Led<S> {
     ) -> Result<Option<AckWait>, AppendFailure> {
         let mut status = self.status.lock().await;
         let Status::Active(active) = &mut *status else { return Err(AccessError::NotLeader.into()) };
-        let now = self.around.wall();
+        let now = self.context.wall();
         let batch = marker.batch(producer.producer_id, producer.producer_epoch, now);
         let appended = self.partition.append_in_term(self.leader_epoch, batch, origin, now).await?;
         if !appended.info.duplicate {
@@ -375,7 +379,7 @@ impl<S: Shard> Led<S> {
     }
 
     /// Carries out a decision, or what is decided instead if its records are too large for the log. The reply is for who asked.
-    async fn settle(
+    async fn execute_with_fallback(
         &self,
         active: &mut Active<S>,
         ticket: Ticket,
@@ -384,10 +388,10 @@ impl<S: Shard> Led<S> {
     ) -> Result<(Option<S::Reply>, Option<AckWait>), ResponseError> {
         loop {
             let (reply, if_refused) = (outcome.reply.take(), outcome.if_refused.take());
-            match (self.carry_out(active, outcome, origin).await, if_refused) {
+            match (self.execute(active, outcome, origin).await, if_refused) {
                 (Ok(wait), _) => return Ok((reply, wait)),
                 (Err(ResponseError::UnknownServerError), Some(request)) => {
-                    outcome = self.around.moment(|at| active.shard.decide(at, ticket, request));
+                    outcome = self.context.with_moment(|at| active.shard.decide(at, ticket, request));
                 }
                 (Err(error), _) => return Err(error),
             }
@@ -395,14 +399,14 @@ impl<S: Shard> Led<S> {
     }
 
     /// Appends, applies, and answers those who were parked. Answers what everything now stands on; an error has changed nothing.
-    async fn carry_out(
+    async fn execute(
         &self,
         active: &mut Active<S>,
         mut outcome: Outcome<S>,
         origin: AppendOrigin,
     ) -> Result<Option<AckWait>, ResponseError> {
         if let Err(broken) = active.shard.check(&outcome) {
-            return Err(code_of(&self.partition.on_broken_invariant(&broken).into()));
+            return Err(to_response_error(&self.partition.on_broken_invariant(&broken).into()));
         }
 
         if !outcome.records.is_empty() {
@@ -418,34 +422,39 @@ impl<S: Shard> Led<S> {
         if replies.is_empty() && effects.is_empty() {
             return Ok(wait);
         }
-        let answers: Vec<_> = replies
+        let completed: Vec<_> = replies
             .into_iter()
             .filter_map(|(ticket, reply)| Some((active.parked.remove(&ticket.id)?, reply)))
             .collect();
         match &wait {
-            None => self.let_go(answers, effects),
-            Some(wait) => self.let_go_later(wait.clone(), answers, effects),
+            None => self.release(completed, effects),
+            Some(wait) => self.release_when_committed(wait.clone(), completed, effects),
         }
         Ok(wait)
     }
 
-    fn let_go(&self, answers: Vec<(Answered<S>, S::Reply)>, effects: Vec<S::Effect>) {
-        for (answered, reply) in answers {
+    fn release(&self, completed: Vec<(ReplySender<S>, S::Reply)>, effects: Vec<S::Effect>) {
+        for (sender, reply) in completed {
             // Who asked may have gone.
-            let _ = answered.send(Ok(reply));
+            let _ = sender.send(Ok(reply));
         }
         for effect in effects {
-            self.around.effect(effect);
+            self.context.send_effect(effect);
         }
     }
 
-    fn let_go_later(&self, wait: AckWait, answers: Vec<(Answered<S>, S::Reply)>, effects: Vec<S::Effect>) {
-        let (around, commit_timeout) = (Arc::clone(&self.around), self.around.commit_timeout());
+    fn release_when_committed(
+        &self,
+        wait: AckWait,
+        completed: Vec<(ReplySender<S>, S::Reply)>,
+        effects: Vec<S::Effect>,
+    ) {
+        let (context, commit_timeout) = (Arc::clone(&self.context), self.context.commit_timeout());
         tokio::spawn(async move {
             let mut wait = std::pin::pin!(wait.done());
             let in_time = tokio::time::timeout(commit_timeout, &mut wait).await;
-            for (answered, reply) in answers {
-                let _ = answered.send(match &in_time {
+            for (sender, reply) in completed {
+                let _ = sender.send(match &in_time {
                     Ok(Ok(())) => Ok(reply),
                     Ok(Err(_)) => Err(ResponseError::NotCoordinator),
                     Err(_) => Err(ResponseError::CoordinatorNotAvailable),
@@ -460,7 +469,7 @@ impl<S: Shard> Led<S> {
             };
             // A new leader finds out by itself what is to be done.
             for effect in effects.into_iter().filter(|_| is_committed) {
-                around.effect(effect);
+                context.send_effect(effect);
             }
         });
     }
@@ -472,13 +481,13 @@ impl<S: Shard> Led<S> {
         outcome: &mut Outcome<S>,
         origin: AppendOrigin,
     ) -> Result<(), ResponseError> {
-        let versions = ValueVersions::of(&self.around.replicas.image().features);
+        let versions = ValueVersions::of(&self.context.replicas.image().features);
         let (producer, is_divisible) = (outcome.producer, outcome.is_divisible);
         let needs_apply = outcome.needs_apply(&active.shard);
         let mut parts = vec![std::mem::take(&mut outcome.records)];
         while let Some(mut records) = parts.pop() {
-            let now = self.around.wall();
-            let batch = encode(&records, versions, producer, now, self.around.codec())?;
+            let now = self.context.wall();
+            let batch = encode(&records, versions, producer, now, self.context.codec())?;
             match self.partition.append_in_term(self.leader_epoch, batch, origin, now).await {
                 Ok(appended) => {
                     let first_offset = appended.info.first_offset;
@@ -493,7 +502,7 @@ impl<S: Shard> Led<S> {
                     let second = records.split_off(records.len() / 2);
                     parts.extend([second, records]);
                 }
-                Err(error) => return Err(code_of(&error)),
+                Err(error) => return Err(to_response_error(&error)),
             }
         }
         Ok(())
@@ -542,7 +551,7 @@ fn is_too_large(error: &AppendFailure) -> bool {
 }
 
 /// What a client hears when the coordinator's own partition refuses (`CoordinatorOperationExceptionHelper`).
-fn code_of(error: &AppendFailure) -> ResponseError {
+fn to_response_error(error: &AppendFailure) -> ResponseError {
     match error {
         AppendFailure::Partition(PartitionError::Refused(AccessError::NotEnoughReplicas))
         | AppendFailure::Log(AppendError::DiskFull(_)) => ResponseError::CoordinatorNotAvailable,

@@ -28,7 +28,7 @@ pub(super) enum LoadError {
     Io(#[from] std::io::Error),
     /// Other replicas may still give the log its oldest segments back.
     #[error("its oldest segments are missing")]
-    LacksHead,
+    OldestSegmentsMissing,
     /// A batch is not sound.
     #[error("the batch at offset {0} is corrupt")]
     Corrupt(Offset),
@@ -59,11 +59,11 @@ pub(super) enum LoadError {
 
 impl LoadError {
     /// Whether another attempt may succeed: file descriptors were used up, retention took the next segment, or the log may heal.
-    pub(super) fn passes(&self) -> bool {
+    pub(super) fn is_retriable(&self) -> bool {
         match self {
             Self::Partition(PartitionError::Storage(StorageError::Disk(error))) => error.is_full(),
             Self::Partition(PartitionError::Refused(refusal)) => *refusal == AccessError::OffsetOutOfRange,
-            Self::LacksHead => true,
+            Self::OldestSegmentsMissing => true,
             _ => false,
         }
     }
@@ -72,7 +72,7 @@ impl LoadError {
 /// Applies every record up to `end`, exclusive.
 pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) -> Result<(), LoadError> {
     if partition.reader().lost_from().is_some() {
-        return Err(LoadError::LacksHead);
+        return Err(LoadError::OldestSegmentsMissing);
     }
     let mut next_offset = partition.reader().log_start_offset();
     let mut buffer = Vec::new();

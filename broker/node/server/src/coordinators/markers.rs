@@ -70,7 +70,7 @@ impl Markers {
     }
 
     /// The broker that leads the partition, if it is not the one with the id `local`.
-    pub(super) fn leader_elsewhere(&self, topic: &str, index: i32, local: i32) -> Option<i32> {
+    pub(super) fn remote_leader(&self, topic: &str, index: i32, local: i32) -> Option<i32> {
         let image = self.replicas.image();
         let leader = image.topics.partition(topic, index)?.leader;
         (leader != local && leader != NO_LEADER).then_some(leader)
@@ -82,16 +82,16 @@ impl Markers {
     /// and send the markers again. A marker of the first attempt that came after those would end the next transaction.
     pub async fn write_all<'a>(&self, markers: impl Iterator<Item = Marker<'a>>) -> Vec<Result<(), ResponseError>> {
         let (mut appended, mut waiting) = (Vec::new(), Vec::new());
-        for (row, marker) in markers.enumerate() {
+        for (index, marker) in markers.enumerate() {
             // Without its budget, tokio would put the append off before it stands at the lock.
             let mut append = Box::pin(unconstrained(self.append(marker)));
             appended.push((&mut append).now_or_never().unwrap_or_else(|| {
-                waiting.push(append.map(move |outcome| (row, outcome)));
+                waiting.push(append.map(move |outcome| (index, outcome)));
                 Ok(None)
             }));
         }
-        for (row, outcome) in join_all(waiting).await {
-            appended[row] = outcome;
+        for (index, outcome) in join_all(waiting).await {
+            appended[index] = outcome;
         }
 
         let deadline = Instant::now() + COMMIT_TIMEOUT;
@@ -118,7 +118,7 @@ impl Markers {
         let wait = if &*topic.name == OFFSETS_TOPIC {
             self.groups.end_transaction(index, leader_epoch, producer, marker, origin).await
         } else {
-            let partition = self.replicas.get(topic.id, index).map_err(|error| code_of(&error.into()))?;
+            let partition = self.replicas.get(topic.id, index).map_err(|error| to_response_error(&error.into()))?;
             let now = self.clock.now();
             let batch = marker.batch(producer.producer_id, producer.producer_epoch, now);
             let appended = match leader_epoch {
@@ -127,7 +127,7 @@ impl Markers {
             };
             appended.map(|appended| appended.wait)
         };
-        wait.map_err(|error| code_of(&error))
+        wait.map_err(|error| to_response_error(&error))
     }
 }
 
@@ -135,10 +135,10 @@ impl Markers {
 async fn committed(appended: Result<Option<AckWait>, ResponseError>, deadline: Instant) -> Result<(), ResponseError> {
     let Some(wait) = appended? else { return Ok(()) };
     let outcome = timeout_at(deadline, unconstrained(wait.done())).await.map_err(|_| ResponseError::RequestTimedOut)?;
-    outcome.map_err(|error| code_of(&error.into()))
+    outcome.map_err(|error| to_response_error(&error.into()))
 }
 
-fn code_of(error: &AppendFailure) -> ResponseError {
+fn to_response_error(error: &AppendFailure) -> ResponseError {
     match error {
         AppendFailure::Partition(PartitionError::Refused(AccessError::NotEnoughReplicas)) => {
             ResponseError::NotEnoughReplicas

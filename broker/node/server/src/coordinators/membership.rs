@@ -13,7 +13,7 @@ use milena_coordinator::transaction::request::{Partitions, TransactionReply, Tra
 use milena_storage::Verification;
 
 use super::Coordinators;
-use super::elsewhere::{Errors, all};
+use super::remote_brokers::{Errors, all};
 
 /// What the client that writes to a transaction can do (`TransactionSupportedOperation`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,14 +35,14 @@ impl Coordinators {
         partitions: Partitions,
         support: TransactionSupport,
     ) -> BTreeMap<(Arc<str>, i32), ResponseError> {
-        let known =
-            |errors: Errors| errors.into_iter().map(|(partition, error)| (partition, support.known(error))).collect();
+        let for_client = |errors: Errors| {
+            errors.into_iter().map(|(partition, error)| (partition, support.for_client(error))).collect()
+        };
         let coordinator = self.transactions.coordinator_of(transactional_id);
-        if let Some(elsewhere) = coordinator.filter(|broker| *broker != self.brokers.id) {
+        if let Some(broker_id) = coordinator.filter(|broker| *broker != self.brokers.id) {
             let verify_only = support != TransactionSupport::AddPartition;
-            let asked =
-                self.brokers.add_to_transaction(elsewhere, transactional_id, producer, &partitions, verify_only);
-            return known(asked.await);
+            let call = self.brokers.add_to_transaction(broker_id, transactional_id, producer, &partitions, verify_only);
+            return for_client(call.await);
         }
         let name = Arc::from(transactional_id);
         let request = match support {
@@ -58,10 +58,10 @@ impl Coordinators {
                 partitions: partitions.clone(),
             },
         };
-        match self.transactions.call(transactional_id, request).await.settled().await {
+        match self.transactions.call(transactional_id, request).await.wait().await {
             Ok(TransactionReply::Done) => BTreeMap::new(),
-            Ok(TransactionReply::Verified(errors)) => known(errors),
-            Ok(TransactionReply::Error(error)) | Err(error) => known(all(&partitions, error)),
+            Ok(TransactionReply::Verified(errors)) => for_client(errors),
+            Ok(TransactionReply::Error(error)) | Err(error) => for_client(all(&partitions, error)),
             Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
         }
     }
@@ -77,7 +77,7 @@ impl TransactionSupport {
     }
 
     /// The error as this client knows it.
-    fn known(self, error: ResponseError) -> ResponseError {
+    fn for_client(self, error: ResponseError) -> ResponseError {
         match error {
             ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,
             ResponseError::TransactionAbortable if self == Self::Verify => ResponseError::InvalidTxnState,

@@ -12,16 +12,16 @@
 //! Leadership of a partition makes and ends a shard: a new leader replays the partition and answers
 //! COORDINATOR_LOAD_IN_PROGRESS meanwhile. Source: `CoordinatorRuntime`, `TransactionMarkerChannelManager`.
 
-mod answer;
 mod batches;
+mod deferred;
 mod effects;
-mod elsewhere;
 mod led;
 mod loader;
 mod markers;
 mod membership;
 mod memory;
 mod producer_ids;
+mod remote_brokers;
 mod runtime;
 mod share_groups;
 mod share_states;
@@ -44,9 +44,9 @@ use tokio::sync::{mpsc, watch};
 
 use crate::auto_creation::AutoCreation;
 use effects::Effects;
-use elsewhere::Elsewhere;
+use remote_brokers::RemoteBrokers;
 
-pub use answer::Answer;
+pub use deferred::Deferred;
 pub use milena_coordinator::share_state::StateError;
 pub use milena_metadata::decide::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 
@@ -54,7 +54,7 @@ pub use markers::{Marker, Markers};
 pub use membership::TransactionSupport;
 pub use memory::Memory;
 pub use producer_ids::ProducerIds;
-pub use runtime::{Runtime, Surroundings};
+pub use runtime::{Runtime, ShardContext};
 pub use share_groups::ShareGroups;
 pub use share_states::ShareStates;
 
@@ -74,9 +74,9 @@ pub struct Coordinators {
     /// Ids for producers.
     pub producer_ids: Arc<ProducerIds>,
     /// Coordinators and partitions elsewhere.
-    brokers: Arc<Elsewhere>,
+    brokers: Arc<RemoteBrokers>,
     /// What transactions want done, until [`Coordinators::run`] takes it up.
-    wanted: Mutex<Option<mpsc::UnboundedReceiver<TransactionEffect>>>,
+    transaction_effects: Mutex<Option<mpsc::UnboundedReceiver<TransactionEffect>>>,
     /// The same for share groups.
     initializations: Mutex<Option<mpsc::UnboundedReceiver<Initialization>>>,
 }
@@ -96,7 +96,7 @@ impl Coordinators {
         let (effects, initializations) = mpsc::unbounded_channel();
         let groups = Runtime::new(
             OFFSETS_TOPIC,
-            Surroundings {
+            ShardContext {
                 replicas: Arc::clone(replicas),
                 live: Arc::clone(live),
                 settings: |settings| &settings.groups,
@@ -108,10 +108,10 @@ impl Coordinators {
                 effects,
             },
         );
-        let (effects, wanted) = mpsc::unbounded_channel();
+        let (effects, transaction_effects) = mpsc::unbounded_channel();
         let transactions = Runtime::new(
             TRANSACTIONS_TOPIC,
-            Surroundings {
+            ShardContext {
                 replicas: Arc::clone(replicas),
                 live: Arc::clone(live),
                 settings: |settings| &settings.transactions,
@@ -125,7 +125,7 @@ impl Coordinators {
         );
         let share_coordinator = Runtime::new(
             SHARE_GROUPS_TOPIC,
-            Surroundings {
+            ShardContext {
                 replicas: Arc::clone(replicas),
                 live: Arc::clone(live),
                 settings: |settings| &settings.share_states,
@@ -146,7 +146,7 @@ impl Coordinators {
             live.settings().is_share_state_stored,
         );
         let markers = Markers::new(Arc::clone(replicas), Arc::clone(&groups), Arc::clone(&env.clock));
-        let (producer_ids, brokers) = (Arc::new(producer_ids), Elsewhere::new(brokers, Arc::clone(replicas)));
+        let (producer_ids, brokers) = (Arc::new(producer_ids), RemoteBrokers::new(brokers, Arc::clone(replicas)));
         Self {
             share_groups: ShareGroups { groups: Arc::clone(&groups), states: Arc::clone(&share_states) },
             groups,
@@ -156,7 +156,7 @@ impl Coordinators {
             markers,
             producer_ids,
             brokers,
-            wanted: Mutex::new(Some(wanted)),
+            transaction_effects: Mutex::new(Some(transaction_effects)),
             initializations: Mutex::new(Some(initializations)),
         }
     }
@@ -167,17 +167,17 @@ impl Coordinators {
         tokio::spawn(Arc::clone(&self.transactions).follow(controller.changes(), stop.clone()));
         tokio::spawn(Arc::clone(&self.share_coordinator).follow(controller.changes(), stop.clone()));
         tokio::spawn(Arc::clone(&self.share_coordinator).prune(stop.clone()));
-        if let Some(wanted) = self.initializations.lock().take() {
-            tokio::spawn(self.share_groups.clone().serve(wanted, stop.clone()));
+        if let Some(receiver) = self.initializations.lock().take() {
+            tokio::spawn(self.share_groups.clone().serve(receiver, stop.clone()));
         }
-        if let Some(wanted) = self.wanted.lock().take() {
+        if let Some(receiver) = self.transaction_effects.lock().take() {
             let effects = Effects {
                 transactions: Arc::clone(&self.transactions),
                 markers: Arc::clone(&self.markers),
                 producer_ids: Arc::clone(&self.producer_ids),
                 brokers: Arc::clone(&self.brokers),
             };
-            tokio::spawn(Arc::new(effects).serve(wanted, stop.clone()));
+            tokio::spawn(Arc::new(effects).serve(receiver, stop.clone()));
         }
     }
 }

@@ -20,14 +20,14 @@ use tokio::time::{Instant, timeout_at};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Producers wait for a block during this time after it was first asked for. Later ones are refused at once, as are
 /// all while this broker knows that no controller answers.
-const PATIENCE: Duration = Duration::from_secs(5);
+const BLOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The next block is fetched when so few ids are left.
-const RESERVE: i64 = 100;
+const PREFETCH_THRESHOLD: i64 = 100;
 
 /// The ids that this broker has. Pure.
 #[derive(Debug, Default)]
 struct Blocks {
-    present: Range<ProducerId>,
+    current: Range<ProducerId>,
     next: Option<Range<ProducerId>>,
     is_fetching: bool,
     /// When the next block was first asked for.
@@ -37,14 +37,14 @@ struct Blocks {
 impl Blocks {
     /// The next id, or until when to wait for one; and whether to fetch a block now.
     fn take(&mut self, now: Instant) -> (Result<ProducerId, Instant>, bool) {
-        if self.present.is_empty() {
-            self.present = self.next.take().unwrap_or_default();
+        if self.current.is_empty() {
+            self.current = self.next.take().unwrap_or_default();
         }
-        let id = self.present.next();
-        let is_short = self.next.is_none() && self.present.end - self.present.start < RESERVE;
+        let id = self.current.next();
+        let is_short = self.next.is_none() && self.current.end - self.current.start < PREFETCH_THRESHOLD;
         let wanted_since = if is_short { *self.wanted_since.get_or_insert(now) } else { now };
         let fetches = is_short && !std::mem::replace(&mut self.is_fetching, true);
-        (id.ok_or(wanted_since + PATIENCE), fetches)
+        (id.ok_or(wanted_since + BLOCK_WAIT_MAX), fetches)
     }
 
     fn on_response(&mut self, block: Option<Range<ProducerId>>) {
@@ -130,10 +130,10 @@ mod tests {
     #[test]
     fn all_producers_share_one_wait_for_a_block() {
         let (mut blocks, start) = (Blocks::default(), Instant::now());
-        assert_eq!(blocks.take(start), (Err(start + PATIENCE), true));
-        assert_eq!(blocks.take(start + PATIENCE), (Err(start + PATIENCE), false));
+        assert_eq!(blocks.take(start), (Err(start + BLOCK_WAIT_MAX), true));
+        assert_eq!(blocks.take(start + BLOCK_WAIT_MAX), (Err(start + BLOCK_WAIT_MAX), false));
         blocks.on_response(None);
-        assert_eq!(blocks.take(start + TIMEOUT), (Err(start + PATIENCE), true));
+        assert_eq!(blocks.take(start + TIMEOUT), (Err(start + BLOCK_WAIT_MAX), true));
     }
 
     #[test]

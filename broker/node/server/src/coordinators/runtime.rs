@@ -25,12 +25,12 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
-use super::answer::Answer;
-use super::led::Led;
+use super::deferred::Deferred;
+use super::led::LedShard;
 use super::memory::Memory;
 
 /// What shards need of the broker.
-pub struct Surroundings<S: Shard> {
+pub struct ShardContext<S: Shard> {
     /// This broker's partitions.
     pub replicas: Arc<Replicas>,
     /// The configuration as it is now.
@@ -51,7 +51,7 @@ pub struct Surroundings<S: Shard> {
     pub effects: mpsc::UnboundedSender<S::Effect>,
 }
 
-impl<S: Shard> Surroundings<S> {
+impl<S: Shard> ShardContext<S> {
     pub(super) fn now(&self) -> Millis {
         self.clock.monotonic().as_millis() as Millis
     }
@@ -76,7 +76,7 @@ impl<S: Shard> Surroundings<S> {
     }
 
     /// Decides on what is true now.
-    pub(super) fn moment<T>(&self, decide: impl FnOnce(Moment<'_, S::Settings>) -> T) -> T {
+    pub(super) fn with_moment<T>(&self, decide: impl FnOnce(Moment<'_, S::Settings>) -> T) -> T {
         let (image, settings) = (self.replicas.image(), self.live.settings());
         let settings = (self.settings)(&settings);
         decide(Moment {
@@ -88,7 +88,7 @@ impl<S: Shard> Surroundings<S> {
         })
     }
 
-    pub(super) fn effect(&self, effect: S::Effect) {
+    pub(super) fn send_effect(&self, effect: S::Effect) {
         // An error says that the broker stops; the next coordinator does it.
         let _ = self.effects.send(effect);
     }
@@ -97,8 +97,8 @@ impl<S: Shard> Surroundings<S> {
 /// All shards of one internal topic that this broker leads.
 pub struct Runtime<S: Shard> {
     topic: &'static str,
-    around: Arc<Surroundings<S>>,
-    led: Mutex<BTreeMap<i32, Arc<Led<S>>>>,
+    context: Arc<ShardContext<S>>,
+    led: Mutex<BTreeMap<i32, Arc<LedShard<S>>>>,
     /// The broker stops: nothing is taken over any more.
     has_stopped: AtomicBool,
     /// The topic, and how many partitions it had when it was first seen: those that are added later must not move any key.
@@ -113,10 +113,10 @@ impl<S: Shard> std::fmt::Debug for Runtime<S> {
 
 impl<S: Shard> Runtime<S> {
     /// No shards yet: [`Runtime::follow`] finds them.
-    pub fn new(topic: &'static str, around: Surroundings<S>) -> Arc<Self> {
+    pub fn new(topic: &'static str, context: ShardContext<S>) -> Arc<Self> {
         Arc::new(Self {
             topic,
-            around: Arc::new(around),
+            context: Arc::new(context),
             led: Mutex::default(),
             has_stopped: AtomicBool::new(false),
             partitions: Mutex::default(),
@@ -134,30 +134,30 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// The topic's id, and the partition that keeps a key.
-    pub(crate) fn place_of(&self, image: &MetadataImage, key: &str) -> Option<(Uuid, i32)> {
+    pub(crate) fn topic_partition_of(&self, image: &MetadataImage, key: &str) -> Option<(Uuid, i32)> {
         Some((image.topics.by_name(self.topic)?.id, self.partition_of(image, key)?))
     }
 
     /// The broker that leads the partition of a key; `None` while nobody does.
     pub fn coordinator_of(&self, key: &str) -> Option<i32> {
-        let image = self.around.replicas.image();
+        let image = self.context.replicas.image();
         let partition = image.topics.partition(self.topic, self.partition_of(&image, key)?)?;
         (partition.leader != NO_LEADER).then_some(partition.leader)
     }
 
     /// How long an answer waits for the replicas.
     pub(super) fn commit_timeout(&self) -> Duration {
-        self.around.commit_timeout()
+        self.context.commit_timeout()
     }
 
     /// The leader epoch in which this broker keeps a key; `None` if it does not.
     pub(super) fn epoch_of(&self, key: &str) -> Option<LeaderEpoch> {
-        let partition = self.partition_of(&self.around.replicas.image(), key)?;
+        let partition = self.partition_of(&self.context.replicas.image(), key)?;
         self.find(partition).map(|led| led.leader_epoch)
     }
 
     /// Asks the shard that keeps a key. NOT_COORDINATOR if another broker does.
-    pub async fn call(&self, key: &str, request: S::Request) -> Answer<Result<S::Reply, ResponseError>> {
+    pub async fn call(&self, key: &str, request: S::Request) -> Deferred<Result<S::Reply, ResponseError>> {
         self.call_as(key, request, AppendOrigin::Coordinator).await
     }
 
@@ -167,11 +167,11 @@ impl<S: Shard> Runtime<S> {
         key: &str,
         request: S::Request,
         origin: AppendOrigin,
-    ) -> Answer<Result<S::Reply, ResponseError>> {
-        let partition = self.partition_of(&self.around.replicas.image(), key);
+    ) -> Deferred<Result<S::Reply, ResponseError>> {
+        let partition = self.partition_of(&self.context.replicas.image(), key);
         match partition.and_then(|partition| self.find(partition)) {
             Some(led) => led.call(request, origin).await,
-            None => Answer::Now(Err(ResponseError::NotCoordinator)),
+            None => Deferred::Now(Err(ResponseError::NotCoordinator)),
         }
     }
 
@@ -179,17 +179,17 @@ impl<S: Shard> Runtime<S> {
     pub async fn call_all(&self, request: impl Fn() -> S::Request) -> Vec<Result<S::Reply, ResponseError>> {
         let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();
         let requests: Vec<_> = led.into_iter().map(|led| (led, request())).collect();
-        let ask = |(led, request): (Arc<Led<S>>, _)| async move {
-            led.call(request, AppendOrigin::Coordinator).await.settled().await
+        let call = |(led, request): (Arc<LedShard<S>>, _)| async move {
+            led.call(request, AppendOrigin::Coordinator).await.wait().await
         };
-        join_all(requests.into_iter().map(ask)).await
+        join_all(requests.into_iter().map(call)).await
     }
 
-    /// Reads the state of each loaded shard, for the metrics. One that stays busy for `patience` is left out.
-    pub async fn look_at_all<T>(&self, patience: Duration, read: fn(&S) -> T) -> Vec<T> {
+    /// Reads the state of each loaded shard, for the metrics. One that stays busy for `timeout` is left out.
+    pub async fn read_all<T>(&self, timeout: Duration, read: fn(&S) -> T) -> Vec<T> {
         let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();
-        let looks = led.iter().map(|led| tokio::time::timeout(patience, led.look(read)));
-        join_all(looks).await.into_iter().flatten().flatten().collect()
+        let reads = led.iter().map(|led| tokio::time::timeout(timeout, led.read_state(read)));
+        join_all(reads).await.into_iter().flatten().flatten().collect()
     }
 
     /// Writes a marker into a partition of the topic itself, so that its shard knows. A `leader_epoch` must be the present one.
@@ -209,20 +209,20 @@ impl<S: Shard> Runtime<S> {
 
     /// Acts on changes of the metadata once replicas do, until `stop` turns true. Owned by `Broker`.
     pub async fn follow(self: Arc<Self>, mut changes: Changes, mut stop: watch::Receiver<bool>) {
-        let mut caught_up = self.around.replicas.host().caught_up.subscribe();
-        self.lead();
+        let mut caught_up = self.context.replicas.host().caught_up.subscribe();
+        self.sync_shards();
         loop {
             let change = tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => break,
                 change = changes.next() => change,
                 _ = caught_up.changed() => {
-                    self.lead();
+                    self.sync_shards();
                     continue;
                 }
             };
             let Some(change) = change else { break };
-            self.around.replicas.applied(change.image.offset).await;
-            self.lead();
+            self.context.replicas.applied(change.image.offset).await;
+            self.sync_shards();
             if !change.delta.is_empty() {
                 self.led.lock().values().for_each(|led| led.on_change(change.clone()));
             }
@@ -235,18 +235,18 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// The shard of a partition. One whose leadership is news to us begins to load.
-    fn find(&self, partition: i32) -> Option<Arc<Led<S>>> {
+    fn find(&self, partition: i32) -> Option<Arc<LedShard<S>>> {
         let mut led = self.led.lock();
-        let image = self.around.replicas.image();
-        self.lead_one(&mut led, image.topics.by_name(self.topic)?, partition)
+        let image = self.context.replicas.image();
+        self.sync_shard(&mut led, image.topics.by_name(self.topic)?, partition)
     }
 
     /// Takes over what this broker leads, gives up what it does not.
-    fn lead(&self) {
+    fn sync_shards(&self) {
         let mut led = self.led.lock();
         // Read under the lock, so that nobody acts on older metadata than who came before: a shard that is given up by mistake would go on
         // beside the next one of the same leadership, and each would miss what the other writes.
-        let image = self.around.replicas.image();
+        let image = self.context.replicas.image();
         let Some(topic) = image.topics.by_name(self.topic) else {
             for led in std::mem::take(&mut *led).values() {
                 led.end();
@@ -254,14 +254,20 @@ impl<S: Shard> Runtime<S> {
             return;
         };
         for partition in topic.partitions.keys() {
-            self.lead_one(&mut led, topic, *partition);
+            self.sync_shard(&mut led, topic, *partition);
         }
     }
 
-    fn lead_one(&self, led: &mut BTreeMap<i32, Arc<Led<S>>>, topic: &TopicImage, index: i32) -> Option<Arc<Led<S>>> {
-        let partition = self.around.replicas.get(topic.id, index).ok();
+    fn sync_shard(
+        &self,
+        led: &mut BTreeMap<i32, Arc<LedShard<S>>>,
+        topic: &TopicImage,
+        index: i32,
+    ) -> Option<Arc<LedShard<S>>> {
+        let partition = self.context.replicas.get(topic.id, index).ok();
         let leader_epoch = partition.as_ref().and_then(|partition| partition.leader_epoch());
-        let known = led.get(&index).filter(|known| Some(known.leader_epoch) == leader_epoch && known.is_of(topic.id));
+        let known =
+            led.get(&index).filter(|known| Some(known.leader_epoch) == leader_epoch && known.is_of_topic(topic.id));
         if let Some(known) = known {
             return Some(Arc::clone(known));
         }
@@ -271,17 +277,17 @@ impl<S: Shard> Runtime<S> {
         if self.has_stopped.load(Ordering::Acquire) {
             return None;
         }
-        let begun = Led::new(partition?, leader_epoch?, Arc::clone(&self.around));
-        tokio::spawn(Arc::clone(&begun).live());
-        led.insert(index, Arc::clone(&begun));
-        Some(begun)
+        let started = LedShard::new(partition?, leader_epoch?, Arc::clone(&self.context));
+        tokio::spawn(Arc::clone(&started).run());
+        led.insert(index, Arc::clone(&started));
+        Some(started)
     }
 }
 
 impl Runtime<ShareStateShard> {
     /// Deletes the records that no replay needs, at intervals, until `stop` turns true. Owned by `Broker`.
     pub(super) async fn prune(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
-        let interval_ms = self.around.live.settings().share_coordinator_state_topic_prune_interval_ms;
+        let interval_ms = self.context.live.settings().share_coordinator_state_topic_prune_interval_ms;
         let interval = Duration::from_millis(interval_ms.unsigned_abs().into());
         while tokio::time::timeout(interval, stop.wait_for(|stop| *stop)).await.is_err() {
             let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();

@@ -15,7 +15,7 @@ use super::runtime::Runtime;
 use super::share_states::ShareStates;
 
 /// Maximum partitions of one operation that wait for the share coordinator at the same time.
-const SIDE_BY_SIDE: usize = 500;
+const CONCURRENT_CALLS_MAX: usize = 500;
 
 /// The partitions for which the share coordinator failed.
 type Failures = BTreeMap<(Uuid, i32), StateError>;
@@ -30,8 +30,8 @@ pub struct ShareGroups {
 impl ShareGroups {
     /// Asks a group's coordinator, which must be this broker.
     pub async fn call(&self, group: &Arc<str>, request: ShareStateRequest) -> Result<ShareStateStep, StateError> {
-        let asked = GroupRequest::ShareState { group: Arc::clone(group), request };
-        match self.groups.call(group, asked).await.settled().await? {
+        let group_request = GroupRequest::ShareState { group: Arc::clone(group), request };
+        match self.groups.call(group, group_request).await.wait().await? {
             GroupReply::ShareState(step) => {
                 step.map_err(|(error, message)| StateError { error, message: Some(message.into()) })
             }
@@ -64,27 +64,27 @@ impl ShareGroups {
     /// Carries out what heartbeats want, each in a task of its own, until `stop` turns true. Owned by `Broker`.
     pub(super) async fn serve(
         self,
-        mut wanted: mpsc::UnboundedReceiver<Initialization>,
+        mut initializations: mpsc::UnboundedReceiver<Initialization>,
         mut stop: watch::Receiver<bool>,
     ) {
         loop {
             let initialization = tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => return,
-                initialization = wanted.recv() => initialization,
+                initialization = initializations.recv() => initialization,
             };
             let Some(initialization) = initialization else { return };
             let (this, mut stop) = (self.clone(), stop.clone());
             tokio::spawn(async move {
                 tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => {}
-                    () = this.begin_reading(&initialization) => {}
+                    () = this.initialize_for_heartbeat(&initialization) => {}
                 }
             });
         }
     }
 
     /// All partitions succeed or none.
-    async fn begin_reading(&self, initialization: &Initialization) {
+    async fn initialize_for_heartbeat(&self, initialization: &Initialization) {
         let (group, all) = (&initialization.group, initialization.start_offsets.keys().copied().collect());
         let heartbeat_at = initialization.heartbeat_at;
         let report = match self.first_failure(initialization).await {
@@ -104,7 +104,7 @@ impl ShareGroups {
     /// Stops at a failure, so that the group's next attempt does not overtake this one.
     async fn first_failure(&self, all: &Initialization) -> Option<StateError> {
         let partitions: Vec<_> = all.start_offsets.clone().into_iter().collect();
-        for some in partitions.chunks(SIDE_BY_SIDE) {
+        for some in partitions.chunks(CONCURRENT_CALLS_MAX) {
             let start_offsets = some.iter().copied().collect();
             let some = Initialization { group: Arc::clone(&all.group), start_offsets, ..*all };
             if let Some(failure) = self.initialize(&some).await.into_values().next() {
@@ -126,16 +126,16 @@ impl ShareGroups {
 async fn for_each<F: Future<Output = Result<(), StateError>>>(
     group: &Arc<str>,
     partitions: &[(Uuid, i32)],
-    ask: impl Fn(SharePartitionKey) -> F,
+    call: impl Fn(SharePartitionKey) -> F,
 ) -> Failures {
     let mut failures = Failures::new();
-    for some in partitions.chunks(SIDE_BY_SIDE) {
-        let mut asked = Vec::with_capacity(some.len());
+    for some in partitions.chunks(CONCURRENT_CALLS_MAX) {
+        let mut calls = Vec::with_capacity(some.len());
         for &(topic_id, partition) in some {
-            asked.push(ask(SharePartitionKey { group: Arc::clone(group), topic_id, partition }));
+            calls.push(call(SharePartitionKey { group: Arc::clone(group), topic_id, partition }));
         }
-        let answers = join_all(asked).await;
-        failures.extend(some.iter().zip(answers).filter_map(|(partition, answer)| Some((*partition, answer.err()?))));
+        let results = join_all(calls).await;
+        failures.extend(some.iter().zip(results).filter_map(|(partition, result)| Some((*partition, result.err()?))));
     }
     failures
 }

@@ -25,13 +25,13 @@ use crate::auto_creation::AutoCreation;
 use remote::StateSender;
 
 /// A call begins no attempt after this time. It is long enough for the failover of a dead coordinator.
-const PATIENCE: Duration = Duration::from_secs(15);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause between two attempts is doubled up to the second value.
-const RETRY: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 /// Another broker may take this much longer than `share.coordinator.write.timeout.ms`.
-const NETWORK_TIME: Duration = Duration::from_secs(2);
+const NETWORK_ALLOWANCE: Duration = Duration::from_secs(2);
 /// Minimum time between two attempts to create the topic.
-const CREATION_PAUSE: Duration = Duration::from_secs(1);
+const CREATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Reads and changes the stored state of share-partitions, wherever their coordinators are.
 ///
@@ -123,34 +123,34 @@ impl ShareStates {
             return Ok(StateReply { summary: StateSummary::UNKNOWN, batches: Vec::new() });
         }
 
-        let (deadline, mut pause) = (Instant::now() + PATIENCE, RETRY.0);
+        let (deadline, mut backoff) = (Instant::now() + RETRY_TIMEOUT, RETRY_BACKOFF.0);
         loop {
-            match Box::pin(self.ask_once(key, request.clone())).await {
-                Err(failure) if self.may_pass(key, failure.error) && Instant::now() + pause < deadline => {}
-                answer => return answer,
+            match Box::pin(self.call_once(key, request.clone())).await {
+                Err(failure) if self.is_retriable(key, failure.error) && Instant::now() + backoff < deadline => {}
+                result => return result,
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY.1);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(RETRY_BACKOFF.1);
         }
     }
 
-    async fn ask_once(&self, key: &SharePartitionKey, request: StateRequest) -> Result<StateReply, StateError> {
+    async fn call_once(&self, key: &SharePartitionKey, request: StateRequest) -> Result<StateReply, StateError> {
         if !self.has_topic() {
-            let _ = timeout(PATIENCE, self.create_topic()).await;
+            let _ = timeout(RETRY_TIMEOUT, self.create_topic()).await;
         }
 
         let name = key.to_string();
         let broker = self.local.coordinator_of(&name).ok_or(ResponseError::CoordinatorNotAvailable)?;
         if broker == self.broker_id {
-            return self.local.call(&name, (key.clone(), request, None)).await.settled().await?;
+            return self.local.call(&name, (key.clone(), request, None)).await.wait().await?;
         }
-        let deadline = Instant::now() + self.local.commit_timeout() + NETWORK_TIME;
-        let answer = timeout_at(deadline, self.remote.call(broker, (key.clone(), request, deadline))).await;
-        answer.ok().flatten().ok_or(ResponseError::CoordinatorNotAvailable)?
+        let deadline = Instant::now() + self.local.commit_timeout() + NETWORK_ALLOWANCE;
+        let result = timeout_at(deadline, self.remote.call(broker, (key.clone(), request, deadline))).await;
+        result.ok().flatten().ok_or(ResponseError::CoordinatorNotAvailable)?
     }
 
     /// Whether another attempt may succeed.
-    fn may_pass(&self, key: &SharePartitionKey, error: ResponseError) -> bool {
+    fn is_retriable(&self, key: &SharePartitionKey, error: ResponseError) -> bool {
         match error {
             ResponseError::CoordinatorNotAvailable
             | ResponseError::CoordinatorLoadInProgress
@@ -170,12 +170,12 @@ impl ShareStates {
     /// All callers share one request to the controller.
     async fn create_topic(&self) {
         let mut creation = self.creation.lock().await;
-        if self.has_topic() || creation.last_attempt.is_some_and(|at| at.elapsed() < CREATION_PAUSE) {
+        if self.has_topic() || creation.last_attempt.is_some_and(|at| at.elapsed() < CREATION_INTERVAL_MIN) {
             return;
         }
 
         let request = self.auto_creation.request(vec![SHARE_GROUPS_TOPIC.into()]).await;
-        let submitted = self.controller.submit(request, Instant::now() + PATIENCE).await;
+        let submitted = self.controller.submit(request, Instant::now() + RETRY_TIMEOUT).await;
         creation.last_attempt = Some(Instant::now());
         let Ok(submitted) = submitted else { return };
         self.replicas.applied(submitted.offset).await;

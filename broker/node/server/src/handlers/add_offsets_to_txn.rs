@@ -13,7 +13,7 @@ use milena_coordinator::transaction::request::{Partitions, TransactionReply, Tra
 use super::context::Context;
 use super::support::errors::fenced_since;
 use super::support::permission::{OnGroup, OnTransactionalId};
-use crate::coordinators::{Answer, OFFSETS_TOPIC};
+use crate::coordinators::{Deferred, OFFSETS_TOPIC};
 
 /// First version that knows PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;
@@ -23,10 +23,10 @@ pub(super) async fn handle(
     request: AddOffsetsToTxnRequest,
     write: OnTransactionalId,
     read: OnGroup,
-) -> Answer<AddOffsetsToTxnResponse> {
+) -> Deferred<AddOffsetsToTxnResponse> {
     let allowed = write.check(context, &request.transactional_id).and_then(|()| read.check(context, &request.group_id));
     if let Err(error) = allowed {
-        return Answer::Now(AddOffsetsToTxnResponse::default().with_error_code(error.code()));
+        return Deferred::Now(AddOffsetsToTxnResponse::default().with_error_code(error.code()));
     }
 
     // Clients look for the group's coordinator only after this request has succeeded.
@@ -34,7 +34,7 @@ pub(super) async fn handle(
     let coordinators = &context.node.coordinators;
     let Some(partition) = coordinators.groups.partition_of(&context.node.image(), &request.group_id) else {
         let error = ResponseError::CoordinatorNotAvailable;
-        return Answer::Now(AddOffsetsToTxnResponse::default().with_error_code(error.code()));
+        return Deferred::Now(AddOffsetsToTxnResponse::default().with_error_code(error.code()));
     };
     let transaction_request = TransactionRequest::AddPartitions {
         transactional_id: Arc::from(&**request.transactional_id),

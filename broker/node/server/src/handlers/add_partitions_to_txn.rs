@@ -21,7 +21,7 @@ use super::support::coordinator_calls::map_concurrently;
 use super::support::errors::fenced_since;
 use super::support::permission::{OnCluster, OnTopic, OnTransactionalId};
 use super::support::wire::topic_name;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 use milena_metadata::decide::is_internal;
 use milena_metadata::mirror::MirrorState;
 
@@ -38,11 +38,11 @@ pub(super) async fn handle(
     write_transaction: OnTransactionalId,
     write_topic: OnTopic,
     cluster_action: OnCluster,
-) -> Answer<AddPartitionsToTxnResponse> {
+) -> Deferred<AddPartitionsToTxnResponse> {
     let response = AddPartitionsToTxnResponse::default();
     if context.version >= MANY_TRANSACTIONS {
         if let Err(error) = cluster_action.check(context) {
-            return Answer::Now(response.with_error_code(error.code()));
+            return Deferred::Now(response.with_error_code(error.code()));
         }
         let result_of = |transaction: AddPartitionsToTxnTransaction| async move {
             let topics = add(context, &transaction, |_| Ok(())).await;
@@ -50,7 +50,7 @@ pub(super) async fn handle(
             result.with_topic_results(topics)
         };
         let results = map_concurrently(request.transactions, result_of).await;
-        return Answer::Now(response.with_results_by_transaction(results));
+        return Deferred::Now(response.with_results_by_transaction(results));
     }
     let transaction = AddPartitionsToTxnTransaction::default()
         .with_transactional_id(request.v3_and_below_transactional_id)
@@ -70,9 +70,9 @@ pub(super) async fn handle(
     // Without a partition, the response has no field for the error.
     let is_empty = transaction.topics.iter().all(|topic| topic.partitions.is_empty());
     if allowed.is_err() && is_empty {
-        return Answer::Now(response);
+        return Deferred::Now(response);
     }
-    Answer::Now(response.with_results_by_topic_v3_and_below(add(context, &transaction, authorize).await))
+    Deferred::Now(response.with_results_by_topic_v3_and_below(add(context, &transaction, authorize).await))
 }
 
 async fn add(
@@ -127,7 +127,7 @@ async fn add(
         .transactions
         .call(&transaction.transactional_id, transaction_request)
         .await
-        .settled()
+        .wait()
         .await;
     let errors = match reply {
         Ok(TransactionReply::Verified(errors)) => errors,

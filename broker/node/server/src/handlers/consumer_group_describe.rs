@@ -15,14 +15,14 @@ use super::support::errors::HIDDEN_TOPICS;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::repeated_names::TwiceAtMost;
 use super::support::wire::text;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: ConsumerGroupDescribeRequest,
     describe_group: OnGroup,
     describe_topic: OnTopic,
-) -> Answer<ConsumerGroupDescribeResponse> {
+) -> Deferred<ConsumerGroupDescribeResponse> {
     let with_operations = request.include_authorized_operations;
     let is_enabled = context.node.is_consumer_protocol_enabled();
     let describe_one = |group: GroupId| async move {
@@ -38,8 +38,7 @@ pub(super) async fn handle(
         };
         let id = group.clone();
         let refused = |error: ResponseError| DescribedGroup::default().with_group_id(id).with_error_code(error.code());
-        let mut described =
-            call_group_coordinator(context, &group, group_request, extract, refused).await.settled().await;
+        let mut described = call_group_coordinator(context, &group, group_request, extract, refused).await.wait().await;
         if let Err(error) = check_topics(context, &described, describe_topic) {
             described = DescribedGroup::default()
                 .with_group_id(group.clone())
@@ -52,7 +51,7 @@ pub(super) async fn handle(
         described
     };
     let groups = map_concurrently(TwiceAtMost::of(request.group_ids), describe_one).await;
-    Answer::Now(ConsumerGroupDescribeResponse::default().with_groups(groups))
+    Deferred::Now(ConsumerGroupDescribeResponse::default().with_groups(groups))
 }
 
 /// The client may describe a group only if it may describe all topics assigned to the group.

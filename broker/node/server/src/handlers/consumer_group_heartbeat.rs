@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::context::Context;
 use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::{OnGroup, OnTopic};
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 /// Delays the response to a changed subscription. librdkafka stops sending heartbeats if a revocation reaches it during
 /// a burst of `subscribe` and `unsubscribe`. Kafka takes milliseconds to respond, which is longer than such a burst.
@@ -23,15 +23,15 @@ pub(super) async fn handle(
     request: ConsumerGroupHeartbeatRequest,
     read: OnGroup,
     describe: OnTopic,
-) -> Answer<ConsumerGroupHeartbeatResponse> {
+) -> Deferred<ConsumerGroupHeartbeatResponse> {
     if !context.node.is_consumer_protocol_enabled() {
         let error = ResponseError::UnsupportedVersion;
-        return Answer::Now(ConsumerGroupHeartbeatResponse::default().with_error_code(error.code()));
+        return Deferred::Now(ConsumerGroupHeartbeatResponse::default().with_error_code(error.code()));
     }
     let mut topics = request.subscribed_topic_names.iter().flatten();
     let allowed = read.check(context, &request.group_id);
     if let Err(error) = allowed.and_then(|()| topics.try_for_each(|topic| describe.check(context, topic))) {
-        return Answer::Now(ConsumerGroupHeartbeatResponse::default().with_error_code(error.code()));
+        return Deferred::Now(ConsumerGroupHeartbeatResponse::default().with_error_code(error.code()));
     }
     let group = request.group_id.clone();
     context.connection.state.connected.set_group(&group);
@@ -46,5 +46,5 @@ pub(super) async fn handle(
     if !resubscribes {
         return response;
     }
-    Answer::Later(Box::pin(async move { tokio::join!(response.settled(), sleep(RESUBSCRIPTION_PAUSE)).0 }))
+    Deferred::Later(Box::pin(async move { tokio::join!(response.wait(), sleep(RESUBSCRIPTION_PAUSE)).0 }))
 }

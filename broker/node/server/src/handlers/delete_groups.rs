@@ -13,13 +13,13 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
 use super::support::permission::OnGroup;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: DeleteGroupsRequest,
     delete: OnGroup,
-) -> Answer<DeleteGroupsResponse> {
+) -> Deferred<DeleteGroupsResponse> {
     let mut pending = Vec::with_capacity(request.groups_names.len());
     let mut seen = BTreeSet::new();
     for group in request.groups_names {
@@ -28,7 +28,7 @@ pub(super) async fn handle(
         }
         let reply = match delete.check(context, &group) {
             Ok(()) => call_coordinator(context, &group).await,
-            Err(denial) => Answer::Now(Err(denial)),
+            Err(denial) => Deferred::Now(Err(denial)),
         };
         pending.push((group, reply));
     }
@@ -41,10 +41,10 @@ pub(super) async fn handle(
             DeletableGroupResult::default().with_group_id(group).with_error_code(error_code).with_error_message(None),
         );
     }
-    Answer::Now(DeleteGroupsResponse::default().with_results(results))
+    Deferred::Now(DeleteGroupsResponse::default().with_results(results))
 }
 
-async fn call_coordinator(context: &Context<'_>, group: &str) -> Answer<Result<GroupReply, ResponseError>> {
+async fn call_coordinator(context: &Context<'_>, group: &str) -> Deferred<Result<GroupReply, ResponseError>> {
     context.node.coordinators.groups.call(group, GroupRequest::DeleteGroup { group: group.into() }).await
 }
 
@@ -52,15 +52,15 @@ async fn call_coordinator(context: &Context<'_>, group: &str) -> Answer<Result<G
 async fn finish(
     context: &Context<'_>,
     group: &str,
-    reply: Answer<Result<GroupReply, ResponseError>>,
+    reply: Deferred<Result<GroupReply, ResponseError>>,
 ) -> Result<(), ResponseError> {
-    let mut reply = reply.settled().await?;
+    let mut reply = reply.wait().await?;
     if let GroupReply::DeleteShareStateFirst(partitions) = &reply {
         let errors = context.node.coordinators.share_groups.delete(&group.into(), partitions).await;
         if let Some(error) = errors.map_err(|failure| failure.error)?.into_values().next() {
             return Err(error);
         }
-        reply = call_coordinator(context, group).await.settled().await?;
+        reply = call_coordinator(context, group).await.wait().await?;
     }
 
     match reply {

@@ -13,7 +13,7 @@ use super::context::Context;
 use super::support::coordinator_calls::{call_group_coordinator, map_concurrently};
 use super::support::permission::OnGroup;
 use super::support::repeated_names::TwiceAtMost;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 /// First version that can ask for authorized operations.
 const AUTHORIZED_OPERATIONS: i16 = 3;
@@ -22,7 +22,7 @@ pub(super) async fn handle(
     context: &Context<'_>,
     request: DescribeGroupsRequest,
     describe: OnGroup,
-) -> Answer<DescribeGroupsResponse> {
+) -> Deferred<DescribeGroupsResponse> {
     let with_operations = context.version >= AUTHORIZED_OPERATIONS && request.include_authorized_operations;
     let describe_one = |group: GroupId| async move {
         let group_request = GroupRequest::DescribeGroup { client: context.client(), group: Arc::from(&**group) };
@@ -37,13 +37,12 @@ pub(super) async fn handle(
         if let Err(error) = describe.check(context, &group) {
             return refused(error);
         }
-        let mut described =
-            call_group_coordinator(context, &group, group_request, extract, refused).await.settled().await;
+        let mut described = call_group_coordinator(context, &group, group_request, extract, refused).await.wait().await;
         if with_operations && described.error_code == 0 {
             described.authorized_operations = OnGroup::authorized_operations(context, &group);
         }
         described
     };
     let groups = map_concurrently(TwiceAtMost::of(request.groups), describe_one).await;
-    Answer::Now(DescribeGroupsResponse::default().with_groups(groups))
+    Deferred::Now(DescribeGroupsResponse::default().with_groups(groups))
 }

@@ -13,14 +13,14 @@ use super::context::Context;
 use super::support::coordinator_calls::map_concurrently;
 use super::support::permission::{OnTopic, OnTransactionalId};
 use super::support::repeated_names::TwiceAtMost;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: DescribeTransactionsRequest,
     describe_transaction: OnTransactionalId,
     describe_topic: OnTopic,
-) -> Answer<DescribeTransactionsResponse> {
+) -> Deferred<DescribeTransactionsResponse> {
     let describe_one = |id: TransactionalId| async move {
         let refused = |error: ResponseError| {
             TransactionState::default().with_transactional_id(id.clone()).with_error_code(error.code())
@@ -31,7 +31,7 @@ pub(super) async fn handle(
         } else if id.is_empty() {
             refused(ResponseError::InvalidRequest)
         } else {
-            match context.node.coordinators.transactions.call(&id, transaction_request).await.settled().await {
+            match context.node.coordinators.transactions.call(&id, transaction_request).await.wait().await {
                 Ok(TransactionReply::Described(state)) => state,
                 Ok(TransactionReply::Error(error)) | Err(error) => refused(error),
                 Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
@@ -42,5 +42,5 @@ pub(super) async fn handle(
     for state in &mut states {
         state.topics.retain(|topic| describe_topic.allows(context, &topic.topic));
     }
-    Answer::Now(DescribeTransactionsResponse::default().with_transaction_states(states))
+    Deferred::Now(DescribeTransactionsResponse::default().with_transaction_states(states))
 }

@@ -14,7 +14,7 @@ use super::context::Context;
 use super::support::coordinator_calls::call_for_producer;
 use super::support::errors::fenced_since;
 use super::support::permission::OnTransactionalId;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 /// First version that knows PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;
@@ -25,9 +25,9 @@ pub(super) async fn handle(
     context: &Context<'_>,
     request: EndTxnRequest,
     write: OnTransactionalId,
-) -> Answer<EndTxnResponse> {
+) -> Deferred<EndTxnResponse> {
     if let Err(error) = write.check(context, &request.transactional_id) {
-        return Answer::Now(EndTxnResponse::default().with_error_code(error.code()));
+        return Deferred::Now(EndTxnResponse::default().with_error_code(error.code()));
     }
     let version = context.version;
     let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };

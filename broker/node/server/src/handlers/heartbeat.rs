@@ -9,15 +9,15 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use super::context::Context;
 use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::OnGroup;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: HeartbeatRequest,
     read: OnGroup,
-) -> Answer<HeartbeatResponse> {
+) -> Deferred<HeartbeatResponse> {
     if let Err(error) = read.check(context, &request.group_id) {
-        return Answer::Now(HeartbeatResponse::default().with_error_code(error.code()));
+        return Deferred::Now(HeartbeatResponse::default().with_error_code(error.code()));
     }
     let group = request.group_id.clone();
     let group_request = GroupRequest::Heartbeat { client: context.client(), request };

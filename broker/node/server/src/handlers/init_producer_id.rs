@@ -15,7 +15,7 @@ use super::context::Context;
 use super::support::coordinator_calls::call_for_producer;
 use super::support::errors::fenced_since;
 use super::support::permission::{OnCluster, OnTopic, OnTransactionalId};
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 /// First version that knows PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 4;
@@ -26,7 +26,7 @@ pub(super) async fn handle(
     write_transaction: OnTransactionalId,
     idempotent_write: OnCluster,
     write_topic: OnTopic,
-) -> Answer<InitProducerIdResponse> {
+) -> Deferred<InitProducerIdResponse> {
     let allowed = match &request.transactional_id {
         Some(id) => write_transaction.check(context, id),
         None if write_topic.allows_any(context) => Ok(()),
@@ -34,7 +34,7 @@ pub(super) async fn handle(
     };
     let result = match allowed {
         Ok(()) => init(context, &request).await,
-        Err(error) => Answer::Now(Err(error)),
+        Err(error) => Deferred::Now(Err(error)),
     };
     let version = context.version;
     result.map(move |producer| match producer {
@@ -51,19 +51,19 @@ pub(super) async fn handle(
 async fn init(
     context: &Context<'_>,
     request: &InitProducerIdRequest,
-) -> Answer<Result<ProducerIdAndEpoch, ResponseError>> {
+) -> Deferred<Result<ProducerIdAndEpoch, ResponseError>> {
     let expected = match (request.producer_id.0, request.producer_epoch) {
         _ if context.version < 3 => None,
         (-1, -1) => None,
-        (-1, _) | (_, -1) => return Answer::Now(Err(ResponseError::InvalidRequest)),
+        (-1, _) | (_, -1) => return Deferred::Now(Err(ResponseError::InvalidRequest)),
         (producer_id, producer_epoch) => Some(ProducerIdAndEpoch { producer_id, producer_epoch }),
     };
     let Some(transactional_id) = &request.transactional_id else {
         let producer_id = context.node.coordinators.producer_ids.next().await;
-        return Answer::Now(producer_id.map(|producer_id| ProducerIdAndEpoch { producer_id, producer_epoch: 0 }));
+        return Deferred::Now(producer_id.map(|producer_id| ProducerIdAndEpoch { producer_id, producer_epoch: 0 }));
     };
     if transactional_id.is_empty() {
-        return Answer::Now(Err(ResponseError::InvalidRequest));
+        return Deferred::Now(Err(ResponseError::InvalidRequest));
     }
     let transaction_request = TransactionRequest::InitProducerId {
         transactional_id: Arc::from(&***transactional_id),

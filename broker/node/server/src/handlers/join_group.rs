@@ -12,7 +12,7 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use super::context::Context;
 use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::OnGroup;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 /// "No protocol" is null from this version on, and empty before.
 const NULLABLE_PROTOCOL_NAME: i16 = 7;
@@ -21,7 +21,7 @@ pub(super) async fn handle(
     context: &Context<'_>,
     request: JoinGroupRequest,
     read: OnGroup,
-) -> Answer<JoinGroupResponse> {
+) -> Deferred<JoinGroupResponse> {
     let group = request.group_id.clone();
     let group_request = GroupRequest::JoinGroup { client: context.client(), request };
     let extract = |reply| match reply {
@@ -33,7 +33,7 @@ pub(super) async fn handle(
         JoinGroupResponse::default().with_error_code(error.code()).with_protocol_name(no_protocol)
     };
     if let Err(error) = read.check(context, &group) {
-        return Answer::Now(refused(error));
+        return Deferred::Now(refused(error));
     }
     context.connection.state.connected.set_group(&group);
     call_group_coordinator(context, &group, group_request, extract, refused).await

@@ -8,15 +8,15 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use super::context::Context;
 use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::OnGroup;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: LeaveGroupRequest,
     read: OnGroup,
-) -> Answer<LeaveGroupResponse> {
+) -> Deferred<LeaveGroupResponse> {
     if let Err(error) = read.check(context, &request.group_id) {
-        return Answer::Now(LeaveGroupResponse::default().with_error_code(error.code()));
+        return Deferred::Now(LeaveGroupResponse::default().with_error_code(error.code()));
     }
     let group = request.group_id.clone();
     // Java's consumer sends this reason when it has exceeded `max.poll.interval.ms`.

@@ -9,14 +9,14 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
 use super::support::permission::{OnCluster, OnGroup};
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: ListGroupsRequest,
     describe_all: OnCluster,
     describe: OnGroup,
-) -> Answer<ListGroupsResponse> {
+) -> Deferred<ListGroupsResponse> {
     let lower = |filters: &[StrBytes]| filters.iter().map(|filter| filter.to_lowercase()).collect::<Vec<_>>();
     let (states, types) = (lower(&request.states_filter), lower(&request.types_filter));
     let group_request =
@@ -27,11 +27,11 @@ pub(super) async fn handle(
             Ok(GroupReply::ListGroups(listed)) => groups.extend(listed),
             // The partition has moved to another broker, which lists its groups.
             Ok(_) | Err(ResponseError::NotCoordinator) => {}
-            Err(error) => return Answer::Now(ListGroupsResponse::default().with_error_code(error.code())),
+            Err(error) => return Deferred::Now(ListGroupsResponse::default().with_error_code(error.code())),
         }
     }
     if !describe_all.allows(context) {
         groups.retain(|group| describe.allows(context, &group.group_id));
     }
-    Answer::Now(ListGroupsResponse::default().with_groups(groups))
+    Deferred::Now(ListGroupsResponse::default().with_groups(groups))
 }

@@ -13,13 +13,13 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use super::context::Context;
 use super::support::permission::OnTransactionalId;
 use super::support::wire::text;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: ListTransactionsRequest,
     describe: OnTransactionalId,
-) -> Answer<ListTransactionsResponse> {
+) -> Deferred<ListTransactionsResponse> {
     let response = ListTransactionsResponse::default();
     let filter = TransactionFilter::new(
         request.state_filters.iter().map(|state| &**state),
@@ -31,7 +31,7 @@ pub(super) async fn handle(
         Ok(filter) => filter,
         Err(error) => {
             tracing::debug!(target: "kafka.coordinator.transaction", "{error}");
-            return Answer::Now(response.with_error_code(ResponseError::InvalidRegularExpression.code()));
+            return Deferred::Now(response.with_error_code(ResponseError::InvalidRegularExpression.code()));
         }
     };
     let (filter, unknown) = (Arc::new(filter), unknown.into_iter().map(text).collect());
@@ -40,16 +40,16 @@ pub(super) async fn handle(
     for reply in context.node.coordinators.transactions.call_all(transaction_request).await {
         match reply {
             Ok(TransactionReply::Listed(listed)) => states.extend(listed),
-            Ok(TransactionReply::Error(error)) => return Answer::Now(response.with_error_code(error.code())),
+            Ok(TransactionReply::Error(error)) => return Deferred::Now(response.with_error_code(error.code())),
             Ok(_) | Err(ResponseError::NotCoordinator) => {}
-            Err(error) => return Answer::Now(response.with_error_code(error.code())),
+            Err(error) => return Deferred::Now(response.with_error_code(error.code())),
         }
     }
     states.retain(|state| describe.allows(context, &state.transactional_id));
     if filter.has_pattern() {
         states = matching(states, filter).await;
     }
-    Answer::Now(response.with_unknown_state_filters(unknown).with_transaction_states(states))
+    Deferred::Now(response.with_unknown_state_filters(unknown).with_transaction_states(states))
 }
 
 /// Keeps the transactions whose ids match the pattern. A client can choose both so that matching is slow. So it runs on

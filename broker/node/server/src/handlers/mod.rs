@@ -101,7 +101,7 @@ use milena_metadata::acl::AclOperation;
 use milena_protocol::file_range::Chunk;
 use milena_protocol::{FrameError, RequestHead, api, guard, legacy};
 
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 use crate::node::Node;
 use context::{ConnectionInfo, Context, EndpointType, Head};
 use support::outcome::HasOutcome;
@@ -380,11 +380,11 @@ fn respond<T: Encodable + HasOutcome>(context: &Context<'_>, message: &T) -> Rep
 }
 
 /// Encodes a coordinator's response, which may not be ready yet. The connection reads further requests meanwhile.
-fn respond_later<T: Encodable + HasOutcome + Send + 'static>(context: &Context<'_>, response: Answer<T>) -> Reply {
+fn respond_later<T: Encodable + HasOutcome + Send + 'static>(context: &Context<'_>, response: Deferred<T>) -> Reply {
     let head = context.head();
     match response {
-        Answer::Now(message) => encode(head, &message),
-        Answer::Later(message) => Reply::Later(Box::pin(async move { encode(head, &message.await) })),
+        Deferred::Now(message) => encode(head, &message),
+        Deferred::Later(message) => Reply::Later(Box::pin(async move { encode(head, &message.await) })),
     }
 }
 

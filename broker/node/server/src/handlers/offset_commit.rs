@@ -22,7 +22,7 @@ use super::support::partitions::allowed_topic;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::wire::topic_name;
 use super::{Reply, respond_later, undecodable};
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 const COMMIT_TIMESTAMPS: i16 = 1;
 const TOPIC_IDS: i16 = 10;
@@ -50,9 +50,9 @@ async fn commit(
     timestamps: Vec<Timestamp>,
     read_group: OnGroup,
     read_topic: OnTopic,
-) -> Answer<OffsetCommitResponse> {
+) -> Deferred<OffsetCommitResponse> {
     if let Err(error) = read_group.check(context, &request.group_id) {
-        return Answer::Now(OffsetCommitResponse::default().with_topics(error_per_partition(&request.topics)(error)));
+        return Deferred::Now(OffsetCommitResponse::default().with_topics(error_per_partition(&request.topics)(error)));
     }
     let image = context.node.image();
     let mut refused = Vec::new();
@@ -69,7 +69,7 @@ async fn commit(
         known.extend(topic);
     }
     if known.is_empty() {
-        return Answer::Now(OffsetCommitResponse::default().with_topics(refused));
+        return Deferred::Now(OffsetCommitResponse::default().with_topics(refused));
     }
     request.topics = known;
     let group = request.group_id.clone();

@@ -10,16 +10,16 @@ use super::context::Context;
 use super::support::coordinator_calls::call_group_coordinator;
 use super::support::partitions::take_refused;
 use super::support::permission::{OnGroup, OnTopic};
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     mut request: OffsetDeleteRequest,
     delete_group: OnGroup,
     read_topic: OnTopic,
-) -> Answer<OffsetDeleteResponse> {
+) -> Deferred<OffsetDeleteResponse> {
     if let Err(error) = delete_group.check(context, &request.group_id) {
-        return Answer::Now(OffsetDeleteResponse::default().with_error_code(error.code()));
+        return Deferred::Now(OffsetDeleteResponse::default().with_error_code(error.code()));
     }
     let image = context.node.image();
     let mut refused = Vec::new();

@@ -23,7 +23,7 @@ use super::support::librdkafka;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::repeated_names::TwiceAtMost;
 use super::support::wire::topic_name;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 /// First version with an error for the whole group, and with null for all topics.
 const GROUP_ERROR: i16 = 2;
@@ -36,11 +36,11 @@ pub(super) async fn handle(
     request: OffsetFetchRequest,
     describe_group: OnGroup,
     describe_topic: OnTopic,
-) -> Answer<OffsetFetchResponse> {
+) -> Deferred<OffsetFetchResponse> {
     let require_stable = request.require_stable;
     let groups = twice_at_most(if context.version >= MANY_GROUPS { request.groups } else { vec![only_group(request)] });
     let offsets_partition = |group: &OffsetFetchRequestGroup| {
-        context.node.coordinators.groups.place_of(&context.node.image(), &group.group_id)
+        context.node.coordinators.groups.topic_partition_of(&context.node.image(), &group.group_id)
     };
     let doubtful = context.node.successors.doubtful(|| groups.iter().filter_map(offsets_partition).collect()).await;
 
@@ -50,7 +50,7 @@ pub(super) async fn handle(
         fetch(context, group, require_stable, may_be_stale, describe_group, describe_topic)
     };
     let mut groups = map_concurrently(groups, fetch).await;
-    Answer::Now(if context.version >= MANY_GROUPS {
+    Deferred::Now(if context.version >= MANY_GROUPS {
         OffsetFetchResponse::default().with_groups(groups)
     } else {
         single(context.version, groups.remove(0))
@@ -125,7 +125,7 @@ async fn fetch(
     let result = if may_be_stale {
         Err(ResponseError::NotCoordinator)
     } else {
-        call_group_coordinator(context, &group_id, group_request, extract, Err).await.settled().await
+        call_group_coordinator(context, &group_id, group_request, extract, Err).await.wait().await
     };
     let mut response = result.unwrap_or_else(|error| refused(topics.clone(), error));
     if response.error_code != 0 {

@@ -39,7 +39,7 @@ pub(super) async fn handle(
             _ => None,
         };
         let mut described =
-            match call_group_coordinator(context, &group, group_request, extract, Err).await.settled().await {
+            match call_group_coordinator(context, &group, group_request, extract, Err).await.wait().await {
                 Ok(described) => described,
                 Err(error) => return refused(error, default_message(error).as_deref()),
             };

@@ -9,7 +9,7 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use super::context::Context;
 use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::{OnGroup, OnTopic};
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 /// The length of a UUID with hyphens.
 const MEMBER_ID_CHARACTERS_MAX: usize = 36;
@@ -19,10 +19,10 @@ pub(super) async fn handle(
     request: ShareGroupHeartbeatRequest,
     read: OnGroup,
     describe: OnTopic,
-) -> Answer<ShareGroupHeartbeatResponse> {
+) -> Deferred<ShareGroupHeartbeatResponse> {
     let refused = |error: ResponseError| ShareGroupHeartbeatResponse::default().with_error_code(error.code());
     if let Err(error) = check(context, &request, read, describe) {
-        return Answer::Now(refused(error));
+        return Deferred::Now(refused(error));
     }
 
     let group = request.group_id.clone();

@@ -44,7 +44,7 @@ pub(super) async fn handle(
         };
         let mut described = call_group_coordinator(context, &group, group_request, extract, Err)
             .await
-            .settled()
+            .wait()
             .await
             .unwrap_or_else(refused);
 

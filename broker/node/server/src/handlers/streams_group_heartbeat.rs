@@ -57,7 +57,7 @@ pub(super) async fn handle(
     };
     let elsewhere = |error| (refused(error, None), Vec::new());
     let (mut response, missing) =
-        call_group_coordinator(context, &group, group_request, extract, elsewhere).await.settled().await;
+        call_group_coordinator(context, &group, group_request, extract, elsewhere).await.wait().await;
 
     if let Some(status) = response.status.iter_mut().flatten().find(|it| it.status_code == MISSING_INTERNAL_TOPICS) {
         let may_create_any = create_any.allows(context);

@@ -10,7 +10,7 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use super::context::Context;
 use super::support::coordinator_calls::call_group_coordinator;
 use super::support::permission::OnGroup;
-use crate::coordinators::Answer;
+use crate::coordinators::Deferred;
 
 /// First version that must name the protocol and its type.
 const PROTOCOL: i16 = 5;
@@ -19,7 +19,7 @@ pub(super) async fn handle(
     context: &Context<'_>,
     request: SyncGroupRequest,
     read: OnGroup,
-) -> Answer<SyncGroupResponse> {
+) -> Deferred<SyncGroupResponse> {
     let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
     let checked = if context.version >= PROTOCOL && !names_protocol {
         Err(ResponseError::InconsistentGroupProtocol)
@@ -27,7 +27,7 @@ pub(super) async fn handle(
         read.check(context, &request.group_id)
     };
     if let Err(error) = checked {
-        return Answer::Now(SyncGroupResponse::default().with_error_code(error.code()));
+        return Deferred::Now(SyncGroupResponse::default().with_error_code(error.code()));
     }
     let group = request.group_id.clone();
     let group_request = GroupRequest::SyncGroup { client: context.client(), request };

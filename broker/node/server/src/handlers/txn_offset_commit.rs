@@ -25,7 +25,7 @@ use super::context::Context;
 use super::support::partitions::{allowed_topic, partition_by_name};
 use super::support::permission::{OnGroup, OnTopic, OnTransactionalId};
 use super::support::wire::topic_name;
-use crate::coordinators::{Answer, OFFSETS_TOPIC, TransactionSupport};
+use crate::coordinators::{Deferred, OFFSETS_TOPIC, TransactionSupport};
 
 /// Clients before this version break on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const KNOWS_LOADING: i16 = 2;
@@ -39,10 +39,10 @@ pub(super) async fn handle(
     write: OnTransactionalId,
     read_group: OnGroup,
     read_topic: OnTopic,
-) -> Answer<TxnOffsetCommitResponse> {
+) -> Deferred<TxnOffsetCommitResponse> {
     let allowed = write.check(context, &request.transactional_id);
     if let Err(error) = allowed.and_then(|()| read_group.check(context, &request.group_id)) {
-        return Answer::Now(transactional_response(&request, error.code()));
+        return Deferred::Now(transactional_response(&request, error.code()));
     }
     let image = context.node.image();
     let refused = take_refused(context, read_topic, &image, &mut request.topics);
@@ -57,14 +57,14 @@ pub(super) async fn handle(
         TxnOffsetCommitResponse::default().with_topics(topics)
     };
     if request.topics.is_empty() {
-        return Answer::Now(finish(TxnOffsetCommitResponse::default()));
+        return Deferred::Now(finish(TxnOffsetCommitResponse::default()));
     }
     if request.group_id.is_empty() {
-        return Answer::Now(finish(transactional_response(&request, ResponseError::InvalidGroupId.code())));
+        return Deferred::Now(finish(transactional_response(&request, ResponseError::InvalidGroupId.code())));
     }
     let origin = match admit(context, &image, &request).await {
         Ok(origin) => origin,
-        Err(error) => return Answer::Now(finish(transactional_response(&request, error.code()))),
+        Err(error) => return Deferred::Now(finish(transactional_response(&request, error.code()))),
     };
 
     let (group, mut failed) = (request.group_id.clone(), transactional_response(&request, 0));

@@ -150,7 +150,7 @@ async fn members(node: &Node, group: &str) -> Result<SchemaLogResponse, Failure>
     // Version 0 describes an unknown group without an error.
     let client = Client { id: Arc::from(""), host: Arc::from(""), version: 0, requester: None };
     let request = GroupRequest::DescribeGroup { client, group: Arc::from(group) };
-    match node.coordinators.groups.call(group, request).await.settled().await {
+    match node.coordinators.groups.call(group, request).await.wait().await {
         Ok(GroupReply::DescribeGroup(described)) => Ok(SchemaLogResponse::Members(described.members.len())),
         Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
         Err(error) => Err(failed(node, &errors::name(error.code()))),

@@ -15,9 +15,9 @@ use milena_protocol::wire::STRING_BYTES_MAX;
 
 use super::member::{ClassicMember, Parked};
 use super::reply::join_error;
-use super::{At, ClassicGroup, PendingMember, State, answered, session_end};
+use super::{At, ClassicGroup, PendingMember, State, extract_reply, session_end};
 use crate::group::membership::group_tombstones;
-use crate::group::text::{kept, random_uuid};
+use crate::group::text::{random_uuid, to_arc};
 use crate::group::{Group, GroupShard};
 use crate::shard::{Client, Millis, Outcome, Ticket};
 
@@ -76,7 +76,7 @@ pub(in crate::group) fn join(
             }
             ClassicGroup::new(Arc::clone(name), at.wall)
         }
-        None => ClassicGroup::new(kept(&request.group_id), at.wall),
+        None => ClassicGroup::new(to_arc(&request.group_id), at.wall),
     };
     let is_new = !matches!(existing, Some((_, Group::Classic(_))));
     if is_new && !shard.offsets.contains(&group.group_id) {
@@ -88,7 +88,7 @@ pub(in crate::group) fn join(
         Ok(()) => group.put(&mut outcome),
         Err((member_id, error)) => return refused(member_id, error),
     }
-    answered(outcome, ticket)
+    extract_reply(outcome, ticket)
 }
 
 /// What can be said against a request without its group.
@@ -119,7 +119,7 @@ impl ClassicGroup {
     fn join<'a>(&mut self, join: Join<'a>, outcome: &mut Outcome<GroupShard>) -> Result<(), Refused<'a>> {
         let Join { at, ticket, client, request } = join;
         let member_id = request.member_id.as_str();
-        if !self.has_room_for(member_id, at.settings.group_max_size) {
+        if !self.has_capacity_for(member_id, at.settings.group_max_size) {
             self.remove(member_id, ResponseError::GroupMaxSizeReached, outcome);
             outcome.replies.push((ticket, join_error(client.version, "", ResponseError::GroupMaxSizeReached)));
             return Ok(());
@@ -135,7 +135,7 @@ impl ClassicGroup {
             if instance_id.is_some() {
                 return Err((member_id, ResponseError::UnknownServerError));
             }
-            self.join_new(join, kept(&request.member_id), outcome);
+            self.join_new(join, to_arc(&request.member_id), outcome);
             return Ok(());
         }
         let new_id = new_member_id(instance_id.unwrap_or(&client.id), ticket.seed);
@@ -148,7 +148,7 @@ impl ClassicGroup {
     }
 
     /// `group.max.size` counts who has joined while others may still be missing, so that the last to come back are turned away.
-    fn has_room_for(&self, member_id: &str, max_size: i32) -> bool {
+    fn has_capacity_for(&self, member_id: &str, max_size: i32) -> bool {
         let max_size = usize::try_from(max_size).unwrap_or(0);
         let member = self.members.get(member_id);
         match self.state {
@@ -195,9 +195,9 @@ impl ClassicGroup {
         let is_unchanged = match self.state {
             State::Empty => return Err((member_id, ResponseError::UnknownMemberId)),
             State::PreparingRebalance { .. } => false,
-            State::CompletingRebalance => member.offers_the_same(request),
+            State::CompletingRebalance => member.has_same_protocols(request),
             // A leader that joins again wants to assign anew: the topics may have changed.
-            State::Stable => !self.is_leader(member_id) && member.offers_the_same(request),
+            State::Stable => !self.is_leader(member_id) && member.has_same_protocols(request),
         };
         if is_unchanged {
             outcome.replies.push((ticket, self.joined(member_id)));
@@ -225,7 +225,7 @@ impl ClassicGroup {
         self.wake_at(session_ends);
         if self.state == State::Stable && self.select_protocol() == self.protocol_name {
             let reply = self.joined_unchanged(client.version, new_id, old_leader.as_deref());
-            self.answer_join(new_id, reply, outcome);
+            self.complete_parked_join(new_id, reply, outcome);
             outcome.records.push(self.record());
         } else {
             // In CompletingRebalance, too: the leader may already assign to the old id.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::messages::JoinGroupRequest;
 
-use super::super::text::kept;
+use super::super::text::to_arc;
 use crate::shard::{Client, Millis, Ticket};
 use crate::weight::Weigh;
 
@@ -59,7 +59,7 @@ impl ClassicMember {
     pub(super) fn joining(member_id: Arc<str>, client: &Client, request: &JoinGroupRequest) -> Self {
         Self {
             member_id,
-            instance_id: request.group_instance_id.as_ref().map(kept),
+            instance_id: request.group_instance_id.as_ref().map(to_arc),
             client_id: Arc::clone(&client.id),
             client_host: Arc::clone(&client.host),
             rebalance_timeout_ms: rebalance_timeout_ms(client, request),
@@ -79,7 +79,7 @@ impl ClassicMember {
     }
 
     /// Whether the request offers the same protocols with the same metadata in the same order.
-    pub(super) fn offers_the_same(&self, request: &JoinGroupRequest) -> bool {
+    pub(super) fn has_same_protocols(&self, request: &JoinGroupRequest) -> bool {
         self.protocols.len() == request.protocols.len()
             && self
                 .protocols
@@ -120,7 +120,7 @@ impl Weigh for ClassicMember {
 /// A copy of what a request offers.
 pub(in crate::group) fn protocols(request: &JoinGroupRequest) -> Arc<[Protocol]> {
     let copy = |protocol: &kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol| Protocol {
-        name: kept(&protocol.name),
+        name: to_arc(&protocol.name),
         metadata: Bytes::copy_from_slice(&protocol.metadata),
     };
     request.protocols.iter().map(copy).collect()

@@ -32,7 +32,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    pub(in crate::group) fn commit_touches(&self, member_id: &str, now: Millis) -> Option<GroupSoft> {
+    pub(in crate::group) fn touch_on_commit(&self, member_id: &str, now: Millis) -> Option<GroupSoft> {
         let (member_id, member) = self.members.get_key_value(member_id)?;
         Some(GroupSoft::Touch {
             group: Arc::clone(&self.group_id),

@@ -59,7 +59,7 @@ impl ClassicGroup {
     }
 
     /// The answers to all who wait when the group ends: they have to join again.
-    pub(in crate::group) fn dismissals(&self) -> Vec<(Ticket, GroupReply)> {
+    pub(in crate::group) fn rejoin_replies(&self) -> Vec<(Ticket, GroupReply)> {
         let error = ResponseError::RebalanceInProgress;
         let dismiss = |member: &Arc<ClassicMember>| match member.parked {
             Parked::Nothing => None,

@@ -43,7 +43,7 @@ use milena_protocol::Timestamp;
 use super::{At, Group, GroupShard, GroupSoft};
 use crate::shard::{Millis, Outcome, Ticket};
 use crate::small_map::SmallMap;
-use crate::weight::{Weigh, Weighed};
+use crate::weight::{Weigh, WeighedSmallMap};
 
 pub(super) use describe::describe;
 pub(super) use expire::expire;
@@ -79,11 +79,11 @@ pub struct ClassicGroup {
     pub(super) protocol_name: Option<Arc<str>>,
     /// The member that assigns.
     pub(super) leader: Option<Arc<str>>,
-    members: Weighed<Arc<ClassicMember>>,
+    members: WeighedSmallMap<Arc<ClassicMember>>,
     /// The member of each `group.instance.id`.
     static_members: SmallMap<Arc<str>, Arc<str>>,
     /// Ids that were given out and not used yet.
-    pending_members: Weighed<PendingMember>,
+    pending_members: WeighedSmallMap<PendingMember>,
     /// How many members offer each protocol.
     supported_protocols: SmallMap<Arc<str>, usize>,
     /// How many members have their JoinGroup parked.
@@ -144,9 +144,9 @@ impl ClassicGroup {
             protocol_type: None,
             protocol_name: None,
             leader: None,
-            members: Weighed::default(),
+            members: WeighedSmallMap::default(),
             static_members: SmallMap::default(),
-            pending_members: Weighed::default(),
+            pending_members: WeighedSmallMap::default(),
             supported_protocols: SmallMap::default(),
             awaiting_join: 0,
             pending_syncs: SmallMap::default(),
@@ -234,8 +234,8 @@ impl ClassicGroup {
 }
 
 /// The reply to who asked stands in its own place, not among those of parked requests.
-fn answered(mut outcome: Outcome<GroupShard>, ticket: Ticket) -> Outcome<GroupShard> {
-    let own = outcome.replies.iter().position(|(answered, _)| *answered == ticket);
+fn extract_reply(mut outcome: Outcome<GroupShard>, ticket: Ticket) -> Outcome<GroupShard> {
+    let own = outcome.replies.iter().position(|(replied, _)| *replied == ticket);
     outcome.reply = own.map(|own| outcome.replies.swap_remove(own).1);
     outcome
 }

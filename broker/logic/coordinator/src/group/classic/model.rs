@@ -17,7 +17,7 @@ use crate::shard::{Millis, Ticket};
 const CLIENTS: usize = 6;
 const PARTITIONS: u8 = 7;
 /// The rebalance timeout of all clients, and the initial delay that may come on top.
-const PATIENCE_MS: Millis = 60_000 + 3_000;
+const WAIT_MS_MAX: Millis = 60_000 + 3_000;
 /// Zombies in their sessions, one rebalance that waits for them, and one that does not.
 const CALM_SECONDS: usize = 100;
 
@@ -99,8 +99,8 @@ impl World {
             Step::Reload => self.reload(),
         }
         let now = self.groups.now;
-        for (ticket, asked) in &self.groups.parked {
-            assert!(now - asked <= PATIENCE_MS, "request {ticket} has waited since {asked}, it is {now}");
+        for (ticket, submitted_at) in &self.groups.parked {
+            assert!(now - submitted_at <= WAIT_MS_MAX, "request {ticket} has waited since {submitted_at}, it is {now}");
         }
     }
 

@@ -38,7 +38,7 @@ pub(in crate::group) fn heartbeat_reply(error: Option<ResponseError>) -> GroupRe
 impl ClassicGroup {
     /// The current generation for one of its members; only the leader learns who the others are.
     pub(super) fn joined(&self, member_id: &str) -> GroupReply {
-        let members = if self.is_leader(member_id) { self.members_for_the_leader() } else { Vec::new() };
+        let members = if self.is_leader(member_id) { self.member_list() } else { Vec::new() };
         GroupReply::JoinGroup(self.join_response(member_id).with_members(members))
     }
 
@@ -50,7 +50,7 @@ impl ClassicGroup {
             return GroupReply::JoinGroup(response.with_leader(wire(old_leader.unwrap_or_default())));
         }
         let is_leader = self.is_leader(member_id);
-        let members = if is_leader { self.members_for_the_leader() } else { Vec::new() };
+        let members = if is_leader { self.member_list() } else { Vec::new() };
         GroupReply::JoinGroup(response.with_members(members).with_skip_assignment(is_leader))
     }
 
@@ -73,7 +73,7 @@ impl ClassicGroup {
             .with_member_id(wire(member_id))
     }
 
-    fn members_for_the_leader(&self) -> Vec<JoinGroupResponseMember> {
+    fn member_list(&self) -> Vec<JoinGroupResponseMember> {
         let describe = |member: &Arc<ClassicMember>| {
             JoinGroupResponseMember::default()
                 .with_member_id(wire(&member.member_id))

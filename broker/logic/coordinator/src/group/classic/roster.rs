@@ -147,7 +147,12 @@ impl ClassicGroup {
     }
 
     /// Answers one member's parked JoinGroup while the others go on as they are.
-    pub(super) fn answer_join(&mut self, member_id: &str, reply: GroupReply, outcome: &mut Outcome<GroupShard>) {
+    pub(super) fn complete_parked_join(
+        &mut self,
+        member_id: &str,
+        reply: GroupReply,
+        outcome: &mut Outcome<GroupShard>,
+    ) {
         let Some(member) = self.members.get_mut(member_id).map(Arc::make_mut) else { return };
         if let Parked::Join(ticket, _) = member.parked {
             member.parked = Parked::Nothing;
@@ -160,7 +165,7 @@ impl ClassicGroup {
     pub(super) fn refuse_parked(
         &mut self,
         member: &mut ClassicMember,
-        answered_id: &str,
+        response_member_id: &str,
         error: ResponseError,
         outcome: &mut Outcome<GroupShard>,
     ) {
@@ -168,7 +173,7 @@ impl ClassicGroup {
             Parked::Nothing => {}
             Parked::Join(ticket, version) => {
                 self.awaiting_join -= 1;
-                outcome.replies.push((ticket, join_error(version, answered_id, error)));
+                outcome.replies.push((ticket, join_error(version, response_member_id, error)));
             }
             Parked::Sync(ticket) => outcome.replies.push((ticket, sync_error(error))),
         }

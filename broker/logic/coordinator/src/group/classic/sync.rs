@@ -12,7 +12,7 @@ use kafka_protocol::messages::SyncGroupRequest;
 
 use super::member::Parked;
 use super::reply::sync_error;
-use super::{At, ClassicGroup, State, answered, session_end};
+use super::{At, ClassicGroup, State, extract_reply, session_end};
 use crate::group::request::GroupRequest;
 use crate::group::{Group, GroupShard};
 use crate::shard::{Client, Outcome, Ticket};
@@ -54,7 +54,7 @@ pub(in crate::group) fn sync(
                 group.assign(at, request, &mut outcome);
             }
             group.put(&mut outcome);
-            answered(outcome, ticket)
+            extract_reply(outcome, ticket)
         }
         State::Stable => {
             let assignment = group.members.get(member_id).map(|member| member.assignment.clone());
@@ -100,7 +100,8 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return Err(ResponseError::IllegalGeneration);
         }
-        let agrees = |asked: Option<&str>, known: Option<&str>| asked.is_none() || known.is_none() || asked == known;
+        let agrees =
+            |requested: Option<&str>, known: Option<&str>| requested.is_none() || known.is_none() || requested == known;
         let names_type = request.protocol_type.as_deref();
         let names_protocol = request.protocol_name.as_deref();
         if agrees(names_type, self.protocol_type.as_deref()) && agrees(names_protocol, self.protocol_name.as_deref()) {

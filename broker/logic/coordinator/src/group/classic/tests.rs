@@ -226,8 +226,8 @@ fn who_joins_but_never_syncs_is_dropped_after_the_rebalance_timeout() {
         groups.advance(1_000);
     }
     assert_eq!(groups.heartbeat(&members[0]).error_code, UNKNOWN_MEMBER_ID);
-    let answered = groups.take_sync(waits).map(|response| response.error_code);
-    assert!(matches!(answered, Some(0 | REBALANCE_IN_PROGRESS)), "{answered:?}");
+    let error_code = groups.take_sync(waits).map(|response| response.error_code);
+    assert!(matches!(error_code, Some(0 | REBALANCE_IN_PROGRESS)), "{error_code:?}");
 }
 
 #[test]
@@ -472,9 +472,9 @@ fn a_group_that_is_too_large_after_a_restart_shrinks() {
     groups.settings.group_max_size = 2;
     groups.reload();
     let tickets: Vec<_> = members.iter().map(|member| groups.submit(member.join())).collect();
-    let answers: Vec<_> =
+    let errors: Vec<_> =
         tickets.into_iter().map(|ticket| groups.take_join(ticket).map(|reply| reply.error_code)).collect();
-    assert_eq!(answers, [None, None, Some(GROUP_MAX_SIZE_REACHED)]);
+    assert_eq!(errors, [None, None, Some(GROUP_MAX_SIZE_REACHED)]);
 }
 
 #[test]

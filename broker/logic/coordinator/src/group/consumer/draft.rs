@@ -40,7 +40,7 @@ impl SubscriptionChange {
     }
 
     /// Whether it is time for a new target assignment: an unresolved regular expression will ask for one later.
-    pub(super) fn asks_for_assignment(self) -> bool {
+    pub(super) fn needs_assignment(self) -> bool {
         self.topics || self.regex && self.is_resolved
     }
 }
@@ -101,18 +101,18 @@ impl Draft<'_> {
         resolution.step(self.at.image);
         let Some(resolved) = resolution.result() else { return };
 
-        let mut is_news = false;
+        let mut has_changed = false;
         for (regex, value) in resolved {
             if self.group.subscribed_regexes().contains_key(&regex) {
                 let known = self.group.resolved_regexes().get(&regex).map_or(&[][..], |known| &known.topics);
-                is_news |= known != value.topics;
+                has_changed |= known != value.topics;
                 let group = Arc::clone(&self.name);
                 self.push(GroupRecord::ConsumerGroupRegularExpression { group, regex, value: Some(value) });
             }
         }
         self.group.soft.resolution = None;
         self.group.soft.wants_refresh = true;
-        self.refresh_metadata(is_news);
+        self.refresh_metadata(has_changed);
     }
 
     /// Writes that nobody subscribes to a regular expression any more.
@@ -122,7 +122,7 @@ impl Draft<'_> {
     }
 
     /// Raises the group's epoch if that is asked for, or if the subscribed topics are not what they were.
-    pub(super) fn refresh_metadata(&mut self, asks_for_assignment: bool) {
+    pub(super) fn refresh_metadata(&mut self, needs_assignment: bool) {
         let soft = &mut self.group.soft;
         let wanted_refresh = std::mem::take(&mut soft.wants_refresh);
         let had_other_topics = std::mem::take(&mut soft.has_other_topics);
@@ -132,7 +132,7 @@ impl Draft<'_> {
         } else {
             self.group.metadata_hash
         };
-        if asks_for_assignment || metadata_hash != self.group.metadata_hash {
+        if needs_assignment || metadata_hash != self.group.metadata_hash {
             let value = Some(ConsumerGroupMetadataValue { epoch: self.group.epoch + 1, metadata_hash });
             self.push(GroupRecord::ConsumerGroupMetadata { group: Arc::clone(&self.name), value });
         }
@@ -191,10 +191,10 @@ impl Draft<'_> {
     }
 
     /// A static member leaves for a while. Whoever comes back under its instance id has its partitions from the beginning.
-    pub(super) fn leave_for_a_while(&mut self, id: &Arc<str>) {
+    pub(super) fn leave_temporarily(&mut self, id: &Arc<str>) {
         let Some(member) = self.group.member(id) else { return };
         let member = Member {
-            epoch: super::member::LEAVE_FOR_A_WHILE_EPOCH,
+            epoch: super::member::STATIC_LEAVE_EPOCH,
             assigned: member.assigned.keys().map(|partition| (*partition, 0)).collect(),
             pending_revocation: OwnedPartitions::default(),
             ..Member::clone(member)

@@ -14,7 +14,7 @@ use milena_protocol::kafka_uuid;
 use super::assignor::Assignor;
 use super::draft::Draft;
 use super::fence::fence;
-use super::member::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH, Member};
+use super::member::{JOIN_EPOCH, LEAVE_EPOCH, Member, STATIC_LEAVE_EPOCH};
 use super::owned::OwnedPartitions;
 use super::reconcile::Report;
 use super::state::ConsumerGroup;
@@ -24,7 +24,7 @@ use crate::group::error::GroupError;
 use crate::group::record::ConsumerGroupMemberMetadataValue;
 use crate::group::request::GroupReply;
 use crate::group::settings::GroupSettings;
-use crate::group::text::{is_blank, kept, random_uuid, wire};
+use crate::group::text::{is_blank, random_uuid, to_arc, wire};
 use crate::group::{At, Group, GroupShard};
 use crate::shard::{Client, Outcome, Ticket};
 
@@ -37,8 +37,8 @@ pub(in crate::group) fn heartbeat(
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Outcome<GroupShard> {
     let outcome = check_request(request, client.version, at.settings).and_then(|()| match request.member_epoch {
-        LEAVE_EPOCH | LEAVE_FOR_A_WHILE_EPOCH => leave(shard, at, request),
-        _ => beat(shard, at, ticket, client, request),
+        LEAVE_EPOCH | STATIC_LEAVE_EPOCH => leave(shard, at, request),
+        _ => join_or_stay(shard, at, ticket, client, request),
     });
     outcome.unwrap_or_else(|error| Outcome::reply(refused(&error)))
 }
@@ -80,9 +80,9 @@ fn check_request(
         if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
             return invalid("Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.");
         }
-    } else if epoch == LEAVE_FOR_A_WHILE_EPOCH && request.instance_id.is_none() {
+    } else if epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() {
         return invalid("InstanceId can't be null.");
-    } else if epoch < LEAVE_FOR_A_WHILE_EPOCH {
+    } else if epoch < STATIC_LEAVE_EPOCH {
         return invalid("MemberEpoch is invalid.");
     }
     let supported = || settings.group_consumer_assignors.iter().filter_map(|name| Assignor::named(name));
@@ -96,7 +96,7 @@ fn check_request(
 }
 
 /// A member joins, or says that it is there.
-fn beat(
+fn join_or_stay(
     shard: &GroupShard,
     at: At<'_>,
     ticket: Ticket,
@@ -104,13 +104,13 @@ fn beat(
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
     let mut draft = open(shard, at, request)?;
-    let id = if request.member_id.is_empty() { new_member_id(ticket.seed) } else { kept(&request.member_id) };
+    let id = if request.member_id.is_empty() { new_member_id(ticket.seed) } else { to_arc(&request.member_id) };
     let max_size = at.settings.group_consumer_max_size;
-    if !draft.group.has_room_for(&id, request.instance_id.as_deref(), max_size) {
+    if !draft.group.has_capacity_for(&id, request.instance_id.as_deref(), max_size) {
         return Err(GroupError::GroupMaxSizeReached(GroupKind::Consumer, max_size));
     }
     match &request.instance_id {
-        Some(instance_id) => admit_static_member(&mut draft, &id, &kept(instance_id), request)?,
+        Some(instance_id) => admit_static_member(&mut draft, &id, &to_arc(instance_id), request)?,
         None => admit_dynamic_member(&draft, &id, request)?,
     }
 
@@ -121,21 +121,21 @@ fn beat(
     let changes_vote = metadata.server_assignor != before.metadata.server_assignor;
     let old_assignor = changes_vote.then(|| target::assignor(&draft.group, at.settings));
     let change = draft.subscribe(client, &id, metadata)?;
-    let asks_for_assignment = change.asks_for_assignment()
-        || old_assignor.is_some_and(|old| old != target::assignor(&draft.group, at.settings));
-    if asks_for_assignment || wants_refresh {
-        draft.refresh_metadata(asks_for_assignment);
+    let needs_assignment =
+        change.needs_assignment() || old_assignor.is_some_and(|old| old != target::assignor(&draft.group, at.settings));
+    if needs_assignment || wants_refresh {
+        draft.refresh_metadata(needs_assignment);
     }
     draft.update_target_assignment()?;
     let owned = request.topic_partitions.as_deref();
     draft.reconcile(&id, Report { owned, has_new_subscription: change.any() })?;
 
     let after = draft.group.member(&id).cloned().unwrap_or_default();
-    let says_everything = request.rebalance_timeout_ms != -1
+    let is_full_request = request.rebalance_timeout_ms != -1
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
         && owned.is_some();
-    let is_news = !Arc::ptr_eq(&before, &after) && before.assigned != after.assigned;
-    let wants_assignment = request.member_epoch == JOIN_EPOCH || says_everything || is_news;
+    let has_changed = !Arc::ptr_eq(&before, &after) && before.assigned != after.assigned;
+    let wants_assignment = request.member_epoch == JOIN_EPOCH || is_full_request || has_changed;
     let response = ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(wire(&id)))
         .with_member_epoch(after.epoch)
@@ -146,7 +146,7 @@ fn beat(
 
 /// The group that a member speaks of; whoever joins may find a new one.
 fn open<'a>(shard: &GroupShard, at: At<'a>, request: &ConsumerGroupHeartbeatRequest) -> Result<Draft<'a>, GroupError> {
-    let name = kept(&request.group_id);
+    let name = to_arc(&request.group_id);
     if request.member_epoch != JOIN_EPOCH {
         return Draft::of_member(shard, &name, at);
     }
@@ -195,7 +195,7 @@ fn admit_static_member(
         return check_epoch(owner, request);
     }
     let Some((owner, member)) = holder else { return Ok(()) };
-    if !member.is_classic() && member.epoch != LEAVE_FOR_A_WHILE_EPOCH {
+    if !member.is_classic() && member.epoch != STATIC_LEAVE_EPOCH {
         let (member, instance) = (Arc::clone(id), Arc::clone(instance));
         return Err(GroupError::UnreleasedInstance { member, instance, owner });
     }
@@ -249,18 +249,18 @@ fn new_metadata(
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Arc<ConsumerGroupMemberMetadataValue> {
     let before = &member.metadata;
-    let says_nothing = request.rebalance_timeout_ms == -1
+    let has_no_fields = request.rebalance_timeout_ms == -1
         && request.subscribed_topic_names.is_none()
         && request.subscribed_topic_regex.is_none()
         && request.server_assignor.is_none()
         && request.rack_id.is_none()
         && request.instance_id.as_deref().is_none_or(|id| before.instance_id.as_deref() == Some(id));
-    if says_nothing && !member.is_classic() && (&before.client_id, &before.client_host) == (&client.id, &client.host) {
+    if has_no_fields && !member.is_classic() && (&before.client_id, &before.client_host) == (&client.id, &client.host) {
         return Arc::clone(before);
     }
     let sorted = |names: &Vec<_>| {
         let names: BTreeSet<Arc<str>> =
-            names.iter().map(|name: &kafka_protocol::messages::TopicName| kept(name)).collect();
+            names.iter().map(|name: &kafka_protocol::messages::TopicName| to_arc(name)).collect();
         names.into_iter().collect()
     };
     let rebalance_timeout_ms = match request.rebalance_timeout_ms {
@@ -268,8 +268,8 @@ fn new_metadata(
         timeout_ms => timeout_ms,
     };
     Arc::new(ConsumerGroupMemberMetadataValue {
-        instance_id: request.instance_id.as_ref().map(kept).or_else(|| before.instance_id.clone()),
-        rack_id: request.rack_id.as_ref().map(kept).or_else(|| before.rack_id.clone()),
+        instance_id: request.instance_id.as_ref().map(to_arc).or_else(|| before.instance_id.clone()),
+        rack_id: request.rack_id.as_ref().map(to_arc).or_else(|| before.rack_id.clone()),
         client_id: Arc::clone(&client.id),
         client_host: Arc::clone(&client.host),
         subscribed_topic_names: request
@@ -279,10 +279,10 @@ fn new_metadata(
         subscribed_topic_regex: request
             .subscribed_topic_regex
             .as_ref()
-            .map(kept)
+            .map(to_arc)
             .or_else(|| before.subscribed_topic_regex.clone()),
         rebalance_timeout_ms,
-        server_assignor: request.server_assignor.as_ref().map(kept).or_else(|| before.server_assignor.clone()),
+        server_assignor: request.server_assignor.as_ref().map(to_arc).or_else(|| before.server_assignor.clone()),
         classic_member_metadata: None,
     })
 }
@@ -300,11 +300,11 @@ fn leave(
     at: At<'_>,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
-    let mut draft = Draft::existing(shard, &kept(&request.group_id), at)?;
-    let id = kept(&request.member_id);
+    let mut draft = Draft::existing(shard, &to_arc(&request.group_id), at)?;
+    let id = to_arc(&request.member_id);
     match &request.instance_id {
         Some(instance) => {
-            check_static_member(&draft.group, &id, &kept(instance))?;
+            check_static_member(&draft.group, &id, &to_arc(instance))?;
         }
         None if draft.group.member(&id).is_none() => {
             return Err(GroupError::UnknownMember { group: draft.name, member: id });
@@ -315,8 +315,8 @@ fn leave(
         .with_member_id(Some(wire(&id)))
         .with_member_epoch(request.member_epoch);
     let reply = Some(GroupReply::ConsumerGroupHeartbeat(response));
-    if request.member_epoch == LEAVE_FOR_A_WHILE_EPOCH {
-        draft.leave_for_a_while(&id);
+    if request.member_epoch == STATIC_LEAVE_EPOCH {
+        draft.leave_temporarily(&id);
         return Ok(draft.finish(reply));
     }
     Ok(fence(draft, &[id], reply))

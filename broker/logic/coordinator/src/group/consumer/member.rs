@@ -11,7 +11,7 @@ use super::regex::{self, TOPIC_WEIGHT};
 use crate::group::record::{ConsumerGroupMemberMetadataValue, CurrentMemberAssignmentValue, GroupRecord};
 use crate::weight::{self, Weigh};
 
-pub(super) use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+pub(super) use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 
 /// How far a member has come on its way to the target assignment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl MemberState {
 pub(super) struct Member {
     /// Its subscription and who it is.
     pub(super) metadata: Arc<ConsumerGroupMemberMetadataValue>,
-    /// The assignment epoch that it has reached; [`LEAVE_FOR_A_WHILE_EPOCH`] for a static member that is away.
+    /// The assignment epoch that it has reached; [`STATIC_LEAVE_EPOCH`] for a static member that is away.
     pub(super) epoch: i32,
     /// The epoch before: a member whose answer was lost still speaks of it.
     pub(super) previous_epoch: i32,

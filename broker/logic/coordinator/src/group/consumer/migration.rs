@@ -39,7 +39,7 @@ use crate::group::record::{
 };
 use crate::group::request::GroupReply;
 use crate::group::settings::{GroupSettings, MigrationPolicy};
-use crate::group::text::{kept, wire};
+use crate::group::text::{to_arc, wire};
 use crate::group::{At, GroupShard};
 use crate::shard::{Millis, Outcome};
 
@@ -49,7 +49,7 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
     let refused = |reason| GroupError::CannotUpgrade { group: Arc::clone(name), reason };
     check_upgrade(group, at.settings).map_err(refused)?;
     let mut draft = Draft::replacing_classic(name, at);
-    draft.replies = group.dismissals();
+    draft.replies = group.rejoin_replies();
 
     let members = group.members().map(|member| Ok((Arc::clone(&member.member_id), upgrade_member(group, member, at)?)));
     let members = members.collect::<Result<BTreeMap<_, _>, _>>().map_err(refused)?;
@@ -119,11 +119,11 @@ fn upgrade_member(group: &ClassicGroup, member: &ClassicMember, at: At<'_>) -> R
             }
         }
     }
-    let topics: BTreeSet<Arc<str>> = subscription.topics.iter().map(kept).collect();
+    let topics: BTreeSet<Arc<str>> = subscription.topics.iter().map(to_arc).collect();
     let protocols = member.protocols.iter().map(|protocol| (Arc::clone(&protocol.name), protocol.metadata.clone()));
     let metadata = ConsumerGroupMemberMetadataValue {
         instance_id: member.instance_id.clone(),
-        rack_id: subscription.rack_id.filter(|rack_id| !rack_id.is_empty()).as_ref().map(kept),
+        rack_id: subscription.rack_id.filter(|rack_id| !rack_id.is_empty()).as_ref().map(to_arc),
         client_id: Arc::clone(&member.client_id),
         client_host: Arc::clone(&member.client_host),
         subscribed_topic_names: topics.into_iter().collect(),

@@ -92,7 +92,7 @@ impl FromIterator<Owned> for OwnedPartitions {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::member::LEAVE_FOR_A_WHILE_EPOCH;
+    use super::super::member::STATIC_LEAVE_EPOCH;
     use super::*;
 
     #[test]
@@ -100,14 +100,14 @@ mod tests {
         let topic_id = Uuid::from_u128(1);
         let topics = [TopicPartitions { topic_id, partitions: vec![4], assignment_epochs: vec![] }];
         let since = |epoch| OwnedPartitions::from_record(&topics, epoch).get(&(topic_id, 4)).copied();
-        assert_eq!((since(9), since(LEAVE_FOR_A_WHILE_EPOCH)), (Some(9), Some(0)));
+        assert_eq!((since(9), since(STATIC_LEAVE_EPOCH)), (Some(9), Some(0)));
     }
 
     proptest! {
         #[test]
-        fn behaves_as_a_btree_map_and_survives_its_record(rows in proptest::collection::vec((0..3_u8, -1..4, 0..9), 0..8)) {
+        fn behaves_as_a_btree_map_and_survives_its_record(entries in proptest::collection::vec((0..3_u8, -1..4, 0..9), 0..8)) {
             let (mut all, mut model) = (Vec::<Owned>::new(), BTreeMap::new());
-            for (topic, partition, epoch) in rows {
+            for (topic, partition, epoch) in entries {
                 let partition = (Uuid::from_u128(u128::from(topic)), partition);
                 all.push((partition, epoch));
                 model.insert(partition, epoch);

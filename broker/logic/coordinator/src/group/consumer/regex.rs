@@ -17,13 +17,13 @@ use crate::group::record::{ConsumerGroupMemberMetadataValue, RegularExpressionVa
 use crate::re2::Pattern;
 use crate::shard::{Client, Millis};
 use crate::small_map::SmallMap;
-use crate::weight::{Weigh, Weighed};
+use crate::weight::{Weigh, WeighedSmallMap};
 
 /// The least time between two refreshes.
 const REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 
 /// Patterns with the topics that they match. All of a group are resolved together: one tells when.
-pub(super) type ResolvedRegexes = Weighed<Arc<RegularExpressionValue>>;
+pub(super) type ResolvedRegexes = WeighedSmallMap<Arc<RegularExpressionValue>>;
 
 /// What a topic takes that is subscribed to, beside its name.
 pub(super) const TOPIC_WEIGHT: usize = 180;

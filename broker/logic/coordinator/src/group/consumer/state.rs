@@ -20,7 +20,7 @@ use crate::group::record::{ConsumerGroupMetadataValue, GroupRecord, RegularExpre
 use crate::group::timers::GroupTimers;
 use crate::shard::Millis;
 use crate::small_map::SmallMap;
-use crate::weight::{Weigh, Weighed};
+use crate::weight::{Weigh, WeighedSmallMap};
 
 /// A consumer group.
 #[derive(Clone, Debug)]
@@ -33,8 +33,8 @@ pub struct ConsumerGroup {
     pub(super) assignment_epoch: i32,
     /// When it was computed, 0 unknown.
     pub(super) assignment_timestamp: Timestamp,
-    members: Weighed<Arc<Member>>,
-    target_assignment: Weighed<Arc<MemberAssignment>>,
+    members: WeighedSmallMap<Arc<Member>>,
+    target_assignment: WeighedSmallMap<Arc<MemberAssignment>>,
     resolved_regexes: ResolvedRegexes,
 
     // What follows from the above.
@@ -141,9 +141,9 @@ impl Default for ConsumerGroup {
             metadata_hash: 0,
             assignment_epoch: 1,
             assignment_timestamp: Timestamp::default(),
-            members: Weighed::default(),
-            target_assignment: Weighed::default(),
-            resolved_regexes: Weighed::default(),
+            members: WeighedSmallMap::default(),
+            target_assignment: WeighedSmallMap::default(),
+            resolved_regexes: WeighedSmallMap::default(),
             static_members: SmallMap::default(),
             owners: Owners::default(),
             subscribed_topics: SmallMap::default(),
@@ -223,7 +223,7 @@ impl ConsumerGroup {
     }
 
     /// Whether a member may join. It needs no room if it is in the group, or takes the place of a static member.
-    pub(super) fn has_room_for(&self, id: &str, instance_id: Option<&str>, max_size: i32) -> bool {
+    pub(super) fn has_capacity_for(&self, id: &str, instance_id: Option<&str>, max_size: i32) -> bool {
         (self.members().len() as i64) < i64::from(max_size)
             || self.member(id).is_some()
             || instance_id.is_some_and(|instance_id| self.static_member(instance_id).is_some())
@@ -275,7 +275,7 @@ impl ConsumerGroup {
     }
 
     /// Whether two groups are equal, apart from what needs no record.
-    pub(in crate::group) fn has_facts_of(&self, other: &Self) -> bool {
+    pub(in crate::group) fn has_same_stored_state(&self, other: &Self) -> bool {
         let numbers =
             |group: &Self| (group.epoch, group.metadata_hash, group.assignment_epoch, group.assignment_timestamp);
         numbers(self) == numbers(other)

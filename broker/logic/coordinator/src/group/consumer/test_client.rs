@@ -6,7 +6,7 @@ use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, TopicName};
 use uuid::Uuid;
 
-use super::member::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+use super::member::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::state::ConsumerGroup;
 use crate::group::request::{GroupReply, GroupRequest};
 use crate::group::text::wire;
@@ -114,8 +114,8 @@ impl Consumer {
         groups.beat(self.request())
     }
 
-    pub(super) fn leave_for_a_while(&mut self, groups: &mut Groups) -> ConsumerGroupHeartbeatResponse {
-        self.epoch = LEAVE_FOR_A_WHILE_EPOCH;
+    pub(super) fn leave_temporarily(&mut self, groups: &mut Groups) -> ConsumerGroupHeartbeatResponse {
+        self.epoch = STATIC_LEAVE_EPOCH;
         self.owned.clear();
         groups.beat(self.request())
     }

@@ -13,14 +13,14 @@ use super::draft::Draftable;
 use super::record::GroupRecord;
 use super::record::modern::{Entry, Schema, TargetEpoch, Value};
 use super::timers::GroupTimers;
-use crate::weight::{Weigh, Weighed};
+use crate::weight::{Weigh, WeighedSmallMap};
 
 /// The epoch by which a member joins, or joins again.
 pub(super) const JOIN_EPOCH: i32 = 0;
 /// The epoch by which a member leaves.
 pub(super) const LEAVE_EPOCH: i32 = -1;
 /// The epoch by which a static member leaves for a while: its partitions wait for it.
-pub(super) const LEAVE_FOR_A_WHILE_EPOCH: i32 = -2;
+pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// Share groups or streams groups.
 pub trait Kind: Schema {
@@ -42,9 +42,9 @@ pub struct ModernGroup<K: Kind> {
     pub(super) epoch: Value<K::Epoch>,
     pub(super) topics: Option<Value<K::Topics>>,
     pub(super) target_epoch: Value<TargetEpoch>,
-    pub(super) members: Weighed<Value<K::Metadata>>,
-    pub(super) targets: Weighed<Value<K::Target>>,
-    pub(super) current: Weighed<Value<K::Current>>,
+    pub(super) members: WeighedSmallMap<Value<K::Metadata>>,
+    pub(super) targets: WeighedSmallMap<Value<K::Target>>,
+    pub(super) current: WeighedSmallMap<Value<K::Current>>,
 
     // A new coordinator makes the rest anew.
     /// The offset of the metadata that a heartbeat last compared the group with. Every record clears it, except a member's
@@ -60,9 +60,9 @@ impl<K: Kind> Default for ModernGroup<K> {
             epoch: Value::default(),
             topics: None,
             target_epoch: Value::default(),
-            members: Weighed::default(),
-            targets: Weighed::default(),
-            current: Weighed::default(),
+            members: WeighedSmallMap::default(),
+            targets: WeighedSmallMap::default(),
+            current: WeighedSmallMap::default(),
             checked: None,
             timers: GroupTimers::default(),
             soft: K::Soft::default(),
@@ -93,7 +93,7 @@ impl<K: Kind> ModernGroup<K> {
     }
 
     /// Whether two groups are equal, apart from what needs no record.
-    pub(super) fn has_facts_of(&self, other: &Self) -> bool {
+    pub(super) fn has_same_stored_state(&self, other: &Self) -> bool {
         self.epoch == other.epoch
             && self.topics == other.topics
             && self.target_epoch == other.target_epoch
@@ -122,7 +122,7 @@ impl<K: Kind> ModernGroup<K> {
     }
 
     fn apply(&mut self, entry: Entry<K>) {
-        fn set<V: Weigh + Clone>(map: &mut Weighed<V>, member: Arc<str>, value: Option<V>) {
+        fn set<V: Weigh + Clone>(map: &mut WeighedSmallMap<V>, member: Arc<str>, value: Option<V>) {
             match value {
                 Some(value) => map.insert(member, value),
                 None => map.remove(&member),

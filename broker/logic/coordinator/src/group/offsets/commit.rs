@@ -17,8 +17,8 @@ use super::OffsetCommitValue;
 use crate::group::membership::{Committer, MayCommit};
 use crate::group::record::GroupRecord;
 use crate::group::request::{GroupReply, transactional_response};
-use crate::group::text::kept;
-use crate::group::{At, GroupShard, NO_ROOM};
+use crate::group::text::to_arc;
+use crate::group::{At, GroupShard, OUT_OF_MEMORY};
 use crate::shard::{Client, Outcome, ProducerIdAndEpoch};
 
 /// An unknown group has an error of its own from this version of OffsetCommit on.
@@ -54,7 +54,7 @@ pub(in crate::group) fn commit(
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         offsets.begin_topic(&topic.name, topic.topic_id);
-        let mut rows = Vec::with_capacity(topic.partitions.len());
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let given = commit_timestamps.next().filter(|timestamp| **timestamp != NO_TIMESTAMP);
             offsets.commit_timestamp = given.copied().unwrap_or(at.wall);
@@ -62,7 +62,7 @@ pub(in crate::group) fn commit(
             let metadata = partition.committed_metadata.as_deref();
             let added = offsets.add(partition.partition_index, offset, leader_epoch, metadata);
             match added {
-                Ok(error_code) => rows.push(
+                Ok(error_code) => partitions.push(
                     OffsetCommitResponsePartition::default()
                         .with_partition_index(partition.partition_index)
                         .with_error_code(error_code),
@@ -74,14 +74,14 @@ pub(in crate::group) fn commit(
             OffsetCommitResponseTopic::default()
                 .with_name(topic.name.clone())
                 .with_topic_id(topic.topic_id)
-                .with_partitions(rows),
+                .with_partitions(partitions),
         );
     }
-    if !shard.offsets.has_room_for(&offsets.records, at.memory_available) {
-        return refused(request, NO_ROOM);
+    if !shard.offsets.has_memory_for(&offsets.records, at.memory_available) {
+        return refused(request, OUT_OF_MEMORY);
     }
     let group = shard.groups.get(request.group_id.as_str());
-    let touch = group.and_then(|group| group.commit_touches(&request.member_id, at.now));
+    let touch = group.and_then(|group| group.touch_on_commit(&request.member_id, at.now));
     let response = OffsetCommitResponse::default().with_topics(topics);
     let reply = Outcome::reply(GroupReply::OffsetCommit(response));
     Outcome { records: offsets.records, soft: touch.into_iter().collect(), ..reply }
@@ -90,7 +90,7 @@ pub(in crate::group) fn commit(
 /// The same error for every partition.
 fn refused(request: &OffsetCommitRequest, error: ResponseError) -> Outcome<GroupShard> {
     let topics = request.topics.iter().map(|topic| {
-        let rows = topic.partitions.iter().map(|partition| {
+        let partitions = topic.partitions.iter().map(|partition| {
             OffsetCommitResponsePartition::default()
                 .with_partition_index(partition.partition_index)
                 .with_error_code(error.code())
@@ -98,7 +98,7 @@ fn refused(request: &OffsetCommitRequest, error: ResponseError) -> Outcome<Group
         OffsetCommitResponseTopic::default()
             .with_name(topic.name.clone())
             .with_topic_id(topic.topic_id)
-            .with_partitions(rows.collect())
+            .with_partitions(partitions.collect())
     });
     Outcome::reply(GroupReply::OffsetCommit(OffsetCommitResponse::default().with_topics(topics.collect())))
 }
@@ -126,19 +126,19 @@ pub(in crate::group) fn commit_in_transaction(
         Err(error) => return refuse(error),
     };
     let mut response = transactional_response(request, 0);
-    for (topic, rows) in request.topics.iter().zip(&mut response.topics) {
+    for (topic, topic_response) in request.topics.iter().zip(&mut response.topics) {
         offsets.begin_topic(&topic.name, topic.topic_id);
-        for (partition, row) in topic.partitions.iter().zip(&mut rows.partitions) {
+        for (partition, partition_response) in topic.partitions.iter().zip(&mut topic_response.partitions) {
             let (offset, leader_epoch) = (partition.committed_offset, partition.committed_leader_epoch);
             let metadata = partition.committed_metadata.as_deref();
             match offsets.add(partition.partition_index, offset, leader_epoch, metadata) {
-                Ok(error_code) => row.error_code = error_code,
+                Ok(error_code) => partition_response.error_code = error_code,
                 Err(error) => return refuse(error),
             }
         }
     }
-    if !shard.offsets.has_room_for(&offsets.records, at.memory_available) {
-        return refuse(NO_ROOM);
+    if !shard.offsets.has_memory_for(&offsets.records, at.memory_available) {
+        return refuse(OUT_OF_MEMORY);
     }
     let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };
     let reply = Outcome::reply(GroupReply::TxnOffsetCommit(response));
@@ -192,7 +192,7 @@ impl<'a> OffsetRecords<'a> {
             metadata_length_max: usize::try_from(at.settings.offset_metadata_max_bytes).unwrap_or(0),
             commit_timestamp: at.wall,
             expire_timestamp: NO_TIMESTAMP,
-            group: name.map_or_else(|| kept(group_id), Arc::clone),
+            group: name.map_or_else(|| to_arc(group_id), Arc::clone),
             topic: Arc::default(),
             topic_id: Uuid::nil(),
             records: Vec::new(),
@@ -200,7 +200,7 @@ impl<'a> OffsetRecords<'a> {
     }
 
     fn begin_topic(&mut self, name: &StrBytes, topic_id: Uuid) {
-        self.topic = self.shard.offsets.topics.get(name).map_or_else(|| kept(name), Arc::clone);
+        self.topic = self.shard.offsets.topics.get(name).map_or_else(|| to_arc(name), Arc::clone);
         self.topic_id = topic_id;
     }
 

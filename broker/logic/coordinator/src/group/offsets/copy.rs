@@ -13,7 +13,7 @@ use milena_protocol::wire::STRING_BYTES_MAX;
 use super::OffsetCommitValue;
 use crate::group::record::GroupRecord;
 use crate::group::request::{Copied, CopiedOffset, GroupReply};
-use crate::group::{At, Group, GroupShard, NO_ROOM};
+use crate::group::{At, Group, GroupShard, OUT_OF_MEMORY};
 use crate::shard::Outcome;
 
 /// How often an offset is renewed within `offsets.retention.minutes`. It keeps most of that time if the source is lost.
@@ -60,8 +60,8 @@ pub(in crate::group) fn copy(
         records.push(GroupRecord::OffsetCommit { group, topic, partition: wanted.partition, value: Some(value) });
     }
 
-    if !records.is_empty() && !offsets.has_room_for(&records, at.memory_available) {
-        return reply(Err(NO_ROOM));
+    if !records.is_empty() && !offsets.has_memory_for(&records, at.memory_available) {
+        return reply(Err(OUT_OF_MEMORY));
     }
     Outcome { records, is_divisible: true, ..reply(Ok(Copied { has_members, offsets: after })) }
 }

@@ -31,17 +31,18 @@ pub(in crate::group) fn delete(shard: &GroupShard, request: &OffsetDeleteRequest
     let topics = request.topics.iter().map(|topic| {
         let is_subscribed = group.is_some_and(|group| group.is_subscribed_to(&topic.name));
         let error_code = if is_subscribed { ResponseError::GroupSubscribedToTopic.code() } else { 0 };
-        let rows = topic.partitions.iter().map(|partition| {
+        let partitions = topic.partitions.iter().map(|partition| {
             OffsetDeleteResponsePartition::default()
                 .with_partition_index(partition.partition_index)
                 .with_error_code(error_code)
         });
-        let row = OffsetDeleteResponseTopic::default().with_name(topic.name.clone()).with_partitions(rows.collect());
+        let topic_response =
+            OffsetDeleteResponseTopic::default().with_name(topic.name.clone()).with_partitions(partitions.collect());
         if !is_subscribed {
             let known = shard.offsets.known(&request.group_id, topic);
             records.extend(known.map(|key| shard.offsets.tombstone(key)));
         }
-        row
+        topic_response
     });
     let response = OffsetDeleteResponse::default().with_topics(topics.collect());
     Outcome { records, ..reply(response) }

@@ -44,8 +44,8 @@ pub(in crate::group) fn fetch(
     let response = match (checked, &request.topics, group) {
         (Err(error), _, _) => response.with_error_code(error.code()),
         (Ok(()), Some(topics), _) => {
-            let rows = topics.iter().map(|topic| offsets.fetch_topic(at, group, topic));
-            response.with_topics(rows.collect())
+            let responses = topics.iter().map(|topic| offsets.fetch_topic(at, group, topic));
+            response.with_topics(responses.collect())
         }
         (Ok(()), None, Some(group)) => response.with_topics(offsets.fetch_all(at, group)),
         (Ok(()), None, None) => response,
@@ -93,15 +93,15 @@ impl Visible<'_> {
     ) -> OffsetFetchResponseTopics {
         let topic_id = if topic.topic_id.is_nil() { current_topic_id(at, &topic.name) } else { topic.topic_id };
         let names = group.zip(self.offsets.topics.find(&topic.name));
-        let rows = topic.partition_indexes.iter().map(|&partition| {
+        let partitions = topic.partition_indexes.iter().map(|&partition| {
             let key = names.map(|(group, topic)| Key { group, topic, partition });
             let offset = key.and_then(|key| self.get(&key)).filter(|offset| offset.is_for(topic_id));
-            self.row(key, partition, offset.map(|it| (it, shown_offset(at, topic_id, partition, it))))
+            self.partition_response(key, partition, offset.map(|it| (it, shown_offset(at, topic_id, partition, it))))
         });
         OffsetFetchResponseTopics::default()
             .with_name(topic.name.clone())
             .with_topic_id(topic.topic_id)
-            .with_partitions(rows.collect())
+            .with_partitions(partitions.collect())
     }
 
     fn fetch_all(&self, at: At<'_>, group: NameId) -> Vec<OffsetFetchResponseTopics> {
@@ -119,7 +119,7 @@ impl Visible<'_> {
             };
             current = Some((key.topic, topic_id));
             if let (Some(topic), true) = (topics.last_mut(), offset.is_for(topic_id)) {
-                topic.partitions.push(self.row(
+                topic.partitions.push(self.partition_response(
                     Some(*key),
                     key.partition,
                     Some((offset, shown_offset(at, topic_id, key.partition, offset))),
@@ -130,26 +130,26 @@ impl Visible<'_> {
         topics
     }
 
-    fn row(
+    fn partition_response(
         &self,
         key: Option<Key>,
         partition: i32,
         offset: Option<(&Committed, i64)>,
     ) -> OffsetFetchResponsePartitions {
-        let row = OffsetFetchResponsePartitions::default()
+        let response = OffsetFetchResponsePartitions::default()
             .with_partition_index(partition)
             .with_committed_offset(-1)
             .with_committed_leader_epoch(-1)
             .with_metadata(Some(StrBytes::default()));
         if self.require_stable && key.is_some_and(|key| self.offsets.pending.contains(key)) {
-            return row.with_error_code(ResponseError::UnstableOffsetCommit.code());
+            return response.with_error_code(ResponseError::UnstableOffsetCommit.code());
         }
         match offset {
-            Some((Committed { value, .. }, shown)) => row
+            Some((Committed { value, .. }, shown)) => response
                 .with_committed_offset(shown)
                 .with_committed_leader_epoch(value.leader_epoch)
                 .with_metadata(Some(wire(&value.metadata))),
-            None => row,
+            None => response,
         }
     }
 }

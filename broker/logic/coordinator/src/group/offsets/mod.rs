@@ -235,7 +235,7 @@ impl Offsets {
     }
 
     /// Whether there is memory for these records. An offset that takes the place of another one takes nothing.
-    fn has_room_for(&self, records: &[GroupRecord], memory_available: usize) -> bool {
+    fn has_memory_for(&self, records: &[GroupRecord], memory_available: usize) -> bool {
         let weight = |record: &GroupRecord| match record {
             GroupRecord::OffsetCommit { group, topic, value: Some(value), .. } => {
                 value.weight() + names::weight(group) + names::weight(topic)

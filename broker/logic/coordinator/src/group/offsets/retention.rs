@@ -19,7 +19,7 @@ use crate::shard::Outcome;
 /// So many tombstones are decided at a time.
 const RECORDS_MAX: usize = 1_000;
 /// So many groups and offsets are looked at, at a time; all of one group at once.
-const LOOKED_AT_MAX: usize = 10_000;
+const SCANNED_MAX: usize = 10_000;
 
 pub(in crate::group) fn loaded(at: At<'_>) -> OffsetsSoft {
     OffsetsSoft::CheckRetention { at: at.now + at.settings.offsets_retention_check_interval_ms, after: None }
@@ -32,14 +32,14 @@ pub(in crate::group) fn expire(shard: &GroupShard, at: At<'_>) -> Outcome<GroupS
     };
     let mut after = after.clone();
     let mut records = Vec::new();
-    let mut looked_at = 0;
+    let mut scanned = 0;
     let next = loop {
         let Some(name) = next_group(shard, after.as_deref()) else { break loaded(at) };
-        looked_at += 1 + expire_group(shard, at, name, &mut records);
+        scanned += 1 + expire_group(shard, at, name, &mut records);
         if records.len() < RECORDS_MAX {
             after = Some(Arc::clone(name));
         }
-        if records.len() >= RECORDS_MAX || looked_at >= LOOKED_AT_MAX {
+        if records.len() >= RECORDS_MAX || scanned >= SCANNED_MAX {
             break OffsetsSoft::CheckRetention { at: at.now, after };
         }
     };

@@ -36,8 +36,8 @@ fn name(topic: &str) -> TopicName {
 
 /// OffsetCommit of a simple consumer, for one partition.
 fn commit_request(group: &str, topic: &str, partition: i32, offset: i64) -> OffsetCommitRequest {
-    let row = OffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset);
-    let topic = OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![row]);
+    let entry = OffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![entry]);
     OffsetCommitRequest::default()
         .with_group_id(GroupId(wire(group)))
         .with_generation_id_or_member_epoch(-1)
@@ -54,7 +54,8 @@ fn transactional_request(
     partition: i32,
     offset: i64,
 ) -> TxnOffsetCommitRequest {
-    let row = TxnOffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset);
+    let entry =
+        TxnOffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset);
     TxnOffsetCommitRequest::default()
         .with_group_id(GroupId(wire(group)))
         .with_producer_id(producer.producer_id.into())
@@ -64,7 +65,7 @@ fn transactional_request(
             TxnOffsetCommitRequestTopic::default()
                 .with_name(TopicName(wire(topic)))
                 .with_topic_id(Uuid::nil())
-                .with_partitions(vec![row]),
+                .with_partitions(vec![entry]),
         ])
 }
 
@@ -113,15 +114,17 @@ impl Groups {
     fn fetch(&mut self, require_stable: bool, group: &str, topic: &str, partition: i32) -> (i64, i16) {
         let topic = OffsetFetchRequestTopics::default().with_name(name(topic)).with_partition_indexes(vec![partition]);
         let topics = self.fetch_topics(require_stable, group, Some(vec![topic]));
-        let row = &topics[0].2;
-        (row[0].1, row[0].2)
+        let entry = &topics[0].2;
+        (entry[0].1, entry[0].2)
     }
 
     /// Every offset of a group: topic, partition, offset.
     fn fetch_all(&mut self, group: &str) -> Vec<(String, i32, i64)> {
         let topics = self.fetch_topics(false, group, None);
-        let rows = topics.into_iter().flat_map(|(name, _, rows)| rows.into_iter().map(move |row| (name.clone(), row)));
-        rows.map(|(name, (partition, offset, _))| (name, partition, offset)).collect()
+        let entries = topics
+            .into_iter()
+            .flat_map(|(name, _, entries)| entries.into_iter().map(move |entry| (name.clone(), entry)));
+        entries.map(|(name, (partition, offset, _))| (name, partition, offset)).collect()
     }
 
     #[expect(clippy::type_complexity, reason = "name, id, rows of partition, offset and error")]
@@ -139,9 +142,10 @@ impl Groups {
             GroupReply::OffsetFetch(response) => {
                 assert_eq!(response.error_code, 0);
                 let topics = response.topics.into_iter().map(|topic| {
-                    let rows = topic.partitions.iter();
-                    let rows = rows.map(|row| (row.partition_index, row.committed_offset, row.error_code));
-                    (topic.name.to_string(), topic.topic_id, rows.collect())
+                    let entries = topic.partitions.iter();
+                    let entries =
+                        entries.map(|entry| (entry.partition_index, entry.committed_offset, entry.error_code));
+                    (topic.name.to_string(), topic.topic_id, entries.collect())
                 });
                 topics.collect()
             }
@@ -151,13 +155,13 @@ impl Groups {
 
     /// The error of the whole, and of the first partition.
     fn delete_offset(&mut self, group: &str, topic: &str, partition: i32) -> (i16, Option<i16>) {
-        let row = OffsetDeleteRequestPartition::default().with_partition_index(partition);
-        let topic = OffsetDeleteRequestTopic::default().with_name(name(topic)).with_partitions(vec![row]);
+        let entry = OffsetDeleteRequestPartition::default().with_partition_index(partition);
+        let topic = OffsetDeleteRequestTopic::default().with_name(name(topic)).with_partitions(vec![entry]);
         let request = OffsetDeleteRequest::default().with_group_id(GroupId(wire(group))).with_topics(vec![topic]);
         match self.call(GroupRequest::OffsetDelete { request }) {
             GroupReply::OffsetDelete(response) => {
-                let row = response.topics.first().and_then(|topic| topic.partitions.first());
-                (response.error_code, row.map(|row| row.error_code))
+                let entry = response.topics.first().and_then(|topic| topic.partitions.first());
+                (response.error_code, entry.map(|entry| entry.error_code))
             }
             other => panic!("{other:?}"),
         }

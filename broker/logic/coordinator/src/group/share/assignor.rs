@@ -59,11 +59,11 @@ fn spread<P: Ord>(partitions: Vec<P>, previous: Vec<Vec<P>>) -> BTreeMap<P, BTre
     }
     let members = previous.len();
     let sharing = members.div_ceil(holders.len());
-    let places = sharing * holders.len();
+    let slots = sharing * holders.len();
 
     let mut unfilled = VecDeque::new();
     for (member, previous) in previous.into_iter().enumerate() {
-        let mut wanted = (places * (member + 1)).div_ceil(members) - (places * member).div_ceil(members);
+        let mut wanted = (slots * (member + 1)).div_ceil(members) - (slots * member).div_ceil(members);
         for partition in previous {
             if let Some(holders) = holders.get_mut(&partition).filter(|holders| wanted > 0 && holders.len() < sharing) {
                 holders.insert(member);

@@ -18,7 +18,7 @@ use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, grouped};
 use crate::group::record::modern::Entry;
 use crate::group::record::share::{Current, Epoch, Metadata, Partitions, Target};
 use crate::group::request::GroupReply;
-use crate::group::text::{is_blank, kept, wire};
+use crate::group::text::{is_blank, to_arc, wire};
 use crate::group::{At, GroupShard, metadata_hash};
 use crate::shard::{Client, Outcome};
 
@@ -30,7 +30,7 @@ pub(in crate::group) fn heartbeat(
 ) -> Outcome<GroupShard> {
     let outcome = check_request(request).and_then(|()| match request.member_epoch {
         LEAVE_EPOCH => leave(shard, at, request),
-        _ => beat(shard, at, client, request),
+        _ => join_or_stay(shard, at, client, request),
     });
     outcome.unwrap_or_else(|error| Outcome::reply(refused(&error)))
 }
@@ -55,13 +55,13 @@ fn check_request(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError>
     require(request.member_epoch >= LEAVE_EPOCH, "MemberEpoch is invalid.")
 }
 
-fn beat(
+fn join_or_stay(
     shard: &GroupShard,
     at: At<'_>,
     client: &Client,
     request: &ShareGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
-    let (name, id) = (kept(&request.group_id), kept(&request.member_id));
+    let (name, id) = (to_arc(&request.group_id), to_arc(&request.member_id));
     let is_joining = request.member_epoch == JOIN_EPOCH;
     let mut draft = if is_joining { Draft::or_new(shard, &name, at) } else { Draft::of_member(shard, &name, at) }?;
     if !draft.group.members.contains_key(&id) {
@@ -89,12 +89,13 @@ fn beat(
     let initialization = topics.and_then(|topics| states::initialize_missing(&mut draft, &topics));
 
     let after = draft.group.current_of(&id);
-    let is_news = request.subscribed_topic_names.is_some() || before.assigned_partitions != after.assigned_partitions;
+    let has_changed =
+        request.subscribed_topic_names.is_some() || before.assigned_partitions != after.assigned_partitions;
     let response = ShareGroupHeartbeatResponse::default()
         .with_member_id(Some(wire(&id)))
         .with_member_epoch(after.member_epoch)
         .with_heartbeat_interval_ms(draft.config.heartbeat_interval_ms)
-        .with_assignment(is_news.then(|| to_response(&after.assigned_partitions)));
+        .with_assignment(has_changed.then(|| to_response(&after.assigned_partitions)));
     let outcome = draft.finish_heartbeat(id, GroupReply::ShareGroupHeartbeat(response));
     Ok(Outcome { effects: initialization.into_iter().collect(), ..outcome })
 }
@@ -115,12 +116,12 @@ fn check_epoch(member: &Current, received: i32) -> Result<(), GroupError> {
 fn subscribe(draft: &mut Draft<'_>, id: &Arc<str>, client: &Client, request: &ShareGroupHeartbeatRequest) -> bool {
     let before = draft.group.members.get(id).cloned().unwrap_or_default();
     let subscribed_topic_names = match &request.subscribed_topic_names {
-        Some(names) => names.iter().map(|name| kept(name)).collect::<BTreeSet<_>>().into_iter().collect(),
+        Some(names) => names.iter().map(|name| to_arc(name)).collect::<BTreeSet<_>>().into_iter().collect(),
         None => before.subscribed_topic_names.clone(),
     };
     let is_new = subscribed_topic_names != before.subscribed_topic_names;
 
-    let rack_id = request.rack_id.as_ref().map(kept).or_else(|| before.rack_id.clone());
+    let rack_id = request.rack_id.as_ref().map(to_arc).or_else(|| before.rack_id.clone());
     let (client_id, client_host) = (Arc::clone(&client.id), Arc::clone(&client.host));
     draft.set_member(id, Metadata { rack_id, client_id, client_host, subscribed_topic_names });
     is_new
@@ -202,8 +203,8 @@ fn leave(
     at: At<'_>,
     request: &ShareGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
-    let draft = Draft::existing(shard, &kept(&request.group_id), at)?;
-    let id = kept(&request.member_id);
+    let draft = Draft::existing(shard, &to_arc(&request.group_id), at)?;
+    let id = to_arc(&request.member_id);
     draft.check_member(&id)?;
 
     let response =

@@ -148,9 +148,9 @@ pub(in crate::group) fn decide(
                     raise_epoch(&mut draft, metadata_hash);
                 }
                 let step = ShareStateStep::Initialize(begin_initialization(&mut draft, start_offsets));
-                let has_room =
+                let has_memory =
                     fits(shard.groups.weight_of(name), name.len() + draft.group.weight(), at.memory_available);
-                if has_room { Ok(draft.finish(Some(reply(step)))) } else { Err(GroupError::NoRoom) }
+                if has_memory { Ok(draft.finish(Some(reply(step)))) } else { Err(GroupError::OutOfMemory) }
             })
         }
         ShareStateRequest::Copy { epoch, start_offsets } => {

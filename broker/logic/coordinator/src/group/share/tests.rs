@@ -61,7 +61,7 @@ fn send(groups: &mut Groups, request: ShareGroupHeartbeatRequest) -> ShareGroupH
     }
 }
 
-fn ask(groups: &mut Groups, request: ShareStateRequest) -> Result<ShareStateStep, ResponseError> {
+fn call(groups: &mut Groups, request: ShareStateRequest) -> Result<ShareStateStep, ResponseError> {
     match groups.call(GroupRequest::ShareState { group: "group".into(), request }) {
         GroupReply::ShareState(step) => step.map_err(|(error, _)| error),
         other => panic!("{other:?}"),
@@ -73,7 +73,7 @@ fn initialize(groups: &mut Groups) -> Vec<i64> {
     let mut all = Vec::new();
     for Initialization { start_offsets, heartbeat_at, .. } in std::mem::take(&mut groups.effects) {
         let done = start_offsets.keys().copied().collect();
-        let _ = ask(groups, ShareStateRequest::Initialized { heartbeat_at, done, failed: Vec::new() });
+        let _ = call(groups, ShareStateRequest::Initialized { heartbeat_at, done, failed: Vec::new() });
         all.extend(start_offsets.into_values());
     }
     all
@@ -83,7 +83,7 @@ fn initialize(groups: &mut Groups) -> Vec<i64> {
 fn fail(groups: &mut Groups) {
     let Initialization { start_offsets, heartbeat_at, .. } = groups.effects.pop().unwrap();
     let failed = start_offsets.into_keys().collect();
-    ask(groups, ShareStateRequest::Initialized { heartbeat_at, done: Vec::new(), failed }).unwrap();
+    call(groups, ShareStateRequest::Initialized { heartbeat_at, done: Vec::new(), failed }).unwrap();
 }
 
 fn groups(topics: &[(&str, i32)]) -> Groups {
@@ -184,25 +184,28 @@ fn partitions_that_are_added_to_a_known_topic_start_at_zero() {
 #[test]
 fn an_initialization_is_repeated_after_a_failure_at_once_and_after_silence_later() {
     let (mut groups, mut consumer) = (groups(&[("a", 1)]), Consumer::new("1", &["a"]));
-    let mut asks = |groups: &mut Groups, after_ms| {
+    let mut initializes = |groups: &mut Groups, after_ms| {
         groups.advance(after_ms);
         groups.effects.clear();
         consumer.beat(groups);
         !groups.effects.is_empty()
     };
-    assert_eq!([asks(&mut groups, 0), asks(&mut groups, 29_999), asks(&mut groups, 1)], [true, false, true]);
+    assert_eq!(
+        [initializes(&mut groups, 0), initializes(&mut groups, 29_999), initializes(&mut groups, 1)],
+        [true, false, true]
+    );
     groups.reload();
-    assert_eq!([asks(&mut groups, 29_999), asks(&mut groups, 1)], [false, true]);
+    assert_eq!([initializes(&mut groups, 29_999), initializes(&mut groups, 1)], [false, true]);
 
     fail(&mut groups);
-    assert!(asks(&mut groups, 0));
+    assert!(initializes(&mut groups, 0));
 }
 
 /// Members read after the first attempt. The second one then reset the state, and accepted records came again.
 #[test]
 fn only_the_newest_initialization_counts_and_it_gets_twice_the_time() {
     let (mut groups, mut consumer) = (groups(&[("a", 1)]), Consumer::new("1", &["a"]));
-    let initialized = |groups: &mut Groups| ask(groups, ShareStateRequest::List).unwrap();
+    let initialized = |groups: &mut Groups| call(groups, ShareStateRequest::List).unwrap();
     consumer.beat(&mut groups);
     groups.advance(30_000);
     consumer.beat(&mut groups);
@@ -281,7 +284,7 @@ fn a_group_is_deleted_after_its_state_even_across_a_reload() {
     assert_eq!(delete_group(&mut groups), first_step);
     groups.reload();
     assert_eq!(delete_group(&mut groups), first_step);
-    ask(&mut groups, ShareStateRequest::Deleted([topic_id("a")].into())).unwrap();
+    call(&mut groups, ShareStateRequest::Deleted([topic_id("a")].into())).unwrap();
     assert_eq!(delete_group(&mut groups), GroupReply::DeleteGroup(Ok(())));
 
     groups.compact();
@@ -294,14 +297,14 @@ fn a_group_is_deleted_after_its_state_even_across_a_reload() {
 fn a_member_that_joins_during_a_deletion_waits_for_its_end() {
     let (mut groups, mut consumer) = reading();
     let topics = || BTreeSet::from([topic_id("a"), topic_id("other")]);
-    assert_eq!(ask(&mut groups, ShareStateRequest::Delete(topics())), Err(ResponseError::NonEmptyGroup));
+    assert_eq!(call(&mut groups, ShareStateRequest::Delete(topics())), Err(ResponseError::NonEmptyGroup));
     consumer.leave(&mut groups);
-    let step = ask(&mut groups, ShareStateRequest::Delete(topics()));
+    let step = call(&mut groups, ShareStateRequest::Delete(topics()));
     assert_eq!(step, Ok(ShareStateStep::Partitions(partitions("a", 2).into_iter().collect())));
 
     consumer.beat(&mut groups);
     assert!(groups.effects.is_empty() && consumer.assigned.is_empty());
-    ask(&mut groups, ShareStateRequest::Deleted(topics())).unwrap();
+    call(&mut groups, ShareStateRequest::Deleted(topics())).unwrap();
     consumer.beat(&mut groups);
     assert_eq!(initialize(&mut groups), [-1, -1]);
 }
@@ -310,15 +313,15 @@ fn a_member_that_joins_during_a_deletion_waits_for_its_end() {
 fn start_offsets_can_be_set_before_the_first_member_joins() {
     let mut groups = groups(&[("a", 2)]);
     let alter = || ShareStateRequest::Alter(BTreeMap::from([((topic_id("a"), 0), 7)]));
-    let Ok(ShareStateStep::Initialize(step)) = ask(&mut groups, alter()) else { panic!("refused") };
+    let Ok(ShareStateStep::Initialize(step)) = call(&mut groups, alter()) else { panic!("refused") };
     groups.effects.push(step);
     assert_eq!(initialize(&mut groups), [7]);
 
     Consumer::new("1", &["a"]).beat(&mut groups);
     assert_eq!(initialize(&mut groups), [-1]);
-    assert_eq!(ask(&mut groups, alter()), Err(ResponseError::NonEmptyGroup));
+    assert_eq!(call(&mut groups, alter()), Err(ResponseError::NonEmptyGroup));
     groups.set_topics(&[]);
-    assert_eq!(ask(&mut groups, ShareStateRequest::List), Ok(ShareStateStep::Partitions(Vec::new())));
+    assert_eq!(call(&mut groups, ShareStateRequest::List), Ok(ShareStateStep::Partitions(Vec::new())));
 }
 
 /// They began at offset 0, although the group had `latest`.
@@ -328,7 +331,7 @@ fn partitions_that_an_administrator_does_not_name_are_not_added_ones() {
     consumer.leave(&mut groups);
     groups.set_topics(&[("a", 2), ("b", 3)]);
     let alter = ShareStateRequest::Alter(BTreeMap::from([((topic_id("b"), 0), 7)]));
-    let Ok(ShareStateStep::Initialize(step)) = ask(&mut groups, alter) else { panic!("refused") };
+    let Ok(ShareStateStep::Initialize(step)) = call(&mut groups, alter) else { panic!("refused") };
     groups.effects.push(step);
     let mut start_offsets = initialize(&mut groups);
 
@@ -340,7 +343,7 @@ fn partitions_that_an_administrator_does_not_name_are_not_added_ones() {
 /// Sets the start offset of one partition of "a". Returns the state epoch.
 fn reset(groups: &mut Groups, partition: i32) -> i32 {
     let alter = ShareStateRequest::Alter(BTreeMap::from([((topic_id("a"), partition), 7)]));
-    let Ok(ShareStateStep::Initialize(step)) = ask(groups, alter) else { panic!("refused") };
+    let Ok(ShareStateStep::Initialize(step)) = call(groups, alter) else { panic!("refused") };
     let state_epoch = step.state_epoch;
     groups.effects.push(step);
     initialize(groups);
@@ -418,7 +421,7 @@ fn a_replay_accepts_a_log_with_any_record_missing() {
     let (mut whole, mut consumer) = reading();
     consumer.leave(&mut whole);
     delete_group(&mut whole);
-    ask(&mut whole, ShareStateRequest::Deleted([topic_id("a")].into())).unwrap();
+    call(&mut whole, ShareStateRequest::Deleted([topic_id("a")].into())).unwrap();
     delete_group(&mut whole);
 
     for hidden in 0..whole.log.len() {

@@ -229,8 +229,8 @@ impl Loads {
     /// Gives the task to the member if that is below its quota. Returns whether it did.
     fn offer(&mut self, task: Task, role: Role, member: Option<usize>) -> bool {
         let quota = if role == Role::Active { &self.active_quota } else { &self.total_quota };
-        let has_room = |member: &usize| self.members[*member].load() < quota.per_member();
-        let member = member.filter(has_room).filter(|member| !self.process_of(*member).tasks.contains(&task));
+        let is_below_quota = |member: &usize| self.members[*member].load() < quota.per_member();
+        let member = member.filter(is_below_quota).filter(|member| !self.process_of(*member).tasks.contains(&task));
         member.map(|member| self.add(task, role, member)).is_some()
     }
 

@@ -39,7 +39,7 @@ pub(in crate::group) fn describe(shard: &GroupShard, name: &Arc<str>) -> Outcome
 /// The partitions of each member with an endpoint, for interactive queries. The member that asks comes last.
 pub(super) fn endpoints(
     group: &StreamsGroup,
-    asking: &Arc<str>,
+    requester: &Arc<str>,
     configured: &ConfiguredTopology,
     image: &MetadataImage,
 ) -> Vec<EndpointToPartitions> {
@@ -57,7 +57,7 @@ pub(super) fn endpoints(
         topics
     };
 
-    let members = group.members.keys().filter(|id| *id != asking).chain([asking]);
+    let members = group.members.keys().filter(|id| *id != requester).chain([requester]);
     let endpoints = members.filter_map(|id| {
         let user_endpoint = group.members.get(id)?.user_endpoint.clone()?;
         let current = group.current_of(id);
@@ -71,7 +71,7 @@ pub(super) fn endpoints(
 /// Internal topics have their partition counts once the topology is ready.
 fn describe_topology(group: &StreamsGroup) -> Option<DescribedTopology> {
     let topology = &group.topics.as_ref()?.topology;
-    let mut subtopologies: Vec<_> = match group.soft.configured.as_ref().filter(|it| it.trouble.is_none()) {
+    let mut subtopologies: Vec<_> = match group.soft.configured.as_ref().filter(|it| it.not_ready_status.is_none()) {
         Some(configured) => configured.subtopologies.values().map(|part| part.topics.clone()).collect(),
         None => topology.subtopologies.iter().map(topology::sorted).collect(),
     };

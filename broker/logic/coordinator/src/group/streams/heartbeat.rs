@@ -17,7 +17,7 @@ use super::{Draft, Soft, StreamsGroup, TASKS_IN_ONE_BATCH, describe, instances, 
 use crate::group::config::{initial_rebalance_delay_ms, standby_replicas, task_config};
 use crate::group::draft::Draftable as _;
 use crate::group::error::{GroupError, require};
-use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::record::modern::{Entry, Value};
 use crate::group::record::streams::{Epoch, IndexedTopology, Metadata, UNREVOKED_TASKS};
 use crate::group::request::GroupReply;
@@ -39,8 +39,8 @@ pub(in crate::group) fn heartbeat(
     request: &StreamsGroupHeartbeatRequest,
 ) -> Outcome<GroupShard> {
     let outcome = request::check(request).and_then(|()| match request.member_epoch {
-        LEAVE_EPOCH | LEAVE_FOR_A_WHILE_EPOCH => leave(shard, at, request),
-        _ => beat(shard, at, client, request),
+        LEAVE_EPOCH | STATIC_LEAVE_EPOCH => leave(shard, at, request),
+        _ => join_or_stay(shard, at, client, request),
     });
     outcome.unwrap_or_else(|error| Outcome::reply(refused(&error)))
 }
@@ -76,7 +76,7 @@ fn end_delay(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Outcome<Group
 pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &StreamsGroup, at: At<'a>) -> Draft<'a> {
     let mut draft = Draft::loaded(name, group, at);
     for id in group.members.keys() {
-        time_revocation(&mut draft, id);
+        update_revocation_timeout(&mut draft, id);
         draft.soft().in_doubt.insert(Arc::clone(id), ());
     }
     draft
@@ -87,7 +87,7 @@ fn without_status() -> StreamsGroupHeartbeatResponse {
     StreamsGroupHeartbeatResponse { status: Some(Vec::new()), ..StreamsGroupHeartbeatResponse::default() }
 }
 
-fn beat(
+fn join_or_stay(
     shard: &GroupShard,
     at: At<'_>,
     client: &Client,
@@ -118,7 +118,7 @@ fn beat(
     let topology = update_topology(&mut draft, request.topology.as_ref())?;
     let (topology_epoch, needed_check) = (topology.topology.epoch, draft.needs_check());
     let configured = configure(&mut draft, &topology.topology)?;
-    if configured.trouble.is_none() {
+    if configured.not_ready_status.is_none() {
         let owned = request.active_tasks.iter().chain(&request.standby_tasks).chain(&request.warmup_tasks);
         check_tasks(&configured, owned.flatten())?;
     }
@@ -138,7 +138,7 @@ fn beat(
         status.extend(update_target_assignment(&mut draft, &configured));
     }
     reconcile(&mut draft, request)?;
-    status.extend(configured.trouble.clone());
+    status.extend(configured.not_ready_status.clone());
     note_shutdown(&mut draft, request);
     status.extend(draft.group.soft.shutdown_by.as_ref().map(|member| {
         StatusCode::ShutdownApplication.with(format!(
@@ -190,7 +190,7 @@ fn beat(
 }
 
 fn is_large(configured: &ConfiguredTopology) -> bool {
-    configured.trouble.is_none()
+    configured.not_ready_status.is_none()
         && configured.subtopologies.values().map(|part| part.tasks).sum::<i32>() > TASKS_IN_ONE_BATCH
 }
 
@@ -321,7 +321,7 @@ fn update_epoch(
     }
     let epoch = Epoch {
         metadata_hash: configured.metadata_hash,
-        validated_topology_epoch: if configured.trouble.is_none() { topology_epoch } else { -1 },
+        validated_topology_epoch: if configured.not_ready_status.is_none() { topology_epoch } else { -1 },
         last_assignment_configs: Some(configs),
         ..*draft.group.epoch
     };
@@ -351,7 +351,7 @@ fn update_target_assignment(draft: &mut Draft<'_>, configured: &ConfiguredTopolo
         );
     }
 
-    let ready = configured.subtopologies.iter().filter(|_| configured.trouble.is_none());
+    let ready = configured.subtopologies.iter().filter(|_| configured.not_ready_status.is_none());
     let subtopologies = ready.map(|(id, part)| SubtopologySpec {
         id,
         tasks: part.tasks,
@@ -374,13 +374,13 @@ fn reconcile(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> R
     let target = draft.group.targets.get(id).map_or(&nothing, |target| &**target);
     if let Some(next) = next_step(&draft.group, id, target, request)? {
         draft.push(Entry::Current(Arc::clone(id), Some(next.into())));
-        time_revocation(draft, id);
+        update_revocation_timeout(draft, id);
     }
     Ok(())
 }
 
 /// A member has its rebalance timeout to give tasks back.
-fn time_revocation(draft: &mut Draft<'_>, id: &Arc<str>) {
+fn update_revocation_timeout(draft: &mut Draft<'_>, id: &Arc<str>) {
     let member = draft.group.members.get(id).filter(|_| draft.group.current_of(id).state == UNREVOKED_TASKS);
     draft.set_revocation_timeout(id, member.map(|member| member.rebalance_timeout_ms));
 }
@@ -403,8 +403,8 @@ fn leave(
     let (member_id, member_epoch) = (Arc::clone(&request.member_id), request.member_epoch);
     let response = StreamsGroupHeartbeatResponse { member_id, member_epoch, ..without_status() };
     let reply = GroupReply::StreamsGroupHeartbeat(response, Vec::new());
-    if member_epoch == LEAVE_FOR_A_WHILE_EPOCH {
-        instances::leave_for_a_while(&mut draft, &request.member_id);
+    if member_epoch == STATIC_LEAVE_EPOCH {
+        instances::leave_temporarily(&mut draft, &request.member_id);
         return Ok(draft.finish(Some(reply)));
     }
     Ok(fence(draft, std::slice::from_ref(&request.member_id), Some(reply)))

@@ -8,7 +8,7 @@ use milena_protocol::messages::streams_group::StreamsGroupHeartbeatRequest;
 
 use super::{Draft, StreamsGroup, TASKS_IN_ONE_BATCH};
 use crate::group::error::GroupError;
-use crate::group::modern::{JOIN_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+use crate::group::modern::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::record::modern::Entry;
 use crate::group::record::streams::{Current, Metadata};
 
@@ -20,7 +20,7 @@ pub(super) fn admit(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatReques
         return if draft.group.members.contains_key(id) { Ok(()) } else { draft.check_size(max_size) };
     };
     let current = draft.group.current_of(&owner);
-    if current.member_epoch != LEAVE_FOR_A_WHILE_EPOCH {
+    if current.member_epoch != STATIC_LEAVE_EPOCH {
         return Err(GroupError::UnreleasedInstance { member: Arc::clone(id), instance, owner });
     }
 
@@ -64,9 +64,9 @@ pub(super) fn affects_assignment(before: &Metadata, after: &Metadata) -> bool {
 }
 
 /// The member keeps its tasks, except those that it had to give back. Its successor may commit for them with any epoch.
-pub(super) fn leave_for_a_while(draft: &mut Draft<'_>, id: &Arc<str>) {
+pub(super) fn leave_temporarily(draft: &mut Draft<'_>, id: &Arc<str>) {
     let mut current = Current {
-        member_epoch: LEAVE_FOR_A_WHILE_EPOCH,
+        member_epoch: STATIC_LEAVE_EPOCH,
         active_tasks_pending_revocation: Vec::new(),
         standby_tasks_pending_revocation: Vec::new(),
         warmup_tasks_pending_revocation: Vec::new(),

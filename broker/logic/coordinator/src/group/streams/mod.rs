@@ -26,7 +26,7 @@ use super::record::streams::{STABLE, Streams};
 use super::timers::GroupTimers;
 use crate::shard::Millis;
 use crate::small_map::SmallMap;
-use crate::weight::{Weigh as _, Weighed};
+use crate::weight::{Weigh as _, WeighedSmallMap};
 use task_offsets::TaskOffsets;
 use topology::ConfiguredTopology;
 
@@ -54,7 +54,7 @@ pub struct Soft {
     /// The members whose last answer may be lost: it had new tasks and no new epoch, or came from the previous coordinator.
     in_doubt: SmallMap<Arc<str>, ()>,
     /// What each member last reported of its local state.
-    task_offsets: Weighed<TaskOffsets>,
+    task_offsets: WeighedSmallMap<TaskOffsets>,
 }
 
 impl Soft {

@@ -5,7 +5,7 @@
 use milena_protocol::messages::streams_group::{StreamsGroupHeartbeatRequest, Subtopology};
 
 use crate::group::error::{GroupError, require};
-use crate::group::modern::{JOIN_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+use crate::group::modern::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::text::is_blank;
 
 pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
@@ -21,8 +21,8 @@ pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupE
     if epoch == JOIN_EPOCH {
         return check_join(request, parts);
     }
-    require(epoch != LEAVE_FOR_A_WHILE_EPOCH || request.instance_id.is_some(), "InstanceId can't be null.")?;
-    if epoch < LEAVE_FOR_A_WHILE_EPOCH {
+    require(epoch != STATIC_LEAVE_EPOCH || request.instance_id.is_some(), "InstanceId can't be null.")?;
+    if epoch < STATIC_LEAVE_EPOCH {
         return Err(GroupError::InvalidValue(format!(
             "MemberEpoch is {epoch}, but must be greater than or equal to -2."
         )));

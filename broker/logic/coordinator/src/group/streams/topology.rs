@@ -49,7 +49,7 @@ pub(super) struct ConfiguredTopology {
     /// The internal topics to create.
     pub(super) missing: Vec<TopicInfo>,
     /// Why no tasks can be assigned.
-    pub(super) trouble: Option<Status>,
+    pub(super) not_ready_status: Option<Status>,
 }
 
 #[derive(Debug)]
@@ -66,13 +66,13 @@ impl ConfiguredSubtopology {
     }
 }
 
-enum Trouble {
+enum TopologyError {
     /// The heartbeat succeeds with this status.
     Status(Status),
     Refused(GroupError),
 }
 
-impl Trouble {
+impl TopologyError {
     const MALFORMED: Self = Self::Refused(GroupError::Malformed);
 
     fn invalid(reason: impl Into<String>) -> Self {
@@ -98,22 +98,22 @@ pub(super) fn configure(
     let parts = in_hash_order(topology.subtopologies.iter().collect(), |part| &part.subtopology_id);
     match derive(&parts, image) {
         Ok(configured) => Ok(ConfiguredTopology { metadata_hash, ..configured }),
-        Err(Trouble::Status(status)) => {
-            Ok(ConfiguredTopology { metadata_hash, trouble: Some(status), ..ConfiguredTopology::default() })
+        Err(TopologyError::Status(status)) => {
+            Ok(ConfiguredTopology { metadata_hash, not_ready_status: Some(status), ..ConfiguredTopology::default() })
         }
-        Err(Trouble::Refused(error)) => Err(error),
+        Err(TopologyError::Refused(error)) => Err(error),
     }
 }
 
-fn derive(parts: &[&Subtopology], image: &MetadataImage) -> Result<ConfiguredTopology, Trouble> {
+fn derive(parts: &[&Subtopology], image: &MetadataImage) -> Result<ConfiguredTopology, TopologyError> {
     let groups = parts.iter().flat_map(|part| part.copartition_groups.iter().map(|group| copartitioned(part, group)));
-    let groups = groups.collect::<Option<Vec<_>>>().ok_or(Trouble::MALFORMED)?;
+    let groups = groups.collect::<Option<Vec<_>>>().ok_or(TopologyError::MALFORMED)?;
     let sources = parts.iter().flat_map(|part| &part.source_topics);
     let missing: BTreeSet<&str> =
         sources.map(|name| &**name).filter(|name| image.topics.by_name(name).is_none()).collect();
     if !missing.is_empty() {
         let detail = format!("Source topics {} are missing.", summary(missing.into_iter()));
-        return Err(Trouble::Status(StatusCode::MissingSourceTopics.with(detail)));
+        return Err(TopologyError::Status(StatusCode::MissingSourceTopics.with(detail)));
     }
 
     let mut counts = Counts { image, decided: BTreeMap::new() };
@@ -121,17 +121,17 @@ fn derive(parts: &[&Subtopology], image: &MetadataImage) -> Result<ConfiguredTop
     counts.enforce_copartitioning(parts, &groups)?;
     counts.decide_changelog_topics(parts)?;
     let subtopologies = parts.iter().map(|part| Ok((Arc::clone(&part.subtopology_id), counts.configure(part)?)));
-    let subtopologies = subtopologies.collect::<Result<BTreeMap<_, _>, Trouble>>()?;
+    let subtopologies = subtopologies.collect::<Result<BTreeMap<_, _>, TopologyError>>()?;
 
     let missing = missing_internal_topics(&subtopologies, image)?;
-    let trouble = if missing.is_empty() {
+    let not_ready_status = if missing.is_empty() {
         check_size(&subtopologies)?;
         None
     } else {
         let names = summary(missing.iter().map(|topic| &*topic.name));
         Some(StatusCode::MissingInternalTopics.with(format!("Internal topics are missing: {names}")))
     };
-    Ok(ConfiguredTopology { metadata_hash: 0, subtopologies, missing, trouble })
+    Ok(ConfiguredTopology { metadata_hash: 0, subtopologies, missing, not_ready_status })
 }
 
 /// The topics of a group; `None` if an index is out of range.
@@ -156,7 +156,7 @@ impl<'a> Counts<'a> {
     }
 
     /// A repartition topic without a count of its own gets the largest known count among the inputs of its writer.
-    fn decide_repartition_topics(&mut self, parts: &[&'a Subtopology]) -> Result<(), Trouble> {
+    fn decide_repartition_topics(&mut self, parts: &[&'a Subtopology]) -> Result<(), TopologyError> {
         let repartition_topics = || parts.iter().flat_map(|part| &part.repartition_source_topics);
         self.decided.extend(repartition_topics().filter(|it| it.partitions != 0).map(|it| (&*it.name, it.partitions)));
 
@@ -175,12 +175,12 @@ impl<'a> Counts<'a> {
                 false
             });
             if steps > STEPS_MAX {
-                return Err(Trouble::invalid(
+                return Err(TopologyError::invalid(
                     "The topology is too large to compute the partition counts of its repartition topics.",
                 ));
             }
             if !open.is_empty() && self.decided.len() == decided {
-                return Err(Trouble::invalid(
+                return Err(TopologyError::invalid(
                     "Failed to compute number of partitions for all repartition topics. There may be loops in the \
                      topology that cannot be resolved.",
                 ));
@@ -188,7 +188,7 @@ impl<'a> Counts<'a> {
         }
 
         if repartition_topics().any(|topic| !self.decided.contains_key(&*topic.name)) {
-            return Err(Trouble::invalid(
+            return Err(TopologyError::invalid(
                 "Failed to compute number of partitions for all repartition topics, because a repartition source topic \
                  is never used as a sink topic.",
             ));
@@ -197,7 +197,11 @@ impl<'a> Counts<'a> {
     }
 
     /// Topics that are joined need the same count. Only repartition topics without a count of their own can adapt.
-    fn enforce_copartitioning(&mut self, parts: &[&Subtopology], groups: &[BTreeSet<&'a str>]) -> Result<(), Trouble> {
+    fn enforce_copartitioning(
+        &mut self,
+        parts: &[&Subtopology],
+        groups: &[BTreeSet<&'a str>],
+    ) -> Result<(), TopologyError> {
         let repartition_topics = || parts.iter().flat_map(|part| &part.repartition_source_topics);
         let internal: BTreeSet<&str> = repartition_topics().map(|topic| &*topic.name).collect();
         let fixed: BTreeSet<&str> = repartition_topics().filter(|it| it.partitions != 0).map(|it| &*it.name).collect();
@@ -216,7 +220,7 @@ impl<'a> Counts<'a> {
             };
             for (topic, has) in repartitioned {
                 if has != count && fixed.contains(topic) {
-                    return Err(Trouble::partitions(format!(
+                    return Err(TopologyError::partitions(format!(
                         "Number of partitions [{has}] of repartition topic [{topic}] doesn't match number of partitions \
                          [{count}] of the source topic."
                     )));
@@ -228,7 +232,7 @@ impl<'a> Counts<'a> {
     }
 
     /// A changelog topic has a partition for each task.
-    fn decide_changelog_topics(&mut self, parts: &[&'a Subtopology]) -> Result<(), Trouble> {
+    fn decide_changelog_topics(&mut self, parts: &[&'a Subtopology]) -> Result<(), TopologyError> {
         let mut changelogs = Vec::new();
         for part in parts {
             let tasks = self.tasks(part)?;
@@ -238,12 +242,14 @@ impl<'a> Counts<'a> {
         Ok(())
     }
 
-    fn tasks(&self, part: &Subtopology) -> Result<i32, Trouble> {
+    fn tasks(&self, part: &Subtopology) -> Result<i32, TopologyError> {
         let tasks = inputs(part).map(|topic| self.of(topic)).max();
-        tasks.ok_or_else(|| Trouble::invalid(format!("No source topics found for subtopology {}", part.subtopology_id)))
+        tasks.ok_or_else(|| {
+            TopologyError::invalid(format!("No source topics found for subtopology {}", part.subtopology_id))
+        })
     }
 
-    fn configure(&self, part: &Subtopology) -> Result<ConfiguredSubtopology, Trouble> {
+    fn configure(&self, part: &Subtopology) -> Result<ConfiguredSubtopology, TopologyError> {
         let mut topics = sorted(part);
         topics.source_topics.dedup();
         topics.repartition_sink_topics.dedup();
@@ -253,12 +259,12 @@ impl<'a> Counts<'a> {
                     topic.partitions = self.decided.get(&*topic.name).copied().unwrap_or(0);
                 }
                 if topic.partitions < 1 || has_repeats(topic.topic_configs.iter().map(|config| &config.key)) {
-                    return Err(Trouble::MALFORMED);
+                    return Err(TopologyError::MALFORMED);
                 }
                 topic.topic_configs = in_hash_order(std::mem::take(&mut topic.topic_configs), |config| &config.key);
             }
             if has_repeats(list.iter().map(|topic| &topic.name)) {
-                return Err(Trouble::MALFORMED);
+                return Err(TopologyError::MALFORMED);
             }
         }
         Ok(ConfiguredSubtopology { tasks: self.tasks(part)?, topics })
@@ -289,7 +295,7 @@ pub(super) fn has_repeats<'a>(mut names: impl Iterator<Item = &'a Arc<str>>) -> 
 fn missing_internal_topics(
     subtopologies: &BTreeMap<Arc<str>, ConfiguredSubtopology>,
     image: &MetadataImage,
-) -> Result<Vec<TopicInfo>, Trouble> {
+) -> Result<Vec<TopicInfo>, TopologyError> {
     let parts = subtopologies.values().map(|part| &part.topics);
     let internal = parts.flat_map(|part| part.repartition_source_topics.iter().chain(&part.state_changelog_topics));
     let internal: BTreeMap<_, _> = internal.map(|topic| (&topic.name, topic)).collect();
@@ -300,7 +306,7 @@ fn missing_internal_topics(
             None => missing.push(topic.clone()),
             Some(found) if found == topic.partitions => {}
             Some(found) => {
-                return Err(Trouble::partitions(format!(
+                return Err(TopologyError::partitions(format!(
                     "Existing topic {} has different number of partitions: expected {}, found {found}",
                     topic.name, topic.partitions
                 )));
@@ -311,21 +317,21 @@ fn missing_internal_topics(
 }
 
 /// A short topology can name one large topic in very many subtopologies.
-fn check_size(subtopologies: &BTreeMap<Arc<str>, ConfiguredSubtopology>) -> Result<(), Trouble> {
+fn check_size(subtopologies: &BTreeMap<Arc<str>, ConfiguredSubtopology>) -> Result<(), TopologyError> {
     let tasks: usize = subtopologies.values().map(|part| part.tasks as usize).sum();
     let inputs: usize = subtopologies.values().map(|part| part.tasks as usize * part.inputs().count()).sum();
     if tasks <= TASKS_MAX && inputs <= TASK_INPUTS_MAX {
         return Ok(());
     }
-    Err(Trouble::partitions(format!(
+    Err(TopologyError::partitions(format!(
         "The topology has {tasks} tasks with {inputs} inputs. A group may have at most {TASKS_MAX} tasks with \
          {TASK_INPUTS_MAX} inputs."
     )))
 }
 
-fn different(topics: &[(&str, i32)]) -> Trouble {
+fn different(topics: &[(&str, i32)]) -> TopologyError {
     let counts: Vec<String> = topics.iter().map(|(topic, count)| format!("{topic}={count}")).collect();
-    Trouble::partitions(format!(
+    TopologyError::partitions(format!(
         "Following topics do not have the same number of partitions: [{{{}}}]",
         counts.join(", ")
     ))

@@ -153,8 +153,8 @@ impl Model {
             self.writing = self.bench.window.next_change().map(|change| (change, std::mem::take(&mut self.accepted)));
             return;
         };
-        let is_answered = self.random.random_bool(success);
-        if is_answered || self.random.random() {
+        let is_confirmed = self.random.random_bool(success);
+        if is_confirmed || self.random.random() {
             self.stored_start = self.stored_start.max(change.start_offset);
             for batch in change.batches {
                 let state = (batch.delivery_state, batch.delivery_count);
@@ -162,7 +162,7 @@ impl Model {
             }
             self.check_nothing_is_lost(self.stored_start);
         }
-        if is_answered {
+        if is_confirmed {
             self.bench.window.on_stored();
             self.confirmed.extend(accepted);
         } else {

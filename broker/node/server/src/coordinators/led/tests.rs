@@ -18,20 +18,20 @@ use super::*;
 use crate::Broker;
 use crate::coordinators::Memory;
 
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const TOPIC: &str = "groups";
 
 /// A shard over a topic of its own.
-async fn lead(broker: &Broker) -> Arc<Led<GroupShard>> {
+async fn lead(broker: &Broker) -> Arc<LedShard<GroupShard>> {
     let node = broker.node();
     let topic = CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
         .with_num_partitions(1)
         .with_replication_factor(1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-    node.submit(Operation::CreateTopics { version: 7, request }, PATIENCE).await.unwrap();
+    node.submit(Operation::CreateTopics { version: 7, request }, TIMEOUT).await.unwrap();
     let partition = node.replicas.get(node.image().topics.by_name(TOPIC).unwrap().id, 0).unwrap();
-    let around = Surroundings {
+    let context = ShardContext {
         replicas: Arc::clone(&node.replicas),
         live: Arc::clone(&node.live),
         settings: |settings| &settings.groups,
@@ -43,8 +43,8 @@ async fn lead(broker: &Broker) -> Arc<Led<GroupShard>> {
         effects: mpsc::unbounded_channel().0,
     };
     let leader_epoch = partition.leader_epoch().unwrap();
-    let led = Led::new(partition, leader_epoch, Arc::new(around));
-    tokio::spawn(Arc::clone(&led).live());
+    let led = LedShard::new(partition, leader_epoch, Arc::new(context));
+    tokio::spawn(Arc::clone(&led).run());
     led.is_loaded.subscribe().wait_for(|loaded| *loaded).await.unwrap();
     led
 }
@@ -62,7 +62,7 @@ fn join() -> GroupRequest {
     }
 }
 
-async fn parked(led: &Led<GroupShard>) -> usize {
+async fn parked(led: &LedShard<GroupShard>) -> usize {
     match &*led.status.lock().await {
         Status::Active(active) => active.parked.len(),
         Status::Loading | Status::Ended => panic!("it is not led"),
@@ -95,8 +95,8 @@ async fn a_caller_that_goes_away_while_the_log_is_busy_leaves_no_trace() {
     disk.await.unwrap();
     assert_eq!(parked(&led).await, 0);
 
-    let answer = led.call(join(), AppendOrigin::Coordinator).await;
-    assert!(matches!(answer, Answer::Later(_)));
+    let response = led.call(join(), AppendOrigin::Coordinator).await;
+    assert!(matches!(response, Deferred::Later(_)));
     assert_eq!(parked(&led).await, 1, "who waits for others does");
     led.end();
     broker.shutdown().await;

@@ -28,25 +28,25 @@ use crate::coordinators::batches::Sender;
 /// Maximum groups whose requests are in flight for one batch of questions. Each takes a connection.
 const GROUPS_AT_ONCE: usize = 8;
 
-type Answer = Result<StateReply, StateError>;
-type Answers = BTreeMap<SharePartitionKey, Answer>;
+type StateResult = Result<StateReply, StateError>;
+type StateResults = BTreeMap<SharePartitionKey, StateResult>;
 
 pub(super) struct StateSender(pub(super) Arc<Brokers>);
 
 impl Sender for StateSender {
     /// With the time at which the caller gives up. A request that was sent later could follow the caller's retry.
-    type Question = (SharePartitionKey, StateRequest, Instant);
-    type Answer = Answer;
+    type Item = (SharePartitionKey, StateRequest, Instant);
+    type Response = StateResult;
 
-    fn key((key, ..): &Self::Question) -> i64 {
+    fn key((key, ..): &Self::Item) -> i64 {
         let mut hasher = std::hash::DefaultHasher::new();
         key.hash(&mut hasher);
         hasher.finish() as i64
     }
 
-    async fn send(&self, broker: i32, questions: Vec<Self::Question>) -> Vec<Answer> {
+    async fn send(&self, broker: i32, items: Vec<Self::Item>) -> Vec<StateResult> {
         let (mut keys, mut groups) = (Vec::new(), BTreeMap::<Arc<str>, (Requests, Instant)>::new());
-        for (key, request, deadline) in questions {
+        for (key, request, deadline) in items {
             let group = groups.entry(Arc::clone(&key.group));
             let (requests, earliest) = group.or_insert_with(|| (Requests::default(), deadline));
             requests.add(&key, request);
@@ -54,15 +54,15 @@ impl Sender for StateSender {
             keys.push(key);
         }
 
-        let mut asked = Vec::new();
+        let mut calls = Vec::new();
         for (group, (requests, deadline)) in groups {
-            asked.push(Box::pin(self.ask_group(broker, group, requests, deadline)));
+            calls.push(Box::pin(self.call_for_group(broker, group, requests, deadline)));
         }
-        let answers: Vec<Answers> = stream::iter(asked).buffer_unordered(GROUPS_AT_ONCE).collect().await;
+        let results: Vec<StateResults> = stream::iter(calls).buffer_unordered(GROUPS_AT_ONCE).collect().await;
 
-        let mut answers: Answers = answers.into_iter().flatten().collect();
-        let unanswered = || Err(ResponseError::CoordinatorNotAvailable.into());
-        keys.iter().map(|key| answers.remove(key).unwrap_or_else(unanswered)).collect()
+        let mut results: StateResults = results.into_iter().flatten().collect();
+        let unavailable = || Err(ResponseError::CoordinatorNotAvailable.into());
+        keys.iter().map(|key| results.remove(key).unwrap_or_else(unavailable)).collect()
     }
 }
 
@@ -81,33 +81,34 @@ impl Requests {
         let SharePartitionKey { topic_id, partition, .. } = *key;
         match request {
             StateRequest::Initialize { state_epoch, start_offset } => {
-                let row = initialize::PartitionData::default().with_partition(partition);
-                let rows = vec![row.with_state_epoch(state_epoch).with_start_offset(start_offset)];
+                let data = initialize::PartitionData::default().with_partition(partition);
+                let partitions = vec![data.with_state_epoch(state_epoch).with_start_offset(start_offset)];
                 let topic = initialize::InitializeStateData::default().with_topic_id(topic_id);
-                self.initialize.push(topic.with_partitions(rows));
+                self.initialize.push(topic.with_partitions(partitions));
             }
             StateRequest::Read { leader_epoch } => {
-                let row = read::PartitionData::default().with_partition(partition).with_leader_epoch(leader_epoch);
-                self.read.push(read::ReadStateData::default().with_topic_id(topic_id).with_partitions(vec![row]));
+                let data = read::PartitionData::default().with_partition(partition).with_leader_epoch(leader_epoch);
+                self.read.push(read::ReadStateData::default().with_topic_id(topic_id).with_partitions(vec![data]));
             }
             StateRequest::Write(state) => {
-                let row = write::PartitionData::default()
+                let data = write::PartitionData::default()
                     .with_partition(partition)
                     .with_state_epoch(state.state_epoch)
                     .with_leader_epoch(state.leader_epoch)
                     .with_start_offset(state.start_offset)
                     .with_delivery_complete_count(state.delivery_complete_count)
                     .with_state_batches(state.state_batches.into_iter().map(Into::into).collect());
-                self.write.push(write::WriteStateData::default().with_topic_id(topic_id).with_partitions(vec![row]));
+                self.write.push(write::WriteStateData::default().with_topic_id(topic_id).with_partitions(vec![data]));
             }
             StateRequest::Summary => {
-                let rows = vec![summary::PartitionData::default().with_partition(partition)];
+                let partitions = vec![summary::PartitionData::default().with_partition(partition)];
                 self.summary
-                    .push(summary::ReadStateSummaryData::default().with_topic_id(topic_id).with_partitions(rows));
+                    .push(summary::ReadStateSummaryData::default().with_topic_id(topic_id).with_partitions(partitions));
             }
             StateRequest::Delete => {
-                let rows = vec![delete::PartitionData::default().with_partition(partition)];
-                self.delete.push(delete::DeleteStateData::default().with_topic_id(topic_id).with_partitions(rows));
+                let partitions = vec![delete::PartitionData::default().with_partition(partition)];
+                self.delete
+                    .push(delete::DeleteStateData::default().with_topic_id(topic_id).with_partitions(partitions));
             }
         }
     }
@@ -115,13 +116,19 @@ impl Requests {
 
 impl StateSender {
     /// A share-partition whose request failed has no answer.
-    async fn ask_group(&self, broker: i32, group: Arc<str>, requests: Requests, deadline: Instant) -> Answers {
+    async fn call_for_group(
+        &self,
+        broker: i32,
+        group: Arc<str>,
+        requests: Requests,
+        deadline: Instant,
+    ) -> StateResults {
         let group_id = || StrBytes::from_string(group.to_string());
-        let mut answers = Answers::new();
+        let mut results = StateResults::new();
         let mut note = |topic_id: Uuid, partition: i32, error_code: i16, message: Option<&str>, reply: StateReply| {
             let error = ResponseError::try_from_code(error_code);
-            let answer = error.map_or(Ok(reply), |error| Err(StateError { error, message: message.map(Arc::from) }));
-            answers.insert(SharePartitionKey { group: Arc::clone(&group), topic_id, partition }, answer);
+            let result = error.map_or(Ok(reply), |error| Err(StateError { error, message: message.map(Arc::from) }));
+            results.insert(SharePartitionKey { group: Arc::clone(&group), topic_id, partition }, result);
         };
         // The five responses have the same shape, but no common type.
         macro_rules! exchange {
@@ -130,8 +137,14 @@ impl StateSender {
                 let response =
                     if request.topics.is_empty() { None } else { self.call(broker, request, deadline).await };
                 for topic in response.into_iter().flat_map(|response| response.results) {
-                    for row in &topic.partitions {
-                        note(topic.topic_id, row.partition, row.error_code, row.error_message.as_deref(), $reply(row));
+                    for partition_result in &topic.partitions {
+                        note(
+                            topic.topic_id,
+                            partition_result.partition,
+                            partition_result.error_code,
+                            partition_result.error_message.as_deref(),
+                            $reply(partition_result),
+                        );
                     }
                 }
             };
@@ -148,24 +161,24 @@ impl StateSender {
             ReadShareGroupStateSummaryRequest::default().with_group_id(group_id()).with_topics(requests.summary),
             summarized
         );
-        answers
+        results
     }
 
     async fn call<R: Request + Send + Sync>(&self, broker: i32, request: R, deadline: Instant) -> Option<R::Response> {
-        let asked = async {
+        let exchange = async {
             // Every release with share groups serves these versions.
             let counts_records =
                 [WriteShareGroupStateRequest::KEY, ReadShareGroupStateSummaryRequest::KEY].contains(&R::KEY);
             let key = kafka_protocol::messages::ApiKey::try_from(R::KEY).map_err(|()| io::ErrorKind::Unsupported)?;
             let (version, mut body) = (self.0.version(broker, key, counts_records.into()).await?, BytesMut::new());
             request.encode(&mut body, version).map_err(io::Error::other)?;
-            let mut answer = self.0.call_before(Some(deadline), broker, R::KEY, version, &body).await?;
-            R::Response::decode(&mut answer, version).map_err(io::Error::other)
+            let mut bytes = self.0.call_before(Some(deadline), broker, R::KEY, version, &body).await?;
+            R::Response::decode(&mut bytes, version).map_err(io::Error::other)
         };
         let note = |error: &io::Error| {
             tracing::debug!(target: "kafka.coordinator.share", "the coordinator, broker {broker}, did not respond: {error}");
         };
-        asked.await.inspect_err(note).ok()
+        exchange.await.inspect_err(note).ok()
     }
 }
 
@@ -173,19 +186,24 @@ fn done<T>(_: &T) -> StateReply {
     StateReply::default()
 }
 
-fn stored(row: &read_share_group_state_response::PartitionResult) -> StateReply {
-    let batches = row.state_batches.iter().map(|batch| StateBatch {
+fn stored(partition_result: &read_share_group_state_response::PartitionResult) -> StateReply {
+    let batches = partition_result.state_batches.iter().map(|batch| StateBatch {
         first_offset: batch.first_offset,
         last_offset: batch.last_offset,
         delivery_state: batch.delivery_state,
         delivery_count: batch.delivery_count,
     });
-    let summary = StateSummary { state_epoch: row.state_epoch, start_offset: row.start_offset, ..Default::default() };
+    let summary = StateSummary {
+        state_epoch: partition_result.state_epoch,
+        start_offset: partition_result.start_offset,
+        ..Default::default()
+    };
     StateReply { summary, batches: batches.collect() }
 }
 
-fn summarized(row: &SummarizedPartition) -> StateReply {
-    let SummarizedPartition { state_epoch, leader_epoch, start_offset, delivery_complete_count, .. } = *row;
+fn summarized(partition_result: &SummarizedPartition) -> StateReply {
+    let SummarizedPartition { state_epoch, leader_epoch, start_offset, delivery_complete_count, .. } =
+        *partition_result;
     let summary = StateSummary { state_epoch, leader_epoch, start_offset, delivery_complete_count };
     StateReply { summary, batches: Vec::new() }
 }

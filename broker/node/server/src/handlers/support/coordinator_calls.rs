@@ -8,7 +8,7 @@ use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_coordinator::transaction::request::{TransactionReply, TransactionRequest};
 
-use crate::coordinators::{Answer, Coordinators};
+use crate::coordinators::{Coordinators, Deferred};
 use crate::handlers::context::Context;
 
 /// Maximum entries of a request that wait concurrently for their coordinators. Each uses kilobytes of memory meanwhile.
@@ -32,7 +32,7 @@ pub(crate) async fn call_group_coordinator<T: Send + 'static>(
     request: GroupRequest,
     extract: fn(GroupReply) -> Option<T>,
     refused: impl FnOnce(ResponseError) -> T + Send + 'static,
-) -> Answer<T> {
+) -> Deferred<T> {
     let reply = context.node.coordinators.groups.call(group, request).await;
     reply.map(move |reply| match reply {
         Ok(reply) => extract(reply).expect("a coordinator answers what it was asked"),
@@ -46,23 +46,23 @@ pub(crate) async fn call_for_producer(
     context: &Context<'_>,
     transactional_id: &str,
     request: TransactionRequest,
-) -> Answer<Result<ProducerIdAndEpoch, ResponseError>> {
+) -> Deferred<Result<ProducerIdAndEpoch, ResponseError>> {
     let pending = match context.node.coordinators.transactions.call(transactional_id, request.clone()).await {
-        Answer::Now(Ok(TransactionReply::NeedsProducerId)) => {
+        Deferred::Now(Ok(TransactionReply::NeedsProducerId)) => {
             call_with_new_id(&context.node.coordinators, transactional_id, request).await
         }
-        Answer::Later(first) => {
+        Deferred::Later(first) => {
             let (node, name) = (Arc::clone(context.node), transactional_id.to_owned());
-            Answer::Later(Box::pin(async move {
+            Deferred::Later(Box::pin(async move {
                 match first.await {
                     Ok(TransactionReply::NeedsProducerId) => {
-                        call_with_new_id(&node.coordinators, &name, request).await.settled().await
+                        call_with_new_id(&node.coordinators, &name, request).await.wait().await
                     }
                     reply => reply,
                 }
             }))
         }
-        pending @ Answer::Now(_) => pending,
+        pending @ Deferred::Now(_) => pending,
     };
     pending.map(|reply| match reply {
         Ok(TransactionReply::Producer(producer)) => Ok(producer),
@@ -75,11 +75,11 @@ async fn call_with_new_id(
     coordinators: &Coordinators,
     transactional_id: &str,
     request: TransactionRequest,
-) -> Answer<Result<TransactionReply, ResponseError>> {
+) -> Deferred<Result<TransactionReply, ResponseError>> {
     match coordinators.producer_ids.next().await {
         Ok(producer_id) => {
             coordinators.transactions.call(transactional_id, request.with_new_producer_id(producer_id)).await
         }
-        Err(error) => Answer::Now(Err(error)),
+        Err(error) => Deferred::Now(Err(error)),
     }
 }

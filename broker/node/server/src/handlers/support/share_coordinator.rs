@@ -91,7 +91,7 @@ async fn call(context: &Context<'_>, key: SharePartitionKey, request: StateReque
     let result = context.node.coordinators.share_coordinator.call(&name, (key, request, sent_after)).await;
     drop(name);
 
-    let result = result.settled().await.unwrap_or_else(|error| {
+    let result = result.wait().await.unwrap_or_else(|error| {
         let reason = StateError::from(error).message.unwrap_or_else(|| error.to_string().into());
         Err(StateError { error, message: Some(format!("Unable to {operation}: {reason}").into()) })
     });

@@ -59,7 +59,7 @@ async fn commit(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, 
         overrides: step.overrides,
     };
     let request = GroupRequest::CopyOffsets { group: Arc::clone(name), offsets: steps.iter().map(copied).collect() };
-    match node.coordinators.groups.call(name, request).await.settled().await? {
+    match node.coordinators.groups.call(name, request).await.wait().await? {
         GroupReply::CopyOffsets(copied) => copied,
         reply => unreachable!("unexpected reply: {reply:?}"),
     }
@@ -68,7 +68,7 @@ async fn commit(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, 
 /// Other brokers keep the start offsets. The group's epoch shows that they have not changed between the reading and the write.
 async fn set_start_offsets(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, StateError> {
     let request = GroupRequest::DescribeShareGroup { group: Arc::clone(name) };
-    let (epoch, has_members) = match node.coordinators.groups.call(name, request).await.settled().await? {
+    let (epoch, has_members) = match node.coordinators.groups.call(name, request).await.wait().await? {
         GroupReply::DescribeShareGroup(it) => ((it.error_code == 0).then_some(it.group_epoch), !it.members.is_empty()),
         reply => unreachable!("unexpected reply: {reply:?}"),
     };

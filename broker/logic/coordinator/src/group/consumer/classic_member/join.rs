@@ -22,7 +22,7 @@ use crate::group::consumer_protocol::{CONSUMER, subscription};
 use crate::group::record::{ClassicMemberMetadata, ConsumerGroupMemberMetadataValue};
 use crate::group::request::GroupReply;
 use crate::group::settings::MigrationPolicy;
-use crate::group::text::{kept, wire};
+use crate::group::text::{to_arc, wire};
 use crate::group::{At, GroupShard};
 use crate::shard::{Client, Millis, Outcome, Ticket};
 
@@ -37,12 +37,12 @@ pub(in crate::group) fn join(
         return Outcome::reply(join_error(client.version, &request.member_id, error));
     }
     let is_unknown = request.member_id.is_empty();
-    let id = if is_unknown { new_member_id(ticket.seed) } else { kept(&request.member_id) };
+    let id = if is_unknown { new_member_id(ticket.seed) } else { to_arc(&request.member_id) };
     let result = check_join(group, at, &id, request).and_then(|()| {
         if is_unknown && request.group_instance_id.is_none() && client.version >= MEMBER_ID_REQUIRED {
             return Ok(Outcome::reply(join_error(client.version, &id, ResponseError::MemberIdRequired)));
         }
-        take_in(group, at, &id, client, request)
+        join_member(group, at, &id, client, request)
     });
     result.unwrap_or_else(|error| Outcome::reply(join_error(client.version, "", error)))
 }
@@ -56,7 +56,7 @@ fn check_join(
     if at.settings.group_consumer_migration_policy == MigrationPolicy::Disabled {
         return Err(ResponseError::InconsistentGroupProtocol);
     }
-    if !group.has_room_for(id, request.group_instance_id.as_deref(), at.settings.group_consumer_max_size) {
+    if !group.has_capacity_for(id, request.group_instance_id.as_deref(), at.settings.group_consumer_max_size) {
         return Err(ResponseError::GroupMaxSizeReached);
     }
     let mut names = request.protocols.iter().map(|protocol| protocol.name.as_str());
@@ -74,18 +74,18 @@ fn is_supported_by_all(group: &ConsumerGroup, protocol: &str) -> bool {
 }
 
 /// The member joins, or joins again, and takes its next step towards the target assignment.
-fn take_in(
+fn join_member(
     group: &ConsumerGroup,
     at: At<'_>,
     id: &Arc<str>,
     client: &Client,
     request: &JoinGroupRequest,
 ) -> Result<Outcome<GroupShard>, ResponseError> {
-    let mut draft = Draft::new(&kept(&request.group_id), group, at);
+    let mut draft = Draft::new(&to_arc(&request.group_id), group, at);
     let mut is_last_consumer = false;
     if let Some(instance_id) = &request.group_instance_id {
         if !request.member_id.is_empty() {
-            check_static_member(group, id, &kept(instance_id)).map_err(|error| error.code())?;
+            check_static_member(group, id, &to_arc(instance_id)).map_err(|error| error.code())?;
         }
         if let Some((holder, member)) = group.static_member(instance_id) {
             let leaving = std::slice::from_ref(holder);
@@ -142,12 +142,12 @@ fn new_metadata(
     subscription: &ConsumerProtocolSubscription,
 ) -> ConsumerGroupMemberMetadataValue {
     let before = &before.metadata;
-    let topics: BTreeSet<Arc<str>> = subscription.topics.iter().map(kept).collect();
-    let rack_id = subscription.rack_id.as_ref().filter(|rack_id| !rack_id.is_empty()).map(kept);
+    let topics: BTreeSet<Arc<str>> = subscription.topics.iter().map(to_arc).collect();
+    let rack_id = subscription.rack_id.as_ref().filter(|rack_id| !rack_id.is_empty()).map(to_arc);
     let protocols = protocols(request);
     let protocols = protocols.iter().map(|protocol| (Arc::clone(&protocol.name), protocol.metadata.clone()));
     ConsumerGroupMemberMetadataValue {
-        instance_id: request.group_instance_id.as_ref().map(kept).or_else(|| before.instance_id.clone()),
+        instance_id: request.group_instance_id.as_ref().map(to_arc).or_else(|| before.instance_id.clone()),
         rack_id: rack_id.or_else(|| before.rack_id.clone()),
         client_id: Arc::clone(&client.id),
         client_host: Arc::clone(&client.host),

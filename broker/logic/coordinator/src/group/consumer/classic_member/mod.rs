@@ -40,14 +40,14 @@ pub(in crate::group) use leave::leave;
 pub(in crate::group) use sync::sync;
 
 /// A member that asks by the classic protocol.
-struct Asker<'a> {
+struct ClassicCaller<'a> {
     group: &'a ConsumerGroup,
     id: &'a Arc<str>,
     member: &'a Member,
     classic: &'a ClassicMemberMetadata,
 }
 
-impl<'a> Asker<'a> {
+impl<'a> ClassicCaller<'a> {
     /// Who claims to be a member of this generation.
     fn check(
         group: &'a ConsumerGroup,
@@ -73,10 +73,10 @@ impl<'a> Asker<'a> {
     }
 
     /// Other things are expected of the member than before.
-    fn expect(&self, group_id: &str, expected: impl FnOnce(&mut Timers)) -> GroupSoft {
+    fn update_timers(&self, group_id: &str, update: impl FnOnce(&mut Timers)) -> GroupSoft {
         let mut group = self.group.clone();
         let timers = group.soft.timers.or_default(self.id);
-        expected(timers);
+        update(timers);
         GroupSoft::Put(group_id.into(), Group::Consumer(Arc::new(group)))
     }
 

@@ -151,7 +151,7 @@ impl World {
                 self.groups.leave(&client.member);
             }
             Client::Classic(_) => {}
-            Client::Consumer(client) if client.instance_id.is_some() => _ = client.leave_for_a_while(&mut self.groups),
+            Client::Consumer(client) if client.instance_id.is_some() => _ = client.leave_temporarily(&mut self.groups),
             Client::Consumer(client) => _ = client.leave(&mut self.groups),
         }
     }

@@ -297,7 +297,7 @@ fn a_static_consumer_that_comes_back_with_the_classic_protocol_takes_its_group_a
     let mut groups = groups();
     let mut consumer = Consumer::new("new", &["a"]).with_instance_id("one");
     consumer.join(&mut groups);
-    consumer.leave_for_a_while(&mut groups);
+    consumer.leave_temporarily(&mut groups);
 
     let mut classic = Classic::new(&["a"]).with_instance_id("one");
     classic.join(&mut groups);
@@ -389,7 +389,7 @@ fn a_group_that_is_downgraded_while_partitions_move_rebalances() {
     classic_group(&mut groups, 1);
     let mut consumer = Consumer::new("new", &["a"]).with_instance_id("one");
     consumer.join(&mut groups);
-    consumer.leave_for_a_while(&mut groups);
+    consumer.leave_temporarily(&mut groups);
     let mut classic = Classic::new(&["a"]).with_instance_id("one");
     classic.poll(&mut groups);
     assert_eq!(listed(&mut groups), ("classic".into(), "PreparingRebalance".into()));

@@ -29,7 +29,7 @@ fn list(text: &str) -> Option<Vec<&str>> {
 
 fn beat(groups: &mut Groups, request: &[&str]) -> String {
     let &[id, epoch, instance_id, names, regex, owned] = request else { panic!("{request:?}") };
-    let says_everything = names != "-";
+    let is_full_request = names != "-";
     let parse = |partition: &str| {
         let (topic, index) = partition.split_once('-').expect("topic-partition");
         (topic_id(topic), index.parse().expect("a partition"))
@@ -41,7 +41,7 @@ fn beat(groups: &mut Groups, request: &[&str]) -> String {
         owned: list(owned).unwrap_or_default().into_iter().map(parse).collect(),
         ..Consumer::new(id, &list(names).unwrap_or_default())
     };
-    let response = groups.beat(if says_everything {
+    let response = groups.beat(if is_full_request {
         consumer.full_request().with_rebalance_timeout_ms(30_000)
     } else {
         let owned = consumer.full_request().topic_partitions.filter(|_| owned != "-");

@@ -86,9 +86,9 @@ fn measure(protocol: Protocol, members: usize, topics: usize, partitions: i32) -
 }
 
 fn commit(groups: &mut Groups, group: &str, topics: &[&str], partitions: i32) {
-    let rows = || (0..partitions).map(|index| OffsetCommitRequestPartition::default().with_partition_index(index));
+    let entries = || (0..partitions).map(|index| OffsetCommitRequestPartition::default().with_partition_index(index));
     let topic = |name: &&str| {
-        OffsetCommitRequestTopic::default().with_name(TopicName(wire(name))).with_partitions(rows().collect())
+        OffsetCommitRequestTopic::default().with_name(TopicName(wire(name))).with_partitions(entries().collect())
     };
     let request = OffsetCommitRequest::default()
         .with_group_id(GroupId(wire(group)))

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::super::member::{JOIN_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+use super::super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use super::super::owners::Owners;
 use super::*;
 
@@ -22,7 +22,7 @@ enum Event {
     Beat {
         client: usize,
         says: Says,
-        answer: Answer,
+        delivery: Delivery,
     },
     /// The next heartbeats speak of another subscription.
     Subscribe {
@@ -59,7 +59,7 @@ enum Says {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
+enum Delivery {
     Arrives,
     IsLost,
     /// The client asked again, as it does with everything it knows, and only the second answer came.
@@ -69,9 +69,10 @@ enum Answer {
 fn event() -> impl Strategy<Value = Event> {
     let client = 0..CLIENTS;
     let says = prop_oneof![1 => Just(Says::Nothing), 4 => Just(Says::Owned), 1 => Just(Says::Everything)];
-    let answer = prop_oneof![6 => Just(Answer::Arrives), 1 => Just(Answer::IsLost), 1 => Just(Answer::IsRepeated)];
+    let delivery =
+        prop_oneof![6 => Just(Delivery::Arrives), 1 => Just(Delivery::IsLost), 1 => Just(Delivery::IsRepeated)];
     prop_oneof![
-        20 => (client.clone(), says, answer).prop_map(|(client, says, answer)| Event::Beat { client, says, answer }),
+        20 => (client.clone(), says, delivery).prop_map(|(client, says, delivery)| Event::Beat { client, says, delivery }),
         2 => (client.clone(), 0..SUBSCRIPTIONS.len())
             .prop_map(|(client, subscription)| Event::Subscribe { client, subscription }),
         1 => client.clone().prop_map(|client| Event::Leave { client }),
@@ -113,7 +114,7 @@ impl World {
 
     fn happen(&mut self, event: Event) {
         match event {
-            Event::Beat { client, says, answer } => self.beat(client, says, answer),
+            Event::Beat { client, says, delivery } => self.beat(client, says, delivery),
             Event::Subscribe { client, subscription } => {
                 let (topics, regex) = SUBSCRIPTIONS[subscription];
                 self.clients[client].topics = topics.iter().map(|&topic| topic.into()).collect();
@@ -126,7 +127,7 @@ impl World {
             }
             Event::LeaveForAWhile { client } => {
                 if self.clients[client].instance_id.is_some() {
-                    self.clients[client].leave_for_a_while(&mut self.groups);
+                    self.clients[client].leave_temporarily(&mut self.groups);
                     self.clients[client].epoch = JOIN_EPOCH;
                 }
             }
@@ -154,24 +155,24 @@ impl World {
         self.groups.shard.groups.contains_key("group").then(|| self.groups.group().facts())
     }
 
-    fn beat(&mut self, index: usize, says: Says, answer: Answer) {
+    fn beat(&mut self, index: usize, says: Says, delivery: Delivery) {
         let client = &mut self.clients[index];
-        let says_everything = client.epoch == JOIN_EPOCH
+        let is_full_request = client.epoch == JOIN_EPOCH
             || says == Says::Everything
-            || answer == Answer::IsRepeated
+            || delivery == Delivery::IsRepeated
             || !self.is_subscribed[index];
-        let request = if says_everything {
+        let request = if is_full_request {
             client.full_request()
         } else if says == Says::Owned {
             client.request().with_topic_partitions(client.full_request().topic_partitions)
         } else {
             client.request()
         };
-        if answer == Answer::IsRepeated {
+        if delivery == Delivery::IsRepeated {
             self.groups.beat(request.clone());
         }
         let response = self.groups.beat(request);
-        if answer == Answer::IsLost {
+        if delivery == Delivery::IsLost {
             // A client that does not know says everything again.
             self.is_subscribed[index] = false;
             return;
@@ -179,7 +180,7 @@ impl World {
         match response.error_code {
             0 => {
                 client.obey(&response);
-                self.is_subscribed[index] |= says_everything;
+                self.is_subscribed[index] |= is_full_request;
             }
             // Unknown, fenced, or replaced: it abandons its partitions and joins again.
             25 | 69 | 82 | 110 | 111 => {
@@ -206,7 +207,7 @@ impl World {
             }
             let is_back =
                 self.member_epochs.insert(id.to_string(), member.epoch).is_some_and(|before| before > member.epoch);
-            assert!(!is_back || member.epoch == LEAVE_FOR_A_WHILE_EPOCH, "the epoch of {id} went back");
+            assert!(!is_back || member.epoch == STATIC_LEAVE_EPOCH, "the epoch of {id} went back");
         }
         assert_eq!(*group.owners(), from_scratch);
         self.member_epochs.retain(|id, _| group.member(id).is_some());
@@ -231,7 +232,7 @@ impl World {
         for _ in 0..40 {
             self.groups.advance(5_000);
             for client in 0..CLIENTS {
-                self.beat(client, Says::Owned, Answer::Arrives);
+                self.beat(client, Says::Owned, Delivery::Arrives);
                 self.check();
             }
         }

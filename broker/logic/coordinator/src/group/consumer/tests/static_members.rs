@@ -12,7 +12,7 @@ fn a_static_member_that_was_away_gets_its_partitions_back_under_another_member_i
     settle(&mut groups, &mut consumers);
     let [one, two] = &mut consumers;
     let (epoch, owned) = (groups.group().epoch, one.owned.clone());
-    assert_eq!(one.leave_for_a_while(&mut groups).member_epoch, -2);
+    assert_eq!(one.leave_temporarily(&mut groups).member_epoch, -2);
     two.beat(&mut groups);
     assert_eq!(two.owned.len(), 1, "nobody takes what it left");
 
@@ -29,7 +29,7 @@ fn a_static_member_that_does_not_come_back_in_time_is_gone() {
     let mut groups = groups(&[("a", 2)]);
     let mut consumer = Consumer::new("1", &["a"]).with_instance_id("i");
     consumer.join(&mut groups);
-    consumer.leave_for_a_while(&mut groups);
+    consumer.leave_temporarily(&mut groups);
     groups.advance(45_000);
     assert_eq!(groups.group().state_name(), "Empty");
 }
@@ -54,7 +54,7 @@ fn a_static_member_comes_back_to_a_full_group() {
     let mut groups = groups_with(settings, &[("a", 2)]);
     let mut consumer = Consumer::new("1", &["a"]).with_instance_id("i");
     consumer.join(&mut groups);
-    consumer.leave_for_a_while(&mut groups);
+    consumer.leave_temporarily(&mut groups);
     assert_eq!(groups.refusal(Consumer::new("2", &["a"]).with_instance_id("j").full_request()).0, 81);
     let mut again = Consumer::new("3", &["a"]).with_instance_id("i");
     again.join(&mut groups);

@@ -15,7 +15,7 @@ fn wanted(offset: i64, overrides: bool) -> CopiedOffset {
     CopiedOffset { topic_id, partition: 0, offset, leader_epoch: -1, metadata, overrides }
 }
 
-fn ask(groups: &mut Groups, wanted: CopiedOffset) -> Result<Copied, ResponseError> {
+fn send(groups: &mut Groups, wanted: CopiedOffset) -> Result<Copied, ResponseError> {
     match groups.call(GroupRequest::CopyOffsets { group: "g".into(), offsets: vec![wanted] }) {
         GroupReply::CopyOffsets(copied) => copied,
         other => panic!("{other:?}"),
@@ -24,7 +24,7 @@ fn ask(groups: &mut Groups, wanted: CopiedOffset) -> Result<Copied, ResponseErro
 
 /// Returns the offset that a consumer gets afterwards.
 fn bring(groups: &mut Groups, offset: i64, overrides: bool) -> i64 {
-    let after = ask(groups, wanted(offset, overrides)).unwrap().offsets[0].unwrap_or(-1);
+    let after = send(groups, wanted(offset, overrides)).unwrap().offsets[0].unwrap_or(-1);
     assert_eq!(groups.fetch(false, "g", "t", 0).0, after);
     after
 }
@@ -58,7 +58,7 @@ fn members_and_open_transactions_keep_copies_out() {
     let (mut groups, mut members) = (mirrored(), [Member::new("g", &["t"])]);
     bring(&mut groups, 5, true);
     groups.settle(&mut members);
-    assert_eq!(ask(&mut groups, wanted(8, true)), Ok(Copied { has_members: true, offsets: vec![Some(5)] }));
+    assert_eq!(send(&mut groups, wanted(8, true)), Ok(Copied { has_members: true, offsets: vec![Some(5)] }));
 
     groups.leave(&members[0]);
     assert_eq!(groups.commit_in_transaction("g", -1, "t", 30), 0);
@@ -86,12 +86,12 @@ fn an_offset_lasts_while_the_mirror_brings_it() {
 fn metadata_is_copied_within_its_limit() {
     let mut groups = mirrored();
     bring(&mut groups, 5, true);
-    ask(&mut groups, CopiedOffset { metadata: "other".into(), ..wanted(5, true) }).unwrap();
+    send(&mut groups, CopiedOffset { metadata: "other".into(), ..wanted(5, true) }).unwrap();
     let Some(GroupRecord::OffsetCommit { value: Some(value), .. }) = groups.records().pop() else {
         panic!("no offset")
     };
     assert_eq!((&*value.metadata, value.topic_id), ("other", topic_id("t")));
 
     let large = CopiedOffset { metadata: "x".repeat(5_000).into(), ..wanted(6, true) };
-    assert_eq!(ask(&mut groups, large), Err(ResponseError::OffsetMetadataTooLarge));
+    assert_eq!(send(&mut groups, large), Err(ResponseError::OffsetMetadataTooLarge));
 }

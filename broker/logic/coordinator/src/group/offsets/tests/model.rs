@@ -51,9 +51,9 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// Group, topic and partition, by their indexes.
-type Place = (usize, usize, i32);
+type OffsetKey = (usize, usize, i32);
 
-fn place(at: usize) -> Place {
+fn key_at(at: usize) -> OffsetKey {
     let partitions = PARTITIONS as usize;
     (at / partitions / TOPICS.len(), at / partitions % TOPICS.len(), (at % partitions) as i32)
 }
@@ -70,8 +70,8 @@ struct Model {
     groups: Groups,
     member: Member,
     topic_ids: [u128; TOPICS.len()],
-    committed: BTreeMap<Place, Known>,
-    pending: BTreeMap<i64, BTreeMap<Place, Known>>,
+    committed: BTreeMap<OffsetKey, Known>,
+    pending: BTreeMap<i64, BTreeMap<OffsetKey, Known>>,
 }
 
 impl Model {
@@ -92,22 +92,22 @@ impl Model {
         self.groups.set_topic_ids(&topics);
     }
 
-    fn forget(&mut self, is_gone: impl Fn(&Place) -> bool) {
-        self.committed.retain(|place, _| !is_gone(place));
+    fn forget(&mut self, is_gone: impl Fn(&OffsetKey) -> bool) {
+        self.committed.retain(|key, _| !is_gone(key));
         for offsets in self.pending.values_mut() {
-            offsets.retain(|place, _| !is_gone(place));
+            offsets.retain(|key, _| !is_gone(key));
         }
     }
 
-    fn is_pending(&self, place: &Place) -> bool {
-        self.pending.values().any(|offsets| offsets.contains_key(place))
+    fn is_pending(&self, key: &OffsetKey) -> bool {
+        self.pending.values().any(|offsets| offsets.contains_key(key))
     }
 
     fn take(&mut self, turn: usize, step: Step) {
         let since = self.groups.now;
         match step {
             Step::Commit { at, offset, generation_ago } => {
-                let (group, topic, partition) = place(at);
+                let (group, topic, partition) = key_at(at);
                 let mut request = commit_request(GROUPS[group], TOPICS[topic], partition, offset);
                 request.topics[0].topic_id = Uuid::from_u128(self.topic_ids[topic]);
                 if group == 2 {
@@ -123,7 +123,7 @@ impl Model {
                 }
             }
             Step::CommitInTransaction { at, offset, producer_id } => {
-                let (group, topic, partition) = place(at);
+                let (group, topic, partition) = key_at(at);
                 let producer = ProducerIdAndEpoch { producer_id, producer_epoch: 0 };
                 let mut request = transactional_request(producer, GROUPS[group], -1, TOPICS[topic], partition, offset);
                 if group == 2 {
@@ -137,29 +137,29 @@ impl Model {
             }
             Step::EndTransaction { producer_id, result } => {
                 self.groups.end_transaction(ProducerIdAndEpoch { producer_id, producer_epoch: 1 }, result);
-                for (place, offset) in self.pending.remove(&producer_id).unwrap_or_default() {
-                    let is_latest = self.committed.get(&place).is_none_or(|known| known.turn < offset.turn);
+                for (key, offset) in self.pending.remove(&producer_id).unwrap_or_default() {
+                    let is_latest = self.committed.get(&key).is_none_or(|known| known.turn < offset.turn);
                     if result == TransactionResult::Commit && is_latest {
-                        self.committed.insert(place, offset);
+                        self.committed.insert(key, offset);
                     }
                 }
             }
             Step::DeleteOffset { at } => {
-                let (group, topic, partition) = place(at);
+                let (group, topic, partition) = key_at(at);
                 if self.groups.delete_offset(GROUPS[group], TOPICS[topic], partition) == (0, Some(0)) {
-                    self.forget(|place| *place == (group, topic, partition));
+                    self.forget(|key| *key == (group, topic, partition));
                 }
             }
             Step::DeleteGroup { group } => {
                 let request = GroupRequest::DeleteGroup { group: GROUPS[group].into() };
                 if self.groups.call(request) == GroupReply::DeleteGroup(Ok(())) {
-                    self.forget(|place| place.0 == group);
+                    self.forget(|key| key.0 == group);
                 }
             }
             Step::RecreateTopic { topic } => {
                 self.topic_ids[topic] += 10;
                 self.publish_topics();
-                self.forget(|place| place.1 == topic);
+                self.forget(|key| key.1 == topic);
             }
             Step::Join => {
                 self.member = Member::new(GROUPS[2], &TOPICS[..1]);
@@ -182,8 +182,8 @@ impl Model {
     /// empty is for the group to say.
     fn expire(&mut self) {
         let (now, retention, check_interval) = (self.groups.now, 7 * DAY, 10 * MINUTE);
-        for (place, known) in self.committed.clone() {
-            let (group, topic, partition) = place;
+        for (key, known) in self.committed.clone() {
+            let (group, topic, partition) = key;
             let state = self.groups.shard.groups.get(GROUPS[group]);
             let start = match state.map(Group::retention_start) {
                 Some(RetentionStart::Empty(since)) => since - WALL_AT_ZERO,
@@ -191,11 +191,11 @@ impl Model {
                 Some(RetentionStart::Commit) | None => known.since,
             };
             let is_gone = self.groups.fetch(false, GROUPS[group], TOPICS[topic], partition).0 == -1;
-            assert!(!is_gone || now - start >= retention && !self.is_pending(&place), "{place:?} went too early");
-            let is_due = now - start >= retention + check_interval && !self.is_pending(&place);
-            assert!(is_gone || !is_due, "{place:?} has expired");
+            assert!(!is_gone || now - start >= retention && !self.is_pending(&key), "{key:?} went too early");
+            let is_due = now - start >= retention + check_interval && !self.is_pending(&key);
+            assert!(is_gone || !is_due, "{key:?} has expired");
             if is_gone {
-                self.committed.remove(&place);
+                self.committed.remove(&key);
             }
         }
     }
@@ -240,12 +240,12 @@ impl Model {
 
     fn check(&mut self) {
         for at in 0..GROUPS.len() * TOPICS.len() * PARTITIONS as usize {
-            let place = place(at);
-            let (group, topic, partition) = (GROUPS[place.0], TOPICS[place.1], place.2);
-            let committed = self.committed.get(&place).map_or(-1, |known| known.offset);
-            assert_eq!(self.groups.fetch(false, group, topic, partition), (committed, 0), "{place:?}");
-            let stable = if self.is_pending(&place) { (-1, 88) } else { (committed, 0) };
-            assert_eq!(self.groups.fetch(true, group, topic, partition), stable, "{place:?}");
+            let key = key_at(at);
+            let (group, topic, partition) = (GROUPS[key.0], TOPICS[key.1], key.2);
+            let committed = self.committed.get(&key).map_or(-1, |known| known.offset);
+            assert_eq!(self.groups.fetch(false, group, topic, partition), (committed, 0), "{key:?}");
+            let stable = if self.is_pending(&key) { (-1, 88) } else { (committed, 0) };
+            assert_eq!(self.groups.fetch(true, group, topic, partition), stable, "{key:?}");
         }
     }
 }

@@ -6,7 +6,7 @@ fn of_instance(id: &str, instance: &str) -> Thread {
     Thread { instance: Some(instance.into()), ..Thread::new(id, instance) }
 }
 
-fn leave_for_a_while(groups: &mut Groups, thread: &Thread) {
+fn leave_temporarily(groups: &mut Groups, thread: &Thread) {
     let response = send(groups, StreamsGroupHeartbeatRequest { member_epoch: -2, ..thread.request() }).0;
     assert_eq!((response.error_code, response.member_epoch), (0, -2));
 }
@@ -20,7 +20,7 @@ fn a_restarted_instance_gets_its_tasks_back_without_a_rebalance_even_in_a_full_g
         let mut restarted = of_instance(id, "p");
         assert_eq!(restarted.beat(&mut groups).error_code, 111);
 
-        leave_for_a_while(&mut groups, &threads[0]);
+        leave_temporarily(&mut groups, &threads[0]);
         groups.reload();
         assert_eq!(threads[1].beat(&mut groups).active_tasks, None);
         let request = StreamsGroupHeartbeatRequest { rebalance_timeout_ms: 1, ..restarted.request() };
@@ -35,7 +35,7 @@ fn a_restarted_instance_gets_its_tasks_back_without_a_rebalance_even_in_a_full_g
 fn an_instance_that_returns_as_another_process_causes_a_rebalance() {
     let (mut groups, mut thread) = (ready(), of_instance("1", "p"));
     thread.beat(&mut groups);
-    leave_for_a_while(&mut groups, &thread);
+    leave_temporarily(&mut groups, &thread);
     let mut restarted = Thread { process: "q".into(), ..of_instance("2", "p") };
     assert_eq!(restarted.beat(&mut groups).member_epoch, thread.epoch + 1);
 }
@@ -46,7 +46,7 @@ fn the_tasks_of_an_absent_instance_wait_until_its_session_ends_unless_it_had_to_
     first.beat(&mut groups);
     second.beat(&mut groups);
     first.beat(&mut groups);
-    leave_for_a_while(&mut groups, &first);
+    leave_temporarily(&mut groups, &first);
 
     for (wait_ms, expected) in [(44_999, vec![2, 3]), (1, vec![0, 1, 2, 3])] {
         groups.advance(wait_ms);
@@ -62,7 +62,7 @@ fn an_instance_with_more_tasks_than_fit_into_a_batch_returns_as_a_new_member() {
     thread.topology.subtopologies = (0..21).map(|id| part(&id.to_string(), &["in"], &[], &[], &[])).collect();
     let mut restarted = Thread { id: "2".into(), ..thread.clone() };
     assert_eq!([(); 2].map(|()| thread.beat(&mut groups).error_code), [0, 0]);
-    leave_for_a_while(&mut groups, &thread);
+    leave_temporarily(&mut groups, &thread);
     assert_eq!([(); 2].map(|()| restarted.beat(&mut groups).error_code), [0, 0]);
     assert_eq!(indexes(&restarted.active).len(), 21_000);
 }

@@ -15,7 +15,7 @@ fn joined(part: Subtopology, source_topics: &[i16], repartition_source_topics: &
 }
 
 /// The error or the status of a first member, and the topics to create.
-fn answer(groups: &mut Groups, subtopologies: Vec<Subtopology>) -> String {
+fn response_text(groups: &mut Groups, subtopologies: Vec<Subtopology>) -> String {
     let request = Thread { topology: Topology { epoch: 0, subtopologies }, ..Thread::new("1", "p") }.request();
     let group_id = groups.log.len().to_string().into();
     let (response, missing) = send(groups, StreamsGroupHeartbeatRequest { group_id, ..request });
@@ -66,7 +66,7 @@ fn internal_topics_get_kafkas_partition_counts_or_its_reason() {
         (vec![writer(), writer()], "-1"),
         (vec![writer(), reader(-5)], "-1"),
     ] {
-        assert_eq!(answer(&mut groups, topology), expected);
+        assert_eq!(response_text(&mut groups, topology), expected);
     }
 }
 
@@ -74,18 +74,18 @@ fn internal_topics_get_kafkas_partition_counts_or_its_reason() {
 fn a_hostile_topology_costs_bounded_memory_and_time() {
     let mut groups = groups(&TOPICS);
     let huge = vec![part("0", &["two"], &[], &["r"], &[]), part("1", &[], &[("r", i32::MAX)], &[], &["c"])];
-    assert!(answer(&mut groups, huge).ends_with("r=2147483647 c=2147483647"));
+    assert!(response_text(&mut groups, huge).ends_with("r=2147483647 c=2147483647"));
     let wide = (0..1_000).map(|id| part(&id.to_string(), &["large"], &[], &[], &[])).collect();
-    assert!(answer(&mut groups, wide).starts_with("0 2: The topology has 2000000 tasks"));
+    assert!(response_text(&mut groups, wide).starts_with("0 2: The topology has 2000000 tasks"));
     assert!(groups.shard.weight() < 1 << 20);
 
     let link = |at: i32| part(&at.to_string(), &[], &[(&format!("r{}", at + 1), 0)], &[&format!("r{at}")], &[]);
     let chain = (0..2_000).map(link).chain([part("first", &["two"], &[], &["r2000"], &[])]).collect();
-    assert!(answer(&mut groups, chain).starts_with("130 The topology is too large"));
+    assert!(response_text(&mut groups, chain).starts_with("130 The topology is too large"));
 
     groups.memory = 8 << 20;
     let many = (0..10).map(|id| part(&id.to_string(), &["large"], &[], &[], &[])).collect();
-    assert_eq!(answer(&mut groups, many), "15 The coordinator is out of memory.");
+    assert_eq!(response_text(&mut groups, many), "15 The coordinator is out of memory.");
 }
 
 fn any_part() -> impl Strategy<Value = Subtopology> {
@@ -104,8 +104,8 @@ proptest! {
     #[test]
     fn no_topology_causes_a_panic_and_a_refused_one_leaves_nothing(parts in prop::collection::vec(any_part(), 0..3)) {
         let mut groups = groups(&TOPICS[..2]);
-        let answer = answer(&mut groups, parts);
-        prop_assert_eq!(answer.starts_with('0'), !groups.log.is_empty());
+        let response_text = response_text(&mut groups, parts);
+        prop_assert_eq!(response_text.starts_with('0'), !groups.log.is_empty());
         groups.reload();
         groups.call(GroupRequest::DescribeStreamsGroup { group: "0".into() });
     }

@@ -105,7 +105,13 @@ struct Takers(BinaryHeap<Reverse<(usize, usize, usize)>>);
 
 impl Takers {
     fn new(subscribers: &[usize], sizes: &[usize]) -> Self {
-        Self(subscribers.iter().enumerate().map(|(place, &member)| Reverse((sizes[member], place, member))).collect())
+        Self(
+            subscribers
+                .iter()
+                .enumerate()
+                .map(|(position, &member)| Reverse((sizes[member], position, member)))
+                .collect(),
+        )
     }
 
     /// How many partitions the next one has, and who it is; it is taken to get one more.

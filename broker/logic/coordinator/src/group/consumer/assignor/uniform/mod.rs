@@ -52,9 +52,9 @@ impl Draft {
             for &id in &*spec.subscribed_topic_ids {
                 let topic = match topics.entry(id) {
                     Entry::Occupied(topic) => topic.into_mut(),
-                    Entry::Vacant(place) => {
+                    Entry::Vacant(entry) => {
                         let partitions = usize::try_from(group.partition_count(id)?).unwrap_or(0);
-                        place.insert(Topic { id, subscribers: Vec::new(), owners: vec![None; partitions] })
+                        entry.insert(Topic { id, subscribers: Vec::new(), owners: vec![None; partitions] })
                     }
                 };
                 topic.subscribers.push(member);

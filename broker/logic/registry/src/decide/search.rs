@@ -11,8 +11,8 @@ use super::Call;
 use crate::contract::Contract;
 use crate::definition::Definition;
 use crate::image::Parsed;
-use crate::record::{Prints, Version};
-use crate::request::{Offer, Which};
+use crate::record::{Digests, Version};
+use crate::request::{SubmittedSchema, VersionSelector};
 use crate::response::Response;
 use crate::subject;
 use crate::words::Words;
@@ -21,12 +21,12 @@ use crate::words::Words;
 const CANDIDATES_MAX: usize = 64;
 
 /// A client's schema for one subject.
-pub(super) struct Sought<'a> {
+pub(super) struct SearchedSchema<'a> {
     pub(super) subject: &'a str,
     /// The definition with the client's text, metadata and rules.
     pub(super) definition: Definition,
     /// The result of parsing. A text that cannot be parsed still matches an identical stored text.
-    pub(super) parsed: Result<(Parsed, Prints), Response>,
+    pub(super) parsed: Result<(Parsed, Digests), Response>,
     /// The text that a registration would store.
     pub(super) printed: Option<Arc<str>>,
     pub(super) normalize: bool,
@@ -34,7 +34,7 @@ pub(super) struct Sought<'a> {
 
 /// How closely two texts agree. Each degree includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Likeness {
+pub(super) enum MatchLevel {
     Text,
     /// The version has the text that a registration would store.
     Stored,
@@ -56,20 +56,24 @@ enum Indexes {
     Any,
 }
 
-impl Sought<'_> {
+impl SearchedSchema<'_> {
     pub(super) fn schema(&self) -> Result<&Schema, Response> {
         self.parsed.as_ref().map(|(schema, _)| &**schema).map_err(Response::clone)
     }
 
     /// The loosest match at which a registration reuses a stored version.
-    pub(super) fn likeness(&self) -> Likeness {
-        if self.normalize { Likeness::Normalized } else { Likeness::Sorted }
+    pub(super) fn match_level(&self) -> MatchLevel {
+        if self.normalize { MatchLevel::Normalized } else { MatchLevel::Sorted }
     }
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn sought<'s>(&self, subject: &'s str, offer: &Offer) -> Result<Sought<'s>, Response> {
-        let mut definition = offer.definition.clone();
+    pub(super) fn searched_schema<'s>(
+        &self,
+        subject: &'s str,
+        submitted: &SubmittedSchema,
+    ) -> Result<SearchedSchema<'s>, Response> {
+        let mut definition = submitted.definition.clone();
         if definition.text.trim().is_empty() {
             // A request with only metadata or rules applies them to the latest schema.
             let latest = self.newest(subject, false).next().filter(|_| !definition.contract.is_absent());
@@ -80,28 +84,28 @@ impl<'a> Call<'a> {
             link.version = self.newest(&link.target(subject).0, false).next().map_or(-1, Version::number);
         }
         let parsed = self.image.parse(subject, &definition, Origin::Stored).map_err(Response::invalid_schema);
-        let parsed = parsed.map(|schema| (Prints::of(&schema), schema)).map(|(prints, schema)| (schema, prints));
+        let parsed = parsed.map(|schema| (Digests::of(&schema), schema)).map(|(digests, schema)| (schema, digests));
         let normalize = self.request.has("normalize") || self.normalizes(subject);
         let printed = parsed.as_ref().ok().map(|(schema, _)| schema.text(normalize).into());
-        Ok(Sought { subject, definition, parsed, printed, normalize })
+        Ok(SearchedSchema { subject, definition, parsed, printed, normalize })
     }
 
     /// Parses a schema as a new version. Confluent's registry checks Avro's defaults only when it normalises, and producers rely on that.
-    pub(super) fn checked(&self, sought: &Sought<'_>) -> Result<Parsed, Response> {
-        let origin = match self.config(sought.subject, "validateNewSchemas") {
+    pub(super) fn parse_as_new(&self, searched: &SearchedSchema<'_>) -> Result<Parsed, Response> {
+        let origin = match self.config(searched.subject, "validateNewSchemas") {
             Some(Json::Bool(false)) => Origin::NewWithAnyNames,
-            _ if sought.normalize => Origin::New,
+            _ if searched.normalize => Origin::New,
             _ => Origin::NewWithAnyDefaults,
         };
-        let parse = |origin| self.image.parse(sought.subject, &sought.definition, origin);
-        let invalid = sought.schema().map(Schema::invalid_names).unwrap_or_default();
+        let parse = |origin| self.image.parse(searched.subject, &searched.definition, origin);
+        let invalid = searched.schema().map(Schema::invalid_names).unwrap_or_default();
         if invalid.is_empty() || origin == Origin::NewWithAnyNames {
             return parse(origin).map_err(Response::invalid_schema);
         }
 
         // An older registry may have accepted invalid Avro names. A new version may keep those that its subject has.
         let mut new: BTreeSet<&str> = invalid.into_iter().collect();
-        for version in self.newest(sought.subject, true).take(CANDIDATES_MAX) {
+        for version in self.newest(searched.subject, true).take(CANDIDATES_MAX) {
             let Ok(old) = self.image.parsed(version) else { continue };
             for name in old.invalid_names() {
                 new.remove(name);
@@ -119,55 +123,55 @@ impl<'a> Call<'a> {
 
     /// Looks a schema up in a subject.
     /// A failed lookup stops a producer, so any spelling matches, and the client need not repeat metadata and rules.
-    pub(super) fn look_up(&self, subject: &str, offer: &Offer) -> Result<&'a Version, Response> {
+    pub(super) fn look_up(&self, subject: &str, submitted: &SubmittedSchema) -> Result<&'a Version, Response> {
         let with_deleted = self.request.has("deleted");
-        self.version(subject, Which::Latest, with_deleted)?;
-        let sought = self.sought(subject, offer)?;
+        self.version(subject, VersionSelector::Latest, with_deleted)?;
+        let searched = self.searched_schema(subject, submitted)?;
         let mut versions: Vec<&Version> = self.newest(subject, with_deleted).collect();
         versions.sort_by_key(|version| version.is_deleted);
 
-        let (given, completed) = (&sought.definition.contract, self.completed(&sought));
-        let find = |fits: &dyn Fn(&Contract) -> bool| self.find(&sought, &versions, Likeness::Reprinted, fits);
+        let (given, completed) = (&searched.definition.contract, self.effective_contract(&searched));
+        let find = |fits: &dyn Fn(&Contract) -> bool| self.find(&searched, &versions, MatchLevel::Reprinted, fits);
         let found = find(&|stored| given.finds(stored))
             .or_else(|| find(&|stored| completed.finds(stored) || given.or(stored).finds(stored)));
-        found.ok_or_else(|| sought.schema().err().unwrap_or_else(Response::no_schema))
+        found.ok_or_else(|| searched.schema().err().unwrap_or_else(Response::no_schema))
     }
 
     /// The first of the best-matching versions.
     /// Skips versions whose id names another schema, so that no producer gets such an id.
     pub(super) fn find(
         &self,
-        sought: &Sought<'_>,
+        searched: &SearchedSchema<'_>,
         versions: &[&'a Version],
-        least: Likeness,
+        least: MatchLevel,
         fits: &dyn Fn(&Contract) -> bool,
     ) -> Option<&'a Version> {
         let fitting: Vec<&Version> = versions
             .iter()
-            .filter(|version| version.definition.has_frame_of(&sought.definition, sought.subject))
+            .filter(|version| version.definition.has_same_type_and_references(&searched.definition, searched.subject))
             .filter(|version| fits(&version.definition.contract) && self.image.owns_id(version))
             .copied()
             .collect();
-        let spellings = [Likeness::Printed, Likeness::Sorted, Likeness::Normalized];
-        let steps = [(Likeness::Text, Indexes::Any), (Likeness::Stored, Indexes::Any)]
+        let spellings = [MatchLevel::Printed, MatchLevel::Sorted, MatchLevel::Normalized];
+        let steps = [(MatchLevel::Text, Indexes::Any), (MatchLevel::Stored, Indexes::Any)]
             .into_iter()
             .chain(
                 [Indexes::Equal, Indexes::Fitting]
                     .into_iter()
                     .flat_map(|indexes| spellings.map(|degree| (degree, indexes))),
             )
-            .chain([(Likeness::Reprinted, Indexes::Any)]);
+            .chain([(MatchLevel::Reprinted, Indexes::Any)]);
         let mut steps = steps.filter(|(degree, _)| *degree <= least);
         steps.find_map(|(degree, indexes)| {
-            fitting.iter().find(|version| self.is_alike(sought, version, degree, indexes)).copied()
+            fitting.iter().find(|version| self.matches_at(searched, version, degree, indexes)).copied()
         })
     }
 
     /// Finds a version in the same context whose id the new version can share. `new` is the definition to store otherwise.
-    pub(super) fn find_in_context(&self, sought: &Sought<'_>, new: &Definition) -> Option<&'a Version> {
-        let compared = Words::of(&sought.schema().ok()?.compared(false));
-        let required = Words::required(compared, sought.definition.words());
-        let (context, contract) = (subject::context(sought.subject), new.contract.canonical());
+    pub(super) fn find_in_context(&self, searched: &SearchedSchema<'_>, new: &Definition) -> Option<&'a Version> {
+        let compared = Words::of(&searched.schema().ok()?.compared(false));
+        let required = Words::required(compared, searched.definition.words());
+        let (context, contract) = (subject::context(searched.subject), new.contract.canonical());
         let mut candidates: Vec<_> = self
             .image
             .all()
@@ -181,7 +185,7 @@ impl<'a> Call<'a> {
         let mut candidates: Vec<&Version> = candidates
             .into_iter()
             .map(|(_, _, version)| version)
-            .filter(|version| version.definition.has_frame_of(new, sought.subject))
+            .filter(|version| version.definition.has_same_type_and_references(new, searched.subject))
             .filter(|version| version.definition.contract.canonical() == contract)
             .filter(|version| self.image.owns_id(version) && seen.insert(version.id))
             .take(CANDIDATES_MAX)
@@ -189,11 +193,11 @@ impl<'a> Call<'a> {
 
         // A new version must not inherit a text that clients cannot load, or a GUID that names two schemas.
         let is_sound = |version: &Version| {
-            self.image.prints(version).is_some_and(|prints| !prints.has_flaw)
-                && self.image.rivals_for(version.guid).is_none()
+            self.image.digests(version).is_some_and(|digests| !digests.has_flaw)
+                && self.image.guid_conflict(version.guid).is_none()
         };
         loop {
-            let twin = self.find(sought, &candidates, sought.likeness(), &|_| true)?;
+            let twin = self.find(searched, &candidates, searched.match_level(), &|_| true)?;
             if is_sound(twin) {
                 return Some(twin);
             }
@@ -201,9 +205,15 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn is_alike(&self, sought: &Sought<'_>, version: &Version, degree: Likeness, indexes: Indexes) -> bool {
-        let prints = || {
-            let (new, stored) = (sought.parsed.as_ref().ok()?.1, self.image.prints(version)?);
+    fn matches_at(
+        &self,
+        searched: &SearchedSchema<'_>,
+        version: &Version,
+        degree: MatchLevel,
+        indexes: Indexes,
+    ) -> bool {
+        let digests = || {
+            let (new, stored) = (searched.parsed.as_ref().ok()?.1, self.image.digests(version)?);
             let agree = match indexes {
                 Indexes::Equal => new.indexes == stored.indexes,
                 Indexes::Fitting => new.indexes[0] == stored.indexes[1],
@@ -212,17 +222,17 @@ impl<'a> Call<'a> {
             agree.then_some((new, stored))
         };
         match degree {
-            Likeness::Text => version.definition.text == sought.definition.text,
-            Likeness::Stored => sought.printed.as_deref() == Some(&*version.definition.text),
-            Likeness::Printed => prints().is_some_and(|(new, stored)| new.plain == stored.plain),
-            Likeness::Sorted => {
-                sought.definition.format() != Some(Format::Protobuf)
-                    && prints().is_some_and(|(new, stored)| new.normalized == stored.plain)
+            MatchLevel::Text => version.definition.text == searched.definition.text,
+            MatchLevel::Stored => searched.printed.as_deref() == Some(&*version.definition.text),
+            MatchLevel::Printed => digests().is_some_and(|(new, stored)| new.plain == stored.plain),
+            MatchLevel::Sorted => {
+                searched.definition.format() != Some(Format::Protobuf)
+                    && digests().is_some_and(|(new, stored)| new.normalized == stored.plain)
             }
-            Likeness::Normalized => prints().is_some_and(|(new, stored)| new.normalized == stored.normalized),
-            Likeness::Reprinted => prints().is_some_and(|(new, stored)| {
+            MatchLevel::Normalized => digests().is_some_and(|(new, stored)| new.normalized == stored.normalized),
+            MatchLevel::Reprinted => digests().is_some_and(|(new, stored)| {
                 new.normalized == stored.normalized
-                    || sought.definition.is_serialized() && new.serialized == stored.serialized
+                    || searched.definition.is_serialized() && new.serialized == stored.serialized
             }),
         }
     }

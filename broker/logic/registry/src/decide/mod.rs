@@ -14,7 +14,7 @@ use crate::image::Image;
 use crate::level::Level;
 use crate::members::{number, object};
 use crate::record::{Record, Version};
-use crate::request::{Read, Request, Route, Which};
+use crate::request::{Read, Request, Route, VersionSelector};
 use crate::response::Response;
 use crate::subject;
 pub use rights::Need;
@@ -49,7 +49,7 @@ type Decision = Result<(Json, Vec<Record>), Response>;
 
 impl Image {
     /// Answers a request of a caller who has logged in.
-    pub fn answer(&self, request: &Request, settings: &Settings<'_>, now_ms: i64) -> Outcome {
+    pub fn respond(&self, request: &Request, settings: &Settings<'_>, now_ms: i64) -> Outcome {
         let call = Call { image: self, request, settings, now_ms };
         let outcome = call.outcome().unwrap_or_else(|response| Outcome { response, records: Vec::new() });
         self.trim_cache();
@@ -67,7 +67,7 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn outcome(&self) -> Result<Outcome, Response> {
-        if let Some(response) = self.answer_if_shared() {
+        if let Some(response) = self.respond_if_shared() {
             return Ok(Outcome { response, records: Vec::new() });
         }
         self.authorize()?;
@@ -82,7 +82,9 @@ impl<'a> Call<'a> {
             Route::IdsOfGuid(guid) => self.ids_of_guid(*guid)?,
             Route::Read(subject, read) => self.of_subject(&self.resolve_alias(subject)?, read)?,
             Route::GetSetting(kind, scope) => Response::ok(self.get_setting(*kind, scope)?),
-            Route::Register(subject, offer) => return self.write(self.with_room(self.register(subject, offer))),
+            Route::Register(subject, submitted) => {
+                return self.write(self.enforce_memory_limit(self.register(subject, submitted)));
+            }
             Route::Delete(subject, None) => return self.write(self.delete_subject(subject)),
             Route::Delete(subject, Some(which)) => return self.write(self.delete_version(subject, *which)),
             Route::DeleteContext(context) => return self.write(self.delete_context(context)),
@@ -91,7 +93,7 @@ impl<'a> Call<'a> {
                 return self.write(self.put_setting(*kind, scope, body));
             }
             Route::PutSetting(kind, scope, body) => {
-                return self.write(self.with_room(self.put_setting(*kind, scope, body)));
+                return self.write(self.enforce_memory_limit(self.put_setting(*kind, scope, body)));
             }
             Route::SkipIds(given) => {
                 let (highest, records) =
@@ -104,22 +106,22 @@ impl<'a> Call<'a> {
     }
 
     fn of_subject(&self, subject: &str, read: &Read) -> Result<Response, Response> {
-        let version = |which: &Which| self.version(subject, *which, self.request.has("deleted"));
+        let version = |which: &VersionSelector| self.version(subject, *which, self.request.has("deleted"));
         Ok(match read {
             Read::Versions => self.version_numbers(subject)?,
             Read::Version(which) => Response::ok(self.describe(version(which)?)?),
             Read::Text(which) => Response::ok(self.shown(version(which)?)?.text),
             Read::Referrers(which) => self.referrers(self.version(subject, *which, true)?)?,
             Read::WithMetadata => Response::ok(self.describe(self.with_metadata(subject)?)?),
-            Read::LookUp(offer) => Response::ok(self.describe(self.look_up(subject, offer)?)?),
-            Read::Compatibility(which, offer) => Response::ok(self.test_compatibility(subject, *which, offer)?),
+            Read::LookUp(submitted) => Response::ok(self.describe(self.look_up(subject, submitted)?)?),
+            Read::Compatibility(which, submitted) => Response::ok(self.test_compatibility(subject, *which, submitted)?),
         })
     }
 
     /// Refuses records that do not fit into the memory budget.
-    fn with_room(&self, decision: Decision) -> Decision {
+    fn enforce_memory_limit(&self, decision: Decision) -> Decision {
         let (body, records) = decision?;
-        if self.image.has_room_for(&records) {
+        if self.image.has_memory_for(&records) {
             return Ok((body, records));
         }
         let (stored, limit) = self.image.stored_bytes();
@@ -147,11 +149,11 @@ impl<'a> Call<'a> {
         self.image.versions(subject).rev().filter(move |version| with_deleted || !version.is_deleted)
     }
 
-    fn version(&self, subject: &str, which: Which, with_deleted: bool) -> Result<&'a Version, Response> {
+    fn version(&self, subject: &str, which: VersionSelector, with_deleted: bool) -> Result<&'a Version, Response> {
         let latest = self.newest(subject, with_deleted).next().ok_or_else(|| Response::no_subject(subject))?;
         match which {
-            Which::Latest => Ok(self.newest(subject, false).next().unwrap_or(latest)),
-            Which::Number(number) => {
+            VersionSelector::Latest => Ok(self.newest(subject, false).next().unwrap_or(latest)),
+            VersionSelector::Number(number) => {
                 let version = self.image.version(&(subject.to_owned(), number));
                 version
                     .filter(|version| with_deleted || !version.is_deleted)

@@ -33,7 +33,7 @@ impl<'a> Call<'a> {
         let mut versions: Vec<&Version> = self.with_prefix().collect();
         if self.request.has("latestOnly") {
             versions.reverse();
-            versions.dedup_by_key(|version| &version.place.0);
+            versions.dedup_by_key(|version| &version.key.0);
             versions.reverse();
         }
         let visible = versions.into_iter().filter(|version| self.may_see(version.subject()));
@@ -48,7 +48,7 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn referrers(&self, version: &Version) -> Result<Response, Response> {
-        let referrers = self.image.referrers(&version.place).filter(|referrer| !referrer.is_deleted);
+        let referrers = self.image.referrers(&version.key).filter(|referrer| !referrer.is_deleted);
         self.page(referrers.map(|referrer| referrer.id).collect::<BTreeSet<_>>().into_iter(), number)
     }
 
@@ -79,8 +79,8 @@ impl<'a> Call<'a> {
             IdPart::Text => Response::ok(self.shown(named)?.text),
             IdPart::Subjects => self.page(subjects(), Json::from)?,
             IdPart::Versions => {
-                let places: BTreeSet<_> = uses().map(|version| &version.place).collect();
-                self.page(places.into_iter(), |(subject, version)| {
+                let subject_versions: BTreeSet<_> = uses().map(|version| &version.key).collect();
+                self.page(subject_versions.into_iter(), |(subject, version)| {
                     object([("subject", subject.as_str().into()), ("version", number(*version))])
                 })?
             }
@@ -105,9 +105,9 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn by_guid(&self, guid: Digest) -> Result<Response, Response> {
-        if let Some(rivals) = self.image.rivals_for(guid) {
-            let [one, other] =
-                rivals.map(|it| format!("the id {} of the context {}", it.id, subject::name_of_context(it.context())));
+        if let Some(conflicting) = self.image.guid_conflict(guid) {
+            let [one, other] = conflicting
+                .map(|it| format!("the id {} of the context {}", it.id, subject::name_of_context(it.context())));
             let message = format!(
                 "Two different schemas have this GUID: {one}, and {other}. Permanently delete the schema that you do \
                  not want."
@@ -152,7 +152,9 @@ impl<'a> Call<'a> {
     /// A client that sends a descriptor caches the answer, and later reads it as one.
     fn wants_serialized(&self) -> bool {
         match (self.request.parameter("format"), &self.request.route) {
-            (None, Route::Register(_, offer) | Route::Read(_, Read::LookUp(offer))) => offer.definition.is_serialized(),
+            (None, Route::Register(_, submitted) | Route::Read(_, Read::LookUp(submitted))) => {
+                submitted.definition.is_serialized()
+            }
             (format, _) => format == Some("serialized"),
         }
     }

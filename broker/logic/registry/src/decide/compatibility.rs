@@ -7,7 +7,7 @@ use crate::contract::Contract;
 use crate::level::Level;
 use crate::members::object;
 use crate::record::Version;
-use crate::request::{Offer, Which};
+use crate::request::{SubmittedSchema, VersionSelector};
 use crate::response::Response;
 
 /// Maximum number of problems that an answer names for each direction.
@@ -17,19 +17,20 @@ impl Call<'_> {
     pub(super) fn test_compatibility(
         &self,
         subject: &str,
-        which: Option<Which>,
-        offer: &Offer,
+        which: Option<VersionSelector>,
+        submitted: &SubmittedSchema,
     ) -> Result<Json, Response> {
         let only = match which {
-            Some(Which::Number(number)) => {
-                Some(self.version(subject, Which::Number(number), false).map_err(|_| Response::no_version(number))?)
-            }
-            Some(Which::Latest) => self.newest(subject, false).next(),
+            Some(VersionSelector::Number(number)) => Some(
+                self.version(subject, VersionSelector::Number(number), false)
+                    .map_err(|_| Response::no_version(number))?,
+            ),
+            Some(VersionSelector::Latest) => self.newest(subject, false).next(),
             None => None,
         };
-        let sought = self.sought(subject, offer)?;
-        let schema = self.checked(&sought)?;
-        let problems = self.problems(subject, &schema, &self.completed(&sought), only);
+        let searched = self.searched_schema(subject, submitted)?;
+        let schema = self.parse_as_new(&searched)?;
+        let problems = self.problems(subject, &schema, &self.effective_contract(&searched), only);
 
         let is_compatible = Json::Bool(problems.is_empty());
         let messages = Json::Array(problems.into_iter().map(Json::String).collect());
@@ -60,7 +61,7 @@ impl Call<'_> {
         let group = |contract: &Contract| setting("compatibilityGroup").and_then(|name| contract.property(name));
 
         self.newest(subject, false)
-            .filter(|old| only.is_none_or(|only| only.place == old.place))
+            .filter(|old| only.is_none_or(|only| only.key == old.key))
             .filter(|old| group(&old.definition.contract) == group(contract))
             .take(if level.is_transitive() { usize::MAX } else { 1 })
             .map(|old| self.problems_with(old, new, level, is_lenient))
@@ -82,7 +83,8 @@ impl Call<'_> {
         let old_name = format!("the old schema (version {number})");
         let mut problems = Vec::new();
         let mut add = |found: Vec<Incompatibility>, lead: String, roles: [&str; 2]| {
-            problems.extend(found.iter().take(PROBLEMS_MAX).map(|problem| in_words(problem, &lead, roles, level)));
+            problems
+                .extend(found.iter().take(PROBLEMS_MAX).map(|problem| describe_problem(problem, &lead, roles, level)));
         };
         if level.is_backward() {
             let lead = format!("The new schema cannot read data of {old_name}");
@@ -96,7 +98,7 @@ impl Call<'_> {
     }
 }
 
-fn in_words(problem: &Incompatibility, lead: &str, [reader, writer]: [&str; 2], level: Level) -> String {
+fn describe_problem(problem: &Incompatibility, lead: &str, [reader, writer]: [&str; 2], level: Level) -> String {
     let Incompatibility { rule, path, message } = problem;
     // The patterns omit the first letter, so that they match both "the" and "The".
     let message = message

@@ -7,7 +7,7 @@ use milena_schema::Format;
 
 use super::Call;
 use crate::record::Version;
-use crate::request::{Offer, Read, Route, Which};
+use crate::request::{Read, Route, SubmittedSchema, VersionSelector};
 use crate::response::Response;
 use crate::subject;
 
@@ -49,10 +49,10 @@ impl<'a> Call<'a> {
             | Route::IdsOfGuid(_) => return Ok(()),
         };
         self.require(&need)?;
-        if let Route::Register(subject, offer)
-        | Route::Read(subject, Read::LookUp(offer) | Read::Compatibility(_, offer)) = &self.request.route
+        if let Route::Register(subject, submitted)
+        | Route::Read(subject, Read::LookUp(submitted) | Read::Compatibility(_, submitted)) = &self.request.route
         {
-            return self.authorize_references(subject, offer);
+            return self.authorize_references(subject, submitted);
         }
         Ok(())
     }
@@ -62,20 +62,24 @@ impl<'a> Call<'a> {
     }
 
     /// The answer to a request that only finds a shared version. It needs no right on the subject.
-    pub(super) fn answer_if_shared(&self) -> Option<Response> {
+    pub(super) fn respond_if_shared(&self) -> Option<Response> {
         let (Route::Read(subject, _) | Route::Register(subject, _)) = &self.request.route else { return None };
         if !self.image.versions(subject).any(|version| self.is_shared(version))
             || self.resolve_alias(subject).ok()? != *subject
         {
             return None;
         }
-        let is_open = |offer: &Offer| self.closed_references(subject, offer).all(|target| self.may_see(&target));
+        let is_open = |submitted: &SubmittedSchema| {
+            self.closed_references(subject, submitted).all(|target| self.may_see(&target))
+        };
         let version = match &self.request.route {
             Route::Read(_, Read::Version(which) | Read::Text(which)) => {
                 self.version(subject, *which, self.request.has("deleted")).ok()
             }
-            Route::Read(_, Read::LookUp(offer)) if is_open(offer) => self.look_up(subject, offer).ok(),
-            Route::Register(_, offer) if is_open(offer) => self.known(&self.sought(subject, offer).ok()?, offer),
+            Route::Read(_, Read::LookUp(submitted)) if is_open(submitted) => self.look_up(subject, submitted).ok(),
+            Route::Register(_, submitted) if is_open(submitted) => {
+                self.known(&self.searched_schema(subject, submitted).ok()?, submitted)
+            }
             _ => None,
         };
         let version = version.filter(|version| self.is_shared(version))?;
@@ -89,11 +93,11 @@ impl<'a> Call<'a> {
     fn is_shared(&self, version: &Version) -> bool {
         let is_import =
             version.definition.format() == Some(Format::Protobuf) && version.subject().strip_suffix(".proto").is_some();
-        is_import || self.image.referrers(&version.place).next().is_some()
+        is_import || self.image.referrers(&version.key).next().is_some()
     }
 
-    fn authorize_references(&self, subject: &str, offer: &Offer) -> Result<(), Response> {
-        let mut targets = self.closed_references(subject, offer);
+    fn authorize_references(&self, subject: &str, submitted: &SubmittedSchema) -> Result<(), Response> {
+        let mut targets = self.closed_references(subject, submitted);
         targets.try_for_each(|target| self.require(&Need::Describe(subject::topic(&target).to_owned())))
     }
 
@@ -101,11 +105,11 @@ impl<'a> Call<'a> {
     fn closed_references<'b>(
         &'b self,
         subject: &'b str,
-        offer: &'b Offer,
+        submitted: &'b SubmittedSchema,
     ) -> impl Iterator<Item = String> + use<'a, 'b> {
-        let targets = offer.definition.references.iter().map(|link| link.target(subject));
+        let targets = submitted.definition.references.iter().map(|link| link.target(subject));
         targets.filter_map(|(target, number)| {
-            let which = if number == -1 { Which::Latest } else { Which::Number(number) };
+            let which = if number == -1 { VersionSelector::Latest } else { VersionSelector::Number(number) };
             (!self.version(&target, which, true).is_ok_and(|version| self.is_shared(version))).then_some(target)
         })
     }

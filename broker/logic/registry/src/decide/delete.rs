@@ -8,18 +8,18 @@ use milena_schema::Json;
 use super::{Call, Decision};
 use crate::members::{number, object};
 use crate::record::{Key, Kind, Record, Version};
-use crate::request::Which;
+use crate::request::VersionSelector;
 use crate::response::Response;
 use crate::subject;
 
 impl Call<'_> {
-    pub(super) fn delete_version(&self, subject: &str, which: Which) -> Decision {
+    pub(super) fn delete_version(&self, subject: &str, which: VersionSelector) -> Decision {
         let is_permanent = self.request.has("permanent");
         let version = match which {
-            Which::Latest if is_permanent => {
+            VersionSelector::Latest if is_permanent => {
                 self.newest(subject, true).next().ok_or_else(|| Response::no_subject(subject))?
             }
-            _ => self.version(subject, which, which != Which::Latest)?,
+            _ => self.version(subject, which, which != VersionSelector::Latest)?,
         };
         self.check_writable(subject)?;
         let name = format!("Subject '{subject}' Version {}", version.number());
@@ -38,7 +38,10 @@ impl Call<'_> {
             ));
         }
         self.check_deletable(&[version])?;
-        Ok((number(version.number()), if is_permanent { self.erased(version) } else { self.hidden(version) }))
+        Ok((
+            number(version.number()),
+            if is_permanent { self.hard_delete_records(version) } else { self.soft_delete_records(version) },
+        ))
     }
 
     pub(super) fn delete_subject(&self, subject: &str) -> Decision {
@@ -61,10 +64,10 @@ impl Call<'_> {
             let kinds =
                 [Kind::Config, Kind::Mode].into_iter().filter(|kind| self.image.setting(*kind, subject).is_some());
             let settings = kinds.flat_map(|kind| self.image.records(&Key::Setting(kind, subject.to_owned()), None));
-            versions.iter().flat_map(|version| self.erased(version)).chain(settings).collect()
+            versions.iter().flat_map(|version| self.hard_delete_records(version)).chain(settings).collect()
         } else if self.image.stored_numbers(subject).count() > self.image.versions(subject).count() {
             // An earlier DELETE_SUBJECT record must not be replaced: without it, cleared versions could return.
-            versions.iter().flat_map(|version| self.hidden(version)).collect()
+            versions.iter().flat_map(|version| self.soft_delete_records(version)).collect()
         } else {
             let value = object([("subject", subject.into()), ("version", number(last.number()))]);
             self.image.records(&Key::DeleteSubject(subject.to_owned()), Some(&value))
@@ -87,9 +90,9 @@ impl Call<'_> {
     /// Refuses to rewrite or remove the record that decides which of two schemas an id names.
     pub(super) fn check_movable(&self, version: &Version) -> Result<(), Response> {
         let (context, id) = (version.context(), version.id);
-        let is_first = self.image.named(context, id).is_some_and(|first| first.place == version.place);
-        let Some(rival) = self.image.rival(context, id).filter(|_| is_first) else { return Ok(()) };
-        let (subject, number) = &rival.place;
+        let is_first = self.image.named(context, id).is_some_and(|first| first.key == version.key);
+        let Some(conflicting) = self.image.id_conflict(context, id).filter(|_| is_first) else { return Ok(()) };
+        let (subject, number) = &conflicting.key;
         let name = if self.may_see(subject) {
             format!("version {number} of subject {subject}")
         } else {
@@ -102,13 +105,13 @@ impl Call<'_> {
     }
 
     fn check_deletable(&self, versions: &[&Version]) -> Result<(), Response> {
-        let places: BTreeSet<_> = versions.iter().map(|version| &version.place).collect();
+        let subject_versions: BTreeSet<_> = versions.iter().map(|version| &version.key).collect();
         for version in versions {
             // A soft-deleted schema is still served by id, so its references must not be deleted permanently.
             let mut referrers =
-                self.image.referrers(&version.place).filter(|referrer| !places.contains(&referrer.place));
+                self.image.referrers(&version.key).filter(|referrer| !subject_versions.contains(&referrer.key));
             if referrers.any(|referrer| version.is_deleted || !referrer.is_deleted) {
-                let (subject, number) = &version.place;
+                let (subject, number) = &version.key;
                 let key = format!("{{magic=1,keytype=SCHEMA,subject={subject},version={number}}}");
                 return Err(Response::error(422, 42206, format!("One or more references exist to the schema {key}.")));
             }
@@ -117,16 +120,16 @@ impl Call<'_> {
         Ok(())
     }
 
-    fn hidden(&self, version: &Version) -> Vec<Record> {
-        self.image.records(&Key::Schema(version.place.clone()), Some(&version.to_value(true)))
+    fn soft_delete_records(&self, version: &Version) -> Vec<Record> {
+        self.image.records(&Key::Schema(version.key.clone()), Some(&version.to_value(true)))
     }
 
     /// The records that delete a version permanently: first the reservation of its id, then the tombstone.
-    fn erased(&self, version: &Version) -> Vec<Record> {
+    fn hard_delete_records(&self, version: &Version) -> Vec<Record> {
         let named = self.image.named(version.context(), version.id).unwrap_or(version);
         let id = (version.context().to_owned(), version.id);
-        let mut records = self.image.reserving(id, self.image.reservation_of(named), self.now_ms);
-        records.extend(self.image.records(&Key::Schema(version.place.clone()), None));
+        let mut records = self.image.reservation_records(id, self.image.reservation_of(named), self.now_ms);
+        records.extend(self.image.records(&Key::Schema(version.key.clone()), None));
         records
     }
 }

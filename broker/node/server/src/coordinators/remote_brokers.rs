@@ -31,7 +31,7 @@ pub(super) type Errors = BTreeMap<(Arc<str>, i32), ResponseError>;
 
 /// A transaction whose markers are being written.
 #[derive(Clone, Copy)]
-pub(super) struct Ended {
+pub(super) struct EndedTransaction {
     pub(super) producer: ProducerIdAndEpoch,
     pub(super) end: EndTransactionMarker,
     pub(super) transaction_version: i16,
@@ -40,7 +40,7 @@ pub(super) struct Ended {
 }
 
 /// The way to the partitions and coordinators of other brokers.
-pub(super) struct Elsewhere {
+pub(super) struct RemoteBrokers {
     /// `node.id` of this broker.
     pub(super) id: i32,
     replicas: Arc<Replicas>,
@@ -48,15 +48,20 @@ pub(super) struct Elsewhere {
     additions: Arc<Batches<AdditionSender>>,
 }
 
-impl Elsewhere {
+impl RemoteBrokers {
     pub(super) fn new(brokers: Arc<Brokers>, replicas: Arc<Replicas>) -> Arc<Self> {
         let (id, markers) = (brokers.id, Batches::new(MarkerSender(Arc::clone(&brokers))));
         Arc::new(Self { id, replicas, markers, additions: Batches::new(AdditionSender(brokers)) })
     }
 
     /// Has another broker write markers into partitions that it leads. Answers an error for each that was not written.
-    pub(super) async fn write_markers(&self, broker: i32, transaction: Ended, partitions: &Partitions) -> Errors {
-        let Ended { producer, end, transaction_version, number } = transaction;
+    pub(super) async fn write_markers(
+        &self,
+        broker: i32,
+        transaction: EndedTransaction,
+        partitions: &Partitions,
+    ) -> Errors {
+        let EndedTransaction { producer, end, transaction_version, number } = transaction;
         let topic = |(name, indexes): (&Arc<str>, &BTreeSet<i32>)| {
             let topics = &self.replicas.image().topics;
             let leader_epoch = |index: &i32| topics.partition(name, *index).map_or(-1, |it| it.leader_epoch);
@@ -76,20 +81,22 @@ impl Elsewhere {
             transaction_version: transaction_version as i8,
             transaction_number: number,
         };
-        let answer = if self.replicas.image().features.takes_markers_together() {
+        let response = if self.replicas.image().features.takes_markers_together() {
             self.markers.call(broker, marker).await
         } else {
-            self.markers.ask_alone(broker, marker).await
+            self.markers.call_unbatched(broker, marker).await
         };
-        let Some(topics) = answer.flatten() else {
+        let Some(topics) = response.flatten() else {
             return all(partitions, ResponseError::NetworkException);
         };
 
         // A partition without a row was not written.
         let mut errors = all(partitions, ResponseError::UnknownServerError);
-        for (name, row) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |row| (&topic.name, row))) {
-            let partition = (Arc::from(name.as_str()), row.partition_index);
-            match ResponseError::try_from_code(row.error_code) {
+        for (name, result) in
+            topics.iter().flat_map(|topic| topic.partitions.iter().map(move |result| (&topic.name, result)))
+        {
+            let partition = (Arc::from(name.as_str()), result.partition_index);
+            match ResponseError::try_from_code(result.error_code) {
                 None => _ = errors.remove(&partition),
                 Some(error) => _ = errors.insert(partition, error),
             }
@@ -115,17 +122,18 @@ impl Elsewhere {
             .with_producer_epoch(producer.producer_epoch)
             .with_verify_only(verify_only)
             .with_topics(partitions.iter().map(topic).collect());
-        let answer = self.additions.call(coordinator, transaction).await;
-        let topics = match answer.unwrap_or(Err(ResponseError::CoordinatorNotAvailable)) {
+        let response = self.additions.call(coordinator, transaction).await;
+        let topics = match response.unwrap_or(Err(ResponseError::CoordinatorNotAvailable)) {
             Ok(topics) => topics,
             Err(error) => return all(partitions, error),
         };
 
-        let rows = topics.iter().flat_map(|topic| topic.results_by_partition.iter().map(move |row| (&topic.name, row)));
+        let results =
+            topics.iter().flat_map(|topic| topic.results_by_partition.iter().map(move |result| (&topic.name, result)));
         let mut errors = Errors::new();
-        errors.extend(rows.filter_map(|(name, row)| {
-            let error = ResponseError::try_from_code(row.partition_error_code)?;
-            Some(((Arc::from(&***name), row.partition_index), error))
+        errors.extend(results.filter_map(|(name, result)| {
+            let error = ResponseError::try_from_code(result.partition_error_code)?;
+            Some(((Arc::from(&***name), result.partition_index), error))
         }));
         errors
     }
@@ -134,23 +142,23 @@ impl Elsewhere {
 struct MarkerSender(Arc<Brokers>);
 
 impl Sender for MarkerSender {
-    type Question = WritableTxnMarker;
-    type Answer = Option<Vec<WritableTxnMarkerTopicResult>>;
+    type Item = WritableTxnMarker;
+    type Response = Option<Vec<WritableTxnMarkerTopicResult>>;
 
-    fn key(question: &WritableTxnMarker) -> i64 {
-        question.producer_id
+    fn key(item: &WritableTxnMarker) -> i64 {
+        item.producer_id
     }
 
-    async fn send(&self, broker: i32, markers: Vec<WritableTxnMarker>) -> Vec<Self::Answer> {
+    async fn send(&self, broker: i32, markers: Vec<WritableTxnMarker>) -> Vec<Self::Response> {
         let request = WriteTxnMarkersRequest { markers };
-        let asked = async {
+        let exchange = async {
             let version = self.0.version(broker, ApiKey::WriteTxnMarkers, MARKERS_VERSION).await?;
             let mut body = BytesMut::new();
             request.encode(&mut body, version).map_err(io::Error::other)?;
-            let mut answer = self.0.call(broker, ApiKey::WriteTxnMarkers as i16, version, &body).await?;
-            WriteTxnMarkersResponse::decode(&mut answer, version).map_err(io::Error::other)
+            let mut bytes = self.0.call(broker, ApiKey::WriteTxnMarkers as i16, version, &body).await?;
+            WriteTxnMarkersResponse::decode(&mut bytes, version).map_err(io::Error::other)
         };
-        let mut response = asked.await.unwrap_or_else(|error| {
+        let mut response = exchange.await.unwrap_or_else(|error| {
             tracing::debug!(target: "kafka.coordinator.transaction", "broker {broker} has written no markers: {error}");
             WriteTxnMarkersResponse::default()
         });
@@ -166,29 +174,29 @@ impl Sender for MarkerSender {
 struct AdditionSender(Arc<Brokers>);
 
 impl Sender for AdditionSender {
-    type Question = AddPartitionsToTxnTransaction;
-    type Answer = Result<Vec<AddPartitionsToTxnTopicResult>, ResponseError>;
+    type Item = AddPartitionsToTxnTransaction;
+    type Response = Result<Vec<AddPartitionsToTxnTopicResult>, ResponseError>;
 
-    fn key(question: &Self::Question) -> i64 {
-        i64::from(crc32c::crc32c(question.transactional_id.as_bytes()))
+    fn key(item: &Self::Item) -> i64 {
+        i64::from(crc32c::crc32c(item.transactional_id.as_bytes()))
     }
 
-    async fn send(&self, coordinator: i32, transactions: Vec<Self::Question>) -> Vec<Self::Answer> {
+    async fn send(&self, coordinator: i32, transactions: Vec<Self::Item>) -> Vec<Self::Response> {
         let request = AddPartitionsToTxnRequest::default().with_transactions(transactions);
-        let asked = async {
+        let exchange = async {
             let mut body = BytesMut::new();
             request.encode(&mut body, ADD_PARTITIONS_VERSION).map_err(io::Error::other)?;
             let key = ApiKey::AddPartitionsToTxn as i16;
-            let mut answer = self.0.call(coordinator, key, ADD_PARTITIONS_VERSION, &body).await?;
-            AddPartitionsToTxnResponse::decode(&mut answer, ADD_PARTITIONS_VERSION).map_err(io::Error::other)
+            let mut bytes = self.0.call(coordinator, key, ADD_PARTITIONS_VERSION, &body).await?;
+            AddPartitionsToTxnResponse::decode(&mut bytes, ADD_PARTITIONS_VERSION).map_err(io::Error::other)
         };
-        let mut response = asked.await.unwrap_or_else(|error| {
+        let mut response = exchange.await.unwrap_or_else(|error| {
             tracing::debug!(target: "kafka.coordinator.transaction", "the coordinator, broker {coordinator}, did not respond: {error}");
             AddPartitionsToTxnResponse::default()
         });
 
         let error = ResponseError::try_from_code(response.error_code).unwrap_or(ResponseError::CoordinatorNotAvailable);
-        let result_of = |transaction: &Self::Question| {
+        let result_of = |transaction: &Self::Item| {
             let mut results = response.results_by_transaction.iter_mut();
             let result = results.find(|result| result.transactional_id == transaction.transactional_id);
             result.map(|result| std::mem::take(&mut result.topic_results)).ok_or(error)
