@@ -92,11 +92,14 @@ impl Effects {
 
     async fn write_markers(&self, transactional_id: &Arc<str>, transaction: EndedTransaction, partitions: Partitions) {
         let EndedTransaction { producer, end: marker, .. } = transaction;
-        let (mut remaining, mut backoff) = (partitions, RETRY_BACKOFF.0);
+        let mut remaining = partitions;
+        let mut backoff = RETRY_BACKOFF.0;
         let mut warn_at = Some(Instant::now() + WARN_AFTER);
+
         // The next coordinator writes its own markers. One of ours that came after those could end the next transaction.
         while self.transactions.epoch_of(transactional_id) == Some(marker.coordinator_epoch) {
-            let (mut written, mut to_retry) = (Partitions::new(), Partitions::new());
+            let mut written = Partitions::new();
+            let mut to_retry = Partitions::new();
             for (topic, index, result) in self.write_once(&remaining, transaction).await {
                 let outcome = marker_outcome(result, self.markers.is_known(&topic, index));
                 let partitions = match outcome {
@@ -116,6 +119,7 @@ impl Effects {
                 }
                 partitions.entry(topic).or_default().insert(index);
             }
+
             // Also when there was nothing to write: a transaction without partitions ends, too.
             if !written.is_empty() || to_retry.is_empty() {
                 self.report(transactional_id, producer, marker.coordinator_epoch, written).await;
@@ -123,6 +127,7 @@ impl Effects {
             if to_retry.is_empty() {
                 return;
             }
+
             remaining = to_retry;
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(RETRY_BACKOFF.1);
@@ -136,20 +141,29 @@ impl Effects {
         partitions: &Partitions,
         transaction: EndedTransaction,
     ) -> Vec<(Arc<str>, i32, Result<(), ResponseError>)> {
-        let (mut local, mut remote) = (Vec::new(), BTreeMap::<i32, Partitions>::new());
+        let mut local = Vec::new();
+        let mut remote = BTreeMap::<i32, Partitions>::new();
         for (topic, index) in each(partitions) {
             match self.markers.remote_leader(&topic, index, self.brokers.id) {
                 Some(broker) => _ = remote.entry(broker).or_default().entry(topic).or_default().insert(index),
                 None => local.push((topic, index)),
             }
         }
+
         let local = async {
             // A local append is never given up, so it cannot come after its retry.
-            let (EndedTransaction { producer, end, transaction_version, .. }, number, leadership) =
-                (transaction, None, None);
+            let EndedTransaction { producer, end, transaction_version, .. } = transaction;
             let mut markers = Vec::with_capacity(local.len());
             for (topic, index) in &local {
-                markers.push(Marker { topic, index: *index, producer, end, transaction_version, number, leadership });
+                markers.push(Marker {
+                    topic,
+                    index: *index,
+                    producer,
+                    end,
+                    transaction_version,
+                    number: None,
+                    leadership: None,
+                });
             }
             let written = self.markers.write_all(markers.into_iter()).await;
             local.into_iter().zip(written).map(|((topic, index), written)| (topic, index, written)).collect::<Vec<_>>()
@@ -162,6 +176,7 @@ impl Effects {
             };
             each(&partitions).map(result).collect::<Vec<_>>()
         });
+
         let (mut written, others) = futures_util::future::join(local, join_all(remote)).await;
         written.extend(others.into_iter().flatten());
         written

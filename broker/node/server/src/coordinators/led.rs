@@ -164,6 +164,7 @@ impl<S: Shard> LedShard<S> {
             self.is_loaded.send_replace(true);
             self.serve().await;
         }
+
         // Dropping the parked requests answers them.
         *self.status.lock().await = Status::Ended;
         self.has_ended.store(true, Ordering::Release);
@@ -186,7 +187,8 @@ impl<S: Shard> LedShard<S> {
 
     /// Loads the shard, and begins again after a failure that passes. `None` if it fails for good, or the leadership ends.
     async fn load_with_retries(self: &Arc<Self>) -> Option<Active<S>> {
-        let (name, mut has_warned) = (&self.partition.topic_partition, false);
+        let name = &self.partition.topic_partition;
+        let mut has_warned = false;
         while !self.has_ended() {
             let this = Arc::clone(self);
             match milena_replica::env::spawn_blocking(move || this.load()).await.ok()? {
@@ -196,7 +198,8 @@ impl<S: Shard> LedShard<S> {
                     break;
                 }
                 Err(error) if error.is_retriable() => {
-                    if !std::mem::replace(&mut has_warned, true) {
+                    if !has_warned {
+                        has_warned = true;
                         tracing::warn!(
                             target: "kafka.coordinator",
                             "Cannot load the coordinator state from {name} yet; retrying: {error}"
@@ -250,6 +253,7 @@ impl<S: Shard> LedShard<S> {
         let end = self.partition.reader().log_end_offset();
         let mut shard = S::new(self.leader_epoch);
         load(&self.partition, &mut shard, end)?;
+
         let seeds = StdRng::seed_from_u64(self.context.seed(&self.partition.topic_partition, self.leader_epoch));
         let mut memory = ShardUsage::new(&self.context.memory);
         memory.set_bytes(shard.weight());
@@ -317,6 +321,7 @@ impl<S: Shard> LedShard<S> {
         if !*self.is_loaded.borrow() {
             let _ = tokio::time::timeout(LOAD_WAIT_MAX, self.is_loaded.subscribe().wait_for(|loaded| *loaded)).await;
         }
+
         let mut status = self.status.lock().await;
         let active = match &mut *status {
             _ if self.has_ended() => return Deferred::Now(Err(ResponseError::NotCoordinator)),
@@ -324,14 +329,16 @@ impl<S: Shard> LedShard<S> {
             Status::Loading => return Deferred::Now(Err(ResponseError::CoordinatorLoadInProgress)),
             Status::Ended => return Deferred::Now(Err(ResponseError::NotCoordinator)),
         };
+
         active.tickets += 1;
         active.shard.on_high_watermark(self.partition.high_watermark());
         let ticket = Ticket { id: active.tickets, seed: active.seeds.next_u64() };
         let outcome = self.context.with_moment(|at| active.shard.decide(at, ticket, request));
         let (reply, wait) = match self.execute_with_fallback(active, ticket, outcome, origin).await {
-            Ok(settled) => settled,
+            Ok(executed) => executed,
             Err(error) => return Deferred::Now(Err(error)),
         };
+
         // Not before: a caller that goes away while the log is busy must leave no trace.
         let parked = reply.is_none().then(|| {
             let (sender, receiver) = oneshot::channel();
@@ -342,6 +349,7 @@ impl<S: Shard> LedShard<S> {
             self.wake.notify_one();
         }
         drop(status);
+
         match (reply, parked, wait) {
             (Some(reply), _, None) => Deferred::Now(Ok(reply)),
             (Some(reply), _, Some(wait)) => {
@@ -367,6 +375,7 @@ impl<S: Shard> LedShard<S> {
     ) -> Result<Option<AckWait>, AppendFailure> {
         let mut status = self.status.lock().await;
         let Status::Active(active) = &mut *status else { return Err(AccessError::NotLeader.into()) };
+
         let now = self.context.wall();
         let batch = marker.batch(producer.producer_id, producer.producer_epoch, now);
         let appended = self.partition.append_in_term(self.leader_epoch, batch, origin, now).await?;
@@ -387,7 +396,8 @@ impl<S: Shard> LedShard<S> {
         origin: AppendOrigin,
     ) -> Result<(Option<S::Reply>, Option<AckWait>), ResponseError> {
         loop {
-            let (reply, if_refused) = (outcome.reply.take(), outcome.if_refused.take());
+            let reply = outcome.reply.take();
+            let if_refused = outcome.if_refused.take();
             match (self.execute(active, outcome, origin).await, if_refused) {
                 (Ok(wait), _) => return Ok((reply, wait)),
                 (Err(ResponseError::UnknownServerError), Some(request)) => {
@@ -412,16 +422,19 @@ impl<S: Shard> LedShard<S> {
         if !outcome.records.is_empty() {
             self.append(active, &mut outcome, origin).await?;
         }
+
         let Outcome { is_immediate, soft, replies, effects, .. } = outcome;
         for change in soft {
             active.shard.apply_soft(change);
         }
         active.memory.set_bytes(active.shard.weight());
+
         let end = if is_immediate { active.loaded_end } else { active.end };
         let wait = self.partition.until_committed(self.leader_epoch, end);
         if replies.is_empty() && effects.is_empty() {
             return Ok(wait);
         }
+
         let completed: Vec<_> = replies
             .into_iter()
             .filter_map(|(ticket, reply)| Some((active.parked.remove(&ticket.id)?, reply)))
@@ -449,7 +462,8 @@ impl<S: Shard> LedShard<S> {
         completed: Vec<(ReplySender<S>, S::Reply)>,
         effects: Vec<S::Effect>,
     ) {
-        let (context, commit_timeout) = (Arc::clone(&self.context), self.context.commit_timeout());
+        let context = Arc::clone(&self.context);
+        let commit_timeout = self.context.commit_timeout();
         tokio::spawn(async move {
             let mut wait = std::pin::pin!(wait.done());
             let in_time = tokio::time::timeout(commit_timeout, &mut wait).await;
@@ -460,6 +474,7 @@ impl<S: Shard> LedShard<S> {
                     Err(_) => Err(ResponseError::CoordinatorNotAvailable),
                 });
             }
+
             if effects.is_empty() {
                 return;
             }
@@ -467,8 +482,11 @@ impl<S: Shard> LedShard<S> {
                 Ok(committed) => committed.is_ok(),
                 Err(_) => wait.await.is_ok(),
             };
-            // A new leader finds out by itself what is to be done.
-            for effect in effects.into_iter().filter(|_| is_committed) {
+            if !is_committed {
+                // A new leader finds out by itself what is to be done.
+                return;
+            }
+            for effect in effects {
                 context.send_effect(effect);
             }
         });
@@ -482,8 +500,11 @@ impl<S: Shard> LedShard<S> {
         origin: AppendOrigin,
     ) -> Result<(), ResponseError> {
         let versions = ValueVersions::of(&self.context.replicas.image().features);
-        let (producer, is_divisible) = (outcome.producer, outcome.is_divisible);
+        let producer = outcome.producer;
+        let is_divisible = outcome.is_divisible;
         let needs_apply = outcome.needs_apply(&active.shard);
+
+        // A stack of the batches to write. A divisible batch that is too large is replaced by its halves.
         let mut parts = vec![std::mem::take(&mut outcome.records)];
         while let Some(mut records) = parts.pop() {
             let now = self.context.wall();
@@ -523,7 +544,9 @@ fn encode<R: CoordinatorRecord>(
         // Nothing checks the sequence. But Kafka's cleaner cannot rewrite a producer's batch that has none.
         batch = batch.producer(producer_id, producer_epoch, 0).transactional(true);
     }
-    let (mut key, mut value) = (BytesMut::new(), BytesMut::new());
+
+    let mut key = BytesMut::new();
+    let mut value = BytesMut::new();
     for record in records {
         key.clear();
         value.clear();

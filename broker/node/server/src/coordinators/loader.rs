@@ -74,6 +74,7 @@ pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) 
     if partition.reader().lost_from().is_some() {
         return Err(LoadError::OldestSegmentsMissing);
     }
+
     let mut next_offset = partition.reader().log_start_offset();
     let mut buffer = Vec::new();
     let mut decompressed = Vec::new();
@@ -82,6 +83,7 @@ pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) 
         let Some(range) = plan.range else { return Ok(()) };
         buffer.resize(range.len, 0);
         range.source.read_exact_at(&mut buffer, range.position)?;
+
         let before = next_offset;
         next_offset = replay(shard, &buffer, next_offset, &mut decompressed)?;
         // A read brings at least one whole batch, or something is wrong with it.
@@ -164,16 +166,19 @@ fn apply_batch<S: Shard>(shard: &mut S, batch: &BatchView<'_>, decompressed: &mu
             .map_err(|error| LoadError::Compression { offset, error })?;
         decompressed
     };
+
     let producer = ProducerIdAndEpoch { producer_id: header.producer_id, producer_epoch: header.producer_epoch };
     for record in records(bytes, header.records_count) {
         let record = record.map_err(|_| LoadError::Corrupt(offset))?;
-        let (key, value) = (record.key.unwrap_or_default(), record.value);
+        let key = record.key.unwrap_or_default();
+        let value = record.value;
         if header.attributes.is_control() {
             if let Some(marker) = EndTransactionMarker::parse(key, value.unwrap_or_default()) {
                 shard.complete_transaction(producer, marker.result);
             }
             continue;
         }
+
         let offset = offset + i64::from(record.offset_delta);
         let producer = header.attributes.is_transactional().then_some(producer);
         apply_record(shard, RecordContext { offset, producer }, key, value)?;

@@ -81,7 +81,8 @@ impl Markers {
     /// Every marker takes its place at its partition's append lock before any is waited for. The coordinator may give up
     /// and send the markers again. A marker of the first attempt that came after those would end the next transaction.
     pub async fn write_all<'a>(&self, markers: impl Iterator<Item = Marker<'a>>) -> Vec<Result<(), ResponseError>> {
-        let (mut appended, mut waiting) = (Vec::new(), Vec::new());
+        let mut appended = Vec::new();
+        let mut waiting = Vec::new();
         for (index, marker) in markers.enumerate() {
             // Without its budget, tokio would put the append off before it stands at the lock.
             let mut append = Box::pin(unconstrained(self.append(marker)));
