@@ -62,8 +62,9 @@ fn supported(name: &str) -> Option<RangeInclusive<i16>> {
     served.map(|(_, min, max)| *min..=*max)
 }
 
-/// Marks a Kafka that was running as stopping: it is elected nowhere, and its successor need not wait for its session to end.
-/// The successor runs this release. It reports its logs, so after a crash the best log leads.
+/// Marks a Kafka broker that was running as shutting down. It is then not elected, and its successor need not wait for
+/// its session to expire. The successor runs this release and reports its logs, so after a crash the replica with the
+/// best log leads.
 fn await_successor(broker: &mut RegisterBrokerRecord) {
     broker.in_controlled_shutdown = true;
     let own = registered_features().filter(|(name, ..)| name.starts_with(OWN_FEATURES));
@@ -74,7 +75,7 @@ fn await_successor(broker: &mut RegisterBrokerRecord) {
     }));
 }
 
-/// What forbids Milena to act on this metadata of Kafka. Pure.
+/// Finds the reasons why Milena cannot run on this metadata of Kafka. Pure.
 pub fn check(image: &MetadataImage) -> Findings {
     let mut findings = Findings::default();
     let is_supported = |name: &str, level| supported(name).is_some_and(|levels| levels.contains(&level));
@@ -118,7 +119,7 @@ pub fn check(image: &MetadataImage) -> Findings {
         ));
     }
 
-    // These classes decide who a client is.
+    // These classes authenticate clients.
     let of_brokers = image.configs.iter().filter(|(resource, _)| resource.resource_type == ConfigResourceType::Broker);
     let is_plug_in = |key: &str, class: &str| {
         key.rsplit('.').next() == Some("class") && !class.is_empty() && !class.starts_with("org.apache.kafka.")

@@ -29,7 +29,7 @@ impl BatchFile {
         Ok(Self { len: file.len()?, file, position: 0, buffer: Vec::new(), buffer_position: 0 })
     }
 
-    /// The next batch. `None` at the end of the file, and at bytes that are no whole batch with a valid checksum.
+    /// The next batch. `None` at the end of the file, and at bytes that are not a whole batch with a valid checksum.
     pub(crate) fn next_batch(&mut self) -> io::Result<Option<BatchView<'_>>> {
         let Some(header) = self.header_at(self.position)? else { return Ok(None) };
         let size = header.size_in_bytes();

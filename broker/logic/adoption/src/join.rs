@@ -14,7 +14,7 @@ use crate::release::KAFKA_3_9;
 use crate::survey::{Survey, findings_of, refuse_duplicates};
 use crate::{Blocker, Findings, adopt, release};
 
-/// What a joined broker lacks, beside a cluster of Milena nodes.
+/// The features of a Milena cluster that a joined broker lacks.
 pub const OFF_WHILE_JOINED: [&str; 5] = [
     "scrubbing, automatic repairs and \"milena verify\"",
     "the check that another replica has the records before a reassigned log is deleted",
@@ -31,7 +31,7 @@ const NEED_METADATA: [&str; 4] = [
     "whether the broker has dynamic configs for TLS or SASL",
 ];
 
-/// What forbids joining a cluster with this metadata.
+/// Finds the reasons why a broker cannot join a cluster with this metadata.
 pub fn check(image: &MetadataImage) -> Findings {
     let (mut findings, level) = (adopt::check(image), image.features.metadata_version());
     if level < KAFKA_3_9 {
@@ -69,7 +69,7 @@ pub fn check_withheld(image: &MetadataImage, node_id: i32) -> Findings {
     findings
 }
 
-/// What forbids giving the log dirs of a joined broker to Kafka.
+/// Finds the reasons why the log dirs of a joined broker cannot be released to Kafka.
 pub fn check_release(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findings {
     let mut findings = release::check_dirs(image, dirs);
     findings.refusals.extend(check_withheld(image, node_id).refusals);

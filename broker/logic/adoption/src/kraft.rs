@@ -40,10 +40,10 @@ pub struct KraftLog {
 /// Why a copy of the metadata log cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// This copy does not count. Another node may have a sound one.
+    /// This copy is corrupt. Another node may have an intact one.
     #[error("{0}")]
     Corrupt(String),
-    /// The cluster cannot move.
+    /// The cluster cannot be migrated.
     #[error(transparent)]
     Refused(#[from] Blocker),
 }
@@ -90,7 +90,7 @@ pub fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> Result<KraftLog, ReadEr
         listing => listing.map_err(ReadError::of_disk(&dir)),
     };
 
-    // A running Kafka removes and truncates files, which looks like damage.
+    // A running Kafka removes and truncates files, which looks like corruption.
     let mut attempts = 1;
     let mut log = loop {
         let listing = list()?;
@@ -194,7 +194,7 @@ fn read_snapshot(disk: &dyn Disk, path: &Path, replay: &mut Replay) -> Result<()
 /// The state of a walk through the segments.
 struct Walk {
     replay: Replay,
-    /// The end of what is replayed, exclusive.
+    /// The end offset of the replayed records, exclusive.
     end_offset: i64,
     /// The epoch of the last replayed record.
     epoch: i32,

@@ -18,7 +18,7 @@ pub use gone::leave_out;
 /// The prefix of Milena's own features.
 const OWN_FEATURES: &str = "milena.";
 
-/// Why a cluster cannot move. Neither text ends with a full stop.
+/// Why a cluster cannot be migrated. Neither text ends with a full stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}. {remedy}")]
 pub struct Blocker {
@@ -29,7 +29,6 @@ pub struct Blocker {
 }
 
 impl Blocker {
-    /// A refusal with these texts.
     pub fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { reason: reason.into(), remedy: remedy.into() }
     }
@@ -38,9 +37,9 @@ impl Blocker {
 /// The result of a check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Each of these forbids the move.
+    /// Each of these prevents the migration.
     pub refusals: Vec<Blocker>,
-    /// These do not.
+    /// These do not prevent it.
     pub warnings: Vec<String>,
 }
 

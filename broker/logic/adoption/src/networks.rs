@@ -1,11 +1,11 @@
-//! ACLs for networks that were stored before `metadata.version` 32. A move can change their effect.
+//! ACLs for networks that were stored before `metadata.version` 32. A migration can change their effect.
 
 use milena_metadata::MetadataImage;
 
 use crate::Findings;
 use crate::names::Names;
 
-/// Warns of these ACLs, in both directions of a move.
+/// Warns of these ACLs, for an adoption and for a release.
 pub(crate) fn check(image: &MetadataImage, findings: &mut Findings) {
     let acls = image.acls.iter().filter(|acl| acl.names_network() && !image.features.has_network_acls());
     let names: Names = acls.map(|acl| format!("{} {} from {}", acl.permission, acl.principal, acl.host)).collect();

@@ -44,7 +44,7 @@ pub(crate) const KAFKA_4_1: i16 = 26;
 const KAFKA_4_2: i16 = 28;
 const KAFKA_4_4: i16 = 31;
 
-/// What forbids a release, and what Kafka will not understand. Pure.
+/// Finds the reasons that prevent a release, and warns of metadata that Kafka will not understand. Pure.
 pub fn check(image: &MetadataImage) -> Findings {
     let mut findings = Findings::default();
     let level = image.features.metadata_version();
@@ -53,7 +53,7 @@ pub fn check(image: &MetadataImage) -> Findings {
         return findings;
     }
 
-    // Kafka ends when it cannot write its metadata at the finalized level.
+    // Kafka exits if it cannot write its metadata at the finalized level.
     let needs = [
         (image.scram.users().next().is_some(), 11, "SCRAM credentials"),
         (image.delegation_tokens.iter().next().is_some(), 14, "delegation tokens"),
@@ -106,7 +106,7 @@ pub fn check(image: &MetadataImage) -> Findings {
         "Start Milena, and run \"milena cluster-mirrors --stop\" for each mirror",
     );
 
-    // Kafka 3 took values at which the brokers of Kafka 4 end.
+    // Kafka 3 accepted values that make the brokers of Kafka 4 exit.
     let oldest = oldest_level(image, false);
     let of_topics =
         image.topics.iter().flat_map(|topic| image.configs.topic(&topic.name).iter().map(move |it| (topic, it)));

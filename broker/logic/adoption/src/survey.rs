@@ -1,4 +1,4 @@
-//! Matches the directories in a node's log dirs with an image. Both directions of a move judge the result.
+//! Matches the directories in a node's log dirs with an image. Both adoption and release check the result.
 //!
 //! Only listings, `partition.metadata` and `leader-epoch-checkpoint` are read.
 
@@ -19,13 +19,13 @@ use crate::{Blocker, Findings};
 
 /// The prefix of the directories that hold Milena's own metadata.
 const OWN_METADATA: &str = "milena-metadata";
-/// Kafka creates this directory for tiered storage, and skips it at a start.
+/// Kafka creates this directory for tiered storage, and skips it at startup.
 const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
 
 /// A partition's directory, with the log dir that holds it.
 pub(crate) type Located<'a> = (&'a LogDir, PartitionDir);
 
-/// What one node has on its disks.
+/// The directories on one node's disks, classified by the image.
 pub(crate) struct Survey<'a> {
     image: &'a MetadataImage,
     node_id: i32,
@@ -38,7 +38,7 @@ pub(crate) struct Survey<'a> {
     pub(crate) strays: Vec<Located<'a>>,
     /// Directories with the suffix `-future`, `-stray` or `-delete`.
     pub(crate) renamed: Vec<Located<'a>>,
-    /// Directories that are no partitions.
+    /// Directories that are not partitions.
     pub(crate) unknown: Vec<PathBuf>,
 }
 
@@ -102,7 +102,7 @@ impl<'a> Survey<'a> {
         self.dirs.iter().flat_map(LogDir::listed).collect()
     }
 
-    /// Refuses what neither program can start with.
+    /// Refuses the states with which neither Kafka nor Milena can start.
     pub(crate) fn check_contradictions(&self, findings: &mut Findings) -> Result<(), DiskError> {
         let mut newer = Names::default();
         for (dir, found) in self.logs.values().chain(&self.strays) {
@@ -135,7 +135,7 @@ pub(crate) fn refuse_duplicates<'a>(logs: impl Iterator<Item = &'a PartitionDir>
     );
 }
 
-/// `None` also if the checkpoint is damaged: a start rebuilds it.
+/// `None` also if the checkpoint is corrupt: startup rebuilds it.
 fn last_leader_epoch(dir: &LogDir, found: &PartitionDir) -> Result<Option<i32>, DiskError> {
     let path = found.path.join(LEADER_EPOCH_CHECKPOINT);
     match dir.disk().read(&path) {

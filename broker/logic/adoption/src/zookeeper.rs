@@ -3,7 +3,8 @@
 //! Equal znodes and disks give the same image on every node. It has no broker registrations and no leaders: a partition gets
 //! its leader when the first in-sync replica is unfenced, as after a restart of all Kafka brokers.
 //!
-//! Absent: the comparison of the cluster id with `meta.properties`, and the refusal of living brokers, which a dry run allows.
+//! Absent: the comparison of the cluster id with `meta.properties`, and the check for running brokers, which a dry run
+//! allows.
 
 mod configs;
 mod import;
@@ -26,8 +27,8 @@ use import::{Import, Obstacle, json};
 
 pub use topics::{in_sync_brokers, local_topic_ids};
 
-/// 4.3-IV0. A higher level cannot be lowered again, would close the way to Kafka 4.3, and would put an ALLOW of a network in force
-/// that ZooKeeper's Kafka ignored. Kafka's other features stay at 0, until the operator raises them.
+/// 4.3-IV0. A higher level cannot be lowered again, would prevent a release to Kafka 4.3, and would activate ALLOW ACLs
+/// for networks that Kafka with ZooKeeper ignored. Kafka's other features stay at 0 until the operator raises them.
 const METADATA_LEVEL: i16 = 30;
 const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
 

@@ -1,9 +1,9 @@
 //! Coordinators: groups with their committed offsets, transactions and the state of share groups, as state machines over Kafka's own records.
 //!
-//! A coordinator owns one partition of an internal topic, such as `__consumer_offsets`, and everything that
-//! hashes to it. It is a [`Shard`]: it decides upon its state without changing it, and changes only by records that stand in
-//! that partition, so that replaying the partition gives the same state again. The broker's runtime appends, waits for the
-//! high watermark, and lets answers go.
+//! A coordinator owns one partition of an internal topic, such as `__consumer_offsets`, and all keys that hash to it.
+//! It is a [`Shard`]: a decision reads the state without changing it. Durable state changes only through records in
+//! that partition, so a replay restores it. The broker's runtime appends the records, waits for the high watermark, and
+//! releases the responses.
 //!
 //! Absent on purpose: IO, clocks, global randomness, hash order. The time and a seed are arguments.
 

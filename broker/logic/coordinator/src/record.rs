@@ -1,4 +1,4 @@
-//! What coordinators write: a key with its type in front, and a value with its version, or none (a tombstone).
+//! The records of coordinators. A key begins with its type, and a value with its version. A tombstone has no value.
 
 use bytes::BytesMut;
 use milena_metadata::image::FeaturesImage;
@@ -28,13 +28,13 @@ impl ValueVersions {
     }
 }
 
-/// Bytes that are not the record they claim to be.
+/// Why a record cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// Not readable as any version.
+    /// The bytes do not match the record's layout.
     #[error("malformed record: {0}")]
     Malformed(#[from] WireError),
-    /// A version of the value from the future.
+    /// The value has a version that this release does not know.
     #[error("the record's value has the unknown format version {0}")]
     UnknownVersion(i16),
 }

@@ -1,4 +1,4 @@
-//! The one contract for coordinators.
+//! The interface that every coordinator implements.
 //!
 //! ```text
 //!  request -> decide(&self) -> Outcome { records, soft, reply … }
@@ -10,10 +10,10 @@
 //!             reply, replies to those who were parked, effects
 //! ```
 //!
-//! What must survive the coordinator is in records; what need not (who waits, when a session ends) is soft. After a new
-//! leader has replayed the partition it calls [`Shard::loaded`], which arms sessions and finishes what was begun.
-//! A decision on a copy of a group, put back as one soft change, needs no code that undoes anything.
-//! Source of the idea: `org.apache.kafka.coordinator.common.runtime.CoordinatorRuntime`.
+//! State that must survive the coordinator is in records. Other state, such as parked requests and session deadlines,
+//! is soft. After a new leader has replayed the partition, it calls [`Shard::loaded`], which starts the timers and
+//! resumes unfinished work. A decision works on a copy of a group and puts it back as one soft change, so no code has
+//! to undo anything. Source of the idea: `org.apache.kafka.coordinator.common.runtime.CoordinatorRuntime`.
 
 use std::sync::Arc;
 
@@ -27,18 +27,18 @@ use crate::record::CoordinatorRecord;
 /// Milliseconds on a clock that never jumps, from an arbitrary beginning: for sessions and timeouts.
 pub type Millis = i64;
 
-/// What a decision stands on.
+/// The inputs of a decision: the time, the metadata, the configuration and the free memory.
 #[derive(Debug)]
 pub struct Moment<'a, S> {
-    /// The steady time: sessions and rebalances end by it.
+    /// The monotonic time, for the timeouts of sessions and rebalances.
     pub now: Millis,
-    /// The wall clock: what is written into records, and what ages over restarts.
+    /// The wall clock, for timestamps in records, and for ages that span restarts.
     pub wall: Timestamp,
     /// The metadata that this broker acts on.
     pub image: &'a MetadataImage,
     /// The coordinator's part of the configuration, as it is now.
     pub settings: &'a S,
-    /// By how many bytes what coordinators keep in memory may still grow, all shards of the broker together ([`Shard::weight`]).
+    /// The bytes by which all shards of this broker together may still grow ([`Shard::weight`]).
     pub memory_available: usize,
 }
 
@@ -50,7 +50,7 @@ impl<S> Clone for Moment<'_, S> {
 
 impl<S> Copy for Moment<'_, S> {}
 
-/// A request on its way: whoever cannot be answered at once is parked under its ticket.
+/// Identifies a request. A request that gets no reply at once is parked under its ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
     /// Rises with every request of a shard.
@@ -59,56 +59,58 @@ pub struct Ticket {
     pub seed: u64,
 }
 
-/// Who asks.
+/// The client that sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
     /// `client.id`, empty if there is none.
     pub id: Arc<str>,
     /// The peer's address as Kafka shows it: `/127.0.0.1`.
     pub host: Arc<str>,
-    /// The version of the API that it speaks.
+    /// The API version of the request.
     pub version: i16,
     /// Decides which topics it may see; `None` without an authorizer.
     pub requester: Option<Requester>,
 }
 
-/// A producer at one moment of its life.
+/// A producer id with one of its epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProducerIdAndEpoch {
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
 }
 
-/// Where a record stands.
+/// The offset and the transaction of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordContext {
     /// Its offset in the shard's partition.
     pub offset: Offset,
-    /// The transaction it belongs to: it counts when that is committed ([`Shard::complete_transaction`]).
+    /// The producer of a transactional record. The record takes effect when its transaction commits
+    /// ([`Shard::complete_transaction`]).
     pub producer: Option<ProducerIdAndEpoch>,
 }
 
-/// What comes of a request, of time passing or of new metadata.
+/// The result of a decision on a request, a timeout or a metadata change.
 #[derive(Debug)]
 pub struct Outcome<S: Shard> {
-    /// The answer to who asked; `None` parks the request until another outcome answers its ticket.
+    /// The reply to the request. `None` parks the request until a later outcome replies to its ticket.
     pub reply: Option<S::Reply>,
-    /// What must be written first, in one batch.
+    /// The records to append first, in one batch.
     pub records: Vec<S::Record>,
     /// The records belong to this producer's open transaction.
     pub producer: Option<ProducerIdAndEpoch>,
-    /// Whether the records may be spread over several batches when one is too small: each must be true by itself.
+    /// Whether the records may be split over several batches if they do not fit into one. Each record must then be
+    /// valid alone.
     pub is_divisible: bool,
     /// The reply need not wait for the replication of earlier records. Only for outcomes that change nothing.
     pub is_immediate: bool,
-    /// What is decided instead if the log refuses the records for good, since they are too large. Without it who asked hears of an error, and
-    /// nothing changes. What comes of it has no such way out itself.
+    /// The request to decide instead if the log rejects the records as too large. Without it, the client gets an error
+    /// and nothing changes. The outcome of this fallback must not have a fallback itself.
     pub if_refused: Option<S::Request>,
     /// Changes that need not survive the coordinator.
     pub soft: Vec<S::Soft>,
-    /// Answers to parked requests.
+    /// Replies to parked requests.
     pub replies: Vec<(Ticket, S::Reply)>,
-    /// What the runtime has to do once everything before is committed.
+    /// Work for the runtime, once all records so far are committed.
     pub effects: Vec<S::Effect>,
 }
 
@@ -129,7 +131,7 @@ impl<S: Shard> Default for Outcome<S> {
 }
 
 impl<S: Shard> Outcome<S> {
-    /// An answer, and nothing else.
+    /// An outcome with only a reply.
     pub fn reply(reply: S::Reply) -> Self {
         Self { reply: Some(reply), ..Self::default() }
     }
@@ -145,7 +147,7 @@ impl<S: Shard> Outcome<S> {
         self.is_divisible || !shard.supersedes_records(self)
     }
 
-    /// Whether nothing is to be done.
+    /// Whether the outcome has no reply, record, change or effect.
     pub fn is_empty(&self) -> bool {
         self.reply.is_none()
             && self.records.is_empty()
@@ -157,11 +159,8 @@ impl<S: Shard> Outcome<S> {
 
 /// The state of one partition of an internal topic.
 pub trait Shard: Sized + Send + Sync + 'static {
-    /// What can be asked.
     type Request: Send + 'static;
-    /// What is answered.
     type Reply: Send + 'static;
-    /// What is written.
     type Record: CoordinatorRecord;
     /// A change that is not written.
     type Soft: Send + 'static;
@@ -173,21 +172,20 @@ pub trait Shard: Sized + Send + Sync + 'static {
     /// An empty shard. `leader_epoch` is that of the partition: the coordinator's epoch.
     fn new(leader_epoch: i32) -> Self;
 
-    /// Decides a request; nothing changes.
+    /// Decides a request without changing the shard.
     fn decide(&self, at: Moment<'_, Self::Settings>, ticket: Ticket, request: Self::Request) -> Outcome<Self>;
 
     /// Checks a decision against the present state, before any of it is written.
     ///
-    /// # Errors
-    /// If only a bug can have decided it. The shard's partition then goes offline.
+    /// If the decision breaks an invariant, which is a bug. The shard's partition then goes offline.
     fn check(&self, _outcome: &Outcome<Self>) -> Result<(), BrokenInvariant> {
         Ok(())
     }
 
-    /// About how many bytes of memory it takes to keep what clients brought. Costs nothing to ask.
+    /// The approximate bytes of memory that the state of clients takes. The call is cheap.
     fn weight(&self) -> usize;
 
-    /// A record stands in the partition: a fact, and cannot fail.
+    /// Applies a record that is in the log. This cannot fail.
     fn apply(&mut self, at: RecordContext, record: Self::Record);
 
     /// Whether the soft changes of an outcome replace everything that [`Shard::apply`] would make of its records.
@@ -198,7 +196,7 @@ pub trait Shard: Sized + Send + Sync + 'static {
     /// The records below this offset are on all in-sync replicas. Called before each request, and never during the load.
     fn on_high_watermark(&mut self, _high_watermark: Offset) {}
 
-    /// Takes over a change that is not in the log.
+    /// Applies a change that is not in the log.
     fn apply_soft(&mut self, soft: Self::Soft);
 
     /// A marker in the shard's own partition ended the producer's transaction.
@@ -210,13 +208,13 @@ pub trait Shard: Sized + Send + Sync + 'static {
     /// The partition has been replayed, and this broker leads it.
     fn loaded(&self, at: Moment<'_, Self::Settings>) -> Outcome<Self>;
 
-    /// When [`Shard::expire`] has something to do next; earlier is harmless.
+    /// When to call [`Shard::expire`] next. An earlier call is harmless.
     fn deadline(&self) -> Option<Millis>;
 
-    /// Time has passed. Decides a bounded amount of work: if there is more, the deadline stays due.
+    /// Decides a bounded amount of the work that is due. If more work remains, the deadline stays due.
     fn expire(&self, at: Moment<'_, Self::Settings>) -> Outcome<Self>;
 
-    /// The log refuses what [`Shard::expire`] decides now, however often it is tried: its records are too large. Decides without records that it is tried
-    /// later, so that everything else that is due has its turn.
+    /// Called when the log rejects the records of [`Shard::expire`] as too large. Reschedules that work without writing
+    /// a record, so that other due work can run.
     fn postpone(&self, at: Moment<'_, Self::Settings>) -> Outcome<Self>;
 }

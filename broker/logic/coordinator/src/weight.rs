@@ -1,8 +1,9 @@
-//! What clients make a coordinator keep, as bytes of memory: counted while it changes, and never added up anew.
+//! Tracks the memory that the state of clients takes in a coordinator. The sums are updated with each change, and never
+//! recomputed.
 //!
-//! Kafka bounds how many members a group has and how large one request is, never what all groups keep together; its heap is the limit, and
-//! the broker dies of it. Here decisions know how much [room](crate::Moment::room) is left, and refuse what would take too large a part of
-//! it. Weights are what a state takes, rounded up, not to the byte.
+//! Kafka limits the members of a group and the size of a request, but not the total state of all groups. So clients can
+//! exhaust its heap. Here a decision knows the [free memory](crate::Moment::memory_available), and rejects a change
+//! that would take too much of it. A weight is an estimate in bytes, rounded up.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -10,18 +11,18 @@ use std::sync::Arc;
 
 use crate::small_map::SmallMap;
 
-/// Nobody may grow beyond such a part of what it has and of the room that is left: a few with much keep nobody else out, and an answer that
-/// tells all about one group is no larger.
+/// An entry may grow to at most this fraction of its current weight plus the free memory. So a few large entries cannot
+/// lock others out, and the response that describes one group is bounded too.
 const MEMORY_DIVISOR: usize = 16;
 
-/// Whether something may weigh `after` that weighs `before`, while there is `memory_available`.
+/// Whether an entry's weight may change from `before` to `after`. Shrinking is always allowed.
 pub(crate) fn fits(before: usize, after: usize, memory_available: usize) -> bool {
     after <= before || after.saturating_mul(MEMORY_DIVISOR) <= memory_available.saturating_add(before)
 }
 
-/// What takes memory because a client said so.
+/// State whose size depends on what clients send.
 pub(crate) trait Weigh {
-    /// Its bytes, about.
+    /// The approximate size in bytes.
     fn weight(&self) -> usize;
 }
 
@@ -31,12 +32,12 @@ impl<T: Weigh> Weigh for Arc<T> {
     }
 }
 
-/// The bytes of strings that may be there.
+/// The total length of optional strings.
 pub(crate) fn text<'a>(texts: impl IntoIterator<Item = &'a Option<Arc<str>>>) -> usize {
     texts.into_iter().flatten().map(|text| text.len()).sum()
 }
 
-/// What a shard keeps, by names, and what all of it weighs together. Reads go to the map itself.
+/// A map by name that tracks the total weight of its entries. It dereferences to the map for reading.
 #[derive(Debug)]
 pub(crate) struct WeighedMap<V> {
     entries: BTreeMap<Arc<str>, V>,
@@ -78,17 +79,17 @@ impl<V: Weigh> WeighedMap<V> {
         self.weight = self.weight - before + value.weight();
     }
 
-    /// An entry to be changed in what has no weight.
+    /// Returns an entry for a change that must not alter its weight.
     pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut V> {
         self.entries.get_mut(name)
     }
 
-    /// What an entry weighs with its name; nothing if it is not there.
+    /// The weight of an entry with its name; 0 if it does not exist.
     pub(crate) fn weight_of(&self, name: &str) -> usize {
         self.entries.get(name).map_or(0, |value| name.len() + value.weight())
     }
 
-    /// What all entries weigh, from scratch.
+    /// Recomputes the total weight.
     #[cfg(test)]
     pub(crate) fn recount(&self, value: impl Fn(&V) -> usize) -> usize {
         self.entries.iter().map(|(name, entry)| name.len() + value(entry)).sum()
@@ -101,7 +102,7 @@ impl<V> Weigh for WeighedMap<V> {
     }
 }
 
-/// The same for maps that decisions copy: a copy shares its values with its original.
+/// Like [`WeighedMap`], for maps that decisions copy. A copy shares its values with the original.
 #[derive(Clone, Debug)]
 pub(crate) struct WeighedSmallMap<V> {
     entries: SmallMap<Arc<str>, V>,
@@ -138,12 +139,12 @@ impl<V: Weigh + Clone> WeighedSmallMap<V> {
         Some(before)
     }
 
-    /// An entry to be changed in what has no weight.
+    /// Returns an entry for a change that must not alter its weight.
     pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut V> {
         self.entries.get_mut(name)
     }
 
-    /// What all entries weigh, from scratch.
+    /// Recomputes the total weight.
     #[cfg(test)]
     pub(crate) fn recount(&self) -> usize {
         self.entries.iter().map(|(name, value)| name.len() + value.weight()).sum()

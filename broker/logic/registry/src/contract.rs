@@ -26,7 +26,7 @@ impl Contract {
         Self { metadata: member(object, metadata).cloned(), rule_set: member(object, rule_set).cloned() }
     }
 
-    /// Refuses what clients and other registries could not read back.
+    /// Refuses metadata and rules that clients and other registries could not read back.
     pub(crate) fn check(&self) -> Result<(), Response> {
         let is_metadata = |metadata: &Json| {
             metadata.as_object().is_some()
@@ -176,7 +176,7 @@ fn text(value: &Json) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Without what is null or empty, with scalars as strings, and with keys and sets of strings sorted.
+/// The value without null and empty parts, with scalars as strings, and with keys and sets of strings sorted.
 fn pruned(value: &Json) -> Option<Json> {
     match value {
         Json::Null => None,

@@ -1,4 +1,4 @@
-//! What an id names: a text with its type, references, metadata and rules.
+//! The definition of a schema: its text, type, references, metadata and rules. An id names one definition.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ impl Definition {
         })
     }
 
-    /// The reverse of [`Definition::read`]. What is missing is null.
+    /// The reverse of [`Definition::read`]. A missing member is null.
     pub(crate) fn members(&self) -> [(&'static str, Json); 5] {
         let references: Vec<Json> = self.references.iter().map(Link::to_json).collect();
         [

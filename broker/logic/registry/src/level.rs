@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// What a new version of a subject must be compatible with.
+/// The versions of a subject with which a new version must be compatible, and the direction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Level {
     /// Nothing is checked.

@@ -1,4 +1,4 @@
-//! The schema registry: the records of its topic, the image that they make, and the answers of the REST API.
+//! The schema registry: the records of its topic, the image that they build, and the responses of the REST API.
 //!
 //! [`Image::apply`] takes the records in the order of the log. [`Image::respond`] changes nothing: it returns a response, and the
 //! records that must be committed before the response is sent.

@@ -82,7 +82,7 @@ impl Key {
     }
 }
 
-/// What the key and the value of a CONTEXT record have.
+/// The members that both the key and the value of a CONTEXT record have.
 pub(crate) fn context_members(context: &str) -> [(&'static str, Json); 2] {
     [("tenant", "default".into()), ("context", subject::name_of_context(context).into())]
 }

@@ -51,7 +51,7 @@ pub(crate) enum IdPart {
     Versions,
 }
 
-/// What is asked of one subject.
+/// A read-only request for one subject.
 #[derive(Debug, Clone)]
 pub(crate) enum Read {
     Versions,

@@ -30,7 +30,7 @@ pub(crate) struct Schema {
     pub invalid_names: BTreeSet<String>,
     /// A type that the text defines although it is defined already.
     pub redefined: Option<String>,
-    /// What parsing has spent of its budget.
+    /// The part of the budget that parsing has spent.
     pub cost: usize,
 }
 
@@ -143,7 +143,7 @@ struct Field {
     notes: Notes,
 }
 
-/// What both a type and a field can have.
+/// The attributes that both a type and a field can have.
 #[derive(Debug, Default)]
 struct Notes {
     doc: Option<String>,

@@ -19,7 +19,7 @@ pub enum Json {
     Number(String),
     String(String),
     Array(Vec<Json>),
-    /// An object. A parsed one has each key once, in its first place and with its last value.
+    /// An object. A parsed object has each key once, at its first position and with its last value.
     Object(Vec<(String, Json)>),
 }
 
@@ -31,7 +31,7 @@ impl Json {
         value.map_err(|expected| Error(format!("invalid JSON at byte {}: expected {expected}", parser.at)))
     }
 
-    /// The same for UTF-8.
+    /// Parses one value from UTF-8 bytes.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
         Self::parse(str::from_utf8(bytes).map_err(|_| Error("the JSON is not UTF-8".to_owned()))?)
     }

@@ -1,4 +1,4 @@
-//! What holds for one share group: its own configs within the broker's bounds, or else the broker's values.
+//! The effective configs of a share group: its own configs within the broker's bounds, or else the broker's values.
 //!
 //! Source: `ShareGroupConfig`, `ShareGroupConfigProvider`.
 
@@ -46,7 +46,7 @@ impl ShareConfig {
         ((self.delivery_count_limit + 1) / 2).max(2)
     }
 
-    /// What holds for this group now.
+    /// The group's current configs.
     pub fn of(group: &Arc<str>, image: &MetadataImage, settings: &ShareSettings) -> Self {
         let resource = ConfigResource { resource_type: ConfigResourceType::Group, name: Arc::clone(group) };
         let configs = image.configs.get(&resource);

@@ -20,7 +20,7 @@ const DECOMPRESSED_BYTES_MAX: usize = 1 << 28;
 /// A key and a value.
 type Content<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 
-/// What the letters of one group and one partition have in common.
+/// The values that all letters of one group and one partition have in common.
 #[derive(Clone, Copy, Debug)]
 pub struct Letters<'a> {
     /// The group's id.
@@ -37,7 +37,7 @@ pub struct Letters<'a> {
     pub bytes_max: usize,
 }
 
-/// The letters for the first of some dead records.
+/// The letters for a prefix of the dead records.
 #[derive(Debug, Default)]
 pub struct Composed {
     /// The letters. There are none if all these records are control records.

@@ -1,4 +1,5 @@
-//! What the leader of a partition decides for share groups (KIP-932): which member gets which record, and what must be stored.
+//! The decisions of a partition's leader for share groups (KIP-932): which member gets which record, and which state
+//! must be stored.
 //!
 //! A [`Window`] belongs to one group and one partition. [`Sessions`] knows which member fetches from which partitions. The
 //! broker reads the log, waits, and calls the share coordinator.

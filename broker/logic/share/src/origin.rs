@@ -16,8 +16,8 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Whether the window's own writes explain the change from `confirmed` to this state. `last_sent` is the start offset of
-    /// the window's last write, whose answer may have been lost.
+    /// Whether the window's own writes explain the change from `confirmed` to this state. `last_sent` is the start
+    /// offset of the window's last write, whose response may have been lost.
     pub fn continues(self, confirmed: Self, last_sent: Offset) -> bool {
         self.state_epoch == confirmed.state_epoch
             && (confirmed.start_offset..=last_sent).contains(&self.start_offset)

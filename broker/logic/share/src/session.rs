@@ -12,7 +12,7 @@ use uuid::Uuid;
 const INITIAL_EPOCH: i32 = 0;
 /// The epoch of the request that ends a session.
 pub const FINAL_EPOCH: i32 = -1;
-/// Most partitions of all sessions together. Each takes about 40 bytes.
+/// Maximum partitions of all sessions together. Each takes about 40 bytes.
 const PARTITIONS_MAX: usize = 1_000_000;
 
 /// A topic's id, and a partition of it.
@@ -38,9 +38,10 @@ pub struct Sessions {
 struct Session {
     connection: u64,
     next_epoch: i32,
-    /// For each partition, whether the next answer must name it even without records.
+    /// For each partition, whether the next response must include it even without records.
     partitions: BTreeMap<PartitionId, bool>,
-    /// The next fetch begins after the partition that was served first, so that each gets the turn in which a large batch fits.
+    /// The next fetch begins after the partition that was served first. So each partition is sometimes first, where
+    /// even a large batch fits.
     served_first: Option<PartitionId>,
     /// Whether the present fetch has served a partition.
     has_served: bool,
@@ -124,7 +125,8 @@ impl Sessions {
         Ok(partitions)
     }
 
-    /// Notes what a fetch found in a partition, and tells whether its answer names the partition. Call it in the order of the fetch.
+    /// Notes a partition's result, and returns whether the response must include the partition. Call it in the order of
+    /// the fetch.
     pub fn must_respond(
         &mut self,
         member: &Member,

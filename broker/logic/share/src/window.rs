@@ -1,13 +1,13 @@
-//! The records of one partition that a share group has begun and not finished.
+//! The in-flight records of one share group in one partition.
 //!
 //! ```text
 //!  start offset                                                    end
 //!       | acquired | acknowledged | available | (hole) | acquired |  never delivered …
 //! ```
 //!
-//! The window keeps runs of offsets with the same state. A hole was never delivered, or its state was never stored. A record
-//! whose new state is not stored yet goes to nobody, and the start offset does not pass it. That a record is acquired is never
-//! stored. Source: `SharePartition`.
+//! The window keeps runs of offsets with the same state. A hole was never delivered, or its state was never stored. A
+//! record whose new state is not stored yet is not delivered, and the start offset does not pass it. The state
+//! "acquired" is never stored. Source: `SharePartition`.
 
 mod acknowledge;
 mod acquire;
@@ -39,7 +39,7 @@ pub struct Window {
     start_offset: Offset,
     /// By their first offsets. None lies below the start offset.
     runs: BTreeMap<Offset, Run>,
-    /// Whether [`Window::next_change`] has something.
+    /// Whether [`Window::next_change`] would return a change.
     has_changed: bool,
 }
 
@@ -78,7 +78,7 @@ enum Storing {
     Begun,
 }
 
-/// What the share coordinator must store.
+/// A change for the share coordinator to store.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
     /// The start offset before this change.
@@ -194,7 +194,7 @@ impl Window {
         }
     }
 
-    /// Whether [`Window::next_change`] has something.
+    /// Whether [`Window::next_change`] would return a change.
     pub fn has_changed(&self) -> bool {
         self.has_changed
     }
@@ -204,7 +204,7 @@ impl Window {
         self.has_changed = true;
     }
 
-    /// What must be stored now. Call it again only after [`Window::on_stored`] or [`Window::store_again`].
+    /// The change to store now. Call it again only after [`Window::on_stored`] or [`Window::store_again`].
     pub fn next_change(&mut self) -> Option<Change> {
         if !std::mem::take(&mut self.has_changed) {
             return None;

@@ -1,6 +1,7 @@
 //! Checks a Kafka's log dirs against the metadata that is to be adopted.
 //!
-//! A crash can come between a record of the controller and its effect on the broker's disk. Such states pass.
+//! A crash can come between a record of the controller and its effect on the broker's disk. The checks accept such
+//! states.
 
 use std::collections::BTreeSet;
 
@@ -56,10 +57,10 @@ pub fn changed_effects(image: &MetadataImage, node_id: i32) -> Vec<String> {
     findings.warnings
 }
 
-/// Judges the replicas that could be elected, and have no log.
+/// Checks the replicas that could be elected, but have no log.
 fn check_missing(survey: &Survey<'_>, node_id: i32, dirs: &[LogDir], findings: &mut Findings) {
     let of_other_topics: BTreeSet<_> = survey.strays.iter().map(|(_, found)| &found.topic_partition).collect();
-    // Kafka names the new log dir when the copy has caught up. The start then takes the copy for the log.
+    // Kafka assigns the new log dir when the future replica has caught up. Startup then uses that copy as the log.
     let futures = survey.renamed.iter().filter(|(dir, found)| {
         let assigned = survey.registration(found).and_then(|partition| partition.directory(node_id));
         let is_assigned = assigned.is_some() && assigned == dir.meta_properties().and_then(|meta| meta.directory_id);

@@ -1,4 +1,4 @@
-//! The lines with which a dry run says what is taken over.
+//! The report of an adoption's dry run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,7 +16,7 @@ use crate::batches::segment_base_offset;
 use crate::names::Names;
 use crate::survey::Survey;
 
-/// Says what is taken over, and how much retention would remove under `static_config`. It reads no segment.
+/// Describes the adopted state, and how much retention would remove under `static_config`. It reads no segment.
 pub fn report(
     image: &MetadataImage,
     node_id: i32,

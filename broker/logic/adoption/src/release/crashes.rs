@@ -1,6 +1,6 @@
 //! Chooses the replicas that Kafka may elect after Milena's nodes have crashed.
 //!
-//! A power cut shortens logs, and Kafka would elect the last leader whatever is left of its log. Each in-sync or eligible
+//! A power cut shortens logs, and Kafka would elect the last leader however short its log is. Each in-sync or eligible
 //! replica had all committed records, so the longest of their logs has the most.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use milena_storage::log_dir::{OffsetCheckpoint, PartitionDir, PartitionDirKind};
 
 use crate::batches::{BatchFile, segment_base_offset};
 
-/// Where the sound batches of each log end, by the name of its directory.
+/// The end offset of each log's valid batches, by the name of its directory.
 pub type LogEnds = BTreeMap<String, i64>;
 
 /// Reads the logs of a node that has crashed, from their recovery points on. Changes nothing.

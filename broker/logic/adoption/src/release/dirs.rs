@@ -1,4 +1,5 @@
-//! Checks Milena's log dirs for what would stop Kafka or make it lose records. Source: `LogManager`, `BrokerMetadataPublisher`.
+//! Checks Milena's log dirs for anything that would stop Kafka or make it lose records. Source: `LogManager`,
+//! `BrokerMetadataPublisher`.
 
 use std::collections::BTreeSet;
 
@@ -62,7 +63,7 @@ pub(crate) fn check_entries(survey: &Survey<'_>, findings: &mut Findings) {
         "Move them out of the log dir",
     );
 
-    // Milena begins such a copy anew, and Kafka would trust it.
+    // Milena restarts such a copy, but Kafka would trust it.
     let futures = survey.renamed.iter().filter(|(_, found)| found.kind == PartitionDirKind::Future);
     let unfinished =
         futures.filter(|(dir, found)| dir.disk().exists(&found.path.join(UNFINISHED_MOVE)).unwrap_or(true));
@@ -75,7 +76,7 @@ pub(crate) fn check_entries(survey: &Survey<'_>, findings: &mut Findings) {
 }
 
 fn check_replicas(survey: &Survey<'_>, findings: &mut Findings) {
-    // An only replica without any trace was never created, or has nothing left to lose.
+    // A partition's only replica that has left no trace was never created, or has no records left to lose.
     let mut traces: BTreeSet<_> = survey.checkpointed();
     let renamed = survey.renamed.iter().filter(|(_, found)| survey.registration(found).is_some());
     traces.extend(renamed.map(|(_, found)| found.topic_partition.clone()));

@@ -54,7 +54,7 @@ fn check_log(disk: &dyn Disk, path: &Path, groups: &mut BTreeSet<Arc<str>>) -> i
     let mut replay = KafkaReplay::default();
     for name in segments {
         let mut file = match BatchFile::open(disk, &path.join(name)) {
-            // A dry run works beside the cleaner, which merges segments.
+            // A dry run may be concurrent with the cleaner, which merges segments.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             file => file?,
         };

@@ -34,7 +34,7 @@ pub(super) fn take_leader(image: &MetadataImage, partition: &mut PartitionRecord
     let leader = leaders.find(|id| in_sync.contains(id)).or(in_sync.first().copied());
 
     if image.features.elr_enabled() {
-        // A leader that commits alone must have no eligible replica beside it, which would lack those records.
+        // A leader that commits alone must be the only eligible replica, because any other would lack those records.
         if min_insync_replicas(image, partition) > 1 {
             eligible.extend(in_sync);
             eligible.sort_unstable();
@@ -60,7 +60,7 @@ pub(super) fn take_leader(image: &MetadataImage, partition: &mut PartitionRecord
     }
 }
 
-/// With eligible leader replicas, no broker has a value of its own.
+/// With eligible leader replicas, `min.insync.replicas` cannot be set for a single broker.
 fn min_insync_replicas(image: &MetadataImage, partition: &PartitionRecord) -> usize {
     let of_topic = image.topics.by_id(partition.topic_id).map(|topic| image.configs.topic(&topic.name));
     let mut layers = of_topic.into_iter().chain([image.configs.default_broker()]);

@@ -33,7 +33,7 @@ struct ConfigZnode {
 pub(super) fn import(import: &mut Import<'_>) {
     let kafka = import.kafka;
     for (entity, znode) in kafka.below("/config").filter(|(_, znode)| !znode.data.is_empty()) {
-        // Kafka ignores what a deleted topic has left.
+        // Kafka ignores the leftover configs of a deleted topic.
         if entity.strip_prefix("topics/").is_some_and(|name| !topics::exists(kafka, name)) {
             continue;
         }

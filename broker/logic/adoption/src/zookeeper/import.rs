@@ -1,4 +1,5 @@
-//! An image in the making, and what forbids it. Refusals name znodes and keys, never values: these may be secrets.
+//! Builds the image, and collects the reasons to refuse it. A refusal names znodes and keys, but never values, which
+//! may be secrets.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use crate::kraft::KraftLog;
 use crate::names::Names;
 use crate::{Blocker, Findings, adopt};
 
-/// A refusal repeats at most so much of a path.
+/// Maximum length of a path in a refusal.
 const NAME_BYTES_MAX: usize = 400;
 
 /// A reason for a refusal.

@@ -20,7 +20,7 @@ use crate::Blocker;
 
 const TOPICS: &str = "/brokers/topics";
 const REASSIGNMENT: &str = "/admin/reassign_partitions";
-/// An epoch must leave room for further elections.
+/// Upper bound of an imported epoch, so that later elections cannot overflow it.
 const EPOCH_MAX: i32 = 2_000_000_000;
 
 /// Broker ids by partition.

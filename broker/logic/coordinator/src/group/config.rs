@@ -1,4 +1,4 @@
-//! What is configured for one group: its own dynamic configuration, within the broker's bounds, else the broker's defaults.
+//! The effective configs of a group: its dynamic configs within the broker's bounds, or else the broker's defaults.
 //!
 //! Source: `GroupConfig`, `GroupMetadataManager.consumerGroupSessionTimeoutMs` and its neighbours.
 
@@ -25,7 +25,7 @@ impl fmt::Display for GroupKind {
     }
 }
 
-/// The keys that each kind has after its name.
+/// The configs that each kind of group has under its own prefix, such as `share.session.timeout.ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_field_names, reason = "named as their keys")]
 pub(super) struct GroupConfig {
@@ -35,7 +35,7 @@ pub(super) struct GroupConfig {
 }
 
 impl GroupConfig {
-    /// What holds for this group now.
+    /// The group's current configs.
     pub(super) fn of(kind: GroupKind, group: &Arc<str>, at: At<'_>) -> Self {
         let (timing, [session, heartbeat, assignment]) = match kind {
             GroupKind::Consumer => (
@@ -59,8 +59,8 @@ impl GroupConfig {
         }
     }
 
-    /// Whether a target assignment that was `computed` at this time (0: never) is old enough for the next one. A time in the future
-    /// is that of another clock, and must not hold the group up until this one gets there.
+    /// Whether the assignment interval has passed since the last target assignment was `computed` (0: never). A time in
+    /// the future comes from another clock, and must not block the group until this clock reaches it.
     pub(super) fn may_assign(self, computed: Timestamp, now: Timestamp) -> bool {
         computed == 0 || i128::from(now.abs_diff(computed)) >= self.assignment_interval_ms.into()
     }
@@ -94,7 +94,7 @@ impl TaskConfig {
     }
 }
 
-/// The [`TaskConfig`] that holds for a streams group now.
+/// The current [`TaskConfig`] of a streams group.
 pub(super) fn task_config(group: &Arc<str>, at: At<'_>) -> TaskConfig {
     TaskConfig::of(configs(group, at), at.settings)
 }

@@ -1,5 +1,6 @@
-//! What consumers and the leaders of their classic groups tell each other through the coordinator (`ConsumerProtocol`): a subscription
-//! in JoinGroup, an assignment in SyncGroup. To the coordinator both are bytes, except where a group changes its protocol.
+//! The embedded protocol of consumers in classic groups (`ConsumerProtocol`): a subscription in JoinGroup, and an
+//! assignment in SyncGroup. The coordinator decodes them only to find the subscribed topics, and for protocol
+//! migration.
 
 use std::sync::Arc;
 
@@ -16,28 +17,28 @@ pub(super) const CONSUMER: &str = "consumer";
 /// The newest version of both messages. Each later one begins with its fields.
 const VERSION_MAX: i16 = 3;
 
-/// The topics of a subscription; `None` for bytes that are none.
+/// The topics of a subscription; `None` if the bytes are malformed.
 ///
-/// Only the fields of version 0 are read, so that what comes after them cannot hide the topics.
+/// Only the fields of version 0 are read, so an error in later fields does not hide the topics.
 pub(super) fn subscribed_topics(metadata: &Bytes) -> Option<Vec<Arc<str>>> {
     let (_, subscription) = split_version(metadata)?;
     let subscription: ConsumerProtocolSubscription = read("ConsumerProtocolSubscription", 0, subscription)?;
     Some(subscription.topics.iter().map(to_arc).collect())
 }
 
-/// A whole subscription; `None` for bytes that are none.
+/// Decodes a subscription; `None` if the bytes are malformed.
 pub(super) fn subscription(metadata: &Bytes) -> Option<ConsumerProtocolSubscription> {
     let (version, subscription) = split_version(metadata)?;
     read("ConsumerProtocolSubscription", version, subscription)
 }
 
-/// An assignment; `None` for bytes that are none.
+/// Decodes an assignment; `None` if the bytes are malformed.
 pub(super) fn assignment(assignment: &Bytes) -> Option<ConsumerProtocolAssignment> {
     let (version, assignment) = split_version(assignment)?;
     read("ConsumerProtocolAssignment", version, assignment)
 }
 
-/// An assignment for a member with this subscription, in the version that it speaks.
+/// Encodes an assignment in the version of the member's subscription, `metadata`.
 pub(super) fn assignment_bytes(assignment: &ConsumerProtocolAssignment, metadata: &Bytes) -> Bytes {
     let version = split_version(metadata).map_or(0, |(version, _)| version);
     let mut bytes = BytesMut::new();

@@ -1,14 +1,14 @@
-//! When groups want attention.
+//! The next deadline of each group.
 //!
-//! A heartbeat moves the end of a session later, a hundred thousand times a second: that is not noted here. The old time comes, the
-//! group finds nothing to do and says when to ask again.
+//! Heartbeats extend sessions, up to a hundred thousand times a second, and do not update this index. At the old
+//! deadline the group finds nothing to do, and sets a new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::shard::Millis;
 
-/// One time for each group that wants any.
+/// At most one deadline for each group.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     by_time: BTreeSet<(Millis, Arc<str>)>,
@@ -16,7 +16,7 @@ pub(super) struct Deadlines {
 }
 
 impl Deadlines {
-    /// Replaces a group's time.
+    /// Replaces a group's deadline. `None` removes it.
     pub(super) fn set(&mut self, group: &Arc<str>, deadline: Option<Millis>) {
         let known = match deadline {
             Some(deadline) => self.by_group.insert(Arc::clone(group), deadline),
@@ -33,7 +33,7 @@ impl Deadlines {
         }
     }
 
-    /// The earliest time, and whose it is.
+    /// The earliest deadline, and its group.
     pub(super) fn first(&self) -> Option<(Millis, &Arc<str>)> {
         self.by_time.first().map(|(deadline, group)| (*deadline, group))
     }

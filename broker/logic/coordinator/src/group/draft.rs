@@ -1,4 +1,4 @@
-//! A consumer, share or streams group while something is decided about it.
+//! A working copy of a consumer, share or streams group, on which a decision is made.
 //!
 //! Each kind adds the methods that write its records, in `consumer/draft.rs` and `modern/draft.rs`.
 
@@ -20,7 +20,7 @@ pub(super) trait Draftable: Clone + Default {
     /// The group, if it is of this kind.
     fn of(group: &Group) -> Option<&Self>;
 
-    /// The group as the shard keeps it.
+    /// Wraps the group in the shard's enum.
     fn wrap(self) -> Group;
 
     fn timers(&mut self) -> &mut GroupTimers;
@@ -43,9 +43,9 @@ pub(super) struct Draft<'a, G> {
     pub(super) group: G,
     pub(super) config: GroupConfig,
     pub(super) records: Vec<GroupRecord>,
-    /// Answers to the parked requests of the classic group that this one replaces.
+    /// Replies to the parked requests of the classic group that this group replaces.
     pub(super) replies: Vec<(Ticket, GroupReply)>,
-    /// Something has changed that needs no record, timers aside.
+    /// Whether soft state other than the timers has changed.
     pub(super) has_soft_changes: bool,
 }
 
@@ -55,7 +55,7 @@ impl<'a, G: Draftable> Draft<'a, G> {
         Self { at, name, group, config, records: Vec::new(), replies: Vec::new(), has_soft_changes: false }
     }
 
-    /// A new group in the place of a classic one, whose offsets stay.
+    /// A new group that replaces a classic group. The offsets stay.
     pub(super) fn replacing_classic(name: &Arc<str>, at: At<'a>) -> Self {
         let records = vec![GroupRecord::GroupMetadata { group: Arc::clone(name), value: None }];
         Self { records, ..Self::new(name, &G::default(), at) }
@@ -91,12 +91,12 @@ impl<'a, G: Draftable> Draft<'a, G> {
         self.timers(member).session = Some(self.session_ends());
     }
 
-    /// Gives a member this time to give something back; `None` ends the wait.
+    /// Starts a member's timer for revoking partitions or tasks. `None` stops it.
     pub(super) fn set_revocation_timeout(&mut self, member: &Arc<str>, timeout_ms: Option<i32>) {
         self.timers(member).revocation = timeout_ms.map(|timeout_ms| self.at.now + Millis::from(timeout_ms));
     }
 
-    /// The draft takes the place of the group.
+    /// Returns the outcome that writes the records, and replaces the group with the draft.
     pub(super) fn finish(self, reply: Option<GroupReply>) -> Outcome<GroupShard> {
         let soft = vec![GroupSoft::Put(self.name, self.group.wrap())];
         Outcome { reply, records: self.records, soft, replies: self.replies, ..Outcome::default() }
@@ -112,7 +112,7 @@ impl<'a, G: Draftable> Draft<'a, G> {
         self.finish(Some(reply))
     }
 
-    /// Ends the draft of one of many groups, as part of `outcome`.
+    /// Adds the draft's changes to an outcome that covers several groups.
     pub(super) fn finish_into(self, outcome: &mut Outcome<GroupShard>) {
         outcome.records.extend(self.records);
         outcome.soft.push(GroupSoft::Put(self.name, self.group.wrap()));

@@ -1,4 +1,4 @@
-//! Why a request about a consumer, share or streams group is refused, in Kafka's words: clients log them.
+//! The errors of consumer, share and streams groups. Their texts are Kafka's, because clients log them.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::config::GroupKind;
 use super::consumer::assignor::AssignorError;
 use super::text::clipped;
 
-/// Why a request changes nothing.
+/// Why a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum GroupError {
     #[error("{0}")]
@@ -18,7 +18,7 @@ pub(super) enum GroupError {
     InvalidValue(String),
     #[error("{0}")]
     InvalidTopology(String),
-    /// No client library sends such a request. Kafka answers UNKNOWN_SERVER_ERROR without a message.
+    /// No client library sends such a request. Kafka responds with UNKNOWN_SERVER_ERROR and no message.
     #[error("The request is malformed.")]
     Malformed,
     #[error("The coordinator is out of memory.")]
@@ -27,17 +27,17 @@ pub(super) enum GroupError {
     NotEmpty,
     #[error("ServerAssignor {name} is not supported. Supported assignors: {}.", supported.join(", "))]
     UnsupportedAssignor { name: String, supported: Vec<String> },
-    /// Asked to join or to beat.
+    /// For a heartbeat that neither joins nor leaves.
     #[error("{0:?} group {1} not found.")]
     KindNotFound(GroupKind, Arc<str>),
-    /// Asked to leave.
+    /// For other requests, such as a leave.
     #[error("Group {0} not found.")]
     GroupNotFound(Arc<str>),
     #[error("Group {1} is not a {0} group.")]
     OtherKind(GroupKind, Arc<str>),
     #[error("Cannot upgrade classic group {group} to consumer group because {reason}.")]
     CannotUpgrade { group: Arc<str>, reason: &'static str },
-    /// Kafka answers UNKNOWN_SERVER_ERROR without a message.
+    /// Kafka responds with UNKNOWN_SERVER_ERROR and no message.
     #[error("Cannot upgrade classic group {0} to consumer group because a partition is assigned to several members.")]
     OverlappingAssignments(Arc<str>),
     #[error("The {0} group has reached its maximum capacity of {1} members.")]
@@ -74,7 +74,7 @@ pub(super) enum GroupError {
     Assignor { epoch: i32, error: AssignorError },
 }
 
-/// Refuses a request unless something `holds`.
+/// Fails with INVALID_REQUEST and `reason` unless `holds` is true.
 pub(super) fn require(holds: bool, reason: &'static str) -> Result<(), GroupError> {
     if holds { Ok(()) } else { Err(GroupError::InvalidRequest(reason)) }
 }

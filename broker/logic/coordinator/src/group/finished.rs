@@ -1,7 +1,7 @@
-//! Recognises an outcome that carries its finished group, so that its records need no second `apply`.
+//! Recognises an outcome that contains the final state of its group, so that its records need not be applied again.
 //!
-//! A [`Draft`](super::draft::Draft) applies each record when it writes it, and then takes the place of the group. Whatever the
-//! shard made of the same records would be discarded. Test builds replay them all the same, and compare.
+//! A [`Draft`](super::draft::Draft) applies each record when it writes it, and then replaces the group. If the shard
+//! applied the same records, that result would be discarded. Test builds still replay them, and compare the results.
 
 use std::sync::Arc;
 

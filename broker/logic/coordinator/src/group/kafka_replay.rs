@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::record::modern::Entry;
 use super::record::{CurrentMemberAssignmentValue, GroupMetadataValue, GroupRecord};
 
-/// What Kafka knows of the groups of one partition while it loads them.
+/// A model of Kafka's state while it loads the groups of one partition.
 #[derive(Debug, Default)]
 pub struct KafkaReplay {
     groups: BTreeMap<Arc<str>, Kind>,

@@ -1,8 +1,9 @@
-//! What others ask of a group, whichever protocol it speaks: may this member commit, is this topic subscribed, may the group go.
+//! Checks that work on a group of any protocol: whether a member may commit, a topic is subscribed, or the group may be
+//! deleted.
 //!
-//! A name without a [`Group`] may still have offsets (a simple group): then there are no members to ask, and only a commit
-//! without a generation is fine. It is deleted as an empty classic group is. Source: `Group` and its implementations `ClassicGroup`, `ConsumerGroup`,
-//! `ShareGroup` and `StreamsGroup`.
+//! A group id without a [`Group`] may still have offsets. Such a simple group has no members, accepts only commits
+//! without a generation, and is deleted like an empty classic group. Source: `Group` and its implementations
+//! `ClassicGroup`, `ConsumerGroup`, `ShareGroup` and `StreamsGroup`.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::shard::Millis;
 /// The first version of OffsetCommit with a member epoch.
 const COMMIT_WITH_MEMBER_EPOCH_VERSION: i16 = 9;
 
-/// Who commits offsets, as its request says.
+/// The client that commits offsets, as its request identifies it.
 #[derive(Clone, Copy, Debug)]
 pub struct Committer<'a> {
     /// Empty for a simple consumer.
@@ -53,7 +54,7 @@ pub(super) struct MemberEpoch {
 }
 
 impl MemberEpoch {
-    /// The error for another epoch, in the member's protocol.
+    /// The error for a wrong epoch, in the member's protocol.
     pub(super) fn mismatch(self) -> ResponseError {
         if self.is_classic { ResponseError::IllegalGeneration } else { ResponseError::StaleMemberEpoch }
     }
@@ -63,26 +64,25 @@ impl MemberEpoch {
 #[derive(Clone, Copy, Debug)]
 pub enum MayCommit<'a> {
     All,
-    /// Its member epoch is an old one: those that it has owned since then (KIP-1251).
+    /// The request has an old member epoch. The member may commit the partitions that it has owned since that epoch
+    /// (KIP-1251).
     OwnedSince {
         group: &'a ConsumerGroup,
-        /// The member's id.
         member_id: &'a str,
-        /// The epoch that it believes in.
+        /// The epoch in the request.
         member_epoch: i32,
     },
     /// The same in a streams group: the partitions of the active tasks that it has had since then.
     ActiveSince {
         group: &'a StreamsGroup,
-        /// The member's id.
         member_id: &'a str,
-        /// The epoch that it believes in.
+        /// The epoch in the request.
         member_epoch: i32,
     },
 }
 
 impl MayCommit<'_> {
-    /// Asks for one partition; an error refuses the whole request.
+    /// Checks one partition. An error fails the whole request.
     pub fn check(&self, topic: &str, topic_id: Uuid, partition: i32) -> Result<(), ResponseError> {
         match self {
             MayCommit::All => Ok(()),
@@ -96,14 +96,14 @@ impl MayCommit<'_> {
     }
 }
 
-/// From when on `offsets.retention.minutes` count for offsets of topics that a group is not subscribed to.
+/// When `offsets.retention.minutes` begins for the offsets of topics that the group does not subscribe to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetentionStart {
-    /// Each from its own commit.
+    /// At each offset's commit.
     Commit,
-    /// All from the moment when the group lost its last member.
+    /// When the group lost its last member.
     Empty(Timestamp),
-    /// Not now.
+    /// The offsets do not expire in the group's current state.
     Never,
 }
 
@@ -133,7 +133,7 @@ impl Group {
         }
     }
 
-    /// A commit that was not transactional and passed its check shows that the member lives.
+    /// Extends a classic member's session. Call it for a valid commit that is not transactional.
     pub fn touch_on_commit(&self, member_id: &str, now: Millis) -> Option<GroupSoft> {
         match self {
             Group::Classic(group) => group.touch_on_commit(member_id, now),
@@ -141,7 +141,7 @@ impl Group {
         }
     }
 
-    /// Whether this member may read offsets; `None` and -1 for those who are no members.
+    /// Checks that this member may fetch offsets. A client that is not a member passes `None` and -1.
     pub fn check_offset_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ResponseError> {
         let known = match (self, member_id) {
             (Group::Classic(_) | Group::Share(_), _) => return Ok(()),
@@ -172,7 +172,7 @@ impl Group {
         }
     }
 
-    /// From when on offsets that are not subscribed to age.
+    /// When retention begins for the offsets of unsubscribed topics.
     pub fn retention_start(&self) -> RetentionStart {
         match self {
             Group::Classic(group) => group.retention_start(),
@@ -180,7 +180,7 @@ impl Group {
         }
     }
 
-    /// Whether nobody is in the group.
+    /// Whether the group has no members.
     pub fn is_empty(&self) -> bool {
         match self {
             Group::Classic(group) => group.is_empty(),
@@ -190,7 +190,7 @@ impl Group {
         }
     }
 
-    /// Whether the group goes with its last offset. A share group stays until it is deleted.
+    /// Whether the group is deleted when its last offset expires. A share group is only deleted on request.
     pub fn may_expire(&self) -> bool {
         self.is_empty() && !matches!(self, Group::Share(_))
     }
@@ -221,7 +221,7 @@ impl Group {
     }
 }
 
-/// What deletes a group, its offsets excluded; `None` is a simple group.
+/// Appends the tombstones of a group, without those of its offsets. `None` is a simple group.
 pub fn group_tombstones(group: Option<&Group>, name: &Arc<str>, records: &mut Vec<GroupRecord>) {
     match group {
         Some(Group::Consumer(group)) => group.tombstones(name, records),

@@ -1,6 +1,7 @@
 //! A hash over the metadata of a group's topics: when it changes, the group rebalances.
 //!
-//! It stands in the group's record, so it is Kafka's to the bit (`Utils.computeGroupHash`, XXH3 as hash4j streams it).
+//! The hash is stored in the group's record, so it must equal Kafka's (`Utils.computeGroupHash`, XXH3 as hash4j streams
+//! it).
 
 use std::sync::Arc;
 
@@ -45,7 +46,7 @@ fn of_topic(topic: &TopicImage, image: Option<&MetadataImage>) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// Java's characters, then how many they were.
+/// Appends the UTF-16 code units, and then their number.
 fn put_string(bytes: &mut Vec<u8>, text: &str) {
     let before = bytes.len();
     bytes.extend(text.encode_utf16().flat_map(u16::to_le_bytes));

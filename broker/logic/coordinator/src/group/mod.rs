@@ -1,8 +1,9 @@
 //! Groups and their committed offsets: the shard of one partition of `__consumer_offsets`.
 //!
-//! A group is classic (JoinGroup, SyncGroup: its leader assigns) or the coordinator assigns: a consumer group (KIP-848), a
-//! share group (KIP-932) or a streams group (KIP-1071). Offsets are kept beside them, and for names that are no group at all. A decision works on a copy of one group and puts it back as a
-//! soft change; what must survive is in the records beside it.
+//! In a classic group (JoinGroup, SyncGroup), the group's leader assigns. In a consumer group (KIP-848), a share group
+//! (KIP-932) or a streams group (KIP-1071), the coordinator assigns. Offsets are stored separately, also for ids that
+//! have no group. A decision works on a copy of one group, and puts the copy back as a soft change. Its records hold
+//! the state that must survive the coordinator.
 //!
 //! Source: `GroupCoordinatorShard`, `GroupMetadataManager`, `OffsetMetadataManager`.
 
@@ -60,16 +61,17 @@ use text::wire;
 
 use crate::weight::{Weigh, WeighedMap, fits};
 
-/// When a group is tried again whose records the log refuses.
+/// Delay before a group's timeouts are retried, after the log has rejected their records.
 const POSTPONED_MS: Millis = 30_000;
 
-/// What clients hear that bring more than there is memory for: they ask again, as when the coordinator's disk is full.
+/// Error returned when a request exceeds the memory limit. Clients retry, as they do when the coordinator's disk is
+/// full.
 const OUT_OF_MEMORY: ResponseError = ResponseError::CoordinatorNotAvailable;
 
-/// Whose log lines these are in Kafka.
+/// The name of Kafka's logger for these lines.
 const LOG: &str = "kafka.coordinator.group.GroupMetadataManager";
 
-/// What decisions about groups stand on.
+/// The inputs of a decision about groups.
 pub type At<'a> = Moment<'a, GroupSettings>;
 
 /// The groups of one partition of `__consumer_offsets`.
@@ -105,7 +107,7 @@ impl Group {
         }
     }
 
-    /// When something in the group ends: a session, a rebalance, a delay.
+    /// The next timeout of a session, a rebalance or a delay.
     fn deadline(&self) -> Option<Millis> {
         match self {
             Group::Classic(group) => group.deadline(),
@@ -139,23 +141,21 @@ impl Weigh for Group {
     }
 }
 
-/// What changes beside the records.
+/// A change that is not written to the log.
 #[derive(Debug)]
 pub enum GroupSoft {
-    /// The group as a decision left it takes the place of the one that its records made.
+    /// Replaces the group with a decision's copy, which also has the soft state.
     Put(Arc<str>, Group),
-    /// The group is forgotten; it had no records, or their tombstones stand before this.
+    /// Removes a group that has no records, or whose tombstones are already written.
     Remove(Arc<str>),
-    /// A member was heard of: its session ends at this time. In place, for the busiest request.
+    /// Extends a member's session. Heartbeats are the most frequent request, so this changes the group in place.
     Touch {
         group: Arc<str>,
         member: Arc<str>,
-        /// End of its session.
         session_ends: Millis,
     },
-    /// The group wants attention at this time, no earlier.
+    /// Sets the group's next deadline.
     Schedule(Arc<str>, Option<Millis>),
-    /// Something about offsets.
     Offsets(offsets::OffsetsSoft),
 }
 
@@ -211,7 +211,8 @@ impl GroupShard {
         Outcome::reply(GroupReply::ListGroups(listed.collect()))
     }
 
-    /// Fences a late member alone. A consumer group keeps its protocol: as a classic one it would be a single record, which may never fit.
+    /// Fences a single member that has timed out. A consumer group is not downgraded here: a classic group is one
+    /// record, which may never fit into a batch.
     fn fence_one(&self, at: At<'_>, name: &Arc<str>, member: Arc<str>) -> Outcome<Self> {
         let members = &[member];
         match self.groups.get(name) {
@@ -222,8 +223,8 @@ impl GroupShard {
         }
     }
 
-    /// A decision that would make a group take too much of the memory that is left is not carried out: who asked comes again later.
-    /// Whoever brings no more than before always may.
+    /// Replaces an outcome with `refusal` if a group would take too much of the free memory. The client retries later.
+    /// An outcome that does not grow the group always passes.
     fn enforce_memory_limit(
         &self,
         at: At<'_>,
@@ -239,7 +240,7 @@ impl GroupShard {
         if outcome.soft.iter().all(fits_in_memory) { outcome } else { Outcome::reply(refusal()) }
     }
 
-    /// A simple group outlives its offsets, until it is deleted or retention is looked at.
+    /// Keeps simple groups that have lost their last offset, until they are deleted or the next retention check runs.
     fn keep_as_empty_groups(&mut self, names: impl IntoIterator<Item = Arc<str>>) {
         for name in names {
             if !self.groups.contains_key(&name) {
@@ -258,7 +259,7 @@ impl GroupShard {
         self.change(name, |groups, name| groups.insert(Arc::clone(name), group));
     }
 
-    /// Adds, changes or removes the group of this name, and keeps the readers of topics up to date.
+    /// Adds, changes or removes the group of this name, and updates the index of groups by topic.
     fn change(&mut self, name: &Arc<str>, change: impl FnOnce(&mut WeighedMap<Group>, &Arc<str>)) {
         // Each request brings its own copy of the name. One is enough.
         let name = Arc::clone(self.groups.get_key_value(name).map_or(name, |(known, _)| known));
@@ -455,7 +456,7 @@ impl Shard for GroupShard {
         self.deadlines.first().map(|(deadline, _)| deadline).into_iter().chain(offsets).min()
     }
 
-    /// One group, or some expired offsets, at a time.
+    /// Each call handles one group, or a limited number of expired offsets.
     fn expire(&self, at: At<'_>) -> Outcome<Self> {
         let Some((_, name)) = self.deadlines.first().filter(|(deadline, _)| *deadline <= at.now) else {
             return offsets::expire(self, at);

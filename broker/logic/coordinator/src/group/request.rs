@@ -1,8 +1,8 @@
-//! What can be asked of the groups in one partition of `__consumer_offsets`, and what is answered.
+//! Requests to the groups of one partition of `__consumer_offsets`, and their replies.
 //!
-//! Requests come as `kafka-protocol` decoded them, one group at a time; `handlers/` splits those that name many groups, and has
-//! checked what needs no group: authorization, whether topics exist, topic ids against names. Their strings are slices of the
-//! frame: copy what is kept.
+//! A request concerns one group, and arrives as `kafka-protocol` decoded it. `handlers/` splits requests for several
+//! groups, and does the checks that need no group: authorization, existence of topics, topic ids against names. The
+//! strings are slices of the request's frame, so copy any string that is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use uuid::Uuid;
 use crate::shard::Client;
 use crate::shard::Millis;
 
-/// A question to the groups of one partition.
+/// A request to the groups of one partition.
 #[derive(Clone, Debug)]
 pub enum GroupRequest {
     JoinGroup {
@@ -110,11 +110,12 @@ pub enum GroupRequest {
         group: Arc<str>,
         request: ShareStateRequest,
     },
-    /// The log refused what a classic group's leader assigned ([`Outcome::if_refused`](crate::Outcome::if_refused)).
+    /// The log rejected the assignment of a classic group's leader
+    /// ([`Outcome::if_refused`](crate::Outcome::if_refused)).
     AssignmentRefused {
         group: Arc<str>,
     },
-    /// The log refused what would fence several members at once: one of them goes.
+    /// The log rejected the records that fence several members at once. Fences only one of them.
     FenceOne {
         group: Arc<str>,
         member: Arc<str>,
@@ -127,7 +128,7 @@ pub enum GroupRequest {
     },
 }
 
-/// The answer to a [`GroupRequest`] of the same name.
+/// The reply to the [`GroupRequest`] of the same name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupReply {
     JoinGroup(JoinGroupResponse),
@@ -144,13 +145,14 @@ pub enum GroupReply {
     OffsetDelete(OffsetDeleteResponse),
     CopyOffsets(Result<Copied, ResponseError>),
     DeleteGroup(Result<(), ResponseError>),
-    /// Answers DeleteGroup: delete the state of these partitions, report [`ShareStateRequest::Deleted`], and ask again.
+    /// A reply to DeleteGroup: delete the state of these partitions, report [`ShareStateRequest::Deleted`], and send
+    /// the request again.
     DeleteShareStateFirst(Vec<(Uuid, i32)>),
     DescribeGroup(DescribedGroup),
     DescribeConsumerGroup(DescribedConsumerGroup),
     DescribeShareGroup(DescribedShareGroup),
     DescribeStreamsGroup(DescribedStreamsGroup),
-    /// A refusal has a message.
+    /// An error comes with its message.
     ShareState(Result<ShareStateStep, (ResponseError, String)>),
     ListGroups(Vec<ListedGroup>),
 }
@@ -165,9 +167,9 @@ pub struct CopiedOffset {
     pub offset: Option<Offset>,
     /// It is stored with the offset.
     pub leader_epoch: LeaderEpoch,
-    /// What the client has noted.
+    /// The client's own text.
     pub metadata: Arc<str>,
-    /// Whether it may also take the place of a client's commit, or of no offset. Otherwise it follows only an earlier copy.
+    /// Whether it may also replace a client's commit, or create an offset. Otherwise it replaces only an earlier copy.
     pub overrides: bool,
 }
 
@@ -180,7 +182,7 @@ pub struct Copied {
     pub offsets: Vec<Option<Offset>>,
 }
 
-/// A question about the state that a share group has at the share coordinator. Partitions are topic ids with indexes.
+/// A request about the state that a share group has at the share coordinator.
 #[derive(Clone, Debug)]
 pub enum ShareStateRequest {
     /// Asks for the initialized partitions.
@@ -210,14 +212,14 @@ pub enum ShareStateRequest {
     Deleted(BTreeSet<Uuid>),
 }
 
-/// The answer to a [`ShareStateRequest`].
+/// The reply to a [`ShareStateRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareStateStep {
     /// Nothing is left to do.
     Done,
     /// The partitions that were asked for.
     Partitions(Vec<(Uuid, i32)>),
-    /// The share coordinator is next.
+    /// The broker must now call the share coordinator.
     Initialize(Initialization),
 }
 

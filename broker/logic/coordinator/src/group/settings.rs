@@ -1,4 +1,4 @@
-//! What of the broker's configuration concerns groups; fields are named as their keys.
+//! The broker's configs for groups. Fields are named after their keys.
 
 /// The keys `group.*`, `offsets.*` and `offset.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]

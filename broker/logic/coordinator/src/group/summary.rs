@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{Group, GroupShard};
 
-/// One group, and where it has read to.
+/// One group with its committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSummary {
     /// `group.id`

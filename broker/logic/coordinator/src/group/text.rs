@@ -1,4 +1,4 @@
-//! Strings and ids between the wire, which lends slices of a frame, and the state, which keeps its own.
+//! Converts between the strings of messages, which are slices of a frame, and the owned strings of the state.
 
 use std::sync::Arc;
 
@@ -7,17 +7,17 @@ use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use uuid::Uuid;
 
-/// For a reply.
+/// Copies a string for a reply.
 pub(super) fn wire(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// For the state: a copy, so that the frame can go.
+/// Copies a string for the state, so that the request's frame can be freed.
 pub(super) fn to_arc(text: &StrBytes) -> Arc<str> {
     Arc::from(text.as_str())
 }
 
-/// The id that follows from a ticket's seed.
+/// Derives a random UUID from a ticket's seed.
 pub(super) fn random_uuid(seed: u64) -> Uuid {
     let mut bytes = [0; 16];
     StdRng::seed_from_u64(seed).fill_bytes(&mut bytes);

@@ -15,7 +15,7 @@ const FENCED_AT_ONCE: usize = 100;
 pub(super) struct Timers {
     /// For its next heartbeat.
     pub(super) session: Option<Millis>,
-    /// For giving back partitions or tasks.
+    /// For revoking partitions or tasks.
     pub(super) revocation: Option<Millis>,
     /// For its next JoinGroup, if it speaks the classic protocol.
     pub(super) join: Option<Millis>,
@@ -45,7 +45,8 @@ impl GroupTimers {
         }
     }
 
-    /// Lets `fence` remove the late members, if there are any. If the log refuses its records, only the first member goes.
+    /// Calls `fence` with the members that have timed out, if there are any. If the log rejects its records, only the
+    /// first member is fenced.
     pub(super) fn fence_late(
         &self,
         group: &Arc<str>,

@@ -1,17 +1,18 @@
 //! RE2's regular expressions, as Kafka takes them (RE2J), compared with whole topic names or transactional ids.
 //!
-//! The syntax is checked here, in RE2J's words, and rewritten for the `regex` crate, whose own differs in classes, braces and
-//! quotes. Topic names are ASCII, so their classes are cut down to that. Matching takes time linear in the name and in the
-//! [weight](Pattern::compile) of the pattern, which is bounded: RE2J knows no such bound.
+//! This module checks the syntax, with RE2J's error texts, and rewrites it for the `regex` crate, whose syntax differs
+//! in classes, braces and quoting. Topic names are ASCII, so classes for them are restricted to ASCII. Matching takes
+//! time linear in the name and in the pattern's [weight](Pattern::compile). The weight is limited here; RE2J has no
+//! such limit.
 
 mod syntax;
 
 use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::hir::{Hir, HirKind};
 
-/// The largest weight: a list of names that fills a request's longest string has less.
+/// Maximum weight of a pattern. A list of names that fills the longest string of a request stays below it.
 const WEIGHT_MAX: usize = 50_000;
-/// What one step may cost, in characters times weight: some ten milliseconds at worst.
+/// Maximum cost of one step, in characters times weight. That is some tens of milliseconds at worst.
 const STEP_COST: usize = 5_000_000;
 /// The longest name of a topic.
 const TOPIC_NAME_MAX: usize = 249;
@@ -25,14 +26,14 @@ pub(crate) struct Pattern {
     weight: usize,
 }
 
-/// Why a text is no regular expression.
+/// Why a text is not a valid regular expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SyntaxError {
     #[error("missing closing ]")]
     MissingBracket,
     #[error("missing closing )")]
     MissingParenthesis,
-    /// What RE2J says of a parenthesis that nothing opened.
+    /// RE2J's text for a closing parenthesis without an opening one.
     #[error("regexp/syntax: internal error")]
     UnexpectedParenthesis,
     #[error("missing argument to repetition operator")]
@@ -88,7 +89,7 @@ impl Pattern {
         self.regex.is_match(name.as_bytes())
     }
 
-    /// With how many topics it can be compared before others have their turn.
+    /// Maximum topics to match in one step, before other work may run.
     pub(crate) fn topics_per_step(&self) -> usize {
         (STEP_COST / TOPIC_NAME_MAX / self.weight).max(1)
     }

@@ -1,7 +1,8 @@
 //! RE2's syntax, checked and rewritten for the `regex` crate.
 //!
-//! Differences between the two: `[` and `&&` are characters in RE2's classes, a brace that counts nothing is one everywhere, `\Q` quotes, and
-//! `\d`, `\s`, `\w`, `\b` know ASCII only. Errors are found in RE2J's order. Source: `com.google.re2j.Parser`.
+//! The differences: in RE2, `[` and `&&` are literal inside a class, a brace that is not a repetition count is literal,
+//! `\Q` quotes, and `\d`, `\s`, `\w` and `\b` cover only ASCII. Errors are found in RE2J's order. Source:
+//! `com.google.re2j.Parser`.
 
 use regex_syntax::is_meta_character;
 
@@ -18,16 +19,16 @@ const ASCII_CLASSES: [&str; 14] = [
 /// The characters of the texts that a pattern is compared with.
 #[derive(Clone, Copy)]
 pub(super) struct Alphabet {
-    /// What a dot stands for.
+    /// The translation of a dot.
     dot: &'static str,
-    /// Stands in front of each class, and cuts it down.
+    /// A prefix that restricts each class to the alphabet.
     limit: &'static str,
 }
 
 pub(super) const ASCII: Alphabet = Alphabet { dot: r"[\x00-\x7F]", limit: r"\x00-\x7F&&" };
 pub(super) const UNICODE: Alphabet = Alphabet { dot: ".", limit: "" };
 
-/// The same pattern for the `regex` crate, as far as the alphabet goes.
+/// Translates a pattern for the `regex` crate. The result is equivalent for texts of this alphabet.
 pub(super) fn translate(pattern: &str, alphabet: Alphabet) -> Result<String, SyntaxError> {
     let (output, names) = (String::with_capacity(pattern.len()), Vec::new());
     Translator { alphabet, rest: pattern, output, operand: Operand::Nothing, open_groups: 0, names }.run()
@@ -88,7 +89,7 @@ impl<'a> Translator<'a> {
         Some(character)
     }
 
-    /// Goes over `text` if it comes next.
+    /// Consumes `text` if it comes next.
     fn skip(&mut self, text: &str) -> bool {
         let rest = self.rest.strip_prefix(text);
         self.rest = rest.unwrap_or(self.rest);
@@ -124,7 +125,7 @@ impl<'a> Translator<'a> {
         }
     }
 
-    /// What stands before the closing brace, if it is `n`, `n,` or `n,m`; else the brace is a character like others.
+    /// Consumes and returns a repetition count: `n`, `n,` or `n,m`. `None` if the brace is a literal character.
     fn counts(&mut self) -> Option<&'a str> {
         let (counts, rest) = self.rest.split_once('}')?;
         let is_number = |text: &str| !text.is_empty() && text.bytes().all(|digit| digit.is_ascii_digit());
@@ -146,7 +147,7 @@ impl<'a> Translator<'a> {
         self.repeat(&format!("{{{counts}}}"))
     }
 
-    /// After an opening parenthesis. Nothing is captured: all that counts is whether a name matches.
+    /// Continues after an opening parenthesis. No group captures, because only the match itself is needed.
     fn group(&mut self) -> Result<(), SyntaxError> {
         self.operand = Operand::Nothing;
         if self.skip("?P<") || self.skip("?<") {
@@ -181,7 +182,7 @@ impl<'a> Translator<'a> {
             return Err(SyntaxError::PerlSyntax);
         }
         self.rest = rest;
-        // The `regex` crate wants each flag once, and some in `(?)`.
+        // The `regex` crate rejects a repeated flag, and an empty `(?)`.
         let once = |flags: &str| "imsU".chars().filter(|flag| flags.contains(*flag)).collect::<String>();
         let off = if flags.contains('-') { format!("-{}", once(off)) } else { String::new() };
         let on: String = once(on).chars().filter(|flag| !off.contains(*flag)).collect();
@@ -218,7 +219,7 @@ impl<'a> Translator<'a> {
         Ok(())
     }
 
-    /// `\d` and its like, and Unicode classes, as they stand in a class.
+    /// Translates `\d` and similar escapes, and Unicode classes, into the form that they have inside a class.
     fn class_escape(&mut self) -> Result<Option<String>, SyntaxError> {
         for (name, class) in [
             ("d", "0-9"),

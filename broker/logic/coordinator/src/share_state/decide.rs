@@ -1,7 +1,7 @@
 //! Decides the five requests of the share coordinator, with Kafka's checks in Kafka's order.
 //!
-//! Each success but a summary writes a record, also if nothing changes. A former coordinator cannot commit it, and so cannot
-//! answer.
+//! Every successful request except a summary writes a record, even if nothing changes. A former coordinator cannot
+//! commit that record, and so cannot respond.
 
 use std::cmp::Ordering;
 

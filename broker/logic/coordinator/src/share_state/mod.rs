@@ -78,7 +78,8 @@ pub enum ShareStateSoft {
 #[derive(Clone, Copy, Debug)]
 pub struct Sweep {
     due: Millis,
-    /// Snapshots below this offset are written again. It stands still while nothing changes, so an idle shard writes nothing.
+    /// Snapshots below this offset are written again. The offset advances only when a state changes, so an idle shard
+    /// writes nothing.
     below: Offset,
 }
 
@@ -184,7 +185,7 @@ impl Shard for ShareStateShard {
                 self.insert(key, State { value, snapshot_offset: at.offset, updates: 0, leader_fence });
             }
             ShareStateRecord::Update(key, update) => {
-                // The cut took the snapshot of this update. A later snapshot or a tombstone follows.
+                // Pruning has deleted the snapshot of this update. A later snapshot or a tombstone follows.
                 let Some(mut state) = self.remove(&key) else { return };
                 state.value = updated(&state.value, &update);
                 state.updates = state.updates.saturating_add(1);

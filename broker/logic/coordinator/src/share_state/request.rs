@@ -1,4 +1,4 @@
-//! What the share coordinator is asked, and what it answers.
+//! The requests and replies of the share coordinator.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ pub struct StateWrite {
     pub state_batches: Vec<StateBatch>,
 }
 
-/// The answer to a [`StateRequest`]. Only a read and a summary fill it.
+/// The reply to a [`StateRequest`]. Only a read and a summary fill it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StateReply {
     /// The epochs and the start offset.
@@ -94,7 +94,6 @@ impl Default for StateSummary {
 pub struct StateError {
     /// Kafka's error.
     pub error: ResponseError,
-    /// Its text.
     pub message: Option<Arc<str>>,
 }
 

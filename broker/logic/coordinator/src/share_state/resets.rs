@@ -13,7 +13,7 @@ use crate::shard::Millis;
 pub(super) struct Resets {
     /// By the hash of the key, so that the id of a deleted group takes no memory.
     recent: BTreeMap<u64, Millis>,
-    /// No other reset is later than this.
+    /// An upper bound for the times of all resets that are not in `recent`.
     others: Millis,
 }
 

@@ -1,7 +1,7 @@
-//! Partitions join a transaction, or are found to be in it.
+//! Adds partitions to a transaction, or verifies that they are in it.
 //!
-//! A partition is in the log of transactions before the first record of the transaction is in the partition: whatever happens, the
-//! coordinator knows where markers are due. Source: `TransactionCoordinator.handleAddPartitionsToTransaction`,
+//! A partition is recorded in the transaction log before the transaction writes to it. So the coordinator always knows
+//! which partitions need markers. Source: `TransactionCoordinator.handleAddPartitionsToTransaction`,
 //! `handleVerifyPartitionsInTransaction`.
 
 use std::sync::Arc;
@@ -26,7 +26,8 @@ impl TransactionShard {
         more: &Partitions,
         version: i16,
     ) -> Outcome<Self> {
-        // Before its producer is looked at: that may go on with a producer id which stands in the log only when the markers do.
+        // Check this before the producer id: the producer may already use its next id, which is stored only after the
+        // markers are written.
         if self.transactions.get(&transactional_id).is_some_and(|transaction| transaction.state.awaits_markers()) {
             return refuse(ResponseError::ConcurrentTransactions);
         }
@@ -69,7 +70,7 @@ impl TransactionShard {
         Outcome::reply(TransactionReply::Verified(errors.collect()))
     }
 
-    /// The transactional id if this producer may write for it now.
+    /// Returns the transaction if this producer may write to it now.
     fn writable(&self, transactional_id: &str, producer: ProducerIdAndEpoch) -> Result<&Transaction, ResponseError> {
         if transactional_id.is_empty() {
             return Err(ResponseError::InvalidRequest);

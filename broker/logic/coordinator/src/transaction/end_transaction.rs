@@ -1,11 +1,12 @@
-//! How transactions end: it is decided once, in one record, and then told to every partition.
+//! Ends transactions. One record fixes the result, and then a marker is written to every partition.
 //!
 //! ```text
 //!  EndTxn, timeout, InitProducerId -> Prepare* in the log -> markers -> Complete* in the log
 //! ```
 //!
-//! With `transaction.version` 2 (KIP-890) every end raises the producer's epoch, so that nothing that was sent before it can slip into the
-//! next transaction; a producer that lost the answer repeats EndTxn with the epoch it had, and hears the same again.
+//! With `transaction.version` 2 (KIP-890), every end raises the producer's epoch, so that a late request cannot enter
+//! the next transaction. A producer that missed the response repeats EndTxn with its old epoch, and gets the same
+//! response.
 //!
 //! | the producer's epoch | abort, was before | abort, is current | commit, was before | commit, is current |
 //! |---|---|---|---|---|
@@ -13,8 +14,9 @@
 //! | CompleteAbort | told again | ends | invalid | invalid |
 //! | CompleteCommit | invalid | ends | told again | invalid |
 //!
-//! While markers are written everybody is told to come again, before anything else is looked at: the producer has its next epoch, or
-//! its next producer id, from the answer, and the next transaction may be over before the markers of this one stand.
+//! While markers are being written, requests get CONCURRENT_TRANSACTIONS before any other check. The producer already
+//! has its next epoch or its next producer id from the response, and may end its next transaction before these markers
+//! are written.
 //!
 //! Source: `TransactionCoordinator.endTransaction`, `endTransactionWithTV1`, `TransactionMetadata`.
 
@@ -74,8 +76,7 @@ impl TransactionShard {
         }
     }
 
-    /// Aborts a transaction against its producer: its epoch is raised, it can write no more. The reply is `Done`, or
-    /// `NeedsProducerId`.
+    /// Aborts a transaction, and fences its producer by raising the epoch. The reply is `Done` or `NeedsProducerId`.
     pub(super) fn abort_and_fence(
         &self,
         at: Moment<'_, TransactionSettings>,
@@ -97,7 +98,7 @@ impl TransactionShard {
         }
     }
 
-    /// A transaction has run for longer than its producer allowed.
+    /// Aborts a transaction that has exceeded its timeout.
     pub(super) fn abort_timed_out(
         &self,
         at: Moment<'_, TransactionSettings>,
@@ -114,7 +115,7 @@ impl TransactionShard {
         }
     }
 
-    /// Markers stand in these partitions; with the last one the transaction is complete.
+    /// Notes that these partitions have their markers. The last one completes the transaction.
     pub(super) fn markers_written(
         &self,
         at: Moment<'_, TransactionSettings>,
@@ -175,7 +176,7 @@ impl TransactionShard {
         self.prepare(transactional_id, transaction.prepared(result, epoch, next_producer_id, version, at.wall), at.wall)
     }
 
-    /// Writes down how a transaction ends. One without partitions has nobody to tell: it is complete at once.
+    /// Records the transaction's result. A transaction without partitions needs no markers, and completes at once.
     fn prepare(&self, transactional_id: Arc<str>, prepared: TransactionLogValue, wall: Timestamp) -> Outcome<Self> {
         let completed = prepared.completed(wall);
         let reply = Some(TransactionReply::Producer(completed.producer()));
@@ -191,11 +192,11 @@ impl TransactionShard {
     }
 }
 
-/// What EndTxn comes to, if it is not refused.
+/// The meaning of a valid EndTxn.
 enum Verdict {
-    /// The transaction ends by it.
+    /// The request ends the transaction.
     Ends,
-    /// It has ended so already: the answer got lost.
+    /// The request is a retry: the transaction has already ended with this result.
     HasEnded,
 }
 
@@ -211,7 +212,7 @@ fn verdict(
     }
     let value = &transaction.value;
     let is_current = producer.producer_epoch == value.producer_epoch;
-    // An end of an older client raises no epoch: whoever is one behind then has been fenced.
+    // An older client's EndTxn does not raise the epoch. A producer that is one epoch behind has then been fenced.
     let raises_epoch = value.client_transaction_version >= EPOCH_BUMP_VERSION;
     let is_before = raises_epoch && producer.producer_epoch.checked_add(1) == Some(value.producer_epoch);
     let is_repeated_over_ids = raises_epoch

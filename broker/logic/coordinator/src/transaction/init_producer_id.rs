@@ -1,8 +1,8 @@
 //! InitProducerId with a transactional id: the producer gets an epoch that fences every earlier one.
 //!
-//! A transaction that is still under way is aborted first; its producer, or the new one, is told to come again. A producer that
-//! names what it has (KIP-360) raises its own epoch, and is fenced if somebody else has done so since.
-//! Source: `TransactionCoordinator.handleInitProducerId`, `TransactionMetadata.prepareIncrementProducerEpoch`.
+//! An ongoing transaction is aborted first, and the caller is told to retry. A producer that sends its current id and
+//! epoch (KIP-360) raises its own epoch. It is fenced if another producer has raised the epoch since. Source:
+//! `TransactionCoordinator.handleInitProducerId`, `TransactionMetadata.prepareIncrementProducerEpoch`.
 
 use std::sync::Arc;
 
@@ -69,14 +69,15 @@ impl TransactionShard {
     }
 }
 
-/// Whether what a producer names can be a transactional id's: its producer id, or the one before if that had no epochs left and the
-/// producer has not heard of the new one.
+/// Whether `expected` can belong to this transactional id. It must have the current producer id, or the previous id
+/// with exhausted epochs: the producer may have missed the new id.
 fn is_valid_producer(transaction: &Transaction, expected: ProducerIdAndEpoch) -> bool {
     expected.producer_id == transaction.value.producer_id
         || expected.producer_id == transaction.value.previous_producer_id && expected.producer_epoch >= LAST_EPOCH
 }
 
-/// What the producer goes on with, and the epoch with which it may ask for that again; `None` without the producer id that it needs.
+/// Returns the producer's next id and epoch, and the epoch that a retry of this request would have. `None` if a new
+/// producer id is needed and none was given.
 fn next_producer(
     transaction: &Transaction,
     expected: Option<ProducerIdAndEpoch>,

@@ -1,4 +1,4 @@
-//! What no record may do to a transactional id.
+//! The invariants of a transactional id's state transitions.
 
 use milena_protocol::{BrokenInvariant, invariant};
 

@@ -1,4 +1,4 @@
-//! DescribeTransactions and ListTransactions: what the coordinator knows, for people.
+//! DescribeTransactions and ListTransactions.
 //!
 //! Source: `TransactionCoordinator.handleDescribeTransactions`, `TransactionStateManager.listTransactionStates`.
 
@@ -19,7 +19,8 @@ use super::{TransactionShard, refuse};
 use crate::re2::Pattern;
 use crate::shard::Outcome;
 
-/// Which transactions ListTransactions names. The shard asks for all but the pattern, which may take long ([`TransactionFilter::matches`]).
+/// The filters of ListTransactions. The shard applies all of them except the pattern, which may be slow
+/// ([`TransactionFilter::matches`]).
 #[derive(Clone, Debug, Default)]
 pub struct TransactionFilter {
     states: Option<BTreeSet<TransactionState>>,
@@ -32,18 +33,16 @@ pub struct TransactionFilter {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Transaction ID pattern `{pattern}` is not a valid regular expression: {reason}.")]
 pub struct InvalidPattern {
-    /// As it was sent.
     pub pattern: String,
-    /// What is wrong with it.
     pub reason: String,
 }
 
 impl TransactionFilter {
-    /// Reads the request's fields; the second part are names that are no states, which the answer repeats. No states or producers are
-    /// all of them, a negative duration any, no pattern or an empty one every id.
+    /// Builds the filter from the request's fields. Also returns the unknown state names, which the response repeats.
+    /// An empty list, a negative duration, and a missing or empty pattern match everything.
     ///
     /// # Errors
-    /// [`InvalidPattern`] if the pattern is none, needs what only a backtracking matcher can do, or is too large.
+    /// [`InvalidPattern`] if the pattern is malformed, needs backtracking, or is too large.
     pub fn new<'a>(
         states: impl IntoIterator<Item = &'a str>,
         producer_ids: impl IntoIterator<Item = ProducerId>,
@@ -72,7 +71,8 @@ impl TransactionFilter {
         self.pattern.is_some()
     }
 
-    /// Whether an id matches the pattern, if there is one. Takes time linear in the id, times the size of the pattern: others must not wait for it.
+    /// Whether an id matches the pattern, if there is one. The time grows with the id's length times the pattern's
+    /// size, so the call must not block other requests.
     pub fn matches(&self, transactional_id: &str) -> bool {
         self.pattern.as_ref().is_none_or(|pattern| pattern.matches(transactional_id))
     }

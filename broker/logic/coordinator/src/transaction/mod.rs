@@ -7,8 +7,9 @@
 //!                               '- timeout, InitProducerId: fenced, then PrepareAbort
 //! ```
 //!
-//! A transaction is decided by its Prepare record: from then on its markers are written until all partitions have theirs, by this
-//! coordinator or the next. Requests are decided on what stands in the log, so that nothing is ever pending and nothing is undone.
+//! The Prepare record fixes a transaction's result. From then on, this coordinator or its successor writes markers
+//! until every partition has one. Decisions read only state that is in the log, so no transition is pending and none is
+//! undone.
 //!
 //! Source: `TransactionCoordinator`, `TransactionMetadata`, `TransactionStateManager`, KIP-98, KIP-360, KIP-890. Absent: two-phase
 //! commit (KIP-939), which Kafka 4.3 does not serve either.
@@ -57,21 +58,21 @@ pub struct TransactionShard {
     timers: Timers,
 }
 
-/// What is not in the log of transactions.
+/// A change that is not written to the transaction log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionSoft {
-    /// The epoch with which the id's producer may ask for its present one again (KIP-360).
+    /// The epoch with which the producer may retry its last InitProducerId (KIP-360).
     LastProducerEpoch(Arc<str>, ProducerEpoch),
     /// These partitions have their marker.
     MarkersWritten(Arc<str>, Partitions),
-    /// When to look for transactions that take too long.
+    /// The time of the next check for timed-out transactions.
     AbortAt(Millis),
-    /// When to look for ids that nobody uses.
+    /// The time of the next check for expired transactional ids.
     ExpireAt(Millis),
 }
 
 impl TransactionShard {
-    /// A decision that would take too much of the memory that is left is not carried out: who asked comes again later, as when the
+    /// Rejects an outcome that would take too much of the free memory. The client retries, as it does when the
     /// coordinator's disk is full.
     fn enforce_memory_limit(&self, at: Moment<'_, TransactionSettings>, outcome: Outcome<Self>) -> Outcome<Self> {
         let fits_in_memory = outcome.records.iter().all(|TransactionRecord { transactional_id, value }| {
@@ -196,7 +197,7 @@ impl Shard for TransactionShard {
         }
     }
 
-    /// Nobody writes transactional records here.
+    /// This topic has no transactional records.
     fn complete_transaction(&mut self, _: ProducerIdAndEpoch, _: TransactionResult) {}
 
     fn on_image(&self, _: Moment<'_, Self::Settings>, _: &MetadataDelta) -> Outcome<Self> {
@@ -215,7 +216,7 @@ impl Shard for TransactionShard {
         self.on_timer(at)
     }
 
-    /// Tombstones of ids are all that time writes.
+    /// The timers write no records except the tombstones of expired ids.
     fn postpone(&self, at: Moment<'_, Self::Settings>) -> Outcome<Self> {
         Outcome { soft: vec![timers::next_expiry(at)], ..Outcome::default() }
     }

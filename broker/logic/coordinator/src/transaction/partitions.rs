@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Partitions by topic name. No topic is there without any.
+/// Partitions by topic name. Every topic has at least one partition.
 pub type Partitions = BTreeMap<Arc<str>, BTreeSet<i32>>;
 
-/// Whether all of `fewer` are among them.
+/// Whether `partitions` contains all of `fewer`.
 pub(super) fn contain(partitions: &Partitions, fewer: &Partitions) -> bool {
     fewer.iter().all(|(topic, fewer)| match partitions.get(topic) {
         Some(known) => fewer.is_subset(known),

@@ -1,4 +1,4 @@
-//! What can be asked of the transactions in one partition of `__transaction_state`, and what is answered.
+//! Requests to the transactions of one partition of `__transaction_state`, and their replies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ pub use super::list::{InvalidPattern, TransactionFilter};
 pub use super::partitions::Partitions;
 use crate::shard::ProducerIdAndEpoch;
 
-/// A question to the transactions of one partition.
+/// A request to the transactions of one partition.
 ///
-/// Refusals are the codes of the newest version: answers to InitProducerId below v4, and to AddPartitionsToTxn, AddOffsetsToTxn and EndTxn
-/// below v2, say INVALID_PRODUCER_EPOCH for PRODUCER_FENCED.
+/// Errors have the codes of the newest API version. Responses to InitProducerId below v4, and to AddPartitionsToTxn,
+/// AddOffsetsToTxn and EndTxn below v2, must replace PRODUCER_FENCED with INVALID_PRODUCER_EPOCH.
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
     /// InitProducerId with a transactional id.
@@ -25,43 +25,33 @@ pub enum TransactionRequest {
         transactional_id: Arc<str>,
         /// `transaction.timeout.ms` of the client.
         transaction_timeout_ms: i32,
-        /// What the producer has now (KIP-360), if anything.
+        /// The producer's current id and epoch (KIP-360), if it has any.
         expected: Option<ProducerIdAndEpoch>,
-        /// An id that nobody has: given when the first answer was [`TransactionReply::NeedsProducerId`].
+        /// An unused producer id. It is set after the reply [`TransactionReply::NeedsProducerId`].
         new_producer_id: Option<ProducerId>,
     },
     /// AddPartitionsToTxn of a client (v0-3), AddOffsetsToTxn (the group's partition of `__consumer_offsets`), and what Produce v12+
     /// and TxnOffsetCommit v5+ imply (KIP-890).
     AddPartitions {
-        /// The transaction.
         transactional_id: Arc<str>,
         producer: ProducerIdAndEpoch,
-        /// What it is about to write to.
         partitions: Partitions,
         /// `transaction.version` that the client speaks: 2 for what Produce and TxnOffsetCommit imply, else 0.
         client_transaction_version: i16,
     },
     /// Whether partitions belong to the ongoing transaction (AddPartitionsToTxn v4+ with `verify_only`).
-    VerifyPartitions {
-        /// The transaction.
-        transactional_id: Arc<str>,
-        producer: ProducerIdAndEpoch,
-        /// What it writes to.
-        partitions: Partitions,
-    },
+    VerifyPartitions { transactional_id: Arc<str>, producer: ProducerIdAndEpoch, partitions: Partitions },
     /// EndTxn.
     EndTransaction {
-        /// The transaction.
         transactional_id: Arc<str>,
         producer: ProducerIdAndEpoch,
-        /// How it ends.
         result: TransactionResult,
         /// `transaction.version` that the client speaks: 2 from v5 on, else 0.
         client_transaction_version: i16,
         /// As in `InitProducerId`: for an epoch that is exhausted.
         new_producer_id: Option<ProducerId>,
     },
-    /// The runtime's answer to [`TransactionEffect::AbortTimedOut`].
+    /// The runtime sends this for [`TransactionEffect::AbortTimedOut`].
     AbortTimedOut {
         /// As in the effect.
         transactional_id: Arc<str>,
@@ -72,26 +62,22 @@ pub enum TransactionRequest {
     },
     /// The runtime wrote the markers of an effect to these partitions (or found that they no longer need any).
     MarkersWritten {
-        /// The transaction.
         transactional_id: Arc<str>,
         /// As in the effect.
         producer: ProducerIdAndEpoch,
-        /// As in the effect: what an earlier coordinator wrote says nothing about this one's transactions.
+        /// As in the effect. The markers of an earlier coordinator do not count for this one's transactions.
         coordinator_epoch: i32,
-        /// Those that are done.
+        /// The partitions that no longer need a marker.
         partitions: Partitions,
     },
     /// DescribeTransactions, for one id.
-    Describe {
-        /// The transaction.
-        transactional_id: Arc<str>,
-    },
+    Describe { transactional_id: Arc<str> },
     /// ListTransactions, for every partition that this broker leads.
     List(Arc<TransactionFilter>),
 }
 
 impl TransactionRequest {
-    /// The same question with a producer id that nobody has: what follows on [`TransactionReply::NeedsProducerId`].
+    /// The same request with an unused producer id, for the retry after [`TransactionReply::NeedsProducerId`].
     #[must_use]
     pub fn with_new_producer_id(mut self, producer_id: ProducerId) -> Self {
         match &mut self {
@@ -104,32 +90,30 @@ impl TransactionRequest {
     }
 }
 
-/// The answer to a [`TransactionRequest`].
+/// The reply to a [`TransactionRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum TransactionReply {
-    /// InitProducerId and EndTransaction: what the producer goes on with.
+    /// InitProducerId and EndTransaction: the id and epoch that the producer must use next.
     Producer(ProducerIdAndEpoch),
-    /// Ask again with a producer id that nobody has.
+    /// Send the request again with an unused producer id.
     NeedsProducerId,
-    /// AddPartitions: all are in the transaction. MarkersWritten, AbortTimedOut: taken note of.
+    /// AddPartitions: all partitions are in the transaction. MarkersWritten, AbortTimedOut: the request was handled.
     Done,
     /// VerifyPartitions: an error for each partition that has one.
     Verified(BTreeMap<(Arc<str>, i32), ResponseError>),
-    /// Refused.
     Error(ResponseError),
-    /// Describe.
     Described(DescribedTransaction),
-    /// List: what passes the filter, its pattern aside.
+    /// List: the transactions that pass the filter. The pattern is not applied yet.
     Listed(Vec<ListedTransaction>),
 }
 
-/// What the runtime does for transactions once it is committed that they are to end.
+/// Work for the runtime. It begins once the records before it are committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionEffect {
-    /// Write a marker to every partition, again and again until it is written or the partition is gone; then ask
-    /// [`TransactionRequest::MarkersWritten`], for all or some at a time, and again if that is refused.
+    /// Write a marker to every partition, and retry until it is written or the partition is deleted. Then send
+    /// [`TransactionRequest::MarkersWritten`], for all partitions or for some at a time. Repeat that request if it is
+    /// rejected.
     WriteMarkers {
-        /// The transaction.
         transactional_id: Arc<str>,
         /// Producer and epoch that the markers carry.
         producer: ProducerIdAndEpoch,
@@ -139,14 +123,9 @@ pub enum TransactionEffect {
         result: TransactionResult,
         /// 0-2, for WriteTxnMarkers v2.
         transaction_version: i16,
-        /// Where.
         partitions: Partitions,
     },
-    /// A transaction takes too long: ask [`TransactionRequest::AbortTimedOut`], as if it came from a client. If that is refused there will be
-    /// another effect.
-    AbortTimedOut {
-        /// The transaction.
-        transactional_id: Arc<str>,
-        producer: ProducerIdAndEpoch,
-    },
+    /// A transaction has timed out: send [`TransactionRequest::AbortTimedOut`] like a client's request. If that fails,
+    /// the shard emits this effect again.
+    AbortTimedOut { transactional_id: Arc<str>, producer: ProducerIdAndEpoch },
 }

@@ -1,4 +1,4 @@
-//! What of the broker's configuration concerns transactions; fields are named as their keys.
+//! The broker's configs for transactions. Fields are named after their keys.
 
 /// The keys `transaction.*` and `transactional.id.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]

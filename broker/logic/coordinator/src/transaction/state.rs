@@ -1,6 +1,6 @@
 //! The states of a transactional id, with Kafka's numbers and names (`TransactionState`).
 
-/// Where a transactional id stands.
+/// The state of a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(i8)]
 pub(super) enum TransactionState {
@@ -8,9 +8,9 @@ pub(super) enum TransactionState {
     Empty = 0,
     /// Partitions have been added.
     Ongoing = 1,
-    /// It is decided that everything counts; markers are on their way.
+    /// The transaction commits; its markers are being written.
     PrepareCommit = 2,
-    /// It is decided that nothing counts; markers are on their way.
+    /// The transaction aborts; its markers are being written.
     PrepareAbort = 3,
     /// Every partition has its marker.
     CompleteCommit = 4,
@@ -39,7 +39,7 @@ impl TransactionState {
         Self::ALL.iter().map(|(state, _)| *state).find(|state| state.id() == id)
     }
 
-    /// The state of a name as ListTransactions filters by it; upper and lower case count.
+    /// The state with this name, as ListTransactions filters by it. The name is case-sensitive.
     pub(super) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(_, known)| *known == name).map(|(state, _)| *state)
     }
@@ -49,17 +49,17 @@ impl TransactionState {
         self as i8
     }
 
-    /// Its name in answers.
+    /// Its name in responses.
     pub(super) fn name(self) -> &'static str {
         Self::ALL[self as usize].1
     }
 
-    /// Whether it is decided how the transaction ends, and not every partition has been told.
+    /// Whether the result is fixed, and some partitions still need their marker.
     pub(super) fn awaits_markers(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
-    /// Whether nothing is under way, so that the id may expire.
+    /// Whether no transaction is in progress, so that the id may expire.
     pub(super) fn is_idle(self) -> bool {
         matches!(self, Self::Empty | Self::CompleteCommit | Self::CompleteAbort)
     }

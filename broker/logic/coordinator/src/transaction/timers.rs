@@ -1,7 +1,8 @@
-//! What time does to transactions: too long ones are aborted, ids that nobody uses are forgotten.
+//! Aborts transactions that have timed out, and expires unused transactional ids.
 //!
-//! Both age by the wall clock, over restarts too; the shard looks at them at the intervals of Kafka's configuration.
-//! Source: `TransactionCoordinator.abortTimedOutTransactions`, `TransactionStateManager.removeExpiredTransactionalIds`.
+//! Both ages are measured by the wall clock, also across restarts. The shard checks them at the intervals of Kafka's
+//! configs. Source: `TransactionCoordinator.abortTimedOutTransactions`,
+//! `TransactionStateManager.removeExpiredTransactionalIds`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,12 +17,13 @@ use super::transition::Transaction;
 use super::{TransactionShard, TransactionSoft};
 use crate::shard::{Millis, Moment, Outcome};
 
-/// So many ids are forgotten at once.
+/// Maximum ids that expire in one step.
 const EXPIRED_AT_ONCE: usize = 1000;
 
-/// So many transactions are aborted at once: after a long pause all may be late, and each has a task of its own.
+/// Maximum transactions aborted in one step. After a long pause all may have timed out, and each abort has its own
+/// task.
 const ABORTED_AT_ONCE: usize = 1000;
-/// When the next ones have their turn.
+/// Delay before the next step, if more transactions may have timed out.
 const ABORT_BATCH_DELAY_MS: Millis = 100;
 
 type ByTime = BTreeSet<(Timestamp, Arc<str>)>;
@@ -37,10 +39,10 @@ pub(super) fn has_timed_out(transaction: &Transaction, wall: Timestamp) -> bool 
         && wall.abs_diff(transaction_start_timestamp_ms) > transaction_timeout_ms.max(0) as u64
 }
 
-/// Which transactions age, in the order in which they do.
+/// Indexes of the transactional ids that can time out or expire, ordered by time.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Ages {
-    /// Ongoing transactions by the end of their time.
+    /// Ongoing transactions by their deadline.
     ongoing: ByTime,
     /// Ids without a transaction by their last change.
     idle: ByTime,
@@ -68,7 +70,7 @@ impl Ages {
     }
 }
 
-/// When the shard looks next, on the steady clock.
+/// The times of the next checks, on the monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Timers {
     pub(super) abort_at: Option<Millis>,
@@ -76,7 +78,7 @@ pub(super) struct Timers {
 }
 
 impl TransactionShard {
-    /// A new coordinator finishes what the one before has decided, and begins to look at the time.
+    /// After a load, completes the prepared transactions and starts the timers.
     pub(super) fn resume(&self, at: Moment<'_, TransactionSettings>) -> Outcome<Self> {
         let is_prepared = |state| matches!(state, TransactionState::PrepareCommit | TransactionState::PrepareAbort);
         let prepared = self.transactions.iter().filter(|(_, transaction)| is_prepared(transaction.state));

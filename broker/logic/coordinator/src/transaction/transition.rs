@@ -1,7 +1,7 @@
 //! One transactional id, and the values that its next records hold.
 //!
-//! An epoch of `i16::MAX` is never given to a producer: the coordinator must be able to raise the epoch of any
-//! producer once more to fence it. When the last one is used up the producer goes on with another id and epoch 0.
+//! No producer gets the epoch `i16::MAX`, because the coordinator must be able to raise any epoch once more to fence
+//! its producer. After the last epoch, the producer continues with a new id and epoch 0.
 
 use milena_protocol::control_record::TransactionResult;
 use milena_protocol::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP};
@@ -22,13 +22,13 @@ pub(super) struct Transaction {
     pub(super) state: TransactionState,
     /// As in the log; while markers are written, without the partitions that have theirs.
     pub(super) value: TransactionLogValue,
-    /// The epoch that the producer had before its present one, if it raised it itself: it may ask again with it (KIP-360).
-    /// Not in the log; after a reload it is known only where it follows from the state.
+    /// The producer's previous epoch, if the producer raised it itself. A retry may still use it (KIP-360). It is not
+    /// in the log, so after a reload it is known only where the state implies it.
     pub(super) last_producer_epoch: ProducerEpoch,
 }
 
 impl Transaction {
-    /// What a record makes of `before`; `None` for a status that nobody writes.
+    /// Applies a record's value to `before`. `None` for a status that no coordinator writes.
     pub(super) fn of(value: TransactionLogValue, before: Option<&Self>) -> Option<Self> {
         let state = TransactionState::from_id(value.transaction_status)
             .filter(|state| !matches!(state, TransactionState::Dead | TransactionState::PrepareEpochFence))?;
@@ -62,12 +62,12 @@ impl Transaction {
         self.value.transaction_partitions.as_ref()
     }
 
-    /// When the transaction has taken too long.
+    /// When the transaction times out.
     pub(super) fn ends_at(&self) -> Timestamp {
         self.value.transaction_start_timestamp_ms.saturating_add(self.value.transaction_timeout_ms.into())
     }
 
-    /// A producer begins, or begins again.
+    /// The value after InitProducerId.
     pub(super) fn initialized(
         &self,
         producer: ProducerIdAndEpoch,
@@ -80,7 +80,7 @@ impl Transaction {
         }
     }
 
-    /// Partitions join the transaction, which begins if there was none.
+    /// The value with `more` partitions. A transaction begins if none is ongoing.
     pub(super) fn extended(&self, more: &Partitions, version: i16, wall: Timestamp) -> TransactionLogValue {
         let is_ongoing = self.state == TransactionState::Ongoing;
         let mut partitions = self.partitions().cloned().unwrap_or_default();
@@ -96,7 +96,8 @@ impl Transaction {
         }
     }
 
-    /// It is decided how the transaction ends. `next_producer_id` is for a producer whose epochs end with it, else none.
+    /// The value that fixes the transaction's result. `next_producer_id` is set only if the producer's epochs are
+    /// exhausted.
     pub(super) fn prepared(
         &self,
         result: TransactionResult,
@@ -129,11 +130,10 @@ impl Weigh for Transaction {
     }
 }
 
-/// What an id takes, with its place among those that age.
+/// Bytes of a transactional id, including its entry in the timers' index.
 const TRANSACTION_WEIGHT: usize = 300;
-/// What a topic takes in a transaction, beside its name.
+/// Bytes of a topic in a transaction, without its name.
 const TOPIC_WEIGHT: usize = 400;
-/// What a partition takes.
 const PARTITION_WEIGHT: usize = 8;
 
 impl Weigh for TransactionLogValue {
@@ -162,7 +162,7 @@ impl TransactionLogValue {
         }
     }
 
-    /// Every partition has its marker: what follows on a prepared end.
+    /// The value after all markers of a prepared transaction are written.
     pub(super) fn completed(&self, wall: Timestamp) -> Self {
         let producer = match self.next_producer_id {
             NO_PRODUCER_ID => self.producer(),
@@ -184,7 +184,7 @@ impl TransactionLogValue {
         }
     }
 
-    /// Who may write now.
+    /// The current producer id and epoch.
     pub(super) fn producer(&self) -> ProducerIdAndEpoch {
         ProducerIdAndEpoch { producer_id: self.producer_id, producer_epoch: self.producer_epoch }
     }

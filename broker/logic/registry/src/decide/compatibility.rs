@@ -10,7 +10,7 @@ use crate::record::Version;
 use crate::request::{SubmittedSchema, VersionSelector};
 use crate::response::Response;
 
-/// Maximum number of problems that an answer names for each direction.
+/// Maximum number of problems that a response lists for each direction.
 const PROBLEMS_MAX: usize = 20;
 
 impl Call<'_> {

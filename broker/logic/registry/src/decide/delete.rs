@@ -87,7 +87,8 @@ impl Call<'_> {
         ))
     }
 
-    /// Refuses to rewrite or remove the record that decides which of two schemas an id names.
+    /// Refuses to rewrite or remove the first record of an id that two schemas have. That record decides which schema
+    /// the id names.
     pub(super) fn check_movable(&self, version: &Version) -> Result<(), Response> {
         let (context, id) = (version.context(), version.id);
         let is_first = self.image.named(context, id).is_some_and(|first| first.key == version.key);

@@ -19,19 +19,19 @@ use crate::response::Response;
 use crate::subject;
 pub use rights::Need;
 
-/// What an answer depends on, besides the image.
+/// The inputs of a response, besides the image.
 pub struct Settings<'a> {
     /// The compatibility level that applies if no CONFIG record sets one.
     pub compatibility: Level,
-    /// Why nothing may be written. A request that needs a record is refused with this reason.
+    /// Why the registry is read-only, if it is. A request that needs a record is refused with this reason.
     pub read_only: Option<String>,
     /// When a mirror of the topic was stopped by force. Its source may have given out ids that the topic lacks.
     pub forced_stop_ms: Option<i64>,
     /// Whether the caller may describe a topic. Lists leave out the subjects of other topics.
     pub may_describe: &'a dyn Fn(&str) -> bool,
-    /// Refuses unless the caller has a right.
+    /// Fails unless the caller has the given permission.
     pub authorize: &'a dyn Fn(&Need) -> Result<(), Response>,
-    /// Maximum size of a list in an answer.
+    /// Maximum size of a list in a response.
     pub list_bytes_max: usize,
 }
 
@@ -44,11 +44,11 @@ pub struct Outcome {
     pub records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// A body with its records, or a refusal.
+/// A response body with its records, or an error response.
 type Decision = Result<(Json, Vec<Record>), Response>;
 
 impl Image {
-    /// Answers a request of a caller who has logged in.
+    /// Decides the response to an authenticated caller's request.
     pub fn respond(&self, request: &Request, settings: &Settings<'_>, now_ms: i64) -> Outcome {
         let call = Call { image: self, request, settings, now_ms };
         let outcome = call.outcome().unwrap_or_else(|response| Outcome { response, records: Vec::new() });
@@ -57,7 +57,7 @@ impl Image {
     }
 }
 
-/// One request with all that it reads.
+/// One request with the state that it reads.
 struct Call<'a> {
     image: &'a Image,
     request: &'a Request,

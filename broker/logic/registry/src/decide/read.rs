@@ -148,8 +148,8 @@ impl<'a> Call<'a> {
         Ok(definition)
     }
 
-    /// Whether to answer with a Protobuf descriptor.
-    /// A client that sends a descriptor caches the answer, and later reads it as one.
+    /// Whether to respond with a Protobuf descriptor. A client that sends a descriptor caches the response, and later
+    /// reads it as a descriptor.
     fn wants_serialized(&self) -> bool {
         match (self.request.parameter("format"), &self.request.route) {
             (None, Route::Register(_, submitted) | Route::Read(_, Read::LookUp(submitted))) => {

@@ -165,7 +165,8 @@ impl<'a> Call<'a> {
     }
 
     fn next_number(&self, subject: &str) -> Result<i32, Response> {
-        // A reference to a lost version must not come to name another schema.
+        // Skip the numbers of lost versions that are still referenced, so that such a reference never names another
+        // schema.
         let last = self
             .image
             .stored_numbers(subject)

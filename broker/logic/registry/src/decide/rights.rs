@@ -1,7 +1,8 @@
-//! The rights that a request needs. They are those of the subject's topic.
+//! The permissions that a request needs. They are those of the subject's topic.
 //!
-//! Clients name the subjects of references themselves, so these belong to no topic. Every login may therefore read a *shared*
-//! version, find it by its text, and refer to it. Its text is no secret: every login may read it by its id.
+//! Clients choose the subjects of references themselves, so these subjects belong to no topic. Every authenticated user
+//! may therefore read a *shared* version, find it by its text, and refer to it. Its text is not secret: every such user
+//! may read it by its id.
 
 use milena_schema::Format;
 
@@ -11,7 +12,7 @@ use crate::request::{Read, Route, SubmittedSchema, VersionSelector};
 use crate::response::Response;
 use crate::subject;
 
-/// A right that the caller must have.
+/// A permission that the caller must have.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     /// Describe on this topic.
@@ -25,7 +26,7 @@ pub enum Need {
 }
 
 impl<'a> Call<'a> {
-    /// Checks the rights that follow from the route. An import and some modes also need [`Need::AlterCluster`].
+    /// Checks the permissions that the route needs. An import and some modes also need [`Need::AlterCluster`].
     pub(super) fn authorize(&self) -> Result<(), Response> {
         let topic = |subject: &str| subject::topic(subject).to_owned();
         let need = match &self.request.route {
@@ -61,7 +62,7 @@ impl<'a> Call<'a> {
         (self.settings.authorize)(need)
     }
 
-    /// The answer to a request that only finds a shared version. It needs no right on the subject.
+    /// The response to a request that only finds a shared version. It needs no permission on the subject.
     pub(super) fn respond_if_shared(&self) -> Option<Response> {
         let (Route::Read(subject, _) | Route::Register(subject, _)) = &self.request.route else { return None };
         if !self.image.versions(subject).any(|version| self.is_shared(version))

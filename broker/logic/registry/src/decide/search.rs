@@ -32,7 +32,7 @@ pub(super) struct SearchedSchema<'a> {
     pub(super) normalize: bool,
 }
 
-/// How closely two texts agree. Each degree includes those before it.
+/// How closely two texts agree, from the strictest level to the loosest. Each level includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum MatchLevel {
     Text,

@@ -108,7 +108,7 @@ impl<'a> Call<'a> {
         Ok((object(echo), self.image.records(&Key::Setting(kind, scope.to_owned()), Some(&value))))
     }
 
-    /// Deletes a config or a mode, and answers with its previous value.
+    /// Deletes a config or a mode, and responds with its previous value.
     pub(super) fn delete_setting(&self, kind: Kind, scope: &str) -> Decision {
         if kind == Kind::Config {
             self.check_writable(scope)?;

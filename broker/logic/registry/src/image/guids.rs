@@ -1,7 +1,7 @@
 //! Keeps one GUID from naming two schemas.
 //!
-//! The usual GUID is a hash of the text, the contract, and the subjects and numbers of the references. It misses the type, and
-//! what those versions contain. A *meaning* is a digest that has both.
+//! The usual GUID is a hash of the text, the contract, and the subjects and numbers of the references. It does not
+//! cover the schema's type, or the content of the referenced versions. A *meaning* is a digest that covers both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ impl<'a> Meanings<'a> {
         if let Some(known) = self.known.get(&version.key) {
             return *known;
         }
-        // This entry ends a circle of references.
+        // This entry ends the recursion at a cycle of references.
         self.known.insert(&version.key, Digest::default());
         let print = self.ignores_spelling.then(|| self.image.digests(version)).flatten();
         let text = print.map_or_else(|| digest(&version.definition.text), |print| print.normalized);

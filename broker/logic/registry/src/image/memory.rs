@@ -1,7 +1,7 @@
 //! The registry's memory budget.
 //!
-//! The records of the topic may take half of it; beyond that, the registry refuses to add more. Parsed schemas take what the
-//! records leave, and a schema is counted before it is parsed.
+//! The records of the topic may take half of the budget; beyond that, the registry refuses to add more. Parsed schemas
+//! use the rest, and a schema is counted before it is parsed.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -15,7 +15,7 @@ use crate::record::{Key, Record};
 
 /// Maximum memory of parsed schemas, however large the budget is.
 const PARSED_BYTES_MAX: usize = 256 << 20;
-/// What the image keeps for a record, beside its key and its value.
+/// Bytes that the image needs for a record, in addition to its key and its value.
 const RECORD_BYTES: usize = 600;
 /// How many maps of the image have a copy of a subject's name.
 const KEY_COPIES: usize = 4;
@@ -44,7 +44,7 @@ impl Memory {
         self.parsed.load(Relaxed)
     }
 
-    /// `None` if there is no room.
+    /// Reserves memory for a parsed schema. `None` if the budget is exhausted.
     pub(super) fn charge(&self, bytes: usize) -> Option<Charge> {
         let limit = PARSED_BYTES_MAX.min(self.budget - self.stored.min(self.stored_max()));
         (self.parsed() + bytes <= limit).then(|| {

@@ -61,7 +61,7 @@ pub struct Image {
     cache: Mutex<parsed::Cache>,
 }
 
-/// The spellings of one key that the log has without a later tombstone.
+/// The different encodings of one key that the log has without a later tombstone.
 #[derive(Debug, Default)]
 struct Spellings {
     /// The bytes of their keys. Old Karapace spells keys differently.

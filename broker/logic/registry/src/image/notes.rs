@@ -1,4 +1,5 @@
-//! What the metrics and the doctor report. The stored texts are checked a few at a time, because a load parses none.
+//! Counts and defects for the metrics and the doctor. A load parses no schema, so the stored texts are checked later, a
+//! few at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,7 @@ const CHECKED_BYTES: usize = 512 << 10;
 /// The work for a version and for each of its references, beside its text.
 const VERSION_BYTES: usize = 256;
 
-/// What the checks of the stored texts have found.
+/// The state and the results of checking the stored texts.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
     pub(super) waiting: BTreeSet<SubjectVersion>,

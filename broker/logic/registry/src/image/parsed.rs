@@ -19,7 +19,7 @@ pub(super) const DEPTH_MAX: usize = 64;
 const REFERRED_BYTES_MAX: usize = 8 << 20;
 /// Maximum memory of the parsed schemas that stay between requests.
 const CACHED_BYTES_MAX: usize = 32 << 20;
-/// The memory of a parsed schema, beside what grows with its text.
+/// The memory of a parsed schema that does not depend on its text.
 const OVERHEAD_BYTES: usize = 2048;
 
 /// Parsed versions. The cache is emptied when it is full.
@@ -113,7 +113,7 @@ impl Image {
                 || normalized(one).is_some_and(|print| normalized(other) == Some(print)))
     }
 
-    /// Empties the cache if it has too much to keep.
+    /// Empties the cache if parsed schemas take more than `CACHED_BYTES_MAX`.
     pub(crate) fn trim_cache(&self) {
         if self.memory.parsed() > CACHED_BYTES_MAX {
             self.cache.lock().clear();

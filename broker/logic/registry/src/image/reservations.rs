@@ -12,12 +12,12 @@ use crate::subject::SubjectVersion;
 
 /// How many ids are left unused, if ids may have been given out that the log lacks.
 pub(crate) const SKIPPED_IDS: i32 = 100_000;
-/// Maximum `highestId` that an operator may give. It leaves room for new ids.
+/// Maximum `highestId` that an operator may give, so that new ids remain available.
 const SKIPPED_ID_MAX: i32 = 2_000_000_000;
 /// Maximum number of reservations that one write adds to its own records.
 const RESERVATIONS_MAX: usize = 500;
 
-/// What an id has named. The default stands for an unknown schema.
+/// Identifies the schema that a reserved id has named. The default stands for an unknown schema.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Reservation {
     pub(crate) fingerprint: Digest,
@@ -34,7 +34,7 @@ pub(super) struct Skip {
     highest_id: i32,
 }
 
-/// The ids that an image knew before the log was read anew.
+/// The ids that an image knew before the log was reloaded.
 #[derive(Debug, Default)]
 pub(super) struct IdsBeforeReload {
     ids: BTreeMap<Id, Reservation>,
@@ -42,7 +42,7 @@ pub(super) struct IdsBeforeReload {
     has_diverged: bool,
 }
 
-/// What reading the log anew has shown.
+/// The losses that a reload of the log has revealed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Losses {
     /// Ids that the log no longer has. They stay reserved.
@@ -119,7 +119,7 @@ impl Image {
         self.log_start = self.log_start.max(offset);
     }
 
-    /// Why no new id may be given out, and the cure.
+    /// Why no new id may be assigned, and how to fix that. `None` if ids may be assigned.
     pub fn lost_ids(&self) -> Option<String> {
         (self.log_start > self.skip.map_or(0, |skip| skip.log_start)).then(|| {
             format!(

@@ -1,4 +1,5 @@
-//! Avro's binary encoding as JSON for people: unions without wrappers, readable logical types, and bytes in base64.
+//! Decodes Avro's binary encoding into human-readable JSON: unions without wrappers, readable logical types, and bytes
+//! in base64.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;

@@ -55,7 +55,7 @@ impl Logical {
         })
     }
 
-    /// What [`Self::parse_number`] or [`Self::parse_bytes`] takes.
+    /// Describes the input that [`Self::parse_number`] or [`Self::parse_bytes`] accepts, for an error message.
     pub(super) fn expected(self) -> String {
         match self {
             Self::Date => "a date such as \"2024-01-31\"".to_owned(),

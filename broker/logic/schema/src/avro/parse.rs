@@ -372,7 +372,7 @@ fn fits(default: &Json, node: &Node, types: &Types, budget: &mut Budget, depth: 
     }
 }
 
-/// Puts spaces in the place of comments, so that an error keeps its position.
+/// Replaces comments with spaces, so that an error keeps its position.
 pub(super) fn without_comments(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let (mut rest, mut is_in_string) = (text, false);

@@ -18,7 +18,8 @@ pub(super) enum Style {
     Plain,
     /// Properties, keys and aliases are sorted, a type has no empty doc, and the default of a float has a fraction.
     Normal,
-    /// What must be equal in two definitions of one name: `Normal` without docs, aliases and the default of an enum.
+    /// The parts that must be equal in two definitions of one name: `Normal` without docs, aliases and the default of
+    /// an enum.
     Shape,
 }
 

@@ -56,7 +56,7 @@ struct Comparison<'a> {
     passed: Vec<Question>,
 }
 
-/// What is known of a writer's value.
+/// The known constraints on a writer's value.
 #[derive(Clone)]
 struct Facts<'a> {
     /// The value matches all of these nodes.
@@ -298,7 +298,7 @@ impl<'a> Comparison<'a> {
         Ok(Vec::new())
     }
 
-    /// The writer must exclude all that the reader excludes.
+    /// The writer must exclude every value that the reader excludes.
     fn not(&mut self, excluded: Id, facts: &Facts<'a>) -> Problems {
         if self.validator.declared_types(self.reader, excluded)? & facts.types == 0 {
             return Ok(Vec::new());

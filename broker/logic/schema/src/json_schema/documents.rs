@@ -28,9 +28,9 @@ pub(super) struct Location<'a> {
 #[derive(Default)]
 pub(super) struct Documents<'a> {
     roots: Vec<(&'a Json, Draft)>,
-    /// What a URI means in one document: a part with an `$id` or an anchor, or a reference.
+    /// The target of a URI in one document: a part with an `$id` or an anchor, or a reference.
     names: BTreeMap<(usize, String), Location<'a>>,
-    /// The first meaning of a URI in any document.
+    /// The first target of a URI in any document.
     shared_names: BTreeMap<String, Location<'a>>,
     /// The base URI of each object that has a `$ref`.
     bases: BTreeMap<*const Json, Rc<str>>,

@@ -23,7 +23,7 @@ pub(crate) struct Schema {
     references: Vec<Reference>,
     /// Includes the parts of the references that the document uses.
     nodes: Vec<Node>,
-    /// What parsing has spent of its budget.
+    /// The part of the budget that parsing has spent.
     pub cost: usize,
 }
 

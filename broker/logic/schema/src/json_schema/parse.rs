@@ -18,7 +18,7 @@ const NUMBER_BYTES_MAX: usize = 400;
 const APPLICATORS: [&str; 8] =
     ["$ref", "$dynamicRef", "$recursiveRef", "allOf", "anyOf", "oneOf", "if", "dependentSchemas"];
 
-/// Returns the nodes, and what they have cost.
+/// Returns the nodes, and the part of the budget that they have spent.
 pub(super) fn nodes(root: &Json, references: &[Reference], origin: Origin) -> Result<(Vec<Node>, usize), Error> {
     let mut parser = Parser {
         documents: Documents::new(root, references)?,
@@ -69,7 +69,7 @@ struct Parser<'a> {
 }
 
 enum Fault {
-    /// What the keyword's value must be.
+    /// Describes the value that the keyword must have.
     Expected(&'static str),
     Other(Error),
 }

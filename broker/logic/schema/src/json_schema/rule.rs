@@ -1,4 +1,4 @@
-//! What the keywords of a schema mean, in one form for all drafts.
+//! The rules that a schema's keywords stand for, in one form for all drafts.
 
 use std::collections::{BTreeMap, BTreeSet};
 

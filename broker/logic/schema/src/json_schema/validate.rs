@@ -226,7 +226,7 @@ impl<'a> Validator<'a> {
         Ok(reason)
     }
 
-    /// What a limit applies to.
+    /// The number or the size that a limit applies to.
     fn measure(&mut self, value: &Json) -> Result<Decimal, TooComplex> {
         let size = match value {
             Json::Number(text) => return Ok(Decimal::new(text)),

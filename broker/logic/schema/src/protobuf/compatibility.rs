@@ -10,7 +10,7 @@ use super::tree::{Field, Message, join};
 use super::unit::{Budget, Member, Type, Unit, VALUE_COST};
 use crate::Incompatibility;
 
-/// Maximum number of problems in one answer.
+/// Maximum number of problems that one comparison reports.
 const PROBLEMS_MAX: usize = 100;
 
 pub(super) fn problems(reader: &Unit, writer: &Unit) -> Vec<Incompatibility> {

@@ -1,4 +1,4 @@
-//! Decodes a record into JSON for people.
+//! Decodes a record into human-readable JSON.
 //!
 //! Fields have their declared names, extensions their full names in square brackets, and unknown fields their numbers.
 //! A field that proto3 leaves out because it is zero is shown, so that a search finds it.

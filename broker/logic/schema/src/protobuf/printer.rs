@@ -18,7 +18,8 @@ use super::tree::{
 pub(super) enum Purpose {
     /// Each map appears as the client has declared it.
     Storing,
-    /// Leaves out what the printers of clients change: how a map is declared, and where maps and groups stand.
+    /// Ignores the details that the printers of clients change: how a map is declared, and the positions of maps and
+    /// groups.
     Comparing,
 }
 
@@ -245,7 +246,7 @@ fn keyword(visibility: Visibility) -> &'static str {
     }
 }
 
-/// Sorts the members of a value. Wire gathers those that have one name.
+/// Sorts the members of a value. The Wire library groups members with the same name.
 fn by_names(value: &Literal) -> Literal {
     let Literal::Message(members) = value else { return value.clone() };
     let mut members: Vec<_> = members.iter().map(|(name, value)| (name.clone(), by_names(value))).collect();

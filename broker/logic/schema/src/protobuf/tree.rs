@@ -183,7 +183,7 @@ pub(super) struct TypeName {
     pub text: String,
     /// Set by linking, without a leading dot.
     pub full: String,
-    /// Set by linking: the position of its file in `Unit::units`, and its place there.
+    /// Set by linking: the position of the type's file in `Unit::units`, and its symbol in that file.
     pub target: Option<(usize, Symbol)>,
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Unit {
     pub exported: Vec<Arc<Unit>>,
     /// The length of its longest chain of imports.
     pub depth: usize,
-    /// What linking has spent of its [`Budget`].
+    /// The part of the [`Budget`] that linking has spent.
     pub cost: usize,
 }
 
@@ -153,7 +153,7 @@ pub(super) struct Context<'a> {
     pub budget: &'a Budget,
 }
 
-/// What a name stands for.
+/// The declaration that a name resolves to.
 pub(super) struct Found {
     pub full_name: String,
     /// An index into [`Context::units`].

@@ -1,4 +1,5 @@
-//! A member says what became of its records. For one partition, all of a request's acknowledgements count, or none.
+//! Applies a member's acknowledgements. For one partition, either all acknowledgements of a request are applied, or
+//! none.
 
 use std::ops::Range;
 
@@ -16,7 +17,7 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 
-/// Why acknowledgements do not count: Kafka's error and its message.
+/// Why acknowledgements were rejected: Kafka's error and its message.
 pub type AcknowledgeError = (ResponseError, &'static str);
 
 const NOT_FOUND: AcknowledgeError =
@@ -48,7 +49,7 @@ pub struct Counted {
 }
 
 impl Counted {
-    /// Whether a delivery has ended. The member must then not be answered before the next change is stored.
+    /// Whether a delivery has ended. The response must then wait until the next change is stored.
     pub fn must_be_stored(&self) -> bool {
         self.gaps + self.accepted + self.released + self.rejected > 0
     }
@@ -125,7 +126,7 @@ impl Window {
 
         let mut offset = offsets.start;
         while offset < offsets.end {
-            // Kafka passes over a hole, and confirms an accept that it does not store.
+            // Unlike this code, Kafka skips a hole, and confirms an accept that it does not store.
             let (first, run) = self.run_at(offset).ok_or(OFFSET_NOT_ACQUIRED)?;
             match (run.holder(), run.portion == (first..run.end)) {
                 (Some(holder), _) if holder == member => offset = run.end,

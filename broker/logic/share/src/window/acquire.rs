@@ -9,8 +9,8 @@ use milena_protocol::messages::share_fetch::AcquiredRecords;
 use super::{Run, State, Window};
 use crate::{Millis, ShareConfig};
 
-/// Most offsets by which a delivery exceeds its limit to reach the end of a batch. With the most locks, the window
-/// then has fewer runs than the share coordinator stores.
+/// Maximum offsets by which a delivery exceeds its limit to reach the end of a batch. Even with the maximum of record
+/// locks, the window then has fewer runs than the share coordinator can store.
 const ROUNDING_MAX: i64 = 25_000;
 
 /// A batch of the log.
@@ -21,22 +21,21 @@ pub struct Batch {
     pub is_aborted: bool,
 }
 
-/// What a member asks for.
+/// The limits of a member's fetch from one partition.
 #[derive(Clone, Debug)]
 pub struct AcquireRequest {
     /// The member's id.
     pub member: Arc<str>,
-    /// Most records.
     pub max_records: i64,
     /// New records form portions of at least this many offsets.
     pub batch_size: i64,
     /// Whether `max_records` holds exactly (KIP-1206). Otherwise a delivery goes on to the end of a batch or a portion.
     pub is_exact: bool,
-    /// Whether the answer has no records of other partitions yet.
+    /// Whether the response has no records of other partitions yet.
     pub is_first: bool,
 }
 
-/// A delivery while it is put together.
+/// A delivery under construction.
 struct Delivery<'a> {
     request: &'a AcquireRequest,
     batches: &'a [Batch],
@@ -139,8 +138,8 @@ impl Window {
 
     /// Acquires the available records in a part of one portion. Returns where that part ends.
     ///
-    /// From half of the delivery limit on, a portion comes alone and is halved with each attempt. The last attempt of a record
-    /// comes alone, so that a bad record does not take its neighbours along.
+    /// From half of the delivery limit on, a portion is delivered alone, and is halved with each attempt. A record's
+    /// last attempt delivers only that record, so that a bad record does not exhaust the attempts of its neighbours.
     fn acquire_again(&mut self, delivery: &mut Delivery<'_>, part: Range<Offset>) -> Offset {
         let limit = delivery.config.delivery_count_limit;
         let halved_from = delivery.config.halved_from();

@@ -1,6 +1,6 @@
-//! Batches questions to other brokers: markers, partitions to add to a transaction, or the state of share-partitions.
+//! Batches items for other brokers: markers, partitions to add to a transaction, or operations on share-partitions.
 //!
-//! Each broker has a few requests in flight at most. Questions that arrive meanwhile share the next request.
+//! Only a few requests to each broker are in flight. Items that arrive meanwhile share the next request.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -10,27 +10,27 @@ use tokio::sync::oneshot;
 
 /// Maximum requests in flight to one broker, each on its own connection. A request may wait for a slow replica.
 const IN_FLIGHT_MAX: usize = 4;
-/// Maximum questions in one request.
+/// Maximum items in one request.
 const ITEMS_MAX: usize = 500;
 
-/// Sends questions of one kind.
+/// Sends items of one kind.
 pub(super) trait Sender: Send + Sync + 'static {
     type Item: Send + Sync;
     type Response: Send;
 
-    /// The key that matches an answer to its question. A request contains each key once at most.
+    /// The key that matches a response to its item. A request contains each key at most once.
     fn key(item: &Self::Item) -> i64;
 
-    /// Returns the answers in the order of the questions.
+    /// Returns the responses in the order of the items.
     fn send(&self, broker: i32, items: Vec<Self::Item>) -> impl Future<Output = Vec<Self::Response>> + Send;
 }
 
 type Waiting<S> = (<S as Sender>::Item, oneshot::Sender<<S as Sender>::Response>);
 
-/// The questions for one broker, and the number of tasks that send them.
+/// The items for one broker, and the number of tasks that send them.
 type Queue<S> = (VecDeque<Waiting<S>>, usize);
 
-/// The queues of unsent questions, one for each broker.
+/// The queues of unsent items, one for each broker.
 pub(super) struct Batches<S: Sender> {
     sender: S,
     queues: Mutex<BTreeMap<i32, Queue<S>>>,
@@ -41,7 +41,8 @@ impl<S: Sender> Batches<S> {
         Arc::new(Self { sender, queues: Mutex::default() })
     }
 
-    /// Queues a question and returns its answer, or `None` if this broker stops. A cancelled call sends nothing more.
+    /// Queues an item and returns its response, or `None` if this broker stops. If the call is cancelled, an item that
+    /// is still queued is not sent.
     pub(super) async fn call(self: &Arc<Self>, broker: i32, item: S::Item) -> Option<S::Response> {
         let (caller, response) = oneshot::channel();
         {
@@ -56,7 +57,7 @@ impl<S: Sender> Batches<S> {
         response.await.ok()
     }
 
-    /// Sends a question at once, in a request of its own.
+    /// Sends an item at once, in a request of its own.
     pub(super) async fn call_unbatched(&self, broker: i32, item: S::Item) -> Option<S::Response> {
         self.sender.send(broker, vec![item]).await.pop()
     }

@@ -1,18 +1,18 @@
-//! An answer that is there, or one that waits for something.
+//! A response that is ready now, or later.
 
 use std::future::Future;
 use std::pin::Pin;
 
-/// What a coordinator says.
+/// A coordinator's response, which may have to wait.
 pub enum Deferred<T> {
-    /// It may leave at once.
+    /// The response can be sent at once.
     Now(T),
-    /// The state has changed; the answer waits for replicas, a disk or other members.
+    /// The request is decided. Its response waits for replicas, a disk or other members.
     Later(Pin<Box<dyn Future<Output = T> + Send>>),
 }
 
 impl<T: Send + 'static> Deferred<T> {
-    /// The same answer in another form.
+    /// Converts the response, once it is ready.
     pub fn map<U: Send + 'static>(self, convert: impl FnOnce(T) -> U + Send + 'static) -> Deferred<U> {
         match self {
             Self::Now(response) => Deferred::Now(convert(response)),
@@ -20,7 +20,7 @@ impl<T: Send + 'static> Deferred<T> {
         }
     }
 
-    /// Waits for it.
+    /// Waits for the response.
     pub async fn wait(self) -> T {
         match self {
             Self::Now(response) => response,

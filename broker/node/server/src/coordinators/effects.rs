@@ -1,8 +1,8 @@
-//! What transactions want done once it is committed that they end.
+//! Executes the effects of the transaction coordinator: writes markers, and aborts transactions that have timed out.
 //!
-//! The markers of a prepared transaction are written again and again until each stands in its partition, or the partition is gone, or
-//! somebody newer has taken over. A transaction that takes too long is aborted as if a client had asked.
-//! Source: `TransactionMarkerChannelManager`, `TransactionMarkerRequestCompletionHandler`.
+//! A prepared transaction's markers are retried until each is written, its partition is deleted, or a newer coordinator
+//! has taken over. An abort after a timeout goes through the shard like a client's request. Source:
+//! `TransactionMarkerChannelManager`, `TransactionMarkerRequestCompletionHandler`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,13 +23,13 @@ use super::remote_brokers::{EndedTransaction, RemoteBrokers, each};
 use super::runtime::Runtime;
 use super::{Marker, Markers};
 
-/// Between two attempts: doubled up to the second.
+/// The first and the maximum delay between two attempts. The delay doubles each time.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
-/// The operator is told once of markers that are not written after this time.
+/// One warning is logged if a transaction's markers are not written after this time.
 const WARN_AFTER: Duration = Duration::from_mins(1);
 
-/// Whether a marker that was not written must be written again.
+/// The result of one attempt to write a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MarkerOutcome {
     Done,
@@ -38,7 +38,7 @@ enum MarkerOutcome {
     Fenced,
 }
 
-/// Does what transactions want done.
+/// Executes the effects of transactions.
 pub(super) struct Effects {
     pub(super) transactions: Arc<Runtime<TransactionShard>>,
     pub(super) markers: Arc<Markers>,
@@ -47,13 +47,14 @@ pub(super) struct Effects {
 }
 
 impl Effects {
-    /// Each effect in a task of its own, until `stop` turns true. Owned by `Broker`.
+    /// Runs each effect in its own task, until `stop` turns true. Owned by `Broker`.
     pub(super) async fn serve(
         self: Arc<Self>,
         mut effects: mpsc::UnboundedReceiver<TransactionEffect>,
         mut stop: watch::Receiver<bool>,
     ) {
-        // A producer's transactions end one after the other, and a coordinator epoch ends with this process.
+        // A counter is enough to number the markers: a producer's transactions end in order, and a coordinator epoch
+        // ends with this process.
         for number in 0.. {
             let effect = tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => return,
@@ -120,7 +121,7 @@ impl Effects {
                 partitions.entry(topic).or_default().insert(index);
             }
 
-            // Also when there was nothing to write: a transaction without partitions ends, too.
+            // Report even if there was nothing to write: a transaction without partitions must complete too.
             if !written.is_empty() || to_retry.is_empty() {
                 self.report(transactional_id, producer, marker.coordinator_epoch, written).await;
             }
@@ -134,8 +135,8 @@ impl Effects {
         }
     }
 
-    /// Writes the markers for partitions that this broker leads, and has others write theirs. All at once: each may wait for a
-    /// disk, and they share its syncs.
+    /// Writes the markers of local partitions, and sends the others to their leaders. All are written concurrently, so
+    /// that they share the syncs of a disk.
     async fn write_once(
         &self,
         partitions: &Partitions,
@@ -182,7 +183,7 @@ impl Effects {
         written
     }
 
-    /// Tells the transaction. If its coordinator is elsewhere by now, that one writes the markers again.
+    /// Reports written markers to the shard. If the coordinator has moved, its successor writes the markers again.
     async fn report(
         &self,
         transactional_id: &Arc<str>,
@@ -202,7 +203,7 @@ impl Effects {
         }
     }
 
-    /// If it fails the coordinator notices again that the transaction takes too long.
+    /// Aborts a transaction that has timed out. After a failure, the shard's next check finds the transaction again.
     async fn abort(&self, transactional_id: &Arc<str>, producer: ProducerIdAndEpoch) {
         tracing::info!(
             target: "kafka.coordinator.transaction",
@@ -225,7 +226,7 @@ impl Effects {
     }
 }
 
-/// Asks until the coordinator has applied a report, or has moved.
+/// Calls `send` until the coordinator has applied the report, or has moved.
 ///
 /// An applied report is never repeated, even if its commit times out. It names only the producer and the coordinator's epoch, so a
 /// second one could complete the producer's next transaction before that has its markers.

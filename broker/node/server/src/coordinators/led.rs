@@ -1,7 +1,8 @@
-//! One led partition with its shard: decides, appends, applies, and lets answers go once they are committed.
+//! Runs the shard of one partition that this broker leads: decides, appends, applies, and releases responses once their
+//! records are committed.
 //!
-//! The shard's lock is taken before the partition's append lock. Between an append and its application nothing is awaited, so
-//! that a request whose connection ends leaves the shard as the log has it.
+//! The shard's lock is taken before the partition's append lock. Nothing is awaited between appending records and
+//! applying them, so a cancelled request leaves the shard consistent with the log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,16 +34,17 @@ use super::loader::{LoadError, load};
 use super::memory::ShardUsage;
 use super::runtime::ShardContext;
 
-/// How long a shard waits before it tries again what the disk or the replicas refused.
+/// Delay before a shard retries a failed load, or a write that the disk or the replicas refused.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
-/// A timer that comes this late tells that the process stood still: what members have sent meanwhile is heard first.
+/// A timer that fires this late shows that the process was paused. The requests that arrived meanwhile are then handled
+/// before the timeouts.
 const STALLED_MS: Millis = 1_000;
-/// A new partition is loaded long before its first client would ask again: a request waits this long for it.
+/// Maximum time that a request waits for the load. A new partition loads much faster than its first client would retry.
 const LOAD_WAIT_MAX: Duration = Duration::from_millis(50);
 
 type ReplySender<S> = oneshot::Sender<Result<<S as Shard>::Reply, ResponseError>>;
 
-/// A shard and the leadership it lives in.
+/// A shard during one leader epoch of its partition.
 pub(super) struct LedShard<S: Shard> {
     pub(super) leader_epoch: LeaderEpoch,
     partition: Arc<Partition>,
@@ -52,26 +54,26 @@ pub(super) struct LedShard<S: Shard> {
     wakes_at: AtomicI64,
     /// Wakes it earlier.
     wake: Notify,
-    /// Changes of the metadata that the shard has not heard of.
+    /// Metadata changes that the shard has not handled yet.
     changes: Mutex<Vec<Change>>,
     /// The leadership is over.
     has_ended: AtomicBool,
-    /// Whether loading is over, one way or the other.
+    /// Whether the load has ended, successfully or not.
     is_loaded: watch::Sender<bool>,
 }
 
-/// What became of something that nobody asked for.
+/// The result of a decision that no client requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum InternalOutcome {
     Done,
-    /// The log does not take such records.
+    /// The log rejects the records permanently.
     Refused,
 }
 
 enum Status<S: Shard> {
     Loading,
     Active(Box<Active<S>>),
-    /// The partition could not be loaded, or is led no more.
+    /// The load has failed, or this broker no longer leads the partition.
     Ended,
 }
 
@@ -79,11 +81,11 @@ struct Active<S: Shard> {
     shard: S,
     parked: HashMap<u64, ReplySender<S>>,
     tickets: u64,
-    /// Member ids come from it: nobody can guess the next one.
+    /// The source of member ids, so that clients cannot guess the next one.
     seeds: StdRng,
-    /// Everything that the shard stands on lies below.
+    /// The end offset of the records that the shard's state reflects.
     end: Offset,
-    /// What it has loaded lies below. An earlier leader may have acknowledged any of it.
+    /// The log end offset at the load. An earlier leader may have acknowledged any record below it.
     loaded_end: Offset,
     memory: ShardUsage,
     /// The first needed offset and `end`, as they were at the last [`LedShard::prune`].
@@ -109,12 +111,12 @@ impl<S: Shard> LedShard<S> {
         })
     }
 
-    /// Whether it keeps a partition of this topic: one of the same name may have taken its place.
+    /// Whether the partition belongs to this topic id. The topic may have been recreated under the same name.
     pub(super) fn is_of_topic(&self, topic_id: Uuid) -> bool {
         self.partition.topic_id == topic_id
     }
 
-    /// The leadership is over: who waits is told to look for the new coordinator.
+    /// Ends the shard. Parked requests get NOT_COORDINATOR.
     pub(super) fn end(&self) {
         self.has_ended.store(true, Ordering::Release);
         self.wake.notify_one();
@@ -128,8 +130,8 @@ impl<S: Shard> LedShard<S> {
         }
     }
 
-    /// Deletes the records that the shard did not need at the last call, if those that replace them are committed.
-    /// The delay lets these reach the disks: a power cut must not take a snapshot whose predecessor is deleted.
+    /// Deletes the records that the shard did not need at the previous call, if their replacements are committed. The
+    /// delay lets the replacements reach the disks: a power cut must not lose a snapshot whose predecessor is deleted.
     pub(super) async fn prune(&self, first_needed_offset: fn(&S) -> Offset) {
         let (cut, end) = match &mut *self.status.lock().await {
             Status::Active(active) => {
@@ -147,17 +149,18 @@ impl<S: Shard> LedShard<S> {
         }
     }
 
-    /// The metadata changed.
+    /// Queues a metadata change for the shard's task.
     pub(super) fn on_change(&self, change: Change) {
         let mut changes = self.changes.lock();
-        // Nobody listens to what could not be loaded, and each change holds the metadata of its time.
+        // An ended shard never reads this queue, and each change holds a metadata image.
         if !self.has_ended() {
             changes.push(change);
             self.wake.notify_one();
         }
     }
 
-    /// Loads the shard, then wakes it when something is due, until the leadership ends. Owned by nobody: it ends by itself.
+    /// Loads the shard, and then handles its timers and metadata changes. The task has no owner: it ends with the
+    /// leadership.
     pub(super) async fn run(self: Arc<Self>) {
         if let Some(active) = self.activate().await {
             *self.status.lock().await = Status::Active(Box::new(active));
@@ -165,14 +168,14 @@ impl<S: Shard> LedShard<S> {
             self.serve().await;
         }
 
-        // Dropping the parked requests answers them.
+        // Dropping the parked requests fails them with NOT_COORDINATOR.
         *self.status.lock().await = Status::Ended;
         self.has_ended.store(true, Ordering::Release);
         self.changes.lock().clear();
         self.is_loaded.send_replace(true);
     }
 
-    /// A shard that stands on everything in the log and has begun what follows from it.
+    /// Loads the shard, and executes its [`Shard::loaded`] decision. `None` if the load fails, or the leadership ends.
     async fn activate(self: &Arc<Self>) -> Option<Active<S>> {
         let mut active = self.load_with_retries().await?;
         while !self.has_ended() {
@@ -185,7 +188,7 @@ impl<S: Shard> LedShard<S> {
         None
     }
 
-    /// Loads the shard, and begins again after a failure that passes. `None` if it fails for good, or the leadership ends.
+    /// Loads the shard, and retries after a retriable error. `None` after any other error, or if the leadership ends.
     async fn load_with_retries(self: &Arc<Self>) -> Option<Active<S>> {
         let name = &self.partition.topic_partition;
         let mut has_warned = false;
@@ -239,7 +242,7 @@ impl<S: Shard> LedShard<S> {
         self.has_ended.load(Ordering::Acquire)
     }
 
-    /// The partition took nothing: a full disk, too few replicas. What is due stays due.
+    /// Logs a failed write, such as on a full disk or with too few replicas, and waits before the retry.
     async fn back_off(&self, error: ResponseError) {
         let name = &self.partition.topic_partition;
         tracing::warn!(
@@ -260,7 +263,7 @@ impl<S: Shard> LedShard<S> {
         Ok(Active { shard, parked: HashMap::new(), tickets: 0, seeds, end, loaded_end: end, memory, next_cut: (0, 0) })
     }
 
-    /// Until the deadline, or until somebody wakes us. A late timer lets the input that is there go first.
+    /// Sleeps until the shard's deadline, or until it is woken. After a late timer, waiting requests are handled first.
     async fn sleep(&self) {
         let deadline = {
             let status = self.status.lock().await;
@@ -268,7 +271,7 @@ impl<S: Shard> LedShard<S> {
                 Status::Active(active) => active.shard.deadline().unwrap_or(Millis::MAX),
                 Status::Loading | Status::Ended => Millis::MAX,
             };
-            // Under the lock: whoever brings an earlier deadline after us sees it.
+            // Store it under the lock, so that a later request with an earlier deadline sees it.
             self.wakes_at.store(deadline, Ordering::Release);
             deadline
         };
@@ -291,20 +294,20 @@ impl<S: Shard> LedShard<S> {
         }
     }
 
-    /// Has the shard decide something that nobody asked for, again and again until it is written or refused for good.
+    /// Executes a decision that no client requested. Retries until its records are written, or rejected permanently.
     async fn execute_internal(&self, decide: impl Fn(&S, Moment<'_, S::Settings>) -> Outcome<S>) -> InternalOutcome {
         while !self.has_ended() {
             let result = {
                 let mut status = self.status.lock().await;
                 let Status::Active(active) = &mut *status else { return InternalOutcome::Done };
                 let outcome = self.context.with_moment(|at| decide(&active.shard, at));
-                // Nobody's: no request has this number.
+                // No request has the ticket 0.
                 let ticket = Ticket { id: 0, seed: active.seeds.next_u64() };
                 self.execute_with_fallback(active, ticket, outcome, AppendOrigin::Coordinator).await
             };
             match result {
                 Ok(_) => return InternalOutcome::Done,
-                // To try it again and again would keep every other group or transaction from what is due to it.
+                // Endless retries would block the timers of all other groups or transactions.
                 Err(ResponseError::UnknownServerError) => return InternalOutcome::Refused,
                 Err(error) => self.back_off(error).await,
             }
@@ -312,7 +315,8 @@ impl<S: Shard> LedShard<S> {
         InternalOutcome::Done
     }
 
-    /// Decides one request. `origin`: what is known of the transaction that its records belong to.
+    /// Decides and executes one request. `origin` selects the checks of the append, such as the verification of a
+    /// transaction.
     pub(super) async fn call(
         &self,
         request: S::Request,
@@ -339,7 +343,7 @@ impl<S: Shard> LedShard<S> {
             Err(error) => return Deferred::Now(Err(error)),
         };
 
-        // Not before: a caller that goes away while the log is busy must leave no trace.
+        // Park only now: a caller that is cancelled while the log is busy must leave no entry behind.
         let parked = reply.is_none().then(|| {
             let (sender, receiver) = oneshot::channel();
             active.parked.insert(ticket.id, sender);
@@ -353,7 +357,7 @@ impl<S: Shard> LedShard<S> {
         match (reply, parked, wait) {
             (Some(reply), _, None) => Deferred::Now(Ok(reply)),
             (Some(reply), _, Some(wait)) => {
-                // From now on: the caller may wait for other answers first.
+                // The timeout starts now, because the caller may await other responses first.
                 let deadline = Instant::now() + self.context.commit_timeout();
                 Deferred::Later(Box::pin(async move { committed(wait, deadline).await.map(|()| reply) }))
             }
@@ -387,7 +391,8 @@ impl<S: Shard> LedShard<S> {
         Ok(appended.wait)
     }
 
-    /// Carries out a decision, or what is decided instead if its records are too large for the log. The reply is for who asked.
+    /// Executes an outcome, or its fallback if the log rejects its records as too large. Returns the reply for the
+    /// caller, and the commit to wait for.
     async fn execute_with_fallback(
         &self,
         active: &mut Active<S>,
@@ -408,7 +413,8 @@ impl<S: Shard> LedShard<S> {
         }
     }
 
-    /// Appends, applies, and answers those who were parked. Answers what everything now stands on; an error has changed nothing.
+    /// Appends and applies an outcome, and releases its parked replies and effects after the commit. Returns that
+    /// commit's wait, if it is pending. After an error, only a divisible outcome may have been applied in part.
     async fn execute(
         &self,
         active: &mut Active<S>,
@@ -448,7 +454,7 @@ impl<S: Shard> LedShard<S> {
 
     fn release(&self, completed: Vec<(ReplySender<S>, S::Reply)>, effects: Vec<S::Effect>) {
         for (sender, reply) in completed {
-            // Who asked may have gone.
+            // The caller may have been cancelled.
             let _ = sender.send(Ok(reply));
         }
         for effect in effects {
@@ -483,7 +489,7 @@ impl<S: Shard> LedShard<S> {
                 Err(_) => wait.await.is_ok(),
             };
             if !is_committed {
-                // A new leader finds out by itself what is to be done.
+                // A new leader derives the effects from the log by itself.
                 return;
             }
             for effect in effects {
@@ -568,12 +574,12 @@ async fn committed(wait: AckWait, deadline: Instant) -> Result<(), ResponseError
     }
 }
 
-/// The partition's limits were met: MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE.
+/// Whether the error is MESSAGE_TOO_LARGE or RECORD_LIST_TOO_LARGE.
 fn is_too_large(error: &AppendFailure) -> bool {
     matches!(error, AppendFailure::Log(AppendError::Validation(error)) if matches!(error.code(), 10 | 18))
 }
 
-/// What a client hears when the coordinator's own partition refuses (`CoordinatorOperationExceptionHelper`).
+/// The client's error for a failed append to the coordinator's partition (`CoordinatorOperationExceptionHelper`).
 fn to_response_error(error: &AppendFailure) -> ResponseError {
     match error {
         AppendFailure::Partition(PartitionError::Refused(AccessError::NotEnoughReplicas))
@@ -582,7 +588,7 @@ fn to_response_error(error: &AppendFailure) -> ResponseError {
         | AppendFailure::Log(AppendError::Disk(_) | AppendError::Offline | AppendError::Corrupt(_)) => {
             ResponseError::NotCoordinator
         }
-        // The producer was fenced while its coordinator was asked.
+        // The producer was fenced during the call to its transaction coordinator.
         AppendFailure::Log(AppendError::Producer(ProducerStateError::InvalidProducerEpoch(_))) => {
             ResponseError::InvalidProducerEpoch
         }

@@ -1,7 +1,6 @@
-//! Replays a partition into an empty shard: what a new coordinator knows is what stands in the log. Blocks.
+//! Replays a partition into an empty shard. The functions here block.
 //!
-//! A directory that an old Kafka has written holds messages of magic 0 and 1, plain or in compressed wrappers, before its
-//! first batch.
+//! A log that an old Kafka has written may begin with messages of magic 0 and 1, plain or in compressed wrappers.
 
 use milena_coordinator::{CoordinatorRecord, ProducerIdAndEpoch, RecordContext, RecordError, Shard};
 use milena_protocol::control_record::EndTransactionMarker;
@@ -14,7 +13,7 @@ use milena_storage::StorageError;
 
 /// Bytes read at once; a batch that is larger is read whole.
 const READ_BYTES: usize = 4 * 1024 * 1024;
-/// Decompressed records of one batch: coordinators write far less.
+/// Maximum decompressed size of a batch. Coordinators write far less.
 const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Why a partition cannot be loaded. Its groups or transactions have no coordinator then.
@@ -26,10 +25,9 @@ pub(super) enum LoadError {
     /// Its files cannot be read.
     #[error("cannot read the log: {0}")]
     Io(#[from] std::io::Error),
-    /// Other replicas may still give the log its oldest segments back.
+    /// The oldest segments are lost. Other replicas may still restore them.
     #[error("its oldest segments are missing")]
     OldestSegmentsMissing,
-    /// A batch is not sound.
     #[error("the batch at offset {0} is corrupt")]
     Corrupt(Offset),
     /// A batch cannot be decompressed.
@@ -37,28 +35,23 @@ pub(super) enum LoadError {
     Compression {
         /// First offset of the batch.
         offset: Offset,
-        /// What the codec said.
         error: CompressionError,
     },
     /// A message of magic 0 or 1 cannot be read.
     #[error("the message at offset {offset} cannot be read: {error}")]
     Message {
-        /// Its offset, that of the last message inside for a wrapper.
+        /// The message's offset. For a wrapper, that of its last inner message.
         offset: Offset,
-        /// What is wrong with it.
         error: MessageSetError,
     },
-    /// A record is not a coordinator's.
+    /// A record cannot be decoded as a record of this coordinator.
     #[error("the record at offset {offset} cannot be read: {error}")]
-    Record {
-        offset: Offset,
-        /// What is wrong with it.
-        error: RecordError,
-    },
+    Record { offset: Offset, error: RecordError },
 }
 
 impl LoadError {
-    /// Whether another attempt may succeed: file descriptors were used up, retention took the next segment, or the log may heal.
+    /// Whether another attempt may succeed: file descriptors were exhausted, retention deleted the next segment, or the
+    /// log may be repaired.
     pub(super) fn is_retriable(&self) -> bool {
         match self {
             Self::Partition(PartitionError::Storage(StorageError::Disk(error))) => error.is_full(),
@@ -86,7 +79,7 @@ pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) 
 
         let before = next_offset;
         next_offset = replay(shard, &buffer, next_offset, &mut decompressed)?;
-        // A read brings at least one whole batch, or something is wrong with it.
+        // A read returns at least one whole batch, unless the log is corrupt.
         if next_offset == before {
             return Err(LoadError::Corrupt(before));
         }
@@ -94,7 +87,7 @@ pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) 
     Ok(())
 }
 
-/// Applies the whole batches and messages in `bytes` that end after `next_offset`. Answers the offset that follows them.
+/// Applies the whole batches and messages in `bytes` that end after `next_offset`. Returns the offset after them.
 fn replay<S: Shard>(
     shard: &mut S,
     bytes: &[u8],
@@ -129,7 +122,7 @@ fn replay<S: Shard>(
     }
 }
 
-/// A message of magic 0 or 1, or all those in a wrapper. Logs of that time know no transactions.
+/// Applies a message of magic 0 or 1, or all messages in a wrapper. These formats have no transactions.
 fn apply_message<S: Shard>(
     shard: &mut S,
     message: &MessageView<'_>,

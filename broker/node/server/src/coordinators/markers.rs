@@ -1,8 +1,8 @@
 //! Markers: the control batches that end a transaction in every partition it touched.
 //!
-//! This broker's coordinator writes them here, and so does WriteTxnMarkers for coordinators elsewhere.
-//! A request from another broker can arrive after its retry, and must not end the producer's next transaction: see [`Marker::number`].
-//! Source: `KafkaApis.handleWriteTxnMarkersRequest`.
+//! Both this broker's coordinator and the WriteTxnMarkers handler write markers through this module. A request from
+//! another broker can arrive after its own retry, and must not end the producer's next transaction: see
+//! [`Marker::number`]. Source: `KafkaApis.handleWriteTxnMarkersRequest`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +28,8 @@ use uuid::Uuid;
 use super::OFFSETS_TOPIC;
 use super::runtime::Runtime;
 
-/// How long a marker may wait for the in-sync replicas before it is written again. Another broker waits longer for the answer, so
-/// it hears of the markers that are written.
+/// How long a marker waits for the in-sync replicas before it is retried. A remote coordinator waits longer for its
+/// response, so it learns which markers were written.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The end of a transaction in one partition.
@@ -39,11 +39,10 @@ pub struct Marker<'a> {
     pub topic: &'a str,
     /// The partition's index.
     pub index: i32,
-    /// Whose transaction ends.
     pub producer: ProducerIdAndEpoch,
-    /// How it ends.
+    /// The transaction's result, and the coordinator's epoch.
     pub end: EndTransactionMarker,
-    /// Says which epochs of the producer fit.
+    /// Determines which producer epochs are valid for the marker.
     pub transaction_version: i16,
     /// The coordinator's number of the transaction. A leader writes each number once. Only other Milena brokers send one.
     pub number: Option<i64>,
@@ -78,13 +77,13 @@ impl Markers {
 
     /// Writes markers, and waits until each is on all in-sync replicas. Returns Kafka's codes in the same order.
     ///
-    /// Every marker takes its place at its partition's append lock before any is waited for. The coordinator may give up
-    /// and send the markers again. A marker of the first attempt that came after those would end the next transaction.
+    /// Every marker is queued at its partition's append lock before any is awaited. The coordinator may time out and
+    /// send the markers again. If a marker of the first attempt came after those, it would end the next transaction.
     pub async fn write_all<'a>(&self, markers: impl Iterator<Item = Marker<'a>>) -> Vec<Result<(), ResponseError>> {
         let mut appended = Vec::new();
         let mut waiting = Vec::new();
         for (index, marker) in markers.enumerate() {
-            // Without its budget, tokio would put the append off before it stands at the lock.
+            // Without `unconstrained`, tokio could yield before the append is queued at the lock.
             let mut append = Box::pin(unconstrained(self.append(marker)));
             appended.push((&mut append).now_or_never().unwrap_or_else(|| {
                 waiting.push(append.map(move |outcome| (index, outcome)));

@@ -1,7 +1,7 @@
 //! Whether partitions belong to a producer's transaction (KIP-890).
 //!
-//! Clients of `transaction.version` 2 say nothing before they write: writing adds the partition. Older ones have added it, or
-//! their transaction would hang for ever: that is verified. Source: `AddPartitionsToTxnManager`.
+//! With `transaction.version` 2, a write adds its partition implicitly. Older clients must add the partition first. The
+//! broker verifies that, because their transaction would otherwise hang forever. Source: `AddPartitionsToTxnManager`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ pub enum TransactionSupport {
 }
 
 impl Coordinators {
-    /// Adds partitions to a transaction, or verifies that they are in it. Answers an error for each that is not.
+    /// Adds partitions to a transaction, or verifies that they are in it. Returns an error for each partition that
+    /// fails.
     pub async fn add_or_verify(
         &self,
         transactional_id: &str,
@@ -68,7 +69,7 @@ impl Coordinators {
 }
 
 impl TransactionSupport {
-    /// What is asked of the coordinator.
+    /// The kind of verification that this client's writes need.
     pub fn verification(self) -> Verification {
         match self {
             Self::AddPartition => Verification::Implicit,
@@ -76,7 +77,7 @@ impl TransactionSupport {
         }
     }
 
-    /// The error as this client knows it.
+    /// Maps an error to a code that this client knows.
     fn for_client(self, error: ResponseError) -> ResponseError {
         match error {
             ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,

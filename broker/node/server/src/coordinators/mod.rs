@@ -1,5 +1,5 @@
-//! Where groups and transactions run: each led partition of `__consumer_offsets`, `__transaction_state` and
-//! `__share_group_state` has a shard.
+//! The runtime of the coordinators. Each partition of `__consumer_offsets`, `__transaction_state` and
+//! `__share_group_state` that this broker leads has a shard.
 //!
 //! ```text
 //!  handlers -> Runtime::ask -> the shard of the key's partition: decide, append, apply
@@ -8,8 +8,8 @@
 //!              Answer (now, or later: a JoinGroup waits for the others)      effects -> markers
 //! ```
 //!
-//! What the state is and what is decided upon it is `milena-coordinator`'s; here it waits, appends and loads.
-//! Leadership of a partition makes and ends a shard: a new leader replays the partition and answers
+//! The state and the decisions are in `milena-coordinator`. This module loads, appends and waits. A shard begins and
+//! ends with the leadership of its partition. A new leader replays the partition, and responds with
 //! COORDINATOR_LOAD_IN_PROGRESS meanwhile. Source: `CoordinatorRuntime`, `TransactionMarkerChannelManager`.
 
 mod batches;
@@ -58,7 +58,7 @@ pub use runtime::{Runtime, ShardContext};
 pub use share_groups::ShareGroups;
 pub use share_states::ShareStates;
 
-/// The coordinators of this broker, and their ways to other brokers.
+/// The coordinators of this broker, and their clients for other brokers.
 pub struct Coordinators {
     /// Groups and their offsets.
     pub groups: Arc<Runtime<GroupShard>>,
@@ -73,9 +73,9 @@ pub struct Coordinators {
     pub markers: Arc<Markers>,
     /// Ids for producers.
     pub producer_ids: Arc<ProducerIds>,
-    /// Coordinators and partitions elsewhere.
+    /// The client for coordinators and partitions on other brokers.
     brokers: Arc<RemoteBrokers>,
-    /// What transactions want done, until [`Coordinators::run`] takes it up.
+    /// The queue of transaction effects, until [`Coordinators::run`] takes it.
     transaction_effects: Mutex<Option<mpsc::UnboundedReceiver<TransactionEffect>>>,
     /// The same for share groups.
     initializations: Mutex<Option<mpsc::UnboundedReceiver<Initialization>>>,
@@ -161,7 +161,7 @@ impl Coordinators {
         }
     }
 
-    /// Follows the metadata and writes markers until `stop` turns true. Once in the life of the broker.
+    /// Follows the metadata and executes effects until `stop` turns true. Call it only once.
     pub fn run(&self, controller: &Controller, stop: &watch::Receiver<bool>) {
         tokio::spawn(Arc::clone(&self.groups).follow(controller.changes(), stop.clone()));
         tokio::spawn(Arc::clone(&self.transactions).follow(controller.changes(), stop.clone()));

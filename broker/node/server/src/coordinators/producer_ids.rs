@@ -1,7 +1,7 @@
 //! Hands out producer ids. They come in blocks from the controller, and none is given twice, not even after a crash.
 //!
-//! The next block is fetched before the present one ends, so a short absence of the quorum refuses no producer.
-//! Source: `RPCProducerIdManager`.
+//! The next block is fetched before the current one ends, so that a short outage of the controller quorum fails no
+//! producer. Source: `RPCProducerIdManager`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use tokio::time::{Instant, timeout_at};
 
 /// How long the controller may take for a block.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Producers wait for a block during this time after it was first asked for. Later ones are refused at once, as are
-/// all while this broker knows that no controller answers.
+/// Producers wait for a block until this long after it was first requested. After that they are rejected at once. They
+/// are also rejected at once while this broker knows that no controller responds.
 const BLOCK_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The next block is fetched when so few ids are left.
+/// The next block is fetched when fewer ids than this are left.
 const PREFETCH_THRESHOLD: i64 = 100;
 
 /// The ids that this broker has. Pure.
@@ -30,7 +30,7 @@ struct Blocks {
     current: Range<ProducerId>,
     next: Option<Range<ProducerId>>,
     is_fetching: bool,
-    /// When the next block was first asked for.
+    /// When the next block was first requested.
     wanted_since: Option<Instant>,
 }
 
@@ -55,7 +55,7 @@ impl Blocks {
     }
 }
 
-/// Gives producer ids.
+/// Allocates producer ids.
 pub struct ProducerIds {
     controller: Controller,
     replicas: Arc<Replicas>,
@@ -65,7 +65,7 @@ pub struct ProducerIds {
 }
 
 impl ProducerIds {
-    /// For the broker of this registration.
+    /// `broker_epoch` is the epoch of this broker's registration.
     pub fn new(controller: Controller, replicas: &Arc<Replicas>, broker_epoch: i64) -> Self {
         Self {
             controller,
@@ -82,7 +82,7 @@ impl ProducerIds {
     /// COORDINATOR_LOAD_IN_PROGRESS while the controller gives no block.
     pub async fn next(self: &Arc<Self>) -> Result<ProducerId, ResponseError> {
         loop {
-            // Before the look, so that no block is missed.
+            // Register before the check, so that no notification is missed.
             let has_block = self.has_block.notified();
             let (id, fetches) = self.blocks.lock().take(Instant::now());
             if fetches {
@@ -101,7 +101,7 @@ impl ProducerIds {
         self.controller.has_company() && mandate.has_had_lease() && !mandate.has_lease()
     }
 
-    /// Ends by its timeout, or with the controller.
+    /// Requests a block. The task ends at its timeout, or when the controller stops.
     async fn fetch(self: Arc<Self>) {
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(BrokerId(self.replicas.host().id))

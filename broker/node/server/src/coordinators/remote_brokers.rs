@@ -1,5 +1,5 @@
-//! Transactions that several brokers take part in: markers for partitions that another broker leads, and questions to the
-//! coordinator of a transaction that is elsewhere. Source: `TransactionMarkerChannelManager`, `AddPartitionsToTxnManager`.
+//! Requests to other brokers for transactions: WriteTxnMarkers to the leaders of partitions, and AddPartitionsToTxn to
+//! a transaction's coordinator. Source: `TransactionMarkerChannelManager`, `AddPartitionsToTxnManager`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -39,7 +39,7 @@ pub(super) struct EndedTransaction {
     pub(super) number: i64,
 }
 
-/// The way to the partitions and coordinators of other brokers.
+/// The client for the partition leaders and transaction coordinators on other brokers.
 pub(super) struct RemoteBrokers {
     /// `node.id` of this broker.
     pub(super) id: i32,
@@ -54,7 +54,7 @@ impl RemoteBrokers {
         Arc::new(Self { id, replicas, markers, additions: Batches::new(AdditionSender(brokers)) })
     }
 
-    /// Has another broker write markers into partitions that it leads. Answers an error for each that was not written.
+    /// Sends markers to the broker that leads their partitions. Returns an error for each marker that was not written.
     pub(super) async fn write_markers(
         &self,
         broker: i32,
@@ -90,7 +90,7 @@ impl RemoteBrokers {
             return all(partitions, ResponseError::NetworkException);
         };
 
-        // A partition without a row was not written.
+        // A partition that is missing from the response counts as not written.
         let mut errors = all(partitions, ResponseError::UnknownServerError);
         for (name, result) in
             topics.iter().flat_map(|topic| topic.partitions.iter().map(move |result| (&topic.name, result)))

@@ -1,4 +1,5 @@
-//! The shards of one internal topic: which of its partitions this broker leads, and who keeps a key.
+//! The shards of one internal topic: one for each partition that this broker leads. Routes a request to the shard of
+//! its key.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash as _, Hasher as _};
@@ -29,7 +30,7 @@ use super::deferred::Deferred;
 use super::led::LedShard;
 use super::memory::Memory;
 
-/// What shards need of the broker.
+/// The parts of the broker that shards use.
 pub struct ShardContext<S: Shard> {
     /// This broker's partitions.
     pub replicas: Arc<Replicas>,
@@ -39,15 +40,14 @@ pub struct ShardContext<S: Shard> {
     pub settings: fn(&BrokerSettings) -> &S::Settings,
     /// How its records are compressed.
     pub compression: fn(&BrokerSettings) -> Codec,
-    /// How long an answer waits for the replicas.
+    /// How long a response waits for the replicas.
     pub write_timeout_ms: fn(&BrokerSettings) -> i32,
-    /// The clocks.
     pub clock: Arc<dyn Clock>,
-    /// Where its randomness comes from.
+    /// The seed for all random values of the shards.
     pub seed: u64,
     /// The memory limit that all shards of the broker count against.
     pub memory: Arc<Memory>,
-    /// Who does what shards want done.
+    /// The queue of the task that executes the shards' effects.
     pub effects: mpsc::UnboundedSender<S::Effect>,
 }
 
@@ -60,7 +60,7 @@ impl<S: Shard> ShardContext<S> {
         self.clock.now()
     }
 
-    /// Another one for each leadership.
+    /// Derives a different seed for each partition and leader epoch.
     pub(super) fn seed(&self, partition: &TopicPartition, leader_epoch: LeaderEpoch) -> u64 {
         let mut hasher = std::hash::DefaultHasher::new();
         (self.seed, partition, leader_epoch).hash(&mut hasher);
@@ -75,7 +75,7 @@ impl<S: Shard> ShardContext<S> {
         Duration::from_millis((self.write_timeout_ms)(&self.live.settings()).max(0).unsigned_abs().into())
     }
 
-    /// Decides on what is true now.
+    /// Calls `decide` with the current time, metadata, settings and free memory.
     pub(super) fn with_moment<T>(&self, decide: impl FnOnce(Moment<'_, S::Settings>) -> T) -> T {
         let (image, settings) = (self.replicas.image(), self.live.settings());
         let settings = (self.settings)(&settings);
@@ -89,7 +89,7 @@ impl<S: Shard> ShardContext<S> {
     }
 
     pub(super) fn send_effect(&self, effect: S::Effect) {
-        // An error says that the broker stops; the next coordinator does it.
+        // Sending fails only while the broker stops. The next coordinator then does the work.
         let _ = self.effects.send(effect);
     }
 }
@@ -99,9 +99,10 @@ pub struct Runtime<S: Shard> {
     topic: &'static str,
     context: Arc<ShardContext<S>>,
     led: Mutex<BTreeMap<i32, Arc<LedShard<S>>>>,
-    /// The broker stops: nothing is taken over any more.
+    /// The broker is stopping, so no new shard is started.
     has_stopped: AtomicBool,
-    /// The topic, and how many partitions it had when it was first seen: those that are added later must not move any key.
+    /// The topic's id, and its partition count when it was first seen. Partitions that are added later must not move
+    /// any key.
     partitions: Mutex<(Uuid, i32)>,
 }
 
@@ -123,7 +124,7 @@ impl<S: Shard> Runtime<S> {
         })
     }
 
-    /// Which partition of the topic keeps a key; `None` while there is no topic.
+    /// The partition that a key hashes to; `None` while the topic does not exist.
     pub fn partition_of(&self, image: &MetadataImage, key: &str) -> Option<i32> {
         let topic = image.topics.by_name(self.topic).filter(|topic| topic.partition_count() > 0)?;
         let mut partitions = self.partitions.lock();
@@ -133,35 +134,35 @@ impl<S: Shard> Runtime<S> {
         Some(partition_for(key, partitions.1))
     }
 
-    /// The topic's id, and the partition that keeps a key.
+    /// The topic's id, and the partition that a key hashes to.
     pub(crate) fn topic_partition_of(&self, image: &MetadataImage, key: &str) -> Option<(Uuid, i32)> {
         Some((image.topics.by_name(self.topic)?.id, self.partition_of(image, key)?))
     }
 
-    /// The broker that leads the partition of a key; `None` while nobody does.
+    /// The leader of a key's partition; `None` while it has no leader.
     pub fn coordinator_of(&self, key: &str) -> Option<i32> {
         let image = self.context.replicas.image();
         let partition = image.topics.partition(self.topic, self.partition_of(&image, key)?)?;
         (partition.leader != NO_LEADER).then_some(partition.leader)
     }
 
-    /// How long an answer waits for the replicas.
+    /// How long a response waits for the replicas.
     pub(super) fn commit_timeout(&self) -> Duration {
         self.context.commit_timeout()
     }
 
-    /// The leader epoch in which this broker keeps a key; `None` if it does not.
+    /// The leader epoch of this broker's shard for a key; `None` if this broker is not the key's coordinator.
     pub(super) fn epoch_of(&self, key: &str) -> Option<LeaderEpoch> {
         let partition = self.partition_of(&self.context.replicas.image(), key)?;
         self.find(partition).map(|led| led.leader_epoch)
     }
 
-    /// Asks the shard that keeps a key. NOT_COORDINATOR if another broker does.
+    /// Sends a request to the shard of a key. NOT_COORDINATOR if this broker does not lead that partition.
     pub async fn call(&self, key: &str, request: S::Request) -> Deferred<Result<S::Reply, ResponseError>> {
         self.call_as(key, request, AppendOrigin::Coordinator).await
     }
 
-    /// The same for a producer's transaction whose coordinator was asked.
+    /// Like [`Runtime::call`], for records of a transaction. `origin` has the result of its verification.
     pub async fn call_as(
         &self,
         key: &str,
@@ -175,7 +176,7 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
-    /// Asks every shard of this broker.
+    /// Sends a request to every shard of this broker.
     pub async fn call_all(&self, request: impl Fn() -> S::Request) -> Vec<Result<S::Reply, ResponseError>> {
         let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();
         let requests: Vec<_> = led.into_iter().map(|led| (led, request())).collect();
@@ -185,14 +186,15 @@ impl<S: Shard> Runtime<S> {
         join_all(requests.into_iter().map(call)).await
     }
 
-    /// Reads the state of each loaded shard, for the metrics. One that stays busy for `timeout` is left out.
+    /// Reads the state of each loaded shard, for the metrics. A shard that stays busy for `timeout` is left out.
     pub async fn read_all<T>(&self, timeout: Duration, read: fn(&S) -> T) -> Vec<T> {
         let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();
         let reads = led.iter().map(|led| tokio::time::timeout(timeout, led.read_state(read)));
         join_all(reads).await.into_iter().flatten().flatten().collect()
     }
 
-    /// Writes a marker into a partition of the topic itself, so that its shard knows. A `leader_epoch` must be the present one.
+    /// Writes a marker into a partition of this topic, and applies it to the shard. A given `leader_epoch` must be the
+    /// current one.
     pub async fn end_transaction(
         &self,
         partition: i32,
@@ -207,7 +209,7 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
-    /// Acts on changes of the metadata once replicas do, until `stop` turns true. Owned by `Broker`.
+    /// Handles each metadata change after the replicas have applied it, until `stop` turns true. Owned by `Broker`.
     pub async fn follow(self: Arc<Self>, mut changes: Changes, mut stop: watch::Receiver<bool>) {
         let mut caught_up = self.context.replicas.host().caught_up.subscribe();
         self.sync_shards();
@@ -234,18 +236,18 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
-    /// The shard of a partition. One whose leadership is news to us begins to load.
+    /// The shard of a partition. Starts the shard if this broker has just become the leader.
     fn find(&self, partition: i32) -> Option<Arc<LedShard<S>>> {
         let mut led = self.led.lock();
         let image = self.context.replicas.image();
         self.sync_shard(&mut led, image.topics.by_name(self.topic)?, partition)
     }
 
-    /// Takes over what this broker leads, gives up what it does not.
+    /// Starts the shards of partitions that this broker leads, and ends the others.
     fn sync_shards(&self) {
         let mut led = self.led.lock();
-        // Read under the lock, so that nobody acts on older metadata than who came before: a shard that is given up by mistake would go on
-        // beside the next one of the same leadership, and each would miss what the other writes.
+        // Read under the lock, so that no caller acts on older metadata than the previous one. A shard that is ended by
+        // mistake would run beside its successor in the same leader epoch, and each would miss the other's records.
         let image = self.context.replicas.image();
         let Some(topic) = image.topics.by_name(self.topic) else {
             for led in std::mem::take(&mut *led).values() {

@@ -1,4 +1,4 @@
-//! Initializes and deletes the state of share groups: asks the share coordinator, and tells the group what came of it.
+//! Initializes and deletes the state of share groups: calls the share coordinator, and reports the result to the group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const CONCURRENT_CALLS_MAX: usize = 500;
 /// The partitions for which the share coordinator failed.
 type Failures = BTreeMap<(Uuid, i32), StateError>;
 
-/// The way between the groups of this broker and the share coordinators.
+/// Connects the groups of this broker with the share coordinators.
 #[derive(Clone)]
 pub struct ShareGroups {
     pub(super) groups: Arc<Runtime<GroupShard>>,
@@ -28,7 +28,7 @@ pub struct ShareGroups {
 }
 
 impl ShareGroups {
-    /// Asks a group's coordinator, which must be this broker.
+    /// Sends a request to a group's coordinator, which must be this broker.
     pub async fn call(&self, group: &Arc<str>, request: ShareStateRequest) -> Result<ShareStateStep, StateError> {
         let group_request = GroupRequest::ShareState { group: Arc::clone(group), request };
         match self.groups.call(group, group_request).await.wait().await? {
@@ -61,7 +61,8 @@ impl ShareGroups {
         Ok(errors)
     }
 
-    /// Carries out what heartbeats want, each in a task of its own, until `stop` turns true. Owned by `Broker`.
+    /// Runs the initializations that heartbeats request, each in its own task, until `stop` turns true. Owned by
+    /// `Broker`.
     pub(super) async fn serve(
         self,
         mut initializations: mpsc::UnboundedReceiver<Initialization>,
@@ -83,7 +84,7 @@ impl ShareGroups {
         }
     }
 
-    /// All partitions succeed or none.
+    /// Reports either all partitions as initialized, or none.
     async fn initialize_for_heartbeat(&self, initialization: &Initialization) {
         let (group, all) = (&initialization.group, initialization.start_offsets.keys().copied().collect());
         let heartbeat_at = initialization.heartbeat_at;
@@ -97,7 +98,7 @@ impl ShareGroups {
                 ShareStateRequest::Initialized { heartbeat_at, done: Vec::new(), failed: all }
             }
         };
-        // If the group does not hear of it, it begins again later.
+        // If the report fails, the group retries the initialization later.
         let _ = self.call(group, report).await;
     }
 

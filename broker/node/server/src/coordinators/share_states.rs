@@ -1,7 +1,7 @@
 //! The client of the share coordinator, for group coordinators and the leaders of partitions.
 //!
-//! A call creates `__share_group_state` if it is missing, asks the key's coordinator, and tries again while that moves or loads.
-//! Source: `PersisterStateManager`.
+//! A call creates `__share_group_state` if it is missing, sends the request to the key's coordinator, and retries while
+//! that coordinator moves or loads. Source: `PersisterStateManager`.
 
 mod remote;
 
@@ -26,7 +26,7 @@ use remote::StateSender;
 
 /// A call begins no attempt after this time. It is long enough for the failover of a dead coordinator.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The pause between two attempts is doubled up to the second value.
+/// The first and the maximum delay between two attempts. The delay doubles each time.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 /// Another broker may take this much longer than `share.coordinator.write.timeout.ms`.
 const NETWORK_ALLOWANCE: Duration = Duration::from_secs(2);
@@ -105,7 +105,7 @@ impl ShareStates {
         self.call(key, StateRequest::Write(write)).await.map(drop)
     }
 
-    /// Reads the state without its batches. A former coordinator may answer this.
+    /// Reads the state without its batches. The result may come from a former coordinator.
     pub async fn summary(self: &Arc<Self>, key: &SharePartitionKey) -> Result<StateSummary, StateError> {
         Ok(self.call(key, StateRequest::Summary).await?.summary)
     }

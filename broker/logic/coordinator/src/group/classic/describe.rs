@@ -19,7 +19,7 @@ use crate::shard::{Client, Outcome};
 /// A missing group is an error from this version on.
 const GROUP_ID_NOT_FOUND: i16 = 6;
 
-/// DescribeGroups, also for groups that are not classic or not there.
+/// Handles DescribeGroups, also for a group that does not exist or is not a classic group.
 pub(in crate::group) fn describe(shard: &GroupShard, client: &Client, group_id: &Arc<str>) -> Outcome<GroupShard> {
     let named = DescribedGroup::default().with_group_id(GroupId(wire(group_id)));
     let missing = |what: &str| {
@@ -40,7 +40,7 @@ pub(in crate::group) fn describe(shard: &GroupShard, client: &Client, group_id: 
 }
 
 impl ClassicGroup {
-    /// What members offer, and by what they are assigned, is only shown while it is settled.
+    /// Shows the protocol and the members' metadata only while the group is stable.
     fn describe(&self, named: DescribedGroup) -> DescribedGroup {
         let protocol = self.protocol_name.as_deref().filter(|_| self.state == State::Stable);
         let member = |member: &Arc<ClassicMember>| {

@@ -1,4 +1,4 @@
-//! What time does to a group: ids that nobody used, silent members, joins and syncs that some wait for too long.
+//! Timeouts of a classic group: unused member ids, sessions, and the join and sync phases of a rebalance.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use super::{At, ClassicGroup, PendingMember, State};
 use crate::group::{GroupShard, GroupSoft, LOG};
 use crate::shard::{Millis, Outcome};
 
-/// Everything that is due in one group. Mostly nothing is: heartbeats moved the ends of the sessions since it was planned.
+/// Handles all expired timeouts of one group. Usually there are none, because heartbeats have extended the sessions
+/// since the deadline was set.
 pub(in crate::group) fn expire(name: &Arc<str>, group: &Arc<ClassicGroup>, at: At<'_>) -> Outcome<GroupShard> {
     let mut outcome = Outcome::default();
     let deadline = group.next_deadline();
@@ -65,7 +66,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The first thing that ends, exactly.
+    /// The exact time of the next timeout.
     fn next_deadline(&self) -> Option<Millis> {
         let sessions = self.members().filter(|member| member.can_expire()).map(|member| member.session_ends);
         let join = match self.state {

@@ -1,6 +1,7 @@
-//! Heartbeat (key 12): a member lives, and learns whether to join again.
+//! Heartbeat (key 12): extends a member's session, and tells the member whether it must rejoin.
 //!
-//! Versions 0–4. v3 has static members (KIP-345). While the group prepares a rebalance the answer is REBALANCE_IN_PROGRESS.
+//! Versions 0–4. v3 has static members (KIP-345). While the group prepares a rebalance, the response is
+//! REBALANCE_IN_PROGRESS.
 
 use std::sync::Arc;
 

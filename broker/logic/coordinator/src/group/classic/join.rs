@@ -1,11 +1,12 @@
 //! JoinGroup (key 11): become a member, or take part in the next generation.
 //!
-//! Versions 0–9. v1 has a rebalance timeout of its own; v4 wants members to ask again with the id that they are given
-//! (KIP-394), so that a client that misses the answer leaves no member; v5 has static members (KIP-345); v9 spares a returning
-//! static leader the assignment (KIP-814).
+//! Versions 0–9. v1 adds the rebalance timeout. v4 makes a new member join again with the id that it is given
+//! (KIP-394), so that a lost response leaves no member behind. v5 has static members (KIP-345). v9 lets a returning
+//! static leader skip the assignment (KIP-814).
 //!
-//! Order of checks, as in `GroupCoordinatorService.joinGroup` and `GroupMetadataManager.classicGroupJoinToClassicGroup`: group id,
-//! session timeout, does the group exist for who names a member id, `group.max.size`, protocols, member.
+//! Order of checks, as in `GroupCoordinatorService.joinGroup` and
+//! `GroupMetadataManager.classicGroupJoinToClassicGroup`: group id, session timeout, existence of the group if the
+//! request has a member id, `group.max.size`, protocols, member.
 
 use std::sync::Arc;
 
@@ -21,18 +22,19 @@ use crate::group::text::{random_uuid, to_arc};
 use crate::group::{Group, GroupShard};
 use crate::shard::{Client, Millis, Outcome, Ticket};
 
-/// JoinGroup gives a member id first, and takes in who comes back with it, from this version on.
+/// From this version on, the first JoinGroup only returns a member id. The client must join again with that id.
 pub(in crate::group) const MEMBER_ID_REQUIRED: i16 = 4;
-/// How long a member may wait for the answer that tells it its id: its connection may be long gone.
+/// Maximum time that a new member waits for its first JoinGroup response. Its connection may have closed long before.
 const NEW_MEMBER_JOIN_TIMEOUT_MS: Millis = 5 * 60 * 1000;
-/// Names and metadata of all protocols of a member together; what is larger could not be written with the group either.
+/// Maximum size of the names and metadata of a member's protocols. More would not fit into the group's record either.
 const PROTOCOLS_BYTES_MAX: usize = 4 << 20;
-/// Ids that were given out and not used yet, in one group.
+/// Maximum member ids of one group that were given out and not used yet.
 const PENDING_MEMBERS_MAX: usize = 100_000;
-/// They end together: who asks for ids again and again does not have each of them looked for.
+/// The deadlines of pending ids are rounded up to this interval, so that a flood of ids does not cause one scan for
+/// each id.
 const PENDING_MEMBERS_CHECK_MS: Millis = 1_000;
 
-/// A request with who sends it, and under which ticket it waits.
+/// A JoinGroup request with its client and its ticket.
 #[derive(Clone, Copy)]
 struct Join<'a> {
     at: At<'a>,
@@ -41,7 +43,7 @@ struct Join<'a> {
     request: &'a JoinGroupRequest,
 }
 
-/// JoinGroup for a classic group, for one that does not exist yet, and for an empty consumer or streams group, which becomes a classic one.
+/// Handles JoinGroup for a classic group or a new group. An empty consumer or streams group becomes a classic group.
 pub(in crate::group) fn join(
     shard: &GroupShard,
     at: At<'_>,
@@ -69,8 +71,9 @@ pub(in crate::group) fn join(
         Some((name, group)) => {
             group_tombstones(Some(group), name, &mut outcome.records);
             if matches!(group, Group::Streams(_)) {
-                // In a compacted log, Kafka takes a member's tombstone after an offset for a living group. It then fails at the
-                // records of another protocol. So no offset may stay in front of a streams group that has ended.
+                // In a compacted log, an offset that is followed by a member's tombstone makes Kafka assume a live
+                // streams group. Kafka then fails at the records of another protocol. So no offset may precede the end
+                // of a streams group.
                 shard.offsets.rewrite(name, &mut outcome.records);
                 outcome.is_divisible = true;
             }
@@ -91,7 +94,7 @@ pub(in crate::group) fn join(
     extract_reply(outcome, ticket)
 }
 
-/// What can be said against a request without its group.
+/// The checks that do not need the group.
 pub(in crate::group) fn check_request(at: At<'_>, request: &JoinGroupRequest) -> Result<(), ResponseError> {
     let session_timeouts = at.settings.group_min_session_timeout_ms..=at.settings.group_max_session_timeout_ms;
     if !session_timeouts.contains(&request.session_timeout_ms) {
@@ -104,18 +107,18 @@ pub(in crate::group) fn check_request(at: At<'_>, request: &JoinGroupRequest) ->
     Ok(())
 }
 
-/// An id that begins with as much of `prefix` as a string has room for beside the unique part.
+/// Makes a unique member id that begins with `prefix`. The prefix is cut so that the id fits into a protocol string.
 fn new_member_id(prefix: &str, seed: u64) -> Arc<str> {
     let unique = format!("-{}", random_uuid(seed));
     let prefix = &prefix[..prefix.floor_char_boundary(STRING_BYTES_MAX - unique.len())];
     format!("{prefix}{unique}").into()
 }
 
-/// A refusal, with the member id that it names.
+/// An error, and the member id for its response.
 type Refused<'a> = (&'a str, ResponseError);
 
 impl ClassicGroup {
-    /// On an error nothing may have changed that should be kept.
+    /// On an error, the caller discards this copy of the group.
     fn join<'a>(&mut self, join: Join<'a>, outcome: &mut Outcome<GroupShard>) -> Result<(), Refused<'a>> {
         let Join { at, ticket, client, request } = join;
         let member_id = request.member_id.as_str();
@@ -147,7 +150,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// `group.max.size` counts who has joined while others may still be missing, so that the last to come back are turned away.
+    /// During a rebalance, `group.max.size` counts only the members that have joined. So the last members to rejoin are
+    /// rejected.
     fn has_capacity_for(&self, member_id: &str, max_size: i32) -> bool {
         let max_size = usize::try_from(max_size).unwrap_or(0);
         let member = self.members.get(member_id);
@@ -160,7 +164,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Somebody without an id learns the one to come back with.
+    /// Responds with MEMBER_ID_REQUIRED and a new id, with which the client must join again.
     fn give_member_id(&mut self, join: Join<'_>, member_id: Arc<str>, outcome: &mut Outcome<GroupShard>) {
         let Join { at, ticket, client, request } = join;
         if self.pending_members.len() >= PENDING_MEMBERS_MAX {
@@ -186,7 +190,8 @@ impl ClassicGroup {
         self.rebalance(at, outcome);
     }
 
-    /// A member joins again: because it was told to, because what it offers has changed, or because it missed an answer.
+    /// Handles a known member. It rejoins because of a rebalance, because its protocols have changed, or because it
+    /// missed a response.
     fn join_again<'a>(&mut self, join: Join<'a>, outcome: &mut Outcome<GroupShard>) -> Result<(), Refused<'a>> {
         let Join { at, ticket, client, request } = join;
         let member_id = request.member_id.as_str();
@@ -196,7 +201,7 @@ impl ClassicGroup {
             State::Empty => return Err((member_id, ResponseError::UnknownMemberId)),
             State::PreparingRebalance { .. } => false,
             State::CompletingRebalance => member.has_same_protocols(request),
-            // A leader that joins again wants to assign anew: the topics may have changed.
+            // A leader rejoins to compute a new assignment: the topics may have changed.
             State::Stable => !self.is_leader(member_id) && member.has_same_protocols(request),
         };
         if is_unchanged {
@@ -208,7 +213,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// A static member comes back without its id, after a restart: as long as the group's protocol stays the same it goes on where it was.
+    /// Handles a static member that has restarted and has no member id. If the group is stable and its protocol does
+    /// not change, the member keeps its assignment without a rebalance.
     fn join_static_again(
         &mut self,
         join: Join<'_>,

@@ -1,7 +1,7 @@
-//! LeaveGroup (key 13): members go, and the others share their work.
+//! LeaveGroup (key 13): removes members, and rebalances the group.
 //!
-//! Versions 0–5. v3 names several members, also by `group.instance.id` alone, as administrators do (KIP-345), and answers for each;
-//! before, the one member's error is the answer's.
+//! Versions 0–5. v3 names several members, and has an error code for each. Administrators can name a member by
+//! `group.instance.id` alone (KIP-345). Earlier versions have one member and one error code.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ impl ClassicGroup {
     }
 }
 
-/// Who is to leave.
+/// The members that the request names.
 pub(in crate::group) fn leaving_members<'a>(
     client: &Client,
     request: &'a LeaveGroupRequest,
@@ -79,7 +79,7 @@ pub(in crate::group) fn leaving_members<'a>(
     }
 }
 
-/// The answer about each of `leaving`, as the version can say it.
+/// Builds the response for `version`. `errors` has one entry for each member of `leaving`.
 pub(in crate::group) fn response(
     version: i16,
     leaving: &[MemberIdentity],

@@ -1,4 +1,4 @@
-//! A group as a record, and as the record gives it back.
+//! Converts between a classic group and its record.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::group::record::{GroupMetadataValue, GroupRecord, MemberMetadata};
 use crate::group::{Group, GroupShard, GroupSoft};
 use crate::shard::{Millis, Outcome};
 
-/// A group's record takes the place of whatever had its name; a tombstone deletes it.
+/// Applies a group's record, which replaces any group of that name. A tombstone deletes the group.
 pub(in crate::group) fn apply(shard: &mut GroupShard, group_id: Arc<str>, value: Option<GroupMetadataValue>) {
     match value {
         Some(value) => {
@@ -21,7 +21,8 @@ pub(in crate::group) fn apply(shard: &mut GroupShard, group_id: Arc<str>, value:
     }
 }
 
-/// After a replay all sessions begin anew. A group that is larger than is allowed by now rebalances, and shrinks by that.
+/// Restarts all sessions after a replay. A group that exceeds the current `group.max.size` rebalances, which shrinks
+/// it.
 pub(in crate::group) fn loaded(
     _name: &Arc<str>,
     group: &Arc<ClassicGroup>,
@@ -44,7 +45,7 @@ pub(in crate::group) fn loaded(
 }
 
 impl ClassicGroup {
-    /// The group as it is written.
+    /// Builds the group's record.
     pub(in crate::group) fn record(&self) -> GroupRecord {
         let protocol = self.protocol_name.as_deref();
         let member = |member: &Arc<ClassicMember>| MemberMetadata {
@@ -68,7 +69,8 @@ impl ClassicGroup {
         GroupRecord::GroupMetadata { group: Arc::clone(&self.group_id), value: Some(value) }
     }
 
-    /// Stable if the record has members, empty otherwise. Members offer what was chosen, and nothing else.
+    /// The group is stable if the record has members, and empty otherwise. The members support only the chosen
+    /// protocol.
     fn from_record(group_id: Arc<str>, value: GroupMetadataValue) -> Self {
         let mut group = Self::new(group_id, value.current_state_timestamp);
         group.state_timestamp = Some(value.current_state_timestamp).filter(|timestamp| *timestamp != NO_TIMESTAMP);
@@ -82,7 +84,7 @@ impl ClassicGroup {
             }
             let protocol = Protocol { name: Arc::clone(&chosen), metadata: member.subscription };
             let rebalance_timeout_ms = match member.rebalance_timeout_ms {
-                // Written by a version that had none.
+                // The record's version has no rebalance timeout.
                 -1 => member.session_timeout_ms,
                 timeout_ms => timeout_ms,
             };

@@ -1,4 +1,4 @@
-//! A member of a classic group, and what waits with it.
+//! A member of a classic group, and its parked request.
 
 use std::sync::Arc;
 
@@ -9,48 +9,45 @@ use super::super::text::to_arc;
 use crate::shard::{Client, Millis, Ticket};
 use crate::weight::Weigh;
 
-/// A member, as it last joined.
+/// A member, with the values of its last JoinGroup.
 #[derive(Clone, Debug)]
 pub struct ClassicMember {
-    /// Given by the coordinator when it first joined.
+    /// Assigned by the coordinator at the first join.
     pub member_id: Arc<str>,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Arc<str>>,
     /// `client.id`
     pub client_id: Arc<str>,
-    /// Where it joined from.
     pub client_host: Arc<str>,
-    /// How long others wait for it in a rebalance.
+    /// How long the group waits for this member in a rebalance.
     pub rebalance_timeout_ms: i32,
-    /// How long it may be silent.
     pub session_timeout_ms: i32,
-    /// What it can be assigned by, the preferred first.
+    /// The supported protocols, in order of preference.
     pub protocols: Arc<[Protocol]>,
-    /// What the leader gave it in the current generation.
+    /// The member's assignment in the current generation.
     pub assignment: Bytes,
-    /// It does not know its id before its first JoinGroup is answered, and cannot heartbeat.
+    /// Whether the member still waits for its first JoinGroup response. Until then it cannot send heartbeats.
     pub(super) is_new: bool,
     pub(super) session_ends: Millis,
     pub(super) parked: Parked,
 }
 
-/// A way to assign that a member supports.
+/// An assignment protocol that a member supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Protocol {
     /// `range`, `cooperative-sticky`, …
     pub name: Arc<str>,
-    /// What the leader must know of the member: for consumers their subscription.
+    /// Input for the group's leader. For a consumer, this is its subscription.
     pub metadata: Bytes,
 }
 
-/// The request of a member that waits for others.
+/// A member's request whose response waits for other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Parked {
-    /// None.
     Nothing,
-    /// JoinGroup of this version, until the rebalance is prepared.
+    /// A JoinGroup and its version. It waits until the join phase ends.
     Join(Ticket, i16),
-    /// SyncGroup, until the leader has assigned.
+    /// A SyncGroup. It waits for the leader's assignment.
     Sync(Ticket),
 }
 
@@ -72,7 +69,7 @@ impl ClassicMember {
         }
     }
 
-    /// What the member sent for a protocol; empty if it does not support it.
+    /// The member's metadata for a protocol; empty if the member does not support that protocol.
     pub fn metadata(&self, protocol_name: Option<&str>) -> Bytes {
         let chosen = self.protocols.iter().find(|protocol| Some(&*protocol.name) == protocol_name);
         chosen.map(|protocol| protocol.metadata.clone()).unwrap_or_default()
@@ -92,18 +89,18 @@ impl ClassicMember {
         matches!(self.parked, Parked::Join(..))
     }
 
-    /// Whether its silence has lasted too long.
+    /// Whether the member's session has timed out.
     pub(super) fn is_expired(&self, now: Millis) -> bool {
         self.session_ends <= now && self.can_expire()
     }
 
-    /// Who waits for an answer may be silent, but not for ever when it is the very first one.
+    /// A member with a parked request does not time out, unless that request is its first JoinGroup.
     pub(super) fn can_expire(&self) -> bool {
         self.is_new || self.parked == Parked::Nothing
     }
 }
 
-/// What a member takes beside what it brings.
+/// Bytes of a member without its names, protocols and assignment.
 const MEMBER_WEIGHT: usize = 400;
 /// Bytes of a protocol beside its name and metadata.
 const PROTOCOL_WEIGHT: usize = 150;
@@ -117,7 +114,7 @@ impl Weigh for ClassicMember {
     }
 }
 
-/// A copy of what a request offers.
+/// Copies the protocols of a request.
 pub(in crate::group) fn protocols(request: &JoinGroupRequest) -> Arc<[Protocol]> {
     let copy = |protocol: &kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol| Protocol {
         name: to_arc(&protocol.name),

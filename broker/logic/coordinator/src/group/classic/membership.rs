@@ -1,4 +1,4 @@
-//! What offsets and administrators ask of a classic group: the questions of [`Group`](crate::group::Group).
+//! The checks of [`Group`](crate::group::Group) for a classic group: offset commits, deletions and retention.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::group::membership::{Committer, RetentionStart};
 use crate::shard::Millis;
 
 impl ClassicGroup {
-    /// Anybody may commit without a generation while the group is empty. Members may go on committing while a rebalance is prepared,
-    /// but not between its end and the new assignment.
+    /// Any client may commit without a generation while the group is empty. Members may commit in PreparingRebalance.
+    /// In CompletingRebalance, only transactional commits are accepted.
     pub(in crate::group) fn check_offset_commit(&self, committer: &Committer<'_>) -> Result<(), ResponseError> {
         let &Committer { member_id, instance_id, generation, is_transactional, .. } = committer;
         if generation < 0 && self.state == State::Empty {
@@ -45,7 +45,7 @@ impl ClassicGroup {
         if self.state == State::Empty || self.is_of_consumers() { Ok(()) } else { Err(ResponseError::NonEmptyGroup) }
     }
 
-    /// As long as it is not known what consumers read, it may be anything.
+    /// While the subscriptions of consumers are unknown, every topic counts as subscribed.
     pub(in crate::group) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -63,7 +63,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether its members speak the embedded protocol of consumers.
+    /// Whether the group's protocol type is `consumer`.
     fn is_of_consumers(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }

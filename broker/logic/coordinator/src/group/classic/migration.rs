@@ -1,4 +1,4 @@
-//! A group of consumers changes its protocol while they are in it: this side of it (the other is `consumer::migration`).
+//! The classic group's part of an online protocol migration. `consumer::migration` has the other part.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::group::request::GroupReply;
 use crate::shard::{Millis, Ticket};
 
 impl ClassicMember {
-    /// A member of a consumer group that speaks the classic protocol. It is assigned nothing yet.
+    /// Converts a member of a consumer group that uses the classic protocol. The result has no assignment yet.
     pub(in crate::group) fn from_consumer(
         member_id: &Arc<str>,
         metadata: &ConsumerGroupMemberMetadataValue,
@@ -39,7 +39,7 @@ impl ClassicMember {
 }
 
 impl ClassicGroup {
-    /// A stable group of consumers that others have assigned. Their sessions begin now.
+    /// Creates a stable group from members that already have their assignments. Their sessions begin now.
     pub(in crate::group) fn from_consumers(
         group_id: Arc<str>,
         generation: i32,
@@ -58,7 +58,7 @@ impl ClassicGroup {
         group
     }
 
-    /// The answers to all who wait when the group ends: they have to join again.
+    /// REBALANCE_IN_PROGRESS for each parked request, for when the group is replaced. The members must rejoin.
     pub(in crate::group) fn rejoin_replies(&self) -> Vec<(Ticket, GroupReply)> {
         let error = ResponseError::RebalanceInProgress;
         let dismiss = |member: &Arc<ClassicMember>| match member.parked {

@@ -8,13 +8,13 @@
 //!     +---------------------------+------------------------------------+--------------------------------+
 //! ```
 //!
-//! The first rebalance of an empty group waits `group.initial.rebalance.delay.ms`, and longer while members arrive. JoinGroup
-//! is parked while the group prepares, SyncGroup until the leader has synced. A group is written when the leader has
-//! assigned, when it becomes empty, and when a static member comes back under a new id; everything else is forgotten with
-//! the coordinator, and members join again.
+//! The first rebalance of an empty group waits `group.initial.rebalance.delay.ms`, and longer while members arrive.
+//! JoinGroup is parked in PreparingRebalance, and SyncGroup until the leader has synced. The group's record is written
+//! when the leader has assigned, when the group becomes empty, and when a static member returns with a new id. All
+//! other state is lost when the coordinator moves, and the members then rejoin.
 //!
-//! Source: `GroupMetadataManager.classicGroup*`, `ClassicGroup`. Different on purpose: a refused join creates no group, and a parked
-//! request is always answered, also when the same member asks again or is removed meanwhile.
+//! Source: `GroupMetadataManager.classicGroup*`, `ClassicGroup`. Different on purpose: a rejected join creates no
+//! group. A parked request always gets a response, even if its member sends another request or is removed.
 
 mod describe;
 mod expire;
@@ -58,24 +58,23 @@ pub(super) use sync::{check_request as check_sync_request, refuse_assignment, sy
 
 /// Bytes of a group without members, with its entries in the shard.
 const GROUP_WEIGHT: usize = 1_000;
-/// What an id takes that was given out, beside its text.
+/// Bytes of a pending member id without its text.
 const PENDING_MEMBER_WEIGHT: usize = 64;
-/// What a topic takes that members read, once their subscriptions are taken apart.
+/// Bytes of one entry of `subscribed_topics`.
 const TOPIC_WEIGHT: usize = 64;
 
-/// A classic group. A copy shares its members with its original, so that a decision can work on one.
+/// A classic group. A copy shares its members with the original, so a decision can cheaply work on a copy.
 #[derive(Clone, Debug)]
 pub struct ClassicGroup {
-    /// Its name.
     pub(super) group_id: Arc<str>,
     state: State,
-    /// When it came into its state; `None` if an old record does not say.
+    /// When the group entered its state; `None` if an old record lacks that time.
     state_timestamp: Option<Timestamp>,
     /// Rises with every rebalance.
     pub(super) generation: i32,
-    /// `consumer`, `connect`, …; none until somebody joined.
+    /// `consumer`, `connect`, …; `None` until a member has joined.
     pub(super) protocol_type: Option<Arc<str>>,
-    /// What was chosen of what the members offer.
+    /// The protocol that was chosen among those of the members.
     pub(super) protocol_name: Option<Arc<str>>,
     /// The member that assigns.
     pub(super) leader: Option<Arc<str>>,
@@ -91,13 +90,14 @@ pub struct ClassicGroup {
     /// Members of this generation that have not synced yet, and until when they must.
     pending_syncs: SmallMap<Arc<str>, ()>,
     pending_syncs_end: Millis,
-    /// What all members together read, if they are consumers and it is known.
+    /// The union of the members' subscriptions; `None` if the members are not consumers, or a subscription is
+    /// unreadable.
     subscribed_topics: Option<Arc<BTreeSet<Arc<str>>>>,
-    /// Nothing ends before this; some things may end later.
+    /// No timeout expires before this time. The next timeout may be later.
     wakes_at: Option<Millis>,
 }
 
-/// Until when an id that was given out may be used to join.
+/// A member id that was given out, and until when a client may join with it.
 #[derive(Clone, Copy, Debug)]
 struct PendingMember {
     until: Millis,
@@ -109,12 +109,12 @@ impl Weigh for PendingMember {
     }
 }
 
-/// Where a group stands.
+/// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Nobody is in it.
+    /// The group has no members.
     Empty,
-    /// Members join until all have, or until this time.
+    /// The group waits until all members have joined, or until `join_ends`.
     PreparingRebalance { join_ends: Millis, initial: Option<InitialDelay> },
     /// Members wait for the leader's assignment.
     CompletingRebalance,
@@ -122,14 +122,14 @@ pub(super) enum State {
     Stable,
 }
 
-/// The first rebalance of an empty group, which gives others time to come.
+/// The delay of an empty group's first rebalance, which gives more members time to join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct InitialDelay {
     /// The length of the current delay.
     delay_ms: Millis,
-    /// What is left of the rebalance timeout for further ones.
+    /// The part of the rebalance timeout that remains for further delays.
     remaining_ms: Millis,
-    /// Whether somebody came during the current one.
+    /// Whether a member has joined during the current delay.
     is_member_added: bool,
 }
 
@@ -179,7 +179,7 @@ impl ClassicGroup {
         }
     }
 
-    /// When to look after the group; earlier than needed is harmless.
+    /// When to check the group's timeouts. A check that comes too early is harmless.
     pub(super) fn deadline(&self) -> Option<Millis> {
         self.wakes_at
     }
@@ -188,14 +188,14 @@ impl ClassicGroup {
         self.wakes_at = Some(self.wakes_at.map_or(at, |known| known.min(at)));
     }
 
-    /// A member's session ends at this time. Its group need not be woken earlier: nothing else changed.
+    /// Extends a member's session. The group's deadline need not change.
     pub(super) fn touch(&mut self, member_id: &str, session_ends: Millis) {
         if let Some(member) = self.members.get_mut(member_id) {
             Arc::make_mut(member).session_ends = session_ends;
         }
     }
 
-    /// Who claims to be a member: known, and not replaced by another one with the same `group.instance.id`.
+    /// Checks that the member exists, and that no other member has taken over its `group.instance.id`.
     fn check_member(
         &self,
         member_id: &str,
@@ -212,7 +212,7 @@ impl ClassicGroup {
         Ok((id, member))
     }
 
-    /// Puts the group back as a decision left it.
+    /// Adds the soft change that replaces the shard's group with this copy.
     pub(super) fn put(self, outcome: &mut Outcome<GroupShard>) {
         outcome.soft.push(GroupSoft::Put(Arc::clone(&self.group_id), Group::Classic(Arc::new(self))));
     }
@@ -233,7 +233,7 @@ impl ClassicGroup {
     }
 }
 
-/// The reply to who asked stands in its own place, not among those of parked requests.
+/// Moves the reply for `ticket` from `outcome.replies` to `outcome.reply`.
 fn extract_reply(mut outcome: Outcome<GroupShard>, ticket: Ticket) -> Outcome<GroupShard> {
     let own = outcome.replies.iter().position(|(replied, _)| *replied == ticket);
     outcome.reply = own.map(|own| outcome.replies.swap_remove(own).1);

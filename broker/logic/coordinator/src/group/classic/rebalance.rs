@@ -11,11 +11,12 @@ use crate::group::{GroupShard, LOG};
 use crate::shard::{Millis, Outcome};
 use crate::small_map::SmallMap;
 
-/// How long a rebalance is postponed at least when nobody has joined again but silent static members are still in their sessions.
+/// Minimum extension of the join phase if no member has rejoined, but the sessions of static members are still valid.
 const POSTPONED_MS_MIN: Millis = 100;
 
 impl ClassicGroup {
-    /// Something changed that an assignment depends on: a rebalance begins, or the one that is being prepared may now be complete.
+    /// Call it after a change that affects the assignment. Begins a rebalance, or completes the join phase if all
+    /// members have joined.
     pub(super) fn rebalance(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
         match self.state {
             State::PreparingRebalance { initial, .. } => {
@@ -28,7 +29,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Members have to join again; those that wait for an assignment learn it at once.
+    /// Enters PreparingRebalance. Parked SyncGroup requests get REBALANCE_IN_PROGRESS at once.
     pub(in crate::group) fn prepare_rebalance(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
         if self.state == State::CompletingRebalance {
             self.refuse_syncs(at, ResponseError::RebalanceInProgress, outcome);
@@ -45,7 +46,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Nobody is assigned anything in this generation; those who wait for it are told why.
+    /// Clears all assignments, and fails the parked SyncGroup requests with `error`.
     pub(super) fn refuse_syncs(&mut self, at: At<'_>, error: ResponseError, outcome: &mut Outcome<GroupShard>) {
         self.update_members(|group, member| {
             member.assignment = Bytes::new();
@@ -65,7 +66,8 @@ impl ClassicGroup {
         self.wake_at(at.now + delay_ms);
     }
 
-    /// The time for joining is up: the first rebalance waits on while members arrive, others go on without who is missing.
+    /// Handles the timeout of the join phase. The first rebalance is extended while new members arrive. Otherwise the
+    /// rebalance continues without the missing members.
     pub(super) fn end_join(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
         match self.state {
             State::PreparingRebalance { initial: Some(delay), .. }
@@ -80,7 +82,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The next generation begins with those who have joined. Static members stay for as long as their sessions last.
+    /// Begins the next generation with the members that have joined. Static members stay until their sessions expire.
     pub(super) fn complete_join(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
         let is_missing = |member: &&Arc<ClassicMember>| !member.is_awaiting_join() && member.instance_id.is_none();
         let missing: Vec<_> = self.members().filter(is_missing).map(|member| Arc::clone(&member.member_id)).collect();
@@ -102,7 +104,7 @@ impl ClassicGroup {
         }
     }
 
-    /// All members learn the new generation, and have to sync.
+    /// Responds to the parked JoinGroup requests with the new generation, and starts the sync timeout.
     fn begin_generation(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
         self.generation = self.generation.wrapping_add(1);
         self.protocol_name = self.select_protocol();
@@ -127,7 +129,7 @@ impl ClassicGroup {
         self.wake_at(self.pending_syncs_end);
     }
 
-    /// Whether the group has a leader that has joined, perhaps another one than before.
+    /// Keeps the leader if it has rejoined, or else elects a member that has. Returns false if no member has rejoined.
     fn elect_leader(&mut self) -> bool {
         let has_joined = |member: &&Arc<ClassicMember>| member.is_awaiting_join();
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader)).filter(has_joined);

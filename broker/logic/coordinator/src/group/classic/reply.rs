@@ -1,4 +1,4 @@
-//! What members are told.
+//! Builds the responses to JoinGroup, SyncGroup and Heartbeat.
 
 use std::sync::Arc;
 
@@ -13,37 +13,34 @@ use super::member::ClassicMember;
 use crate::group::request::GroupReply;
 use crate::group::text::wire;
 
-/// JoinGroup answers a member that leads with all members from this version on when it need not assign (KIP-814).
+/// From this version on, a JoinGroup response can tell the leader to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT: i16 = 9;
-/// A protocol's name may be null in JoinGroup's answer from this version on.
+/// From this version on, the protocol name in a JoinGroup response may be null.
 const NULLABLE_PROTOCOL_NAME: i16 = 7;
 
-/// JoinGroup is refused.
 pub(in crate::group) fn join_error(version: i16, member_id: &str, error: ResponseError) -> GroupReply {
     let no_name = (version < NULLABLE_PROTOCOL_NAME).then(StrBytes::default);
     let response = JoinGroupResponse::default().with_error_code(error.code()).with_member_id(wire(member_id));
     GroupReply::JoinGroup(response.with_protocol_name(no_name))
 }
 
-/// SyncGroup is refused.
 pub(in crate::group) fn sync_error(error: ResponseError) -> GroupReply {
     GroupReply::SyncGroup(SyncGroupResponse::default().with_error_code(error.code()))
 }
 
-/// Heartbeat is answered, with an error or without.
 pub(in crate::group) fn heartbeat_reply(error: Option<ResponseError>) -> GroupReply {
     GroupReply::Heartbeat(HeartbeatResponse::default().with_error_code(error.map_or(0, |error| error.code())))
 }
 
 impl ClassicGroup {
-    /// The current generation for one of its members; only the leader learns who the others are.
+    /// The JoinGroup response for the current generation. Only the leader gets the list of members.
     pub(super) fn joined(&self, member_id: &str) -> GroupReply {
         let members = if self.is_leader(member_id) { self.member_list() } else { Vec::new() };
         GroupReply::JoinGroup(self.join_response(member_id).with_members(members))
     }
 
-    /// The current generation for a static member that came back under a new id and changes nothing. A leader of old versions must not
-    /// believe that it leads, or it would assign: it is told `old_leader`.
+    /// The JoinGroup response for a static member that returned with a new id, without a rebalance. Before v9 the
+    /// response names `old_leader`: a member that saw itself as the leader would compute an assignment.
     pub(super) fn joined_unchanged(&self, version: i16, member_id: &str, old_leader: Option<&str>) -> GroupReply {
         let response = self.join_response(member_id);
         if version < SKIP_ASSIGNMENT {
@@ -54,7 +51,7 @@ impl ClassicGroup {
         GroupReply::JoinGroup(response.with_members(members).with_skip_assignment(is_leader))
     }
 
-    /// A member's part of the assignment.
+    /// The SyncGroup response with a member's assignment.
     pub(super) fn synced(&self, assignment: Bytes) -> GroupReply {
         GroupReply::SyncGroup(
             SyncGroupResponse::default()

@@ -1,4 +1,4 @@
-//! Who is in a group, and which protocols all of them support.
+//! Adds, updates and removes the members of a classic group, and selects the protocol that all of them support.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::group::request::GroupReply;
 use crate::shard::{Client, Outcome, Ticket};
 
 impl ClassicGroup {
-    /// Takes in a new member; the first one decides about the protocol type and leads.
+    /// Adds a member. The first member sets the protocol type, and becomes the leader.
     pub(super) fn add(&mut self, member: ClassicMember, protocol_type: &str) {
         let member_id = Arc::clone(&member.member_id);
         if self.members.is_empty() {
@@ -32,7 +32,7 @@ impl ClassicGroup {
         self.members.insert(member_id, Arc::new(member));
     }
 
-    /// Forgets a member or a pending id; what it waited for is refused with `error`.
+    /// Removes a member or a pending id. The member's parked request fails with `error`.
     pub(super) fn remove(&mut self, member_id: &str, error: ResponseError, outcome: &mut Outcome<GroupShard>) {
         self.pending_members.remove(member_id);
         self.pending_syncs.remove(member_id);
@@ -47,7 +47,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A member joins again; its JoinGroup waits for the rebalance.
+    /// Updates a member that rejoins, and parks its JoinGroup.
     pub(super) fn update(
         &mut self,
         member_id: &str,
@@ -69,7 +69,7 @@ impl ClassicGroup {
         self.members.insert(Arc::clone(&member.member_id), Arc::new(member));
     }
 
-    /// The static member `old_id` goes on as `new_id`; whoever still uses the old id is fenced.
+    /// Changes the id of a static member. A client that still uses `old_id` is fenced.
     pub(super) fn replace(&mut self, old_id: &str, new_id: &Arc<str>, outcome: &mut Outcome<GroupShard>) {
         let Some(mut replaced) = self.members.remove(old_id) else { return };
         let member = Arc::make_mut(&mut replaced);
@@ -89,17 +89,17 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(member_id)
     }
 
-    /// Whether everybody who may join has joined, holders of pending ids included.
+    /// Whether all members have joined, and no id is pending.
     pub(super) fn have_all_joined(&self) -> bool {
         self.awaiting_join == self.members.len() && self.pending_members.is_empty()
     }
 
-    /// The longest that any member wants to be waited for.
+    /// The largest rebalance timeout of all members.
     pub(super) fn rebalance_timeout_ms(&self) -> i32 {
         self.members().map(|member| member.rebalance_timeout_ms).fold(0, i32::max)
     }
 
-    /// Whether who asks could be assigned together with all members.
+    /// Whether the request has the group's protocol type, and a protocol that all members support.
     pub(super) fn supports(&self, request: &JoinGroupRequest) -> bool {
         let mut names = request.protocols.iter().map(|protocol| protocol.name.as_str());
         if self.state == State::Empty {
@@ -108,7 +108,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(request.protocol_type.as_str()) && names.any(|name| self.is_common(name))
     }
 
-    /// The protocol that most members like best of those that all support.
+    /// Of the protocols that all members support, the one that most members prefer.
     pub(in crate::group) fn select_protocol(&self) -> Option<Arc<str>> {
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for member in self.members() {
@@ -118,7 +118,7 @@ impl ClassicGroup {
         votes.into_iter().rev().max_by_key(|(_, votes)| *votes).map(|(name, _)| Arc::clone(name))
     }
 
-    /// The topics that the members read; `None` if they are no consumers or one's subscription cannot be read.
+    /// The subscribed topics; `None` if the members are not consumers, or a subscription is unreadable.
     pub(super) fn read_subscriptions(&self) -> Option<Arc<BTreeSet<Arc<str>>>> {
         if self.protocol_type.as_deref() != Some(CONSUMER) {
             return None;
@@ -146,7 +146,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers one member's parked JoinGroup while the others go on as they are.
+    /// Responds to one member's parked JoinGroup. The other members are not affected.
     pub(super) fn complete_parked_join(
         &mut self,
         member_id: &str,
@@ -161,7 +161,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers what the member waits for with an error.
+    /// Fails the member's parked request with `error`.
     pub(super) fn refuse_parked(
         &mut self,
         member: &mut ClassicMember,

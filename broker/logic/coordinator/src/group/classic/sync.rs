@@ -1,7 +1,8 @@
 //! SyncGroup (key 14): the leader brings the assignment, the others fetch their part of it.
 //!
-//! Versions 0–5. v3 has static members (KIP-345); v5 names protocol type and protocol, and refuses who does not (KIP-559).
-//! While members join, the answer is REBALANCE_IN_PROGRESS; until the leader comes everybody waits; in a stable group each can ask again.
+//! Versions 0–5. v3 has static members (KIP-345). v5 requires the protocol type and name (KIP-559). In
+//! PreparingRebalance the response is REBALANCE_IN_PROGRESS. In CompletingRebalance all requests wait for the leader's.
+//! In a stable group a member can fetch its assignment again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use crate::shard::{Client, Outcome, Ticket};
 
 /// Protocol type and name are mandatory from this version on.
 const PROTOCOL_MANDATORY: i16 = 5;
-/// An assignment is too large to be written.
+/// The error for an assignment that is too large for the log.
 const ASSIGNMENT_REFUSED: ResponseError = ResponseError::UnknownServerError;
 
 pub(in crate::group) fn sync(
@@ -69,7 +70,8 @@ pub(in crate::group) fn sync(
     }
 }
 
-/// The group's record is too large with what the leader assigned: everybody who waits for it hears of an error, and the group begins anew.
+/// The leader's assignment makes the group's record too large. Fails all parked SyncGroup requests, and begins a new
+/// rebalance.
 pub(in crate::group) fn refuse_assignment(shard: &GroupShard, at: At<'_>, group_id: &str) -> Outcome<GroupShard> {
     let mut outcome = Outcome::reply(sync_error(ASSIGNMENT_REFUSED));
     if let Some(Group::Classic(group)) = shard.groups.get(group_id) {
@@ -81,7 +83,7 @@ pub(in crate::group) fn refuse_assignment(shard: &GroupShard, at: At<'_>, group_
     outcome
 }
 
-/// What can be said against a request without its group.
+/// The checks that do not need the group.
 pub(in crate::group) fn check_request(client: &Client, request: &SyncGroupRequest) -> Result<(), ResponseError> {
     let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
     if client.version >= PROTOCOL_MANDATORY && !names_protocol {
@@ -111,7 +113,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The member waits for the leader, or is the leader.
+    /// Parks a SyncGroup, also that of the leader. An earlier parked request of the member fails.
     fn park_sync(&mut self, ticket: Ticket, member_id: &str, outcome: &mut Outcome<GroupShard>) {
         self.pending_syncs.remove(member_id);
         if let Some(mut member) = self.members.get(member_id).cloned() {
@@ -122,7 +124,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader's assignment is written and given to those who wait for it. Who was forgotten has nothing to do.
+    /// Stores the leader's assignment, and responds to the parked requests. A member that the leader omitted gets an
+    /// empty assignment.
     fn assign(&mut self, at: At<'_>, request: &SyncGroupRequest, outcome: &mut Outcome<GroupShard>) {
         let parts = request.assignments.iter().map(|part| (part.member_id.as_str(), &part.assignment));
         let assignment: BTreeMap<&str, &Bytes> = parts.collect();

@@ -1,4 +1,4 @@
-//! Records of consumer groups, at replay and after an append.
+//! Applies the records of consumer groups, during a replay and after an append.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use super::state::ConsumerGroup;
 use crate::group::record::GroupRecord;
 use crate::group::{Group, GroupShard};
 
-/// A record stands in the log. The first one of a group makes it, even in the place of a classic group, and the tombstone of
-/// its epoch ends it; other tombstones without a group say nothing.
+/// Applies a record. The first value creates the consumer group, even if it replaces a classic group. The tombstone of
+/// the epoch deletes the group. A tombstone without a consumer group is ignored.
 pub(in crate::group) fn apply(shard: &mut GroupShard, record: GroupRecord) {
     let (name, has_value) = match &record {
         GroupRecord::OffsetCommit { .. }

@@ -19,7 +19,7 @@ use crate::group::text::wire;
 use crate::group::{At, GroupShard};
 use crate::shard::Outcome;
 
-/// ConsumerGroupDescribe, also for groups that are no consumer groups or not there.
+/// Handles ConsumerGroupDescribe, also for a group that does not exist or is not a consumer group.
 pub(in crate::group) fn describe(shard: &GroupShard, at: At<'_>, name: &Arc<str>) -> Outcome<GroupShard> {
     let described = match ConsumerGroup::find(shard, name) {
         Ok(group) => describe_group(group, at),
@@ -43,7 +43,7 @@ fn describe_group(group: &ConsumerGroup, at: At<'_>) -> DescribedGroup {
 fn describe_member(group: &ConsumerGroup, id: &Arc<str>, member: &Member, image: &MetadataImage) -> DescribedMember {
     let metadata = &member.metadata;
     let text = |text: &Option<Arc<str>>| text.as_deref().map(wire);
-    // A member still answers for what it has to give back.
+    // A member still owns the partitions that it must revoke.
     let owned = member.partitions().copied();
     let target = group.target_assignment(id).into_iter().flat_map(|assignment| assignment.iter());
     let target = target.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)));
@@ -61,7 +61,7 @@ fn describe_member(group: &ConsumerGroup, id: &Arc<str>, member: &Member, image:
         .with_member_type(i8::from(!member.is_classic()))
 }
 
-/// By topic; topics that are gone are left out.
+/// Groups the partitions by topic, and omits deleted topics.
 fn describe_partitions(partitions: impl Iterator<Item = (Uuid, i32)>, image: &MetadataImage) -> Assignment {
     let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
     for (topic_id, partition) in partitions {

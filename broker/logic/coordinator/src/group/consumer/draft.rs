@@ -1,7 +1,8 @@
-//! What a draft of a consumer group can write.
+//! The methods that write the records of a consumer group's draft.
 //!
-//! The steps of a heartbeat, which joining by the classic protocol shares: subscribe, see whether the topics changed, compute a new
-//! target assignment, reconcile the member. Each reads what the ones before it wrote. Source: `GroupMetadataManager.consumerGroupHeartbeat`.
+//! A heartbeat and a classic JoinGroup have the same steps: update the subscription, check whether the topics have
+//! changed, compute a new target assignment, reconcile the member. Each step sees the records of the earlier ones.
+//! Source: `GroupMetadataManager.consumerGroupHeartbeat`.
 
 use std::sync::Arc;
 
@@ -22,12 +23,12 @@ use crate::shard::Client;
 
 pub(super) type Draft<'a> = draft::Draft<'a, ConsumerGroup>;
 
-/// What of a member's subscription is new.
+/// The parts of a member's subscription that have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SubscriptionChange {
-    /// It names other topics.
+    /// The list of topic names has changed.
     pub(super) topics: bool,
-    /// It has another regular expression, or none any more.
+    /// The regular expression was added, changed or removed.
     pub(super) regex: bool,
     /// The topics of the new regular expression are known, if it has one.
     pub(super) is_resolved: bool,
@@ -39,7 +40,8 @@ impl SubscriptionChange {
         self.topics || self.regex
     }
 
-    /// Whether it is time for a new target assignment: an unresolved regular expression will ask for one later.
+    /// Whether a new target assignment is needed now. An unresolved regular expression triggers one when it is
+    /// resolved.
     pub(super) fn needs_assignment(self) -> bool {
         self.topics || self.regex && self.is_resolved
     }
@@ -52,7 +54,7 @@ impl Draft<'_> {
         self.records.push(record);
     }
 
-    /// A member with its new subscription, or a new member. May begin to resolve the group's regular expressions.
+    /// Adds a member, or updates its metadata. May begin to resolve the group's regular expressions.
     pub(super) fn subscribe(
         &mut self,
         client: &Client,
@@ -115,13 +117,13 @@ impl Draft<'_> {
         self.refresh_metadata(has_changed);
     }
 
-    /// Writes that nobody subscribes to a regular expression any more.
+    /// Writes the tombstone of a regular expression that has no subscribers left.
     pub(super) fn forget_regex(&mut self, regex: &Arc<str>) {
         let (group, regex) = (Arc::clone(&self.name), Arc::clone(regex));
         self.push(GroupRecord::ConsumerGroupRegularExpression { group, regex, value: None });
     }
 
-    /// Raises the group's epoch if that is asked for, or if the subscribed topics are not what they were.
+    /// Raises the group epoch if `needs_assignment` is set, or if the metadata of the subscribed topics has changed.
     pub(super) fn refresh_metadata(&mut self, needs_assignment: bool) {
         let soft = &mut self.group.soft;
         let wanted_refresh = std::mem::take(&mut soft.wants_refresh);
@@ -138,7 +140,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Computes a new target assignment if the group's epoch asks for one, and the last is old enough.
+    /// Computes a new target assignment if the group epoch is ahead of the assignment epoch, and the assignment
+    /// interval has passed.
     pub(super) fn update_target_assignment(&mut self) -> Result<(), GroupError> {
         if self.group.assignment_epoch >= self.group.epoch {
             return Ok(());
@@ -179,7 +182,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Gives everything of a static member to the one that comes in its place.
+    /// Transfers a static member's metadata and assignments to its new member id.
     pub(super) fn replace(&mut self, old: &Arc<str>, new: &Arc<str>) {
         let Some(member) = self.group.member(old).cloned() else { return };
         let target = self.group.target_assignment(old).cloned().unwrap_or_default();
@@ -190,7 +193,8 @@ impl Draft<'_> {
         self.push(member.assignment_record(&self.name, new));
     }
 
-    /// A static member leaves for a while. Whoever comes back under its instance id has its partitions from the beginning.
+    /// Marks a static member as temporarily absent. Its partitions get the assignment epoch 0, so that the next member
+    /// with its instance id counts as having always owned them.
     pub(super) fn leave_temporarily(&mut self, id: &Arc<str>) {
         let Some(member) = self.group.member(id) else { return };
         let member = Member {
@@ -203,7 +207,7 @@ impl Draft<'_> {
         self.set_revocation_timeout(id, None);
     }
 
-    /// Writes that a member is gone.
+    /// Writes the tombstones of a member.
     pub(super) fn remove(&mut self, id: &Arc<str>) {
         let (group, member) = (Arc::clone(&self.name), Arc::clone(id));
         self.push(GroupRecord::ConsumerGroupCurrentMemberAssignment { group, member, value: None });

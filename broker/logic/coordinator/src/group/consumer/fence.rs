@@ -1,4 +1,4 @@
-//! Members go: because they leave, or because they were not heard of in time.
+//! Removes members that have left or timed out.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::group::request::GroupReply;
 use crate::group::{At, GroupShard};
 use crate::shard::Outcome;
 
-/// Members are gone: what they owned is free, and the others get a new assignment.
+/// Removes members and releases their partitions. Downgrades the group if it can, or else raises its epoch.
 pub(super) fn fence(draft: Draft<'_>, members: &[Arc<str>], reply: Option<GroupReply>) -> Outcome<GroupShard> {
     if migration::is_downgrade(&draft.group, members, 0, draft.at.settings) {
         let generation = draft.group.epoch;
@@ -39,7 +39,7 @@ pub(in crate::group) fn remove_members(
     draft.finish(reply)
 }
 
-/// After a replay, sessions and the times for revocations begin anew.
+/// Restarts the session and revocation timers after a replay.
 pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ConsumerGroup, at: At<'a>) -> Draft<'a> {
     let mut draft = Draft::new(name, group, at);
     draft.group.soft.newest_topics_version = at.image.offset;
@@ -50,7 +50,7 @@ pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ConsumerGroup, at: A
     draft
 }
 
-/// Time has passed: fences the late members, or resolves regular expressions further. `None` if nothing is due.
+/// Fences the members that have timed out, or continues to resolve regular expressions. `None` if nothing is due.
 pub(in crate::group) fn expire(name: &Arc<str>, group: &ConsumerGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
     let fenced = group.soft.timers.fence_late(name, at.now, |late| fence(Draft::new(name, group, at), late, None));
     if fenced.is_some() || group.soft.resolution.as_ref().is_none_or(|resolution| at.now < resolution.due) {
@@ -59,7 +59,7 @@ pub(in crate::group) fn expire(name: &Arc<str>, group: &ConsumerGroup, at: At<'_
 
     let mut draft = Draft::new(name, group, at);
     draft.resolve_regexes();
-    // Each pattern's topics are true by themselves: a group may have more patterns than fit into a batch. A new coordinator that finds only
-    // some notices by their hash that the group's topics are news.
+    // A group may have more patterns than fit into a batch, and each pattern's record is valid alone. If a new
+    // coordinator finds only some of them, the metadata hash shows that the group's topics have changed.
     Some(Outcome { is_divisible: true, ..draft.finish(None) })
 }

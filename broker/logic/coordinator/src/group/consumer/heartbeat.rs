@@ -1,8 +1,9 @@
 //! ConsumerGroupHeartbeat (key 68): joining, staying, leaving.
 //!
-//! Versions 0-1: v1 brings regular expressions, and members choose their ids. The first heartbeat of a member has epoch 0 and says
-//! everything; later ones say what changed. A heartbeat that changes nothing writes nothing. Checks and their order as in
-//! `GroupCoordinatorService.throwIfConsumerGroupHeartbeatRequestIsInvalid` and `GroupMetadataManager.consumerGroupHeartbeat`.
+//! Versions 0-1: v1 adds regular expressions, and members choose their ids. A member's first heartbeat has epoch 0 and
+//! all fields. Later heartbeats have only the fields that changed. A heartbeat that changes nothing writes no record.
+//! The checks and their order are those of `GroupCoordinatorService.throwIfConsumerGroupHeartbeatRequestIsInvalid` and
+//! `GroupMetadataManager.consumerGroupHeartbeat`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,13 +44,13 @@ pub(in crate::group) fn heartbeat(
     outcome.unwrap_or_else(|error| Outcome::reply(refused(&error)))
 }
 
-/// A heartbeat that changes nothing, and why.
+/// The error response to a heartbeat.
 pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
     let response = ConsumerGroupHeartbeatResponse::default().with_error_code(error.code().code());
     GroupReply::ConsumerGroupHeartbeat(response.with_error_message(Some(wire(&error.message()))))
 }
 
-/// What can be said against a request without its group.
+/// The checks that do not need the group.
 fn check_request(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
@@ -95,7 +96,7 @@ fn check_request(
     }
 }
 
-/// A member joins, or says that it is there.
+/// Handles every heartbeat that is not a leave.
 fn join_or_stay(
     shard: &GroupShard,
     at: At<'_>,
@@ -117,7 +118,7 @@ fn join_or_stay(
     let before = draft.group.member(&id).cloned().unwrap_or_default();
     let wants_refresh = draft.group.soft.wants_refresh;
     let metadata = new_metadata(&before, client, request);
-    // Counting the votes takes a look at every member.
+    // Counting the votes visits every member, so do it only if this member's vote changes.
     let changes_vote = metadata.server_assignor != before.metadata.server_assignor;
     let old_assignor = changes_vote.then(|| target::assignor(&draft.group, at.settings));
     let change = draft.subscribe(client, &id, metadata)?;
@@ -144,7 +145,7 @@ fn join_or_stay(
     Ok(draft.finish_heartbeat(id, GroupReply::ConsumerGroupHeartbeat(response)))
 }
 
-/// The group that a member speaks of; whoever joins may find a new one.
+/// Returns a draft of the request's group. A joining member may create the group, or upgrade a classic group.
 fn open<'a>(shard: &GroupShard, at: At<'a>, request: &ConsumerGroupHeartbeatRequest) -> Result<Draft<'a>, GroupError> {
     let name = to_arc(&request.group_id);
     if request.member_epoch != JOIN_EPOCH {
@@ -182,7 +183,7 @@ fn admit_dynamic_member(
     }
 }
 
-/// A static member may take the place of one that has left under the same instance id.
+/// A static member may replace a member that has left with the same instance id.
 fn admit_static_member(
     draft: &mut Draft<'_>,
     id: &Arc<str>,
@@ -203,7 +204,7 @@ fn admit_static_member(
     Ok(())
 }
 
-/// The static member of this instance id, if it is this member.
+/// Returns the static member with this instance id. Fails unless its member id is `id`.
 pub(super) fn check_static_member<'a>(
     group: &'a ConsumerGroup,
     id: &Arc<str>,
@@ -220,8 +221,8 @@ pub(super) fn check_static_member<'a>(
     }
 }
 
-/// A member must know its epoch. The one before is fine if the answer that brought the present one may have been lost: then the member
-/// owns nothing that it should not.
+/// Checks the member epoch. The previous epoch is accepted, because a response may have been lost, but only if the
+/// member owns no partitions beyond its assignment.
 fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeatRequest) -> Result<(), GroupError> {
     let received = request.member_epoch;
     let owns_only_assigned = || {
@@ -242,7 +243,7 @@ fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeatRequest) -> Resu
     }
 }
 
-/// What the member says is new, the rest is as it was; most heartbeats say nothing.
+/// Merges the request's fields into the member's metadata. Most heartbeats have no such fields.
 fn new_metadata(
     member: &Member,
     client: &Client,
@@ -294,7 +295,7 @@ fn to_response(partitions: &OwnedPartitions) -> Assignment {
     Assignment::default().with_topic_partitions(topics.collect())
 }
 
-/// A member leaves, for good or for a while.
+/// Handles a member that leaves, permanently or temporarily.
 fn leave(
     shard: &GroupShard,
     at: At<'_>,

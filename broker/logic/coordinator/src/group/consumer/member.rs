@@ -1,4 +1,4 @@
-//! A member of a consumer group: what it wants, what it owns, and how far it has come.
+//! A member of a consumer group: its subscription, its partitions and its reconciliation state.
 //!
 //! Source: `ConsumerGroupMember`, `MemberState`.
 
@@ -13,15 +13,15 @@ use crate::weight::{self, Weigh};
 
 pub(super) use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 
-/// How far a member has come on its way to the target assignment.
+/// A member's progress towards its target assignment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum MemberState {
     /// It owns its part of the target assignment of its epoch.
     #[default]
     Stable,
-    /// It must give partitions back before it comes to the next epoch.
+    /// It must revoke partitions before it gets the next epoch.
     UnrevokedPartitions,
-    /// It is at the target epoch, and waits for partitions that others have yet to give back.
+    /// It has the target epoch, and waits for partitions that other members have not revoked yet.
     UnreleasedPartitions,
     /// Written by a later version.
     Unknown,
@@ -52,22 +52,21 @@ impl MemberState {
 /// A member as its records describe it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
-    /// Its subscription and who it is.
+    /// The member's identity and subscription.
     pub(super) metadata: Arc<ConsumerGroupMemberMetadataValue>,
     /// The assignment epoch that it has reached; [`STATIC_LEAVE_EPOCH`] for a static member that is away.
     pub(super) epoch: i32,
-    /// The epoch before: a member whose answer was lost still speaks of it.
+    /// A member that has missed a response still sends this epoch.
     pub(super) previous_epoch: i32,
-    /// How far it has come.
     pub(super) state: MemberState,
     /// The partitions that it may read.
     pub(super) assigned: OwnedPartitions,
-    /// Partitions that it has been told to give back, and may still read.
+    /// The partitions that the member was told to revoke, and may still read.
     pub(super) pending_revocation: OwnedPartitions,
 }
 
 impl Default for Member {
-    /// A member that has just come.
+    /// A new member.
     fn default() -> Self {
         let metadata = ConsumerGroupMemberMetadataValue {
             rebalance_timeout_ms: -1,
@@ -101,12 +100,12 @@ impl Member {
         regex::subscribed(&self.metadata)
     }
 
-    /// Whether nothing is left to do on its way to this target assignment.
+    /// Whether the member is stable at this assignment epoch.
     pub(super) fn is_reconciled_to(&self, assignment_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == assignment_epoch
     }
 
-    /// The time that it has to give partitions back, if it must.
+    /// The timeout for revoking partitions; `None` if the member need not revoke any.
     pub(super) fn revocation_timeout_ms(&self) -> Option<i32> {
         (self.state == MemberState::UnrevokedPartitions).then_some(self.metadata.rebalance_timeout_ms)
     }
@@ -120,7 +119,7 @@ impl Member {
         }
     }
 
-    /// The record of its epoch and of what it owns.
+    /// Builds the record of the member's epoch and current assignment.
     pub(super) fn assignment_record(&self, group: &Arc<str>, member: &Arc<str>) -> GroupRecord {
         GroupRecord::ConsumerGroupCurrentMemberAssignment {
             group: Arc::clone(group),
@@ -135,7 +134,7 @@ impl Member {
         }
     }
 
-    /// The member after a record of its epoch and of what it owns.
+    /// Returns the member with a record of its current assignment applied.
     pub(super) fn with_assignment(&self, value: &CurrentMemberAssignmentValue) -> Self {
         Self {
             metadata: Arc::clone(&self.metadata),
@@ -148,9 +147,9 @@ impl Member {
     }
 }
 
-/// What a member takes beside what it brings.
+/// Bytes of a member without its names, topics and partitions.
 const MEMBER_WEIGHT: usize = 1_000;
-/// What a partition takes that a member may read: with the member, and at most one claim in a block of owners.
+/// Bytes of an owned partition: its entry in the member, and at most one claim in a block of owners.
 const PARTITION_WEIGHT: usize = 50;
 
 impl Weigh for Member {

@@ -1,4 +1,4 @@
-//! What offsets and administrators ask of a consumer group: the questions of [`Group`](super::super::Group).
+//! The checks and queries of [`Group`](super::super::Group) for a consumer group.
 
 use std::sync::Arc;
 
@@ -72,7 +72,8 @@ impl ConsumerGroup {
         self.members().len()
     }
 
-    /// The group's state: members may still have to come to the target assignment, or that to the group's epoch.
+    /// The state's name. Assigning: the target assignment is behind the group epoch. Reconciling: a member is behind
+    /// the target assignment.
     pub(in super::super) fn state_name(&self) -> &'static str {
         if self.is_empty() {
             "Empty"

@@ -1,4 +1,5 @@
-//! A group changes its protocol while its members live (KIP-848): its consumers can be restarted one by one with the other protocol.
+//! Online migration between the group protocols (KIP-848): consumers can be restarted one by one with the other
+//! protocol.
 //!
 //! ```text
 //!                 somebody joins by ConsumerGroupHeartbeat
@@ -7,12 +8,13 @@
 //!                 the last one who speaks the consumer protocol is gone
 //! ```
 //!
-//! Everybody keeps partitions and generation (now the member epoch, and the other way) until the next rebalance, which comes at once:
-//! those who wait in the old group are told to join again. `group.consumer.migration.policy` may forbid either direction.
+//! All members keep their partitions until the next rebalance, which begins at once. The generation becomes the member
+//! epoch, and vice versa. Parked requests of the classic group are told to rejoin. `group.consumer.migration.policy`
+//! may forbid either direction.
 //!
-//! Source: `GroupMetadataManager.{convertToConsumerGroup,convertToClassicGroup}`, `ConsumerGroup.fromClassicGroup`. Different on purpose: a
-//! classic group in its very first rebalance can be upgraded, too; where a static member only changes its protocol, a group that has
-//! not settled rebalances even so.
+//! Source: `GroupMetadataManager.{convertToConsumerGroup,convertToClassicGroup}`, `ConsumerGroup.fromClassicGroup`.
+//! Different on purpose: a classic group can be upgraded during its very first rebalance. A group that is not stable
+//! rebalances even if a static member changes only its protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +45,7 @@ use crate::group::text::{to_arc, wire};
 use crate::group::{At, GroupShard};
 use crate::shard::{Millis, Outcome};
 
-/// A consumer group in the place of a classic one that has members.
+/// Converts a classic group that has members into a consumer group.
 pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>, GroupError> {
     let name = &group.group_id;
     let refused = |reason| GroupError::CannotUpgrade { group: Arc::clone(name), reason };
@@ -62,8 +64,8 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
     for (id, member) in &members {
         draft.push(member.metadata_record(name, id));
     }
-    // A static member may come back with the other protocol and change nothing else. What was not assigned yet must be assigned even so:
-    // without a hash the metadata counts as new.
+    // A static member may return with the other protocol and change nothing else. A group that is not stable still
+    // needs an assignment then. The hash 0 makes the metadata count as changed.
     let metadata_hash = match group.state_name() {
         "Stable" => metadata_hash::of_group(draft.group.subscribed_topics(), at.image),
         _ => 0,
@@ -101,7 +103,7 @@ fn check_upgrade(group: &ClassicGroup, settings: &GroupSettings) -> Result<(), &
     }
 }
 
-/// The member with what its leader gave it.
+/// Converts a member, with the assignment from the group's leader.
 fn upgrade_member(group: &ClassicGroup, member: &ClassicMember, at: At<'_>) -> Result<Member, &'static str> {
     const MALFORMED: &str = "the embedded consumer protocol is malformed";
     let chosen = group.protocol_name.clone().or_else(|| group.select_protocol());
@@ -163,8 +165,8 @@ pub(super) fn is_downgrade(
         && (1..=usize::try_from(settings.group_max_size).unwrap_or(0)).contains(&size)
 }
 
-/// The group goes on as a classic one without `leaving`. All others speak the classic protocol. They rebalance unless everybody is
-/// still there and has what it should have.
+/// Converts the group into a classic group without `leaving`. All other members use the classic protocol. The new group
+/// rebalances, unless no member leaves and all are reconciled.
 pub(super) fn downgrade(
     draft: Draft<'_>,
     leaving: &[Arc<str>],
@@ -199,7 +201,7 @@ pub(super) fn downgrade(
     outcome
 }
 
-/// Partitions, in the order of their topics, as a member with this subscription reads them.
+/// Encodes partitions as a `ConsumerProtocolAssignment` in the version of `subscription`, ordered by topic id.
 pub(super) fn to_consumer_protocol(
     partitions: impl Iterator<Item = (Uuid, i32)>,
     subscription: &Bytes,

@@ -1,4 +1,4 @@
-//! New metadata: groups whose topics changed look at them with their next heartbeat.
+//! Handles metadata changes. A group whose topics have changed refreshes them at its next heartbeat.
 //!
 //! Source: `GroupMetadataManager.onMetadataUpdate`.
 
@@ -11,7 +11,7 @@ use super::state::ConsumerGroup;
 use crate::group::readers::ANY_NEW_TOPIC;
 use crate::group::{At, Group, GroupShard, GroupSoft};
 
-/// What groups have to remember of a change.
+/// Returns the soft changes that mark the affected groups.
 pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &MetadataDelta) -> Vec<GroupSoft> {
     let changed =
         delta.topics.changed.values().filter(|change| concerns_assignments(change)).map(|change| &change.after);
@@ -48,7 +48,7 @@ pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &Metadat
     soft
 }
 
-/// Whether partitions or their racks may have changed; a new leader alone means nothing to a group.
+/// Whether partitions or their racks may have changed. A change of the leader alone does not affect a group.
 fn concerns_assignments(change: &TopicChange) -> bool {
     change.partitions.iter().any(|partition| {
         let replicas = |topic: &milena_metadata::image::TopicImage| {

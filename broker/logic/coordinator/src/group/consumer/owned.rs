@@ -1,6 +1,7 @@
 //! The partitions of one member of a consumer group, each with the member epoch at which the member got it (KIP-1251).
 //!
-//! Records, answers and target assignments list partitions in ascending order. So does this list, and one pass converts it.
+//! Records, responses and target assignments list partitions in ascending order. This list does too, so a conversion
+//! takes one pass.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -41,7 +41,7 @@ impl Owners {
         }
     }
 
-    /// Notes that a member had the partitions `before`, and has those `after`.
+    /// Changes a member's partitions from `before` to `after`.
     ///
     /// In the records of Milena 0.8 and earlier, two members may have the same partition. The one with the later record is its owner.
     pub(super) fn update<'a>(

@@ -1,4 +1,4 @@
-//! How a member comes from what it owns to its part of the target assignment, one heartbeat at a time.
+//! Moves a member from its current assignment to its target assignment, one heartbeat at a time.
 //!
 //! ```text
 //!            must give something back                     everything it gave back
@@ -8,7 +8,7 @@
 //!     +----------------------- UnreleasedPartitions <------------+
 //! ```
 //!
-//! A partition is given to a member only when nobody owns it any more. Source: `CurrentAssignmentBuilder`.
+//! A member gets a partition only after the previous owner has released it. Source: `CurrentAssignmentBuilder`.
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use milena_metadata::image::MetadataImage;
@@ -19,16 +19,17 @@ use super::owned::{Owned, OwnedPartitions};
 use super::state::ConsumerGroup;
 use crate::group::error::GroupError;
 
-/// What a member's heartbeat tells about it.
+/// The member's state as its heartbeat reports it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Report<'a> {
-    /// The partitions that it owns; `None` if it does not say.
+    /// The partitions that the member owns; `None` if the heartbeat omits them.
     pub(super) owned: Option<&'a [TopicPartitions]>,
-    /// Whether it has just changed its subscription: topics that are not in it any more are taken away at once.
+    /// Whether the member has just changed its subscription. The partitions of unsubscribed topics are then revoked at
+    /// once.
     pub(super) has_new_subscription: bool,
 }
 
-/// The member's next step, which may be none.
+/// Returns the member after its next reconciliation step. It may be unchanged.
 pub(super) fn next_step(
     group: &ConsumerGroup,
     id: &str,
@@ -51,7 +52,7 @@ pub(super) fn next_step(
 }
 
 impl Report<'_> {
-    /// Whether the member still owns any of these partitions, as far as is known.
+    /// Whether the member may still own any of these partitions. True if it has not reported its partitions.
     fn owns_any(&self, partitions: &OwnedPartitions) -> bool {
         self.owned.is_none_or(|topics| {
             topics.iter().any(|topic| {

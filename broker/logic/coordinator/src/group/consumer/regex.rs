@@ -1,8 +1,9 @@
 //! Subscriptions by regular expression: which topics they match.
 //!
-//! Members share their patterns, and all patterns of a group are resolved together, beside the heartbeats: a member hears of its
-//! topics with a later one. Time is bounded: matching takes linear time ([`re2`](crate::re2)), and a step resolves one
-//! pattern over some topics. Source: `GroupMetadataManager.maybeUpdateRegularExpressions`, `TopicRegexResolver`.
+//! Members share their patterns. All patterns of a group are resolved together, between the heartbeats, so a member
+//! learns its topics from a later heartbeat. The work is bounded: matching takes linear time ([`re2`](crate::re2)), and
+//! one step compares one pattern with a limited number of topics. Source:
+//! `GroupMetadataManager.maybeUpdateRegularExpressions`, `TopicRegexResolver`.
 
 use std::sync::Arc;
 
@@ -22,10 +23,11 @@ use crate::weight::{Weigh, WeighedSmallMap};
 /// The least time between two refreshes.
 const REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 
-/// Patterns with the topics that they match. All of a group are resolved together: one tells when.
+/// Patterns with the topics that they match. They are resolved together, so any entry has the time of the last
+/// resolution.
 pub(super) type ResolvedRegexes = WeighedSmallMap<Arc<RegularExpressionValue>>;
 
-/// What a topic takes that is subscribed to, beside its name.
+/// Bytes of a subscribed topic without its name.
 pub(super) const TOPIC_WEIGHT: usize = 180;
 
 impl Weigh for RegularExpressionValue {
@@ -34,10 +36,10 @@ impl Weigh for RegularExpressionValue {
     }
 }
 
-/// All patterns of a group on the way to their topics.
+/// A running resolution of all patterns of a group.
 #[derive(Clone, Debug)]
 pub(super) struct Resolution {
-    /// When to go on.
+    /// When the next step is due.
     pub(super) due: Millis,
     /// The metadata's version at the beginning.
     version: i64,
@@ -53,7 +55,7 @@ pub(super) struct Resolution {
     next_topic: Arc<str>,
     /// The topics that it matches so far.
     topics: Vector<Arc<str>>,
-    /// What is done.
+    /// The patterns that are already resolved, with their topics.
     resolved: OrdMap<Arc<str>, Vector<Arc<str>>>,
 }
 
@@ -71,8 +73,8 @@ pub(super) fn check(regex: &Arc<str>) -> Result<(), GroupError> {
 }
 
 impl Resolution {
-    /// Begins if the last refresh is not recent, and a member brings a new pattern, or patterns are unresolved, or there are new topics since,
-    /// or it is long ago. `resolved` is from before the present heartbeat, as in Kafka.
+    /// Begins a resolution if the last one is not recent, and there is a reason: a new or unresolved pattern, a new
+    /// topic, or the end of the refresh interval. `resolved` is from before the current heartbeat, as in Kafka.
     pub(super) fn begin(
         subscribed: &SmallMap<Arc<str>, usize>,
         resolved: &ResolvedRegexes,
@@ -88,7 +90,7 @@ impl Resolution {
         if subscribed.is_empty() || !is_older_than(REFRESH_MIN_INTERVAL_MS) {
             return None;
         }
-        // What is resolved is subscribed to, so the numbers tell whether anything is missing.
+        // Every resolved pattern has a subscriber, so the counts show whether a pattern is unresolved.
         let is_needed = is_new_pattern
             || subscribed.len() != resolved.len()
             || last.map_or(0, |last| last.version) < newest_topics_version
@@ -109,7 +111,7 @@ impl Resolution {
     /// Compares the first pending pattern with some topics.
     pub(super) fn step(&mut self, image: &MetadataImage) {
         let Some(regex) = self.pending.front() else { return };
-        // What does not compile was refused when it came; a later version may have let it pass.
+        // A heartbeat with an invalid pattern is rejected, but a later release may have accepted and stored this one.
         let pattern = self.pattern.take().or_else(|| Pattern::compile(regex).ok());
         let mut rest = image.topics.iter_from(&self.next_topic);
         if let Some(pattern) = &pattern {
@@ -130,7 +132,7 @@ impl Resolution {
         }
     }
 
-    /// What each pattern matches; `None` while a pattern is pending.
+    /// The topics of each pattern; `None` while a pattern is pending.
     pub(super) fn result(&self) -> Option<Vec<(Arc<str>, RegularExpressionValue)>> {
         let Self { version, timestamp, .. } = *self;
         let resolved = self.resolved.iter().map(|(regex, topics)| {

@@ -1,7 +1,8 @@
-//! A consumer group: what its records say, what follows from them, and what needs no record.
+//! The state of a consumer group: stored values, indexes derived from them, and soft state.
 //!
-//! [`ConsumerGroup::apply`] is the only way by which facts change, at replay, after an append, and in a [`Draft`](super::draft::Draft).
-//! All maps are persistent: a copy costs a few reference counts. Source: `ConsumerGroup`, `ModernGroup`.
+//! Only [`ConsumerGroup::apply`] changes stored state: during a replay, after an append, and in a
+//! [`Draft`](super::draft::Draft). All maps are persistent data structures, so a copy costs a few reference counts.
+//! Source: `ConsumerGroup`, `ModernGroup`.
 
 use std::sync::Arc;
 
@@ -37,21 +38,20 @@ pub struct ConsumerGroup {
     target_assignment: WeighedSmallMap<Arc<MemberAssignment>>,
     resolved_regexes: ResolvedRegexes,
 
-    // What follows from the above.
+    // Derived from the fields above.
     /// Instance id → member id.
     static_members: SmallMap<Arc<str>, Arc<str>>,
-    /// Who may still read a partition.
+    /// The owner of each partition.
     owners: Owners,
     /// Topic name → how many members name it, and how many regular expressions match it.
     subscribed_topics: SmallMap<Arc<str>, Subscribers>,
     /// Regular expression → how many members subscribe to it.
     subscribed_regexes: SmallMap<Arc<str>, usize>,
 
-    /// What needs no record.
     pub(super) soft: Soft,
 }
 
-/// Who subscribes to a topic.
+/// How many members name a topic, and how many regular expressions match it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Subscribers {
     names: usize,
@@ -72,16 +72,16 @@ impl Subscriptions {
     }
 }
 
-/// What a new coordinator makes anew.
+/// State that has no record. A new coordinator rebuilds it.
 #[derive(Clone, Debug)]
 pub(super) struct Soft {
-    /// What members have to do by when.
     pub(super) timers: GroupTimers,
-    /// The metadata of the subscribed topics may have changed: the next heartbeat looks.
+    /// The metadata of the subscribed topics may have changed. The next heartbeat checks it.
     pub(super) wants_refresh: bool,
     /// The group subscribes to other topics than when [`ConsumerGroup::metadata_hash`] was made.
     pub(super) has_other_topics: bool,
-    /// The metadata's version when a topic was created last: older regular expressions may match more now.
+    /// The metadata offset at the last creation of a topic. Patterns that were resolved before it may now match more
+    /// topics.
     pub(super) newest_topics_version: i64,
     /// Regular expressions are being resolved.
     pub(super) resolution: Option<Arc<Resolution>>,
@@ -134,7 +134,7 @@ impl ConsumerGroup {
 }
 
 impl Default for ConsumerGroup {
-    /// A group that nobody has joined yet.
+    /// A new group without members.
     fn default() -> Self {
         Self {
             epoch: 1,
@@ -154,7 +154,7 @@ impl Default for ConsumerGroup {
 }
 
 impl ConsumerGroup {
-    /// Takes over a record; records of other groups or types change nothing.
+    /// Applies a record of this group. Records of other types are ignored.
     pub(super) fn apply(&mut self, record: &GroupRecord) {
         match record {
             GroupRecord::ConsumerGroupMetadata { value, .. } => {
@@ -216,13 +216,14 @@ impl ConsumerGroup {
         self.members.get(id)
     }
 
-    /// Who holds a `group.instance.id`.
+    /// The id and the member that have this `group.instance.id`.
     pub(super) fn static_member(&self, instance_id: &str) -> Option<(&Arc<str>, &Arc<Member>)> {
         let id = self.static_members.get(instance_id)?;
         self.members.get(id).map(|member| (id, member))
     }
 
-    /// Whether a member may join. It needs no room if it is in the group, or takes the place of a static member.
+    /// Whether a member may join. The size limit does not apply to an existing member, or to one that replaces a static
+    /// member.
     pub(super) fn has_capacity_for(&self, id: &str, instance_id: Option<&str>, max_size: i32) -> bool {
         (self.members().len() as i64) < i64::from(max_size)
             || self.member(id).is_some()
@@ -234,7 +235,6 @@ impl ConsumerGroup {
         self.target_assignment.get(member)
     }
 
-    /// Who may still read a partition.
     pub(super) fn owner(&self, topic_id: Uuid, partition: i32) -> Option<&Arc<str>> {
         self.owners.get(topic_id, partition)
     }
@@ -253,7 +253,7 @@ impl ConsumerGroup {
         Subscriptions { topics: self.subscribed_topics.clone(), has_regex: !self.subscribed_regexes.is_empty() }
     }
 
-    /// Whether anybody subscribes to the topic.
+    /// Whether any member subscribes to the topic.
     pub(super) fn subscribes_to(&self, topic: &str) -> bool {
         self.subscribed_topics.contains_key(topic)
     }
@@ -268,13 +268,13 @@ impl ConsumerGroup {
         &self.resolved_regexes
     }
 
-    /// When something has to be done for the group.
+    /// The time of the next timeout or resolution step.
     pub(in crate::group) fn deadline(&self) -> Option<Millis> {
         let resolution = self.soft.resolution.as_ref().map(|resolution| resolution.due);
         self.soft.timers.deadline().into_iter().chain(resolution).min()
     }
 
-    /// Whether two groups are equal, apart from what needs no record.
+    /// Whether two groups are equal, apart from their soft state.
     pub(in crate::group) fn has_same_stored_state(&self, other: &Self) -> bool {
         let numbers =
             |group: &Self| (group.epoch, group.metadata_hash, group.assignment_epoch, group.assignment_timestamp);
@@ -288,7 +288,7 @@ impl ConsumerGroup {
             && self.subscribed_regexes == other.subscribed_regexes
     }
 
-    /// What a new coordinator must know too, for comparisons.
+    /// The group without its soft state, as text for comparisons.
     #[cfg(test)]
     pub(super) fn facts(&self) -> String {
         format!("{:#?}", Self { soft: Soft::default(), ..self.clone() })
@@ -303,7 +303,7 @@ impl ConsumerGroup {
         let id = &Arc::clone(self.members.get_key_value(id).map_or(id, |(known, _)| known));
         let before = self.members.get(id).cloned();
         let metadata = |member: &Member| Arc::clone(&member.metadata);
-        // Most records leave one of the two as it was, and both may be long.
+        // Most records change only the subscription or only the partitions, and both lists may be long.
         if before.as_deref().map(metadata) != after.as_ref().map(metadata) {
             if let Some(member) = &before {
                 self.forget_subscription(id, member);

@@ -1,7 +1,8 @@
-//! The target assignment: who is to read what once everybody has reconciled.
+//! Computes the target assignment: the partitions that each member will own once all members have reconciled.
 //!
-//! Source: `TargetAssignmentBuilder`. Different on purpose: Kafka tells its assignors whether all members subscribe to the same topics by
-//! what it knew before the present heartbeat, and may then give nobody anything until the next rebalance; here each member counts.
+//! Source: `TargetAssignmentBuilder`. Different on purpose: Kafka decides whether all subscriptions are equal from its
+//! state before the current heartbeat. It may then assign nothing until the next rebalance. Here every member's current
+//! subscription counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +33,7 @@ pub(super) fn assignor(group: &ConsumerGroup, settings: &GroupSettings) -> Assig
     }
 }
 
-/// The records of those members whose part in a new target assignment is another than now.
+/// Computes a new target assignment, and returns the records of the members whose part has changed.
 pub(super) fn compute(name: &Arc<str>, group: &ConsumerGroup, at: At<'_>) -> Result<Vec<GroupRecord>, AssignorError> {
     let mut subscriptions = Subscriptions { group, at, known: BTreeMap::new(), topics: BTreeMap::new() };
     let mut members = BTreeMap::new();
@@ -53,7 +54,7 @@ pub(super) fn compute(name: &Arc<str>, group: &ConsumerGroup, at: At<'_>) -> Res
 /// Topic names and a regular expression.
 type Subscription<'a> = (&'a [Arc<str>], Option<&'a Arc<str>>);
 
-/// Which existing topics members subscribe to; most have the same subscription and share the answer.
+/// Caches the topic ids of each distinct subscription. Most members have the same subscription.
 struct Subscriptions<'a> {
     group: &'a ConsumerGroup,
     at: At<'a>,

@@ -1,4 +1,4 @@
-//! What a draft of a share group or a streams group can write.
+//! The methods that write the records of a share or streams group's draft.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ where
         self.records.push(K::record(Arc::clone(&self.name), entry));
     }
 
-    /// The part without records, to change it.
+    /// Returns the soft state, and marks it as changed.
     pub(in crate::group) fn soft(&mut self) -> &mut K::Soft {
         self.has_soft_changes = true;
         &mut self.group.soft
@@ -93,7 +93,7 @@ where
         }
     }
 
-    /// Writes that a member is gone.
+    /// Writes the tombstones of a member.
     pub(in crate::group) fn remove(&mut self, member: &Arc<str>) {
         self.push(Entry::Current(Arc::clone(member), None));
         self.push(Entry::Target(Arc::clone(member), None));

@@ -1,7 +1,8 @@
-//! What share groups and streams groups have in common: the keys of their records, and what these say.
+//! The state that share groups and streams groups have in common.
 //!
-//! Such a group is the last value of each of its keys, and nothing is derived while it is replayed. So a replay accepts every
-//! log that compaction can leave: any order, and any record missing. Source: `ModernGroup`, `StreamsGroup`.
+//! Such a group consists only of the last value of each of its keys; a replay derives nothing. So a replay accepts
+//! every log that compaction can leave: records in any order, and any of them missing. Source: `ModernGroup`,
+//! `StreamsGroup`.
 
 mod draft;
 
@@ -19,12 +20,12 @@ use crate::weight::{Weigh, WeighedSmallMap};
 pub(super) const JOIN_EPOCH: i32 = 0;
 /// The epoch by which a member leaves.
 pub(super) const LEAVE_EPOCH: i32 = -1;
-/// The epoch by which a static member leaves for a while: its partitions wait for it.
+/// The epoch by which a static member leaves temporarily. Its partitions stay reserved for it.
 pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// Share groups or streams groups.
 pub trait Kind: Schema {
-    /// What only this kind keeps without a record.
+    /// The soft state that only this kind has.
     type Soft: Clone + Debug + Default;
 
     /// The record of an entry.
@@ -46,7 +47,7 @@ pub struct ModernGroup<K: Kind> {
     pub(super) targets: WeighedSmallMap<Value<K::Target>>,
     pub(super) current: WeighedSmallMap<Value<K::Current>>,
 
-    // A new coordinator makes the rest anew.
+    // The remaining fields have no records. A new coordinator rebuilds them.
     /// The offset of the metadata that a heartbeat last compared the group with. Every record clears it, except a member's
     /// current assignment: no comparison reads that.
     pub(super) checked: Option<i64>,
@@ -86,13 +87,13 @@ impl<K: Kind> ModernGroup<K> {
         self.current.get(member).cloned().unwrap_or_default()
     }
 
-    /// What deletes the group, which has no members.
+    /// The tombstones of a group without members.
     pub(super) fn tombstones(name: &Arc<str>) -> [GroupRecord; 3] {
         [Entry::TargetEpoch(None), Entry::Topics(None), Entry::Epoch(None)]
             .map(|entry| K::record(Arc::clone(name), entry))
     }
 
-    /// Whether two groups are equal, apart from what needs no record.
+    /// Whether two groups are equal, apart from their soft state.
     pub(super) fn has_same_stored_state(&self, other: &Self) -> bool {
         self.epoch == other.epoch
             && self.topics == other.topics
@@ -107,7 +108,7 @@ impl<K: Kind> ModernGroup<K> {
         self.weight_without_members() + self.members.recount() + self.targets.recount() + self.current.recount()
     }
 
-    /// What a new coordinator must know too, for comparisons.
+    /// The group without its soft state, as text for comparisons.
     #[cfg(test)]
     pub(super) fn facts(&self) -> String {
         format!(
@@ -149,7 +150,7 @@ impl<K: Kind> ModernGroup<K> {
     }
 }
 
-/// Takes over a record. The first value of a group makes it, even in the place of another kind.
+/// Applies a record. The first value creates the group, even if it replaces a group of another kind.
 pub(super) fn apply<K: Kind>(shard: &mut GroupShard, name: &Arc<str>, entry: Entry<K>)
 where
     ModernGroup<K>: Draftable,

@@ -1,7 +1,7 @@
 //! OffsetCommit and TxnOffsetCommit: one record for each partition.
 //!
-//! Who may commit is the group's matter ([`check_offset_commit`](crate::group::Group::check_offset_commit)); a name that is no
-//! group takes offsets from whoever has no generation. Whether partitions exist was checked before.
+//! The group decides who may commit ([`check_offset_commit`](crate::group::Group::check_offset_commit)). A group id
+//! without a group accepts any commit without a generation. The handler has already checked that the partitions exist.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use crate::shard::{Client, Outcome, ProducerIdAndEpoch};
 const GROUP_ID_NOT_FOUND: i16 = 9;
 /// An unknown group and a stale member epoch have errors of their own from this version of TxnOffsetCommit on (KIP-1319).
 const TRANSACTIONAL_GROUP_ERRORS: i16 = 6;
-/// `retention_time_ms` of who leaves it to the broker.
+/// The `retention_time_ms` that selects the broker's retention.
 const DEFAULT_RETENTION: i64 = -1;
 
 /// OffsetCommit. `commit_timestamps` are there in v1 only, one for each offset; -1 is now.
@@ -154,7 +154,7 @@ fn refused_in_transaction(request: &TxnOffsetCommitRequest, version: i16, error:
     Outcome::reply(GroupReply::TxnOffsetCommit(transactional_response(request, error.code())))
 }
 
-/// A request on its way to records. Names that are known already are shared.
+/// Builds the records of one commit. Shares the strings of group and topic names that the shard already has.
 struct OffsetRecords<'a> {
     shard: &'a GroupShard,
     may_commit: MayCommit<'a>,
@@ -204,7 +204,7 @@ impl<'a> OffsetRecords<'a> {
         self.topic_id = topic_id;
     }
 
-    /// Adds an offset of the topic that was begun, and says what its row shows; an error refuses the whole request.
+    /// Adds an offset of the current topic, and returns the partition's error code. An `Err` fails the whole request.
     fn add(
         &mut self,
         partition: i32,
@@ -213,7 +213,7 @@ impl<'a> OffsetRecords<'a> {
         metadata: Option<&str>,
     ) -> Result<i16, ResponseError> {
         let metadata = metadata.unwrap_or_default();
-        // As Kafka counts: in UTF-16 units, whatever the setting is called.
+        // Kafka counts UTF-16 code units, although the config's name says bytes.
         let most = self.metadata_length_max;
         if metadata.len() > most && metadata.encode_utf16().count() > most {
             return Ok(ResponseError::OffsetMetadataTooLarge.code());

@@ -1,7 +1,7 @@
 //! The offsets that a mirror brings from another cluster.
 //!
-//! They change only a group without members, and only forwards. They make a simple group, which a member of any protocol
-//! except a share group's can take over.
+//! They change only a group without members, and never lower an offset. They create a simple group, which a member of
+//! any protocol except that of share groups can join.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ pub(in crate::group) fn copy(
         let known = key.and_then(|key| offsets.committed.get(&key)).filter(|known| known.is_for(topic.id));
         let known = known.map(|known| &known.value);
 
-        // A later record would outlast what an open transaction commits.
+        // A record that is written now would override the offset that an open transaction commits later.
         let is_in_use = has_members || key.is_some_and(|key| offsets.pending.contains(key));
         let Some(value) = next_value(at, known, &wanted).filter(|_| !is_in_use) else {
             after.push(known.map(|known| known.offset));
@@ -66,7 +66,7 @@ pub(in crate::group) fn copy(
     Outcome { records, is_divisible: true, ..reply(Ok(Copied { has_members, offsets: after })) }
 }
 
-/// The value that takes the place of `known`, if any does.
+/// The value that replaces `known`; `None` if `known` stays.
 fn next_value(at: At<'_>, known: Option<&OffsetCommitValue>, wanted: &CopiedOffset) -> Option<OffsetCommitValue> {
     if !wanted.overrides && !known.is_some_and(|known| known.is_copy) {
         return None;

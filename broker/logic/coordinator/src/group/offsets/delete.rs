@@ -1,4 +1,4 @@
-//! OffsetDelete, and what goes with a topic.
+//! Deletes offsets, for OffsetDelete and when their topic is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::group::record::GroupRecord;
 use crate::group::request::GroupReply;
 use crate::shard::Outcome;
 
-/// OffsetDelete: not while a member reads the topic. What was never committed is deleted already.
+/// Handles OffsetDelete. It fails for a subscribed topic, and succeeds for an offset that does not exist.
 pub(in crate::group) fn delete(shard: &GroupShard, request: &OffsetDeleteRequest) -> Outcome<GroupShard> {
     let reply = |response| Outcome::reply(GroupReply::OffsetDelete(response));
     let group = shard.groups.get(request.group_id.as_str());
@@ -48,7 +48,7 @@ pub(in crate::group) fn delete(shard: &GroupShard, request: &OffsetDeleteRequest
     Outcome { records, ..reply(response) }
 }
 
-/// Topics that are gone take their offsets with them, those that were about to be committed, too.
+/// Deletes the committed and the pending offsets of deleted topics.
 pub(in crate::group) fn on_image(shard: &GroupShard, delta: &MetadataDelta) -> Outcome<GroupShard> {
     let offsets = &shard.offsets;
     let deleted = delta.topics.deleted.values();
@@ -63,7 +63,8 @@ pub(in crate::group) fn on_image(shard: &GroupShard, delta: &MetadataDelta) -> O
 }
 
 impl Offsets {
-    /// A tombstone ends the committed offset and all pending ones: written where there are no others.
+    /// A tombstone deletes a key's committed offset and all its pending ones. So it is written only if `is_gone` holds
+    /// for all of them.
     fn tombstones_where(&self, is_gone: impl Fn(Key, &Committed) -> bool) -> Vec<GroupRecord> {
         let all = || self.committed.iter().chain(self.pending.iter());
         let mut gone: BTreeSet<Key> =
@@ -76,7 +77,7 @@ impl Offsets {
         gone.into_iter().map(|key| self.tombstone(key)).collect()
     }
 
-    /// Those of the partitions that have an offset, or are about to get one.
+    /// The keys of the requested partitions that have a committed or a pending offset.
     fn known(&self, group: &str, topic: &OffsetDeleteRequestTopic) -> impl Iterator<Item = Key> {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         indexes

@@ -1,8 +1,8 @@
 //! OffsetFetch, for one group.
 //!
-//! What was never committed is -1 and no error. With `require_stable` a partition that an open transaction has an offset for is
-//! refused: the client asks again. An offset that was committed for an earlier topic of the same name does not count. Without
-//! `require_stable` the answer has the replicated offsets and waits for no later commit.
+//! A partition without an offset gets -1 and no error. With `require_stable`, a partition with a pending transactional
+//! offset gets an error, and the client retries. An offset for an earlier topic of the same name is ignored. Without
+//! `require_stable`, the response has the replicated offsets and does not wait for later commits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ fn shown_offset(at: At<'_>, topic_id: Uuid, partition: i32, Committed { value, .
 struct Visible<'a> {
     offsets: &'a Offsets,
     require_stable: bool,
-    /// These take the place of the newest ones.
+    /// The replicated offsets that unreplicated commits have replaced. The response uses these.
     replaced: BTreeMap<Key, Option<&'a Committed>>,
 }
 

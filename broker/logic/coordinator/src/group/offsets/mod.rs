@@ -1,7 +1,8 @@
 //! Committed offsets: of groups, of simple consumers, and those that wait for their transaction.
 //!
-//! All offsets of a shard stand in one ordered map under three small numbers; names are kept once. A group that never had
-//! members exists here only, by its offsets (Kafka's simple group); without them it is an empty group for a while.
+//! One ordered map holds all offsets of a shard. Its key is three small numbers; each name is stored once. A group that
+//! never had members exists only through its offsets (Kafka's simple group). After its last offset is gone, it remains
+//! as an empty group for a while.
 //!
 //! Source: `OffsetMetadataManager`.
 
@@ -45,25 +46,24 @@ pub struct Offsets {
     committed: BTreeMap<Key, Committed>,
     pending: Pending,
     unreplicated: Unreplicated,
-    /// What all offsets weigh, committed and pending ones, without their names.
+    /// Bytes of all committed and pending offsets, without their names.
     weight: usize,
-    /// Retention is looked at next at this time, from the group after this one on.
+    /// The time of the next retention check, and the group after which it continues.
     retention: Option<(Millis, Option<Arc<str>>)>,
 }
 
-/// What changes beside the records.
+/// A change that is not written to the log.
 #[derive(Debug)]
 pub enum OffsetsSoft {
-    /// Retention is looked at next at this time.
+    /// Schedules the next retention check.
     CheckRetention {
-        /// When.
         at: Millis,
-        /// The last group that was looked at, if some are left.
+        /// The last group that was checked, if the scan is not complete.
         after: Option<Arc<str>>,
     },
 }
 
-/// Whose offset: a group's, for a partition.
+/// Identifies the offset of one group for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     group: NameId,
@@ -77,14 +77,15 @@ impl Key {
     }
 }
 
-/// An offset, and where its record stands: of a transactional and a plain one the later record counts.
+/// A committed offset, and the log offset of its record. Between a transactional and a plain commit, the later record
+/// wins.
 #[derive(Debug)]
 struct Committed {
     record_offset: Offset,
     value: OffsetCommitValue,
 }
 
-/// What an offset takes beside its metadata and its names.
+/// Bytes of an offset without its metadata and its names.
 const OFFSET_WEIGHT: usize = 160;
 
 impl Weigh for OffsetCommitValue {
@@ -116,7 +117,7 @@ impl Offsets {
 }
 
 impl Offsets {
-    /// Takes over a record. If it ends a group's last offset, the group is told.
+    /// Applies a record. Returns the group's name if this deleted its last offset.
     pub(super) fn apply(
         &mut self,
         at: RecordContext,
@@ -160,8 +161,8 @@ impl Offsets {
         gone.filter_map(|offset| self.release(key, &offset)).last()
     }
 
-    /// An offset is gone. The names of a key are held once for the committed offset and once for each pending one. Gives the
-    /// group's name back if it has no others.
+    /// Accounts for a removed offset. Each committed or pending offset holds one reference to the names of its key.
+    /// Returns the group's name if the group has no offsets left.
     fn release(&mut self, key: Key, gone: &Committed) -> Option<Arc<str>> {
         self.weight -= gone.value.weight();
         self.topics.release(key.topic);
@@ -174,7 +175,7 @@ impl Offsets {
         }
     }
 
-    /// The transaction's offsets count now, or never. Tells the groups that are left without any.
+    /// Commits or discards a transaction's pending offsets. Returns the groups that have no offsets left.
     pub(super) fn complete_transaction(
         &mut self,
         producer: ProducerIdAndEpoch,
@@ -208,7 +209,7 @@ impl Offsets {
         self.groups.iter_after(None)
     }
 
-    /// What deletes all offsets of a group.
+    /// Appends the tombstones of all offsets of a group.
     pub(super) fn tombstones(&self, group: &Arc<str>, records: &mut Vec<GroupRecord>) {
         let Some(group) = self.groups.find(group) else { return };
         records.extend(self.committed.range(Key::all_of(group)).map(|(key, _)| self.tombstone(*key)));
@@ -234,7 +235,8 @@ impl Offsets {
         GroupRecord::OffsetCommit { group, topic, partition: key.partition, value }
     }
 
-    /// Whether there is memory for these records. An offset that takes the place of another one takes nothing.
+    /// Whether these records fit into the memory limit. An offset that replaces one of at least the same size needs no
+    /// memory.
     fn has_memory_for(&self, records: &[GroupRecord], memory_available: usize) -> bool {
         let weight = |record: &GroupRecord| match record {
             GroupRecord::OffsetCommit { group, topic, value: Some(value), .. } => {
@@ -249,7 +251,7 @@ impl Offsets {
             }
             _ => false,
         };
-        // Mostly there is plenty, and nobody has to look.
+        // Usually enough memory is free, and the first check avoids the lookups.
         fits(0, records.iter().map(weight).sum(), memory_available)
             || fits(0, records.iter().filter(is_new).map(weight).sum(), memory_available)
     }

@@ -1,4 +1,4 @@
-//! Names that many offsets share, each kept once and known by a number while somebody uses it.
+//! Interns the names that many offsets share. Each name is stored once, and has a number while it is in use.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -18,7 +18,7 @@ pub(super) struct Names {
     weight: usize,
 }
 
-/// What a name takes while it is in use.
+/// Bytes of an interned name.
 pub(super) fn weight(name: &str) -> usize {
     100 + name.len()
 }
@@ -41,7 +41,7 @@ impl Names {
         self.ids.get(name).copied()
     }
 
-    /// The name that is in use: share it instead of making a copy.
+    /// Returns the interned string, so that the caller can share it.
     pub(super) fn get(&self, name: &str) -> Option<&Arc<str>> {
         self.ids.get_key_value(name).map(|(name, _)| name)
     }
@@ -73,7 +73,7 @@ impl Names {
         id
     }
 
-    /// Ends one use; gives the name back if it was the last one.
+    /// Counts one use less. Returns the name if that was its last use.
     pub(super) fn release(&mut self, id: NameId) -> Option<Arc<str>> {
         let name = &mut self.by_id[id as usize];
         name.uses -= 1;

@@ -1,4 +1,4 @@
-//! Offsets that transactions will commit, if they are committed themselves.
+//! Transactional offsets that wait for the end of their transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,16 +6,17 @@ use milena_protocol::ProducerId;
 
 use super::{Committed, Key, NameId};
 
-/// The offsets of open transactions. The producer's epoch says nothing here: a marker may carry a later one than the records.
+/// The offsets of open transactions. The producer epoch is ignored, because a marker may have a later epoch than the
+/// records.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     by_producer: BTreeMap<ProducerId, BTreeMap<Key, Committed>>,
-    /// The same keys, for those who ask about a partition.
+    /// The same keys, for lookups by partition.
     by_key: BTreeSet<(Key, ProducerId)>,
 }
 
 impl Pending {
-    /// Takes over an offset, and returns the one that this producer had there.
+    /// Adds an offset, and returns this producer's previous one for the key.
     pub(super) fn insert(&mut self, producer_id: ProducerId, key: Key, offset: Committed) -> Option<Committed> {
         self.by_key.insert((key, producer_id));
         self.by_producer.entry(producer_id).or_default().insert(key, offset)
@@ -26,7 +27,7 @@ impl Pending {
         self.by_key.range((key, ProducerId::MIN)..=(key, ProducerId::MAX)).next().is_some()
     }
 
-    /// The partitions of a group with pending offsets; those of several producers as often.
+    /// The keys of a group's pending offsets. A key appears once for each producer.
     pub(super) fn of_group(&self, group: NameId) -> impl Iterator<Item = Key> {
         let (first, last) = Key::all_of(group).into_inner();
         self.by_key.range((first, ProducerId::MIN)..=(last, ProducerId::MAX)).map(|(key, _)| *key)
@@ -37,7 +38,7 @@ impl Pending {
         self.by_producer.values().flatten()
     }
 
-    /// The transaction is over: its offsets are handed back.
+    /// Removes and returns the offsets of a transaction that has ended.
     pub(super) fn end(&mut self, producer_id: ProducerId) -> BTreeMap<Key, Committed> {
         let offsets = self.by_producer.remove(&producer_id).unwrap_or_default();
         for key in offsets.keys() {
@@ -46,7 +47,7 @@ impl Pending {
         offsets
     }
 
-    /// The partition's offset was deleted: so are those that were about to come, which are returned.
+    /// Removes and returns all pending offsets of a key whose offset was deleted.
     pub(super) fn forget(&mut self, key: Key) -> Vec<Committed> {
         let range = (key, ProducerId::MIN)..=(key, ProducerId::MAX);
         let producers: Vec<_> = self.by_key.range(range).map(|(_, producer_id)| *producer_id).collect();

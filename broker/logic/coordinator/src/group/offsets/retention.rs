@@ -1,8 +1,9 @@
-//! Offsets that nobody needs any more: `offsets.retention.minutes` after their commit, or after their group lost its last member.
+//! Expires offsets `offsets.retention.minutes` after their commit, or after their group has lost its last member.
 //!
-//! Every `offsets.retention.check.interval.ms` all groups are looked at, in the order of their names and some at a time. An
-//! offset of a topic that a member reads never expires, nor does one that an open transaction is about to replace. An empty group
-//! without offsets goes, too. Source: `OffsetMetadataManager.cleanupExpiredOffsets`, `OffsetExpirationConditionImpl`.
+//! Every `offsets.retention.check.interval.ms`, all groups are scanned in the order of their names, a limited number in
+//! each step. An offset does not expire while its topic is subscribed, or while an open transaction is about to replace
+//! it. An empty group without offsets is deleted too. Source: `OffsetMetadataManager.cleanupExpiredOffsets`,
+//! `OffsetExpirationConditionImpl`.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,16 +17,16 @@ use crate::group::record::GroupRecord;
 use crate::group::{At, Group, GroupShard, GroupSoft};
 use crate::shard::Outcome;
 
-/// So many tombstones are decided at a time.
+/// Maximum tombstones of offsets in one step.
 const RECORDS_MAX: usize = 1_000;
-/// So many groups and offsets are looked at, at a time; all of one group at once.
+/// A step ends after it has scanned this many groups and offsets. A group is always scanned completely.
 const SCANNED_MAX: usize = 10_000;
 
 pub(in crate::group) fn loaded(at: At<'_>) -> OffsetsSoft {
     OffsetsSoft::CheckRetention { at: at.now + at.settings.offsets_retention_check_interval_ms, after: None }
 }
 
-/// Goes on where the last call ended.
+/// Runs the next step of the retention check.
 pub(in crate::group) fn expire(shard: &GroupShard, at: At<'_>) -> Outcome<GroupShard> {
     let Some((_, after)) = shard.offsets.retention.as_ref().filter(|(due, _)| *due <= at.now) else {
         return Outcome::default();
@@ -53,8 +54,8 @@ fn next_group<'a>(shard: &'a GroupShard, after: Option<&str>) -> Option<&'a Arc<
     group.into_iter().chain(shard.offsets.groups.iter_after(after).next()).min()
 }
 
-/// Decides the tombstones of a group's expired offsets, as long as there is room for them, and of the group if nothing is left.
-/// Says how many offsets there were.
+/// Appends the tombstones of a group's expired offsets, up to `RECORDS_MAX`, and those of the group if no offset is
+/// left. Returns the number of scanned offsets.
 fn expire_group(shard: &GroupShard, at: At<'_>, name: &Arc<str>, records: &mut Vec<GroupRecord>) -> usize {
     let offsets = &shard.offsets;
     let group = shard.groups.get(name);

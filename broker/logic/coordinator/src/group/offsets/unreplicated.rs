@@ -1,6 +1,6 @@
 //! The commits that are not on all in-sync replicas yet, and the offsets that they have replaced.
 //!
-//! With these, OffsetFetch answers at once what is committed, also while the partition lacks replicas.
+//! With these, OffsetFetch can return the replicated offsets at once, even while the partition lacks in-sync replicas.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,12 +8,12 @@ use milena_protocol::Offset;
 
 use super::{Committed, Key, NameId};
 
-/// What is known of the records from the high watermark on.
+/// Tracks the records from the high watermark on.
 #[derive(Debug, Default)]
 pub(super) struct Unreplicated {
     /// `None` while the partition is loaded: nothing is noted then.
     high_watermark: Option<Offset>,
-    /// Where each commit stands in the partition, and what it has replaced. Oldest first.
+    /// The log offset and the key of each commit, and the value that it replaced. Oldest first.
     commits: VecDeque<(Offset, Key, Option<Committed>)>,
     /// The last tombstone lies below this offset.
     deletions_end: Offset,

@@ -191,7 +191,8 @@ pub(super) fn read_value<T>(
 }
 
 impl OffsetCommitValue {
-    /// Writes `version`, which is 3 or 4. Only 4 holds the topic id and `is_copy`. An offset with its own end needs version 1.
+    /// Writes `version`, which is 3 or 4. Only 4 holds the topic id and `is_copy`. An offset with an expiry time needs
+    /// version 1.
     fn write(&self, version: i16, bytes: &mut BytesMut) -> Result<(), StringTooLong> {
         if self.expire_timestamp == NO_TIMESTAMP {
             bytes.put_i16(version);
@@ -351,7 +352,7 @@ impl ConsumerGroupMemberMetadataValue {
 }
 
 impl ClassicMemberMetadata {
-    /// A one in front says that it is there.
+    /// A leading 1 marks the struct as not null.
     fn write(&self, writer: &mut Writer<'_>) {
         writer.unsigned_varint(1);
         writer.int32(self.session_timeout_ms);

@@ -42,7 +42,7 @@ pub enum GroupRecord {
     ConsumerGroupTargetAssignmentMetadata { group: Arc<str>, value: Option<TargetAssignmentMetadataValue> },
     /// Type 7: a member's part of the target assignment.
     ConsumerGroupTargetAssignmentMember { group: Arc<str>, member: Arc<str>, value: Option<Vec<TopicPartitions>> },
-    /// Type 8: what a member owns.
+    /// Type 8: a member's current assignment.
     ConsumerGroupCurrentMemberAssignment {
         group: Arc<str>,
         member: Arc<str>,
@@ -63,7 +63,7 @@ pub struct OffsetCommitValue {
     pub offset: Offset,
     /// Epoch of the last record read, -1 unknown.
     pub leader_epoch: LeaderEpoch,
-    /// Whatever the client noted.
+    /// The client's own text.
     pub metadata: Arc<str>,
     /// When it was committed.
     pub commit_timestamp: Timestamp,
@@ -86,7 +86,7 @@ pub struct GroupMetadataValue {
     pub protocol: Option<Arc<str>>,
     /// The leader's member id.
     pub leader: Option<Arc<str>>,
-    /// When the group came into its state, -1 unknown.
+    /// When the group entered its state; -1 if unknown.
     pub current_state_timestamp: Timestamp,
     pub members: Vec<MemberMetadata>,
 }
@@ -100,9 +100,9 @@ pub struct MemberMetadata {
     pub client_host: Arc<str>,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    /// What the member sent for the chosen protocol.
+    /// The member's metadata for the chosen protocol.
     pub subscription: Bytes,
-    /// What the leader gave it.
+    /// The assignment from the group's leader.
     pub assignment: Bytes,
 }
 
@@ -147,7 +147,7 @@ pub struct TargetAssignmentMetadataValue {
     pub assignment_timestamp: Timestamp,
 }
 
-/// What a member owns, and what it has yet to give back.
+/// A member's assigned partitions, and those that it must revoke.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CurrentMemberAssignmentValue {
     pub member_epoch: i32,

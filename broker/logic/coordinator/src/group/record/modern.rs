@@ -15,7 +15,7 @@ use super::codec::read_value;
 use crate::record::RecordError;
 use crate::weight::Weigh;
 
-/// What a value takes beside its content, with its entry in a map and its member's timers.
+/// Bytes of a value without its content, including its map entry and its member's timers.
 const VALUE_WEIGHT: usize = 350;
 /// Bytes of memory for each encoded byte, rounded up for lists of very short names.
 const BYTE_WEIGHT: usize = 20;
@@ -29,15 +29,15 @@ impl<T: Field + Clone + Debug + Default + PartialEq> Content for T {}
 pub trait Schema: Clone + Debug + PartialEq {
     /// The record types, in the order of the variants of [`Entry`].
     const TYPES: [i16; 6];
-    /// The group epoch, and what it was raised for.
+    /// The group epoch, and the inputs whose change raises it.
     type Epoch: Content;
-    /// What the group knows of its topics.
+    /// The group's state partitions (share) or topology (streams).
     type Topics: Content;
-    /// Who a member is.
+    /// A member's metadata.
     type Metadata: Content;
     /// A member's part of the target assignment.
     type Target: Content;
-    /// A member's epoch, and what it has now.
+    /// A member's epoch and current assignment.
     type Current: Content;
 
     /// A stored value of [`Schema::Epoch`] in today's layout, if it has an earlier one.

@@ -12,7 +12,7 @@ use super::modern::Schema;
 
 /// `MemberState`: the member has its part of the target assignment of its epoch.
 pub(in crate::group) const STABLE: i8 = 1;
-/// The member must give tasks back before it gets the next epoch.
+/// The member must revoke tasks before it gets the next epoch.
 pub(in crate::group) const UNREVOKED_TASKS: i8 = 2;
 /// The member waits for tasks that others still have.
 pub(in crate::group) const UNRELEASED_TASKS: i8 = 3;

@@ -1,7 +1,7 @@
 //! The assignor `simple`: every partition gets the same number of members, and every member at least one partition.
 //!
-//! Members keep what they had as far as that allows. If they subscribe to different topics, each topic is spread by itself.
-//! Source: `SimpleAssignor`, which takes members and partitions in the order of its hash tables.
+//! Members keep their previous partitions where these rules allow it. If the subscriptions differ, each topic is
+//! assigned separately. Source: `SimpleAssignor`, which takes members and partitions in the order of its hash tables.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -75,7 +75,7 @@ fn spread<P: Ord>(partitions: Vec<P>, previous: Vec<Vec<P>>) -> BTreeMap<P, BTre
         }
     }
 
-    // The members take turns. Each is asked once for a partition.
+    // The members take turns. Each member is considered once for each partition.
     for holders in holders.values_mut() {
         for _ in 0..unfilled.len() {
             let Some((member, wanted)) = unfilled.pop_front_if(|_| holders.len() < sharing) else { break };

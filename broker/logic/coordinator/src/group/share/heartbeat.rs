@@ -35,13 +35,13 @@ pub(in crate::group) fn heartbeat(
     outcome.unwrap_or_else(|error| Outcome::reply(refused(&error)))
 }
 
-/// The answer to a heartbeat that changes nothing.
+/// The error response to a heartbeat.
 pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
     let response = ShareGroupHeartbeatResponse::default().with_error_code(error.code().code());
     GroupReply::ShareGroupHeartbeat(response.with_error_message(Some(wire(&error.message()))))
 }
 
-/// Time has passed: fences the late members, if there are any.
+/// Fences the members that have timed out. `None` if there are none.
 pub(in crate::group) fn expire(name: &Arc<str>, group: &ShareGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
     group.timers.fence_late(name, at.now, |late| fence(Draft::new(name, group, at), late, None))
 }
@@ -100,7 +100,7 @@ fn join_or_stay(
     Ok(Outcome { effects: initialization.into_iter().collect(), ..outcome })
 }
 
-/// The previous epoch is accepted, because the answer with the present one may be lost.
+/// The previous epoch is accepted, because the response with the current epoch may have been lost.
 fn check_epoch(member: &Current, received: i32) -> Result<(), GroupError> {
     let (known, previous) = (member.member_epoch, member.previous_member_epoch);
     if received > known {
@@ -112,7 +112,7 @@ fn check_epoch(member: &Current, received: i32) -> Result<(), GroupError> {
     }
 }
 
-/// Takes over what the member says of itself. Returns whether it names other topics than before.
+/// Updates the member's metadata. Returns whether its subscribed topics have changed.
 fn subscribe(draft: &mut Draft<'_>, id: &Arc<str>, client: &Client, request: &ShareGroupHeartbeatRequest) -> bool {
     let before = draft.group.members.get(id).cloned().unwrap_or_default();
     let subscribed_topic_names = match &request.subscribed_topic_names {

@@ -1,4 +1,4 @@
-//! Share groups (KIP-932): who is a member, and which partitions each member fetches from.
+//! Share groups (KIP-932): their members, and the partitions that each member fetches from.
 //!
 //! Several members may have one partition, so nothing is revoked. The partition's leader delivers the records, and the share
 //! coordinator stores their state. A partition is assigned only once it has such state.

@@ -1,9 +1,10 @@
 //! Which partitions of a share group have state at the share coordinator (record 15).
 //!
-//! State comes and goes in three steps: the group notes its intention, the broker asks the share coordinator, and the group
-//! notes the result. A topic is left alone between the first and the third step, at most for
-//! `group.share.initialize.retry.interval.ms`. Then a heartbeat begins again, and only the result of that attempt counts. Otherwise
-//! it could reset a partition that members already read. Each such attempt gets twice the time, so that slow ones succeed too.
+//! An initialization or a deletion has three steps: the group records its intention, the broker calls the share
+//! coordinator, and the group records the result. Between the first and the third step, heartbeats do not touch the
+//! topic, for at most `group.share.initialize.retry.interval.ms`. Then a heartbeat begins a new attempt, and only that
+//! attempt's result counts. Otherwise it could reset a partition that members already read. Each new attempt gets twice
+//! the time, so that slow ones succeed too.
 //!
 //! When the group first initializes a topic, it records all its partitions. A later partition counts as added: it has only new
 //! records, and begins at offset 0.
@@ -208,7 +209,7 @@ pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &Metadat
     outcome
 }
 
-/// After a replay. The requests of the previous coordinator may still be on their way.
+/// Prepares the group after a replay. Requests of the previous coordinator may still be in flight.
 pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ShareGroup, at: At<'a>) -> Draft<'a> {
     let mut draft = Draft::loaded(name, group, at);
     wait_for(&mut draft, &States { initialized: PartitionSet::new(), ..States::of(group) }.topics());

@@ -36,7 +36,7 @@ pub(in crate::group) fn describe(shard: &GroupShard, name: &Arc<str>) -> Outcome
     Outcome::reply(GroupReply::DescribeStreamsGroup(described))
 }
 
-/// The partitions of each member with an endpoint, for interactive queries. The member that asks comes last.
+/// The partitions of each member with an endpoint, for interactive queries. The requesting member comes last.
 pub(super) fn endpoints(
     group: &StreamsGroup,
     requester: &Arc<str>,

@@ -1,6 +1,6 @@
 //! StreamsGroupHeartbeat (key 88), versions 0 and 1: joining, staying, leaving.
 //!
-//! Trouble with topics is a status in a successful answer. Steps and their order as in
+//! A problem with topics is reported as a status in a successful response. The steps and their order are those of
 //! `GroupMetadataManager.streamsGroupHeartbeat`.
 
 use std::collections::BTreeMap;
@@ -45,14 +45,14 @@ pub(in crate::group) fn heartbeat(
     outcome.unwrap_or_else(|error| Outcome::reply(refused(&error)))
 }
 
-/// The answer to a heartbeat that changes nothing.
+/// The error response to a heartbeat.
 pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
     let error_message = (*error != GroupError::Malformed).then(|| error.message().into());
     let response = StreamsGroupHeartbeatResponse { error_code: error.code().code(), error_message, ..without_status() };
     GroupReply::StreamsGroupHeartbeat(response, Vec::new())
 }
 
-/// Time has passed: fences the late members, or ends the initial delay. `None` if nothing is due.
+/// Fences the members that have timed out, or ends the initial delay. `None` if nothing is due.
 pub(in crate::group) fn expire(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
     let fenced = group.timers.fence_late(name, at.now, |late| fence(Draft::new(name, group, at), late, None));
     fenced.or_else(|| group.soft.delayed_until.filter(|until| *until <= at.now).map(|_| end_delay(name, group, at)))
@@ -64,7 +64,7 @@ fn end_delay(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Outcome<Group
     if let Some(configured) = group.soft.configured.as_ref().filter(|_| !group.is_empty()) {
         let mut assigned = Draft::new(name, &draft.group, at);
         update_target_assignment(&mut assigned, configured);
-        // Without room, the next heartbeat tries again and gets the error.
+        // If the assignment exceeds the memory limit, the next heartbeat retries and gets the error.
         if fits(group.weight(), assigned.group.weight(), at.memory_available) {
             return Outcome { is_divisible: is_large(configured), ..assigned.finish(None) };
         }
@@ -72,7 +72,7 @@ fn end_delay(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Outcome<Group
     draft.finish(None)
 }
 
-/// After a replay, sessions and the times for revocations begin anew.
+/// Restarts the session and revocation timers after a replay.
 pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &StreamsGroup, at: At<'a>) -> Draft<'a> {
     let mut draft = Draft::loaded(name, group, at);
     for id in group.members.keys() {
@@ -82,7 +82,7 @@ pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &StreamsGroup, at: At
     draft
 }
 
-/// Kafka's answers have an empty list, never null.
+/// Kafka's responses have an empty list of statuses, never null.
 fn without_status() -> StreamsGroupHeartbeatResponse {
     StreamsGroupHeartbeatResponse { status: Some(Vec::new()), ..StreamsGroupHeartbeatResponse::default() }
 }
@@ -157,7 +157,7 @@ fn join_or_stay(
         status: Some(status),
         ..StreamsGroupHeartbeatResponse::default()
     };
-    // A client reports its tasks after each failed request. An old epoch shows that it has missed an answer.
+    // A client reports its tasks after each failed request. An old epoch shows that it has missed a response.
     let is_in_doubt = draft.group.soft.in_doubt.contains_key(id) && draft.soft().in_doubt.remove(id).is_some();
     let has_changed = (&before.active_tasks, &before.standby_tasks) != (&after.active_tasks, &after.standby_tasks);
     let has_old_epoch = request.member_epoch != before.member_epoch;
@@ -194,7 +194,7 @@ fn is_large(configured: &ConfiguredTopology) -> bool {
         && configured.subtopologies.values().map(|part| part.tasks).sum::<i32>() > TASKS_IN_ONE_BATCH
 }
 
-/// The group that a member joins. It takes the place of an empty classic group, whose offsets stay.
+/// Returns a draft of the group that a member joins. It replaces an empty classic group, whose offsets stay.
 fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a>, GroupError> {
     let is_empty_classic = match shard.groups.get(name) {
         Some(Group::Classic(group)) => group.is_empty(),
@@ -334,7 +334,8 @@ fn raise_epoch(draft: &mut Draft<'_>, epoch: Epoch) {
     draft.push(Entry::Epoch(Some(Epoch { epoch: epoch.epoch.saturating_add(1), ..epoch }.into())));
 }
 
-/// Computes a new target assignment if the group epoch asks for one. Returns why that must wait.
+/// Computes a new target assignment if the group epoch is ahead of the assignment epoch. Returns a status if the
+/// assignment is delayed.
 fn update_target_assignment(draft: &mut Draft<'_>, configured: &ConfiguredTopology) -> Option<Status> {
     let group = &draft.group;
     if group.soft.delayed_until.is_some_and(|until| draft.at.now < until) {
@@ -379,7 +380,7 @@ fn reconcile(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> R
     Ok(())
 }
 
-/// A member has its rebalance timeout to give tasks back.
+/// A member must revoke tasks within its rebalance timeout.
 fn update_revocation_timeout(draft: &mut Draft<'_>, id: &Arc<str>) {
     let member = draft.group.members.get(id).filter(|_| draft.group.current_of(id).state == UNREVOKED_TASKS);
     draft.set_revocation_timeout(id, member.map(|member| member.rebalance_timeout_ms));

@@ -1,4 +1,5 @@
-//! Static members: a member with `group.instance.id` may leave for a while, and its tasks wait for it until its session ends.
+//! Static members: a member with `group.instance.id` may leave temporarily. Its tasks stay reserved until its session
+//! expires.
 //!
 //! Source: `GroupMetadataManager.getOrMaybeCreateStaticStreamsGroupMember`, `streamsGroupStaticMemberGroupLeave`.
 
@@ -12,7 +13,7 @@ use crate::group::modern::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::record::modern::Entry;
 use crate::group::record::streams::{Current, Metadata};
 
-/// Lets a member join. A static one takes the place of the member that has left with its instance id.
+/// Admits a joining member. A static member replaces the member that has left with its instance id.
 pub(super) fn admit(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
     let id = &request.member_id;
     let Some((instance, owner)) = request.instance_id.clone().zip(owner_of(&draft.group, request)) else {
@@ -63,7 +64,7 @@ pub(super) fn affects_assignment(before: &Metadata, after: &Metadata) -> bool {
         || before.process_id != after.process_id
 }
 
-/// The member keeps its tasks, except those that it had to give back. Its successor may commit for them with any epoch.
+/// The member keeps its tasks, except those that it had to revoke. Its successor may commit for them with any epoch.
 pub(super) fn leave_temporarily(draft: &mut Draft<'_>, id: &Arc<str>) {
     let mut current = Current {
         member_epoch: STATIC_LEAVE_EPOCH,

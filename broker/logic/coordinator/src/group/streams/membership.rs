@@ -1,4 +1,4 @@
-//! What offsets ask of a streams group: the questions of [`Group`](crate::group::Group).
+//! The checks of [`Group`](crate::group::Group) for the offsets of a streams group.
 
 use kafka_protocol::ResponseError;
 

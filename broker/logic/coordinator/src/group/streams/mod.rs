@@ -41,7 +41,7 @@ type Draft<'a> = draft::Draft<'a, StreamsGroup>;
 /// The assignments of more tasks and their standbys may not fit into one batch.
 const TASKS_IN_ONE_BATCH: i32 = 20_000;
 
-/// What a streams group keeps without a record.
+/// The state of a streams group that has no record.
 #[derive(Clone, Debug, Default)]
 pub struct Soft {
     configured: Option<Arc<ConfiguredTopology>>,
@@ -51,9 +51,10 @@ pub struct Soft {
     shutdown_by: Option<Arc<str>>,
     /// Rises when a member changes its endpoint, or has one and gets other tasks.
     endpoint_information_epoch: i32,
-    /// The members whose last answer may be lost: it had new tasks and no new epoch, or came from the previous coordinator.
+    /// The members that may have missed their last response: it had new tasks but no new epoch, or came from the
+    /// previous coordinator.
     in_doubt: SmallMap<Arc<str>, ()>,
-    /// What each member last reported of its local state.
+    /// The task offsets that each member last reported.
     task_offsets: WeighedSmallMap<TaskOffsets>,
 }
 
@@ -94,7 +95,7 @@ impl Draftable for StreamsGroup {
 }
 
 impl StreamsGroup {
-    /// When something has to be done for the group.
+    /// The next timeout of a member, or the end of the initial delay.
     pub(super) fn deadline(&self) -> Option<Millis> {
         self.timers.deadline().into_iter().chain(self.soft.delayed_until).min()
     }

@@ -1,8 +1,9 @@
 //! Takes a member one step towards its part of the target assignment.
 //!
-//! A member first gives back what it must not keep. Then it gets the target's epoch, and each new task once that is free: an
-//! active task when no member has it active, and any task when no member of the same process has it. A member's own task
-//! changes its role without being closed, so that it keeps its state. Source: `CurrentAssignmentBuilder`.
+//! A member first revokes the tasks that it must not keep. Then it gets the target epoch, and each new task once that
+//! task is free. An active task is free when no member has it active. Any task also requires that no member of the same
+//! process has it. A member's own task changes its role without being closed, so that it keeps its state. Source:
+//! `CurrentAssignmentBuilder`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub(super) fn check_epoch(member: &Current, request: &StreamsGroupHeartbeatReque
     }
 }
 
-/// The member's next state; `None` if it has nothing to do, or has not done its part.
+/// The member's next state; `None` if nothing changes, or the member has not revoked its tasks yet.
 pub(super) fn next_step(
     group: &StreamsGroup,
     id: &str,
@@ -130,7 +131,7 @@ pub(super) fn task_ids(tasks: &[HeldTasks]) -> Vec<TaskIds> {
     tasks.iter().map(ids).collect()
 }
 
-/// What a member has in one role, compared with its target.
+/// A member's tasks in one role, compared with its target.
 struct Difference<'a> {
     kept: Tasks<'a>,
     revoked: Tasks<'a>,

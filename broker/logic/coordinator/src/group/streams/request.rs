@@ -1,4 +1,4 @@
-//! What can be said against a StreamsGroupHeartbeat without its group.
+//! The checks of a StreamsGroupHeartbeat that do not need the group.
 //!
 //! Source: `GroupCoordinatorService.streamsGroupHeartbeat`.
 

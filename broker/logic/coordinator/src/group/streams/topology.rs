@@ -17,12 +17,12 @@ use crate::group::text::{clipped, in_hash_order};
 
 /// Maximum tasks of a topology. The assignment of one member with more would not fit into a batch of the usual size.
 const TASKS_MAX: usize = 100_000;
-/// Maximum pairs of a task and a topic that it reads. This bounds the answer about endpoints.
+/// Maximum pairs of a task and a topic that it reads. This bounds the size of the endpoint information in a response.
 const TASK_INPUTS_MAX: usize = 1_000_000;
 /// Maximum topics that are looked at to find the partition counts of repartition topics.
 const STEPS_MAX: usize = 1_000_000;
 
-/// The codes of the statuses in a heartbeat's answer.
+/// The status codes in a heartbeat's response.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StatusCode {
     StaleTopology = 0,
@@ -144,12 +144,12 @@ fn copartitioned<'a>(part: &'a Subtopology, group: &CopartitionGroup) -> Option<
 /// The partition counts of topics.
 struct Counts<'a> {
     image: &'a MetadataImage,
-    /// What internal topics should have.
+    /// The partition counts that internal topics should have.
     decided: BTreeMap<&'a str, i32>,
 }
 
 impl<'a> Counts<'a> {
-    /// What a topic has, or else will have.
+    /// The partition count of an existing topic, or else the planned count.
     fn of(&self, topic: &str) -> i32 {
         let existing = self.image.topics.by_name(topic).map(|topic| topic.partition_count());
         existing.or_else(|| self.decided.get(topic).copied()).unwrap_or(0)

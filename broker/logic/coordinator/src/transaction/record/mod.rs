@@ -32,6 +32,6 @@ pub struct TransactionLogValue {
     pub transaction_partitions: Option<Partitions>,
     pub transaction_last_update_timestamp_ms: Timestamp,
     pub transaction_start_timestamp_ms: Timestamp,
-    /// `transaction.version` as the client spoke it.
+    /// The `transaction.version` that the client used.
     pub client_transaction_version: i16,
 }

@@ -1,6 +1,7 @@
 //! Compares verdicts, texts and bytes with those of Java's Avro, on generated pairs of schemas.
 //!
-//! `verdicts.txt` has Java's answers. After a change of the generator, run `record.sh`. It also prints each text that differs.
+//! `verdicts.txt` has Java's results. After a change of the generator, run `record.sh`. It also prints each text that
+//! differs.
 
 pub(super) mod generator;
 
@@ -16,7 +17,7 @@ use generator::{Dice, Generated};
 const PAIRS: u64 = 3_000;
 const PAIRS_PER_LINE: usize = 25;
 
-/// One pair, as `Verdicts.java` reads it and as it must answer.
+/// One pair of schemas: the input of `Verdicts.java`, and its expected output.
 #[derive(Default)]
 struct Case {
     input: String,

@@ -140,7 +140,7 @@ fn write_field(file: &File, field: &Field, oneof: Option<usize>) -> Sink {
 
 /// The default of a `bytes` field, escaped as by `protoc`.
 fn in_ascii(bytes: &[u8]) -> String {
-    // `escape` keeps UTF-8, but one byte beyond ASCII is never that.
+    // `escape` keeps valid UTF-8, but a single byte beyond ASCII is never valid.
     bytes.iter().map(|byte| if *byte == b'\'' { "\\'".to_owned() } else { escape(&[*byte]) }).collect()
 }
 

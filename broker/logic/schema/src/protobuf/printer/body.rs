@@ -10,7 +10,7 @@ use super::{Printer, Purpose};
 use crate::protobuf::tree::{Field, Message, Oneof, Options, entry_name};
 use crate::protobuf::unit::is_entry;
 
-/// What a body has not printed yet.
+/// The statements of a body that are not printed yet.
 struct Rest<'a> {
     /// The field that declares each map's entry and each group.
     declarers: BTreeMap<usize, &'a Field>,
@@ -99,7 +99,8 @@ impl<'a> Printer<'a> {
         field.is_repeated() && !is_in_block(field) && is_entry(entry) && is_bare && is_own && is_wanted
     }
 
-    /// Prints what declares the next nested message. Returns `false` if there is none, or if a field outside a block declares it.
+    /// Prints the statement that declares the next nested message. Returns `false` if there is none, or if a field
+    /// outside a block declares it.
     fn next_nested(&mut self, rest: &mut Rest<'a>) -> bool {
         let Some(index) = rest.nested.pop_front() else { return false };
         match rest.declarers.get(&index).copied() {

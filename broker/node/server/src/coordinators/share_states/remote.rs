@@ -1,4 +1,4 @@
-//! Requests to the share coordinators of other brokers. Questions of one group and one API share a request.
+//! Requests to the share coordinators of other brokers. Items of one group and one API share a request.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash as _, Hasher as _};
@@ -25,7 +25,7 @@ use uuid::Uuid;
 
 use crate::coordinators::batches::Sender;
 
-/// Maximum groups whose requests are in flight for one batch of questions. Each takes a connection.
+/// Maximum groups whose requests are in flight for one batch of items. Each takes a connection.
 const GROUPS_AT_ONCE: usize = 8;
 
 type StateResult = Result<StateReply, StateError>;
@@ -34,7 +34,7 @@ type StateResults = BTreeMap<SharePartitionKey, StateResult>;
 pub(super) struct StateSender(pub(super) Arc<Brokers>);
 
 impl Sender for StateSender {
-    /// With the time at which the caller gives up. A request that was sent later could follow the caller's retry.
+    /// Includes the caller's deadline. A request that was sent after it could arrive after the caller's retry.
     type Item = (SharePartitionKey, StateRequest, Instant);
     type Response = StateResult;
 
@@ -66,7 +66,7 @@ impl Sender for StateSender {
     }
 }
 
-/// The rows of one group, for each API.
+/// The partitions of one group, for each API.
 #[derive(Default)]
 struct Requests {
     initialize: Vec<initialize::InitializeStateData>,
@@ -115,7 +115,7 @@ impl Requests {
 }
 
 impl StateSender {
-    /// A share-partition whose request failed has no answer.
+    /// A share-partition whose request failed has no entry in the result.
     async fn call_for_group(
         &self,
         broker: i32,

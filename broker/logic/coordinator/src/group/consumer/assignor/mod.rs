@@ -1,10 +1,10 @@
-//! Who reads which partitions of a consumer group: the assignors that the coordinator runs (KIP-848).
+//! The server-side assignors of consumer groups (KIP-848).
 //!
-//! Pure functions of a [`GroupSpec`]. Members and topics are taken in the order of their ids, so that equal specs give equal
-//! assignments; Kafka takes them in the order of its hash tables, and is otherwise followed to the letter (the golden cases).
-//! Racks are ignored, as Kafka 4.3 does.
+//! They are pure functions of a [`GroupSpec`]. Members and topics are processed in the order of their ids, so that
+//! equal specs give equal assignments. Kafka uses the order of its hash tables; everything else is as in Kafka (see the
+//! golden cases). Racks are ignored, as in Kafka 4.3.
 //!
-//! Source: `org.apache.kafka.coordinator.group.assignor`, `GroupSpecImpl`. Absent: assignors of one's own.
+//! Source: `org.apache.kafka.coordinator.group.assignor`, `GroupSpecImpl`. Absent: custom assignors.
 
 mod range;
 mod uniform;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 use crate::small_map::SmallMap;
 use crate::weight::Weigh;
 
-/// Topic id → partitions, ascending and without repeats; a topic without partitions is not there.
+/// Topic id → partitions, ascending and without duplicates. A topic without partitions is omitted.
 pub type MemberAssignment = SmallMap<Uuid, Vec<i32>>;
 
 impl Weigh for MemberAssignment {
@@ -26,7 +26,7 @@ impl Weigh for MemberAssignment {
     }
 }
 
-/// Member id → what it is to read; every member of the group is there.
+/// Member id → assignment. Every member of the group has an entry.
 pub type GroupAssignment = BTreeMap<Arc<str>, MemberAssignment>;
 
 /// What an assignor knows of the group.
@@ -45,12 +45,12 @@ pub struct MemberSpec<'a> {
     pub instance_id: Option<&'a str>,
     /// The existing topics among those that it subscribes to. Members with one subscription may share it.
     pub subscribed_topic_ids: Arc<BTreeSet<Uuid>>,
-    /// Its part of the present target assignment. `None` for a new member; a static member that takes the place of another one
-    /// has what that one had.
+    /// The member's current target assignment; `None` for a new member. A static member inherits that of the member
+    /// that it replaces.
     pub assignment: Option<&'a MemberAssignment>,
 }
 
-/// No assignment can be made.
+/// Why an assignor failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AssignorError {
     /// [`GroupSpec::topics`] misses a topic.
@@ -77,7 +77,7 @@ impl Assignor {
         }
     }
 
-    /// Its name in requests and answers.
+    /// The name in requests and responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",

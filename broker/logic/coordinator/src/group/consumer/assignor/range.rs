@@ -1,4 +1,5 @@
-//! `range`: of every topic each subscriber reads a contiguous range, the first ones one partition more if they do not divide evenly.
+//! `range`: each subscriber gets a contiguous range of each topic. If the partitions do not divide evenly, the first
+//! subscribers get one more.
 //!
 //! Topics of one size with the same subscribers are split alike, so that a member can join them. Static members come first, in the
 //! order of their instance ids: they keep their ranges when they come back under another member id.
@@ -10,13 +11,13 @@ use uuid::Uuid;
 
 use super::{AssignorError, GroupAssignment, GroupSpec, MemberAssignment, MemberSpec};
 
-/// How a topic is split while its subscribers come by.
+/// The progress of splitting one topic among its subscribers.
 struct Split {
     partitions: i32,
     subscribers: i32,
-    /// The number of subscribers that had their range.
+    /// The number of subscribers that already have their range.
     served: i32,
-    /// The first partition that nobody has.
+    /// The first unassigned partition.
     next: i32,
 }
 

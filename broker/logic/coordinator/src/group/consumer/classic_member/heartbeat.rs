@@ -1,7 +1,7 @@
 //! Heartbeat (key 12) in a consumer group.
 //!
-//! Different on purpose: where the last member of the consumer protocol is gone and the group may not be a classic one, Kafka assigns nothing
-//! anew until somebody joins, and the partitions of who is gone are not read.
+//! Different on purpose: if the last member of the consumer protocol has left and the group cannot be downgraded, Kafka
+//! computes no assignment until a member joins. The partitions of the member that left are then not consumed.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::group::timers::Timers;
 use crate::group::{At, GroupShard, GroupSoft};
 use crate::shard::Outcome;
 
-/// A member lives, and learns whether to join again.
+/// Extends the member's session, and tells the member whether it must rejoin.
 pub(in crate::group) fn heartbeat(
     group: &ConsumerGroup,
     at: At<'_>,
@@ -41,7 +41,8 @@ pub(in crate::group) fn heartbeat(
 }
 
 impl ClassicCaller<'_> {
-    /// Whether joining again would take it further: there is a new target, it has something to give back, or all that it waits for is free.
+    /// Whether a rejoin would make progress: there is a new target assignment, the member must revoke partitions, or
+    /// all partitions that it waits for are released.
     fn must_rejoin(&self) -> bool {
         self.member.epoch < self.group.assignment_epoch
             || match self.member.state {
@@ -52,13 +53,14 @@ impl ClassicCaller<'_> {
             || self.needs_join_to_assign()
     }
 
-    /// Whether a new target is due that only a join can bring: heartbeats of the consumer protocol would, but nobody speaks it any more.
+    /// Whether a new target assignment is due, and only a JoinGroup can trigger it because all members use the classic
+    /// protocol.
     fn needs_join_to_assign(&self) -> bool {
         self.group.assignment_epoch < self.group.epoch
             && self.group.members().values().all(|member| member.is_classic())
     }
 
-    /// Whether somebody still owns a partition that this member is to have.
+    /// Whether a partition of this member's target assignment still has a previous owner.
     fn has_unreleased_partitions(&self) -> bool {
         let target = self.group.target_assignment(self.id).into_iter().flat_map(|target| target.iter());
         let mut target = target.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)));

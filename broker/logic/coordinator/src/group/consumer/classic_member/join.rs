@@ -1,8 +1,8 @@
 //! JoinGroup (key 11) in a consumer group.
 //!
-//! Order of checks, as in `GroupMetadataManager.classicGroupJoinToConsumerGroup`: session timeout, is migration allowed,
-//! `group.consumer.max.size`, protocols, member id. If a static member that spoke the consumer protocol comes back with the classic one
-//! and was the last of its kind, the group becomes a classic one.
+//! Order of checks, as in `GroupMetadataManager.classicGroupJoinToConsumerGroup`: session timeout, migration policy,
+//! `group.consumer.max.size`, protocols, member id. If the last member of the consumer protocol is static and returns
+//! with the classic protocol, the group is downgraded.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -67,13 +67,13 @@ fn check_join(
     }
 }
 
-/// Whether all members of the classic protocol know this one of its protocols: they may have to assign by it one day.
+/// Whether all classic members support this protocol. They will need a common one if the group is downgraded.
 fn is_supported_by_all(group: &ConsumerGroup, protocol: &str) -> bool {
     let mut members = group.members().values().filter_map(|member| member.metadata.classic_member_metadata.as_ref());
     members.all(|member| member.supported_protocols.iter().any(|(name, _)| &**name == protocol))
 }
 
-/// The member joins, or joins again, and takes its next step towards the target assignment.
+/// Adds or updates the member, and reconciles it one step towards the target assignment.
 fn join_member(
     group: &ConsumerGroup,
     at: At<'_>,
@@ -108,7 +108,7 @@ fn join_member(
         draft.refresh_metadata(change.any());
     }
 
-    // A group that is about to be classic does not assign any more.
+    // A group that is about to be downgraded computes no target assignment.
     if !is_last_consumer {
         draft.update_target_assignment().map_err(|error| error.code())?;
     }
@@ -165,7 +165,7 @@ fn new_metadata(
     }
 }
 
-/// What the member says it owns; members of eager protocols gave everything back before they joined.
+/// The partitions that the member reports as owned. With an eager protocol, it has revoked all of them before it joins.
 fn owned_partitions(subscription: &ConsumerProtocolSubscription, at: At<'_>) -> Vec<TopicPartitions> {
     let topics = subscription.owned_partitions.iter().filter_map(|owned| {
         let topic = at.image.topics.by_name(&owned.topic)?;

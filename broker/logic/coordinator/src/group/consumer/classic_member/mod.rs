@@ -6,9 +6,9 @@
 //!   Heartbeat   says REBALANCE_IN_PROGRESS when there is another step to take
 //! ```
 //!
-//! Nothing is parked: who has to wait for partitions goes on with those that it has. Whoever does not join or sync in time is fenced.
-//! Such members come with a classic group that was upgraded, or join directly as long as `group.consumer.migration.policy` is
-//! not `disabled`. Source: `GroupMetadataManager.classicGroup*ToConsumerGroup`.
+//! No request is parked: a member that waits for partitions continues with those that it has. A member that does not
+//! join or sync in time is fenced. Classic members come from an upgraded classic group, or join directly unless
+//! `group.consumer.migration.policy` is `disabled`. Source: `GroupMetadataManager.classicGroup*ToConsumerGroup`.
 
 mod heartbeat;
 mod join;
@@ -39,7 +39,7 @@ pub(in crate::group) use join::join;
 pub(in crate::group) use leave::leave;
 pub(in crate::group) use sync::sync;
 
-/// A member that asks by the classic protocol.
+/// The member that has sent a request of the classic protocol.
 struct ClassicCaller<'a> {
     group: &'a ConsumerGroup,
     id: &'a Arc<str>,
@@ -48,7 +48,7 @@ struct ClassicCaller<'a> {
 }
 
 impl<'a> ClassicCaller<'a> {
-    /// Who claims to be a member of this generation.
+    /// Checks that the member exists, uses the classic protocol, and has this generation.
     fn check(
         group: &'a ConsumerGroup,
         member_id: &str,
@@ -63,7 +63,7 @@ impl<'a> ClassicCaller<'a> {
         Ok(Self { group, id, member, classic })
     }
 
-    /// The protocol that it was told when it joined, and its subscription.
+    /// The protocol that its JoinGroup response named, and its subscription.
     fn protocol(&self) -> Option<&'a (Arc<str>, Bytes)> {
         self.classic.supported_protocols.first()
     }
@@ -72,7 +72,7 @@ impl<'a> ClassicCaller<'a> {
         at.now + Millis::from(self.classic.session_timeout_ms)
     }
 
-    /// Other things are expected of the member than before.
+    /// Returns the soft change that updates the member's timers.
     fn update_timers(&self, group_id: &str, update: impl FnOnce(&mut Timers)) -> GroupSoft {
         let mut group = self.group.clone();
         let timers = group.soft.timers.or_default(self.id);
@@ -80,13 +80,13 @@ impl<'a> ClassicCaller<'a> {
         GroupSoft::Put(group_id.into(), Group::Consumer(Arc::new(group)))
     }
 
-    /// By when it must have joined again, once it is told to.
+    /// The deadline for a rejoin that is requested now.
     fn join_ends(&self, at: At<'_>) -> Millis {
         at.now + Millis::from(self.member.metadata.rebalance_timeout_ms)
     }
 }
 
-/// Who claims to be a member, whichever protocol it speaks.
+/// Checks that a member of either protocol exists and owns its instance id.
 fn check_member<'a>(
     group: &'a ConsumerGroup,
     member_id: &str,

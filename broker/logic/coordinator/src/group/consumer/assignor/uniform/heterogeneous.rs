@@ -1,7 +1,8 @@
-//! Members subscribe to different topics: what is free goes to the subscribers with the fewest partitions; then topic by topic those
-//! with the most give to those with the fewest, until no such move helps.
+//! For members with different subscriptions. Unassigned partitions go to the subscribers with the fewest partitions.
+//! Then, topic by topic, partitions move from the subscribers with the most to those with the fewest, until no move
+//! improves the balance.
 //!
-//! Topics with many partitions for each subscriber come first: they decide how much their subscribers must have at least.
+//! Topics with many partitions per subscriber come first, because they determine the minimum load of their subscribers.
 //!
 //! Source: `UniformHeterogeneousAssignmentBuilder`.
 
@@ -10,7 +11,7 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
 use super::{Draft, Topic};
 
-/// How often all topics are gone through. Twice is enough unless subscriptions overlap in long chains.
+/// Maximum passes over all topics. Two are enough unless subscriptions overlap in long chains.
 const ROUNDS_MAX: usize = 16;
 
 pub(super) fn complete(draft: &mut Draft) {
@@ -46,7 +47,7 @@ impl Topic {
     }
 }
 
-/// Gives the partitions of a topic that nobody has to its subscribers.
+/// Assigns the unassigned partitions of a topic to its subscribers.
 fn give_free(draft: &mut Draft, topic: usize) {
     let owners = draft.topics[topic].owners.iter().enumerate();
     let free = owners.filter(|(_, owner)| owner.is_none()).map(|(partition, _)| partition).collect::<Vec<_>>();
@@ -60,7 +61,8 @@ fn give_free(draft: &mut Draft, topic: usize) {
     }
 }
 
-/// Moves partitions of a topic from subscribers that have many partitions to those that have few; whether any moved.
+/// Moves partitions of a topic from subscribers with many partitions to subscribers with few. Returns whether any
+/// moved.
 fn balance(draft: &mut Draft, topic: usize) -> bool {
     let subscribers = draft.by_size(topic);
     let sizes = |member: Option<&usize>| member.map_or(0, |member| draft.sizes[*member]);
@@ -100,7 +102,7 @@ impl Draft {
     }
 }
 
-/// Those who take partitions: the one that has the fewest is next, of equals the one that stood first.
+/// The members that receive partitions. The member with the fewest is next; ties keep their original order.
 struct Takers(BinaryHeap<Reverse<(usize, usize, usize)>>);
 
 impl Takers {
@@ -114,7 +116,7 @@ impl Takers {
         )
     }
 
-    /// How many partitions the next one has, and who it is; it is taken to get one more.
+    /// Returns the partition count and the index of the next member, and counts one more partition for it.
     fn next(&mut self) -> (usize, usize) {
         let mut first = self.0.peek_mut().expect("a topic has subscribers");
         let Reverse((size, _, member)) = *first;
@@ -123,13 +125,13 @@ impl Takers {
     }
 }
 
-/// Those who give partitions: in each round everybody who has the most gives one.
+/// The members that give up partitions. In each round, every member with the most partitions gives up one.
 struct Givers {
-    /// Those who are not asked yet, the next one last.
+    /// The members that have not joined a round yet. The next one is last.
     rest: Vec<usize>,
     round: VecDeque<usize>,
     next: usize,
-    /// How many partitions those in the round had when it began.
+    /// The partition count of the round's members when the round began.
     size: usize,
 }
 
@@ -138,7 +140,7 @@ impl Givers {
         Self { rest: subscribers, round: VecDeque::new(), next: 0, size: 0 }
     }
 
-    /// Who gives next; it is taken to have given one.
+    /// Returns the next member, and assumes that it gives up one partition.
     fn next(&mut self, sizes: &[usize]) -> Option<usize> {
         if self.next == self.round.len() {
             self.size = if self.round.is_empty() { sizes[*self.rest.last()?] } else { self.size - 1 };
@@ -151,9 +153,9 @@ impl Givers {
         Some(self.round[self.next - 1])
     }
 
-    /// The last one has no partition of this topic.
+    /// Excludes the last returned member, which has no partition of this topic.
     ///
-    /// The first of the round takes its place: which of equals gives is then as in Kafka.
+    /// The round's first member takes its position, so that ties are broken as in Kafka.
     fn exclude_last(&mut self) {
         self.next -= 1;
         self.round.swap_remove_front(self.next);

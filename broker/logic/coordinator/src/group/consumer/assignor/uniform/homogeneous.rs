@@ -1,7 +1,8 @@
-//! All members subscribe to the same topics: each has a quota, keeps what fits into it and is filled up with what is free.
+//! For members with equal subscriptions. Each member has a quota. It keeps its partitions up to the quota, and gets
+//! unassigned partitions for the rest.
 //!
-//! If the partitions do not divide evenly, some quotas are larger by one. They go to those who have that many already, and for
-//! the rest to the last members.
+//! If the partitions do not divide evenly, some quotas are larger by one. These go first to members that already have
+//! that many partitions, and then to the last members.
 //!
 //! Source: `UniformHomogeneousAssignmentBuilder`.
 

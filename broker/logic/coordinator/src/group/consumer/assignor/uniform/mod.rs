@@ -26,7 +26,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Result<GroupAssignment, AssignorE
     Ok(draft.finish(group))
 }
 
-/// An assignment in the making. Members are numbers in the order of their ids.
+/// An assignment under construction. Members are indexes, in the order of their ids.
 struct Draft {
     /// How many partitions each member has.
     sizes: Vec<usize>,
@@ -37,12 +37,12 @@ struct Topic {
     id: Uuid,
     /// Members, ascending; never empty.
     subscribers: Vec<usize>,
-    /// Who has each partition.
+    /// The owner of each partition.
     owners: Vec<Option<usize>>,
 }
 
 impl Draft {
-    /// What the members have now, without the topics that they no longer subscribe to.
+    /// Starts from the members' current assignments, without the topics that they no longer subscribe to.
     ///
     /// In the records of Milena 0.8 and earlier, two members may have the same partition: the first keeps it.
     fn of(group: &GroupSpec<'_>) -> Result<Self, AssignorError> {
@@ -70,7 +70,7 @@ impl Draft {
         Ok(Self { sizes, topics: topics.into_values().collect() })
     }
 
-    /// Gives a partition to a member, away from the one that has it.
+    /// Assigns a partition to a member, and takes it from its previous owner.
     fn give(&mut self, topic: usize, partition: usize, member: usize) {
         if let Some(owner) = self.topics[topic].owners[partition].replace(member) {
             self.sizes[owner] -= 1;
