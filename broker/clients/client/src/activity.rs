@@ -1,14 +1,14 @@
-//! Asks a broker for its [`Activity`].
+//! Requests the [`Activity`] of a broker.
 
 pub use milena_metrics::activity::*;
 
 use crate::{Client, Error, To, check};
 
 impl Client {
-    /// What a broker does; `None` if it is no Milena.
+    /// Returns the activity of a broker, or `None` if it is not a Milena broker.
     ///
     /// # Errors
-    /// The broker does not answer, or the client lacks DESCRIBE on the cluster.
+    /// The broker does not respond, or the client lacks DESCRIBE on the cluster.
     pub async fn activity(&mut self, broker: i32) -> Result<Option<Activity>, Error> {
         let features = self.api_versions(To::Node(broker)).await?.supported_features;
         if !features.iter().any(|feature| feature.name.starts_with("milena.")) {
@@ -36,7 +36,7 @@ impl Client {
         Error { message, ..error }
     }
 
-    /// Asks the first Milena broker that responds. `false` if there is none.
+    /// Whether the first Milena broker that responds is joined to a Kafka cluster. `false` if none responds.
     async fn is_joined(&mut self) -> bool {
         let Ok(nodes) = self.cluster().await.map(|cluster| cluster.nodes.clone()) else { return false };
         for id in nodes.into_keys() {

@@ -1,6 +1,6 @@
 //! The nodes of a cluster, their log dirs, and their removal.
 //!
-//! All functions but [`log_dirs`] repeat their request as [`Client::operation`] does.
+//! All functions but [`log_dirs`] retry their request as [`Client::operation`] does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::client::{Client, Error, Node, To, check, error::code};
 
-/// The nodes that run, by id.
+/// The running nodes, by id.
 pub async fn alive(client: &mut Client) -> Result<BTreeMap<i32, Node>, Error> {
     client.operation("listNodes", async |client| Ok(client.cluster().await?.nodes.clone())).await
 }
@@ -33,7 +33,7 @@ pub async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
     done.await
 }
 
-/// Makes the cluster forget a controller.
+/// Removes the registration of a controller.
 pub async fn unregister_controller(client: &mut Client, id: i32) -> Result<(), Error> {
     let done = client.operation("unregisterController", async |client| {
         let response =

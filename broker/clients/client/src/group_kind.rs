@@ -46,7 +46,7 @@ impl GroupKind {
         }
     }
 
-    /// Sets where a group without members continues.
+    /// Sets the offsets at which a group without members resumes.
     pub async fn set_offsets(
         self,
         client: &mut Client,

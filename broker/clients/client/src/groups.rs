@@ -1,4 +1,4 @@
-//! What tools ask about groups, and what they do to them.
+//! Lists, describes and deletes groups, and reads and commits their offsets.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::client::{Client, Coordinated, Error, To, TopicPartition, by_topic, ch
 /// Types of groups, as tools show them.
 pub const GROUP_TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
 
-/// The groups of all brokers, by id; only those in one of these states and of one of these types, if any are named.
+/// Lists the groups of all brokers, sorted by id. `states` and `types` filter them, unless they are empty.
 pub async fn list(client: &mut Client, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, Error> {
     let brokers: Vec<i32> = client.cluster().await?.nodes.keys().copied().collect();
     let texts = |list: &[&str]| list.iter().map(|word| text(word)).collect::<Vec<StrBytes>>();
@@ -69,11 +69,11 @@ pub struct Group {
     pub assignor: String,
     /// `None` with the classic protocol.
     pub epochs: Option<Epochs>,
-    /// All present members.
+    /// The current members.
     pub members: Vec<Member>,
 }
 
-/// How often a group of the new protocol has changed.
+/// The epochs of a group that does not use the classic protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Epochs {
     /// The group epoch.
@@ -91,19 +91,19 @@ pub struct Member {
     pub instance_id: Option<String>,
     /// `client.id`
     pub client_id: String,
-    /// Its address as the coordinator sees it.
+    /// The member's address as the coordinator sees it.
     pub host: String,
     /// The topics that a member of a consumer group has subscribed to by name.
     pub topics: Vec<String>,
     /// The partitions that the member owns now.
     pub partitions: Vec<TopicPartition>,
-    /// Its epoch and what it is to own; `None` with the classic protocol.
+    /// The member epoch and the target assignment; `None` with the classic protocol.
     pub target: Option<(i32, Vec<TopicPartition>)>,
-    /// Whether it speaks the new protocol, in a group of the new protocol.
+    /// Whether the member uses the new protocol, in a group of the new protocol.
     pub is_upgraded: Option<bool>,
     /// The tasks that a member of a streams group runs, such as `0_1`.
     pub active_tasks: Vec<String>,
-    /// The tasks whose state it copies.
+    /// The tasks whose state the member replicates.
     pub standby_tasks: Vec<String>,
 }
 
@@ -311,7 +311,7 @@ pub(crate) fn commit_request(id: &str, positions: &Positions) -> OffsetCommitReq
         .with_topics(by_topic(positions).into_iter().map(topic).collect())
 }
 
-/// The first error in the answer to a commit.
+/// Returns the first error in an OffsetCommit response.
 pub(crate) fn check_commit(response: &OffsetCommitResponse) -> Result<(), Error> {
     response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|entry| check(entry.error_code, None))
 }

@@ -12,7 +12,7 @@ use crate::{
     share_groups,
 };
 
-/// Where a group of any kind continues.
+/// The positions of a group of any kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Standing {
     /// The committed offsets, or the start offsets of a share group.
@@ -22,7 +22,7 @@ pub struct Standing {
 }
 
 impl Standing {
-    /// Asks the coordinator of a group.
+    /// Reads the positions from the group's coordinator.
     pub async fn read(client: &mut Client, kind: GroupKind, id: &str) -> Result<Self, Error> {
         if kind != GroupKind::Share {
             return Ok(Self { positions: committed(client, id).await?, share_lags: None });
@@ -69,7 +69,7 @@ impl Progress<'_> {
     }
 }
 
-/// Asks for the committed offsets of a consumer group or streams group, and for the ends of its partitions.
+/// Requests the committed offsets of a consumer group or streams group, and the end offsets of its partitions.
 pub async fn of_group<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Progress<'a>>, Error> {
     let committed = committed(client, &group.id).await?;
     let owned = group.members.iter().flat_map(|member| &member.partitions);
@@ -80,7 +80,8 @@ pub async fn of_group<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<P
     Ok(combine(group, &committed, &ends))
 }
 
-/// The partitions of each member, those with the most partitions first; then the partitions without an owner.
+/// Lists the partitions of each member, beginning with the member that has the most; then the partitions without an
+/// owner.
 pub fn combine<'a>(group: &'a Group, committed: &Positions, ends: &BTreeMap<TopicPartition, i64>) -> Vec<Progress<'a>> {
     let entry = |partition: &TopicPartition, owner| Progress {
         partition: partition.clone(),

@@ -1,7 +1,8 @@
 //! A Kafka client that returns values. It works against Milena and against Apache Kafka.
 //!
-//! [`Client`] asks brokers and controllers, with Kafka's retries. [`groups`], [`lag`], [`producer`] and [`consumer`]
-//! build on it. Settings have the keys of Kafka's Java clients, and an [`Error`] has their class and message.
+//! [`Client`] sends requests to brokers and controllers, with Kafka's retries. [`groups`], [`lag`], [`producer`] and
+//! [`consumer`] build on it. Settings have the keys of Kafka's Java clients, and an [`Error`] has their class and
+//! message.
 //!
 //! Absent: options, printing and exit codes. Warnings go to a function of the caller.
 

@@ -1,4 +1,5 @@
-//! Asks brokers about their mirrors, and changes them. No function here repeats its request; [`Client::operation`] does that.
+//! Describes and changes the mirrors of a cluster. No function here retries its request; [`Client::operation`] does
+//! that.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,12 +15,13 @@ const MILENA_VERSION: i16 = 4;
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Client {
-    /// One mirror or all, merged from the answers of all brokers. A Kafka or an older Milena has none.
+    /// Describes one mirror or all, merged from the responses of all brokers. Apache Kafka and older Milena releases
+    /// have none.
     ///
-    /// A broker that does not answer becomes a trouble, and its partitions have no progress.
+    /// If a broker does not respond, each mirror gets an error, and that broker's partitions have no progress.
     ///
     /// # Errors
-    /// No broker answers, or the client lacks DESCRIBE on the cluster.
+    /// No broker responds, or the client lacks DESCRIBE on the cluster.
     pub async fn mirrors(&mut self, mirror: Option<&str>) -> Result<Vec<Mirror>, Error> {
         let request = Request::DescribeClusterMirrors { mirror: mirror.map(str::to_owned) };
         let (mut responses, mut silent) = (Vec::new(), Vec::new());
@@ -48,7 +50,7 @@ impl Client {
     /// Sends a request to any broker.
     ///
     /// # Errors
-    /// The broker refuses. `UnsupportedVersionException` if it is a Kafka or an older Milena.
+    /// The broker rejects the request. `UnsupportedVersionException` if it runs Apache Kafka or an older Milena.
     pub async fn call_mirror_api(&mut self, request: &Request) -> Result<Response, Error> {
         let request = encode(request, self.settings().operation_timeout)?;
         decode(self.call_own(To::Any, &request).await?.ok_or_else(unsupported)?)
@@ -57,7 +59,7 @@ impl Client {
     /// Makes all brokers copy topics, configs, ACLs and group offsets now. Returns the brokers that could not.
     ///
     /// # Errors
-    /// No server names the brokers.
+    /// The list of brokers cannot be read.
     pub async fn refresh_mirror(&mut self, mirror: &str) -> Result<BTreeMap<i32, Error>, Error> {
         let request = Request::RefreshClusterMirror { mirror: mirror.to_owned() };
         let request = encode(&request, self.settings().operation_timeout)?;
@@ -93,7 +95,7 @@ fn decode(body: Bytes) -> Result<Response, Error> {
     }
 }
 
-/// The values with equal keys, in the order of the keys. No list is empty.
+/// Groups the values by key, in the order of the keys. No list is empty.
 fn grouped<K: Ord, T>(values: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<Vec<T>> {
     let mut groups: BTreeMap<K, Vec<T>> = BTreeMap::new();
     for value in values {
@@ -132,7 +134,7 @@ fn merge_mirror(mut views: Vec<Mirror>) -> Option<Mirror> {
     Some(mirror)
 }
 
-/// A broker's metadata may be old, so the state is the one that most brokers report.
+/// A broker's metadata may be stale, so the state is the one that most brokers report.
 fn merge_topic(mut views: Vec<Topic>) -> Option<Topic> {
     let partitions: Vec<Partition> = views.iter_mut().flat_map(|view| std::mem::take(&mut view.partitions)).collect();
     let partitions = grouped(partitions, |partition| partition.index).into_iter().filter_map(merge_partition).collect();
@@ -142,7 +144,7 @@ fn merge_topic(mut views: Vec<Topic>) -> Option<Topic> {
     Some(Topic { partitions, configs, source_registry, ..topic })
 }
 
-/// If a former leader also reports its progress, the higher end counts.
+/// If a former leader also reports its progress, the report with the higher end offset wins.
 fn merge_partition(views: Vec<Partition>) -> Option<Partition> {
     let stop_offset = views.iter().find_map(|view| view.stop_offset);
     let parting = views.iter().find_map(|view| view.parting);

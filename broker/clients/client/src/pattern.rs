@@ -2,7 +2,7 @@
 
 use crate::client::Error;
 
-/// A `java.util.regex.Pattern`. A text that takes too many steps has no match.
+/// A `java.util.regex.Pattern`. If matching takes too many steps, the text does not match.
 #[derive(Debug)]
 pub struct Pattern(milena_jvm::Pattern);
 

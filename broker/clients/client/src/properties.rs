@@ -61,12 +61,12 @@ impl Properties {
         self.get(key).map_or(Ok(default), parse)
     }
 
-    /// A number of milliseconds. More than Kafka's requests can carry, 24 days, counts as that much.
+    /// A number of milliseconds. It is capped at 24 days, the maximum in Kafka's requests.
     pub fn time(&self, key: &str, default_ms: u64) -> Result<Duration, Error> {
         Ok(Duration::from_millis(self.number(key, default_ms)?.min(i32::MAX as u64)))
     }
 
-    /// The meaning of a value that must be one of these words.
+    /// Looks up the value in `choices`. Any other value is an error.
     pub fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Result<Option<T>, Error> {
         let Some(value) = self.get(key) else { return Ok(None) };
         let chosen = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(value.trim()));

@@ -1,6 +1,6 @@
 //! The replicas and leaders of partitions, and how they change (KIP-455, KIP-460).
 //!
-//! All functions but [`elect_leaders`] repeat their request as [`Client::operation`] does.
+//! All functions but [`elect_leaders`] retry their request as [`Client::operation`] does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,24 +16,24 @@ use crate::client::{Client, Error, To, TopicPartition, by_topic, check, error::c
 /// The replicas of partitions, the preferred leader first.
 pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 
-/// The reassignments under way.
+/// The reassignments in progress.
 pub type Ongoing = BTreeMap<TopicPartition, Reassignment>;
 
 /// The result of an election for each partition.
 pub type Elections = BTreeMap<TopicPartition, Result<(), Error>>;
 
-/// A reassignment under way.
+/// A reassignment in progress.
 #[derive(Debug)]
 pub struct Reassignment {
-    /// Old and new ones.
+    /// The old and the new replicas.
     pub replicas: Vec<i32>,
-    /// The new ones.
+    /// The replicas that are being added.
     pub adding: Vec<i32>,
-    /// Those that go when the new ones are in sync.
+    /// The replicas that are removed when the new ones are in sync.
     pub removing: Vec<i32>,
 }
 
-/// Lists the reassignments under way.
+/// Lists the reassignments in progress.
 pub async fn ongoing(client: &mut Client) -> Result<Ongoing, Error> {
     let listed = client.operation("listPartitionReassignments", async |client| {
         let response =
@@ -54,12 +54,12 @@ pub async fn ongoing(client: &mut Client) -> Result<Ongoing, Error> {
     Ok(ongoing)
 }
 
-/// The replicas of those of these topics that exist.
+/// The replicas of these topics. Topics that do not exist are skipped.
 pub async fn assignment(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, Error> {
     describe(client, topics, |entry| entry.replica_nodes).await
 }
 
-/// The in-sync replicas of those of these topics that exist.
+/// The in-sync replicas of these topics. Topics that do not exist are skipped.
 pub async fn in_sync_replicas(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, Error> {
     describe(client, topics, |entry| entry.isr_nodes).await
 }
@@ -99,7 +99,7 @@ pub fn changes<'a>(
     AlterPartitionReassignmentsRequest::default().with_topics(topics.collect())
 }
 
-/// Sends such a request, and returns the partitions that were refused.
+/// Sends the request, and returns the partitions that were rejected.
 pub async fn alter(
     client: &mut Client,
     request: AlterPartitionReassignmentsRequest,

@@ -11,7 +11,7 @@ use milena_protocol::{
 
 use crate::client::Error;
 
-/// The most that one batch may hold after decompression.
+/// Maximum size of one batch after decompression.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// A record batch, or a message of the old formats.
@@ -49,7 +49,7 @@ impl<'a> Record<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The batch at the start of `bytes`; `None` if it is cut off.
+    /// Parses the batch at the start of `bytes`; `None` if it is truncated.
     pub fn parse(bytes: &'a [u8]) -> Result<Option<Self>, Error> {
         let batch = match BatchView::parse(bytes) {
             Err(BatchError::OldMagic { .. }) => MessageView::parse(bytes).map(Self::Old),
@@ -69,7 +69,7 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The number of the format.
+    /// The version of the message format.
     pub fn magic(&self) -> i8 {
         match self {
             Self::Current(_) => 2,
@@ -95,12 +95,12 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The records. Compressed ones are unpacked into `scratch`.
+    /// The records. Compressed records are decompressed into `scratch`.
     pub fn records(&self, scratch: &'a mut Vec<u8>) -> Result<Records<'a>, Error> {
         self.records_up_to(DECOMPRESSED_BYTES_MAX, scratch)
     }
 
-    /// As [`Self::records`], but it is an error if they unpack to more than `bytes_max`.
+    /// Like [`Self::records`], but fails if the decompressed size exceeds `bytes_max`.
     pub fn records_up_to(&self, bytes_max: usize, scratch: &'a mut Vec<u8>) -> Result<Records<'a>, Error> {
         let (header, timestamp_type) = (self.header(), self.timestamp_type());
         let bytes = match (self, self.codec()?) {
@@ -141,10 +141,10 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The records of a batch. An error ends them.
+/// The records of a batch. The iterator ends after an error.
 pub type Records<'a> = Box<dyn Iterator<Item = Result<Record<'a>, Error>> + 'a>;
 
-/// The error for bytes that are no valid records.
+/// The error for bytes that are not valid records.
 pub fn corrupt(why: impl Display) -> Error {
     Error::local("CorruptRecordException", why.to_string())
 }

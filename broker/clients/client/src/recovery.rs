@@ -1,4 +1,4 @@
-//! Asks a broker for the way out of partitions that wait, and has it take that way.
+//! The RecoverPartitions request: a broker plans and executes the recovery of partitions that need an operator.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ pub use milena_integrity::recovery::*;
 
 use crate::client::{Client, Error, OwnRequest, To};
 
-/// No broker with a lower `milena.version` has this request. Some with this one close the connection instead.
+/// No broker with a lower `milena.version` has this request. Some brokers with this version lack it too, and close the
+/// connection.
 const MILENA_VERSION: i16 = 7;
 /// A broker responds after ten seconds at the latest.
 const RESPONSE_TIME: Duration = Duration::from_secs(30);
@@ -17,7 +18,8 @@ impl Client {
     /// Sends RecoverPartitions until the work has ended, so it never returns [`Response::Running`].
     ///
     /// # Errors
-    /// The broker refuses. It is a retriable error if the broker is a Kafka or an older Milena, because another broker may serve.
+    /// The broker rejects the request. The error is retriable if the broker runs Apache Kafka or an older Milena,
+    /// because another broker may support the request.
     pub async fn recover(&mut self, broker: i32, request: &Request) -> Result<Response, Error> {
         let invalid =
             |why: String| Error::local("InvalidRequestException", format!("The response cannot be read: {why}"));

@@ -1,4 +1,4 @@
-//! What tools ask about share groups (KIP-932), and what they do to them.
+//! Describes share groups (KIP-932), and reads, sets and deletes their offsets.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::{
     groups::{Committed, Epochs, Group, Member},
 };
 
-/// How far a share group has come in one partition.
+/// The progress of a share group in one partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SharePosition {
     /// The first offset that is not finished. `None` before the first fetch.

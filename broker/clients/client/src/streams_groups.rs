@@ -1,4 +1,4 @@
-//! What tools ask about streams groups (KIP-1071). Their offsets are those of [`groups`](crate::groups).
+//! Describes streams groups (KIP-1071). For their offsets, see [`groups`](crate::groups).
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::{
 pub struct StreamsGroup {
     /// The coordinator's node id.
     pub coordinator: i32,
-    /// The coordinator's answer.
+    /// The coordinator's response.
     pub described: DescribedGroup,
 }
 
@@ -28,7 +28,8 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<StreamsGroup, Err
     send_request(client, id, StreamsGroupDescribeRequest::default()).await
 }
 
-/// Also asks for the stored description of the topology. A broker with only version 0 answers as if it had not been asked.
+/// Like [`describe`], but also requests the stored description of the topology. A broker that has only version 0 omits
+/// it.
 pub async fn describe_topology(client: &mut Client, id: &str) -> Result<StreamsGroup, Error> {
     let request = StreamsGroupDescribeRequest { include_topology_description: true, ..Default::default() };
     send_request(client, id, request).await

@@ -1,4 +1,4 @@
-//! The configs that slow a reassignment down (KIP-73): rates on brokers, lists of replicas on topics.
+//! The configs that throttle a reassignment (KIP-73): rates on brokers, lists of replicas on topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,24 +16,24 @@ use crate::{
 pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
 /// Bytes a second that a broker receives for throttled replicas.
 pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
-/// The replicas of a topic that send slowly.
+/// The replicas of a topic that are throttled as leaders.
 pub const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
-/// The replicas of a topic that receive slowly.
+/// The replicas of a topic that are throttled as followers.
 pub const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
 /// The brokers that have a partition, and those that copy it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Transfer {
-    /// The brokers that have it.
+    /// The brokers that have the partition.
     pub sources: Vec<i32>,
-    /// The brokers that copy it.
+    /// The brokers that copy the partition.
     pub destinations: Vec<i32>,
 }
 
 /// Transfers by partition.
 pub type Transfers = BTreeMap<TopicPartition, Transfer>;
 
-/// The transfers that are under way once `wanted` has begun.
+/// The transfers that are in progress once the reassignment `wanted` has begun.
 pub fn transfers(ongoing: &Ongoing, current: &Assignment, wanted: &Assignment) -> Transfers {
     let without = |all: &[i32], some: &[i32]| all.iter().copied().filter(|id| !some.contains(id)).collect::<Vec<_>>();
     let at_rest = current.iter().map(|(partition, replicas)| (partition, replicas.clone(), replicas));
@@ -64,18 +64,18 @@ pub async fn list_replicas(client: &mut Client, transfers: &Transfers) -> Result
     Ok(())
 }
 
-/// The owner of configs.
+/// A config resource.
 #[derive(Debug, Clone, Copy)]
 pub enum Resource<'a> {
     /// The topic of this name.
     Topic(&'a str),
-    /// The broker of this id, which must run.
+    /// The broker with this id, which must be running.
     Broker(i32),
 }
 
 /// Sets keys, and deletes those without a value.
 pub async fn alter(client: &mut Client, resource: Resource<'_>, changes: &[(&str, Option<&str>)]) -> Result<(), Error> {
-    // Kafka's tool repeats only a request that has not reached its node.
+    // Kafka's tool retries only a request that has not reached its node.
     let at_once = |error: Error| if error.code.is_none_or(|it| it == NOT_CONTROLLER) { error } else { error.at_once() };
     let attempt = async |client: &mut Client| try_to_alter(client, resource, changes).await.map_err(at_once);
     client.operation("incrementalAlterConfigs", attempt).await

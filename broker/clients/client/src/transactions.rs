@@ -18,11 +18,11 @@ const ID_NOT_FOUND: i16 = 105;
 /// Which transactions ListTransactions shows.
 #[derive(Debug)]
 pub struct Filter<'a> {
-    /// Only those that have run longer; -1 for all.
+    /// Only transactions that have run longer than this; -1 for all.
     pub duration_ms: i64,
     /// Only transactional ids that match this regular expression.
     pub pattern: Option<&'a str>,
-    /// Only those of these producer ids, if any are named.
+    /// Only the transactions of these producer ids, unless the list is empty.
     pub producers: &'a [i64],
 }
 
@@ -68,10 +68,10 @@ pub fn partitions(state: &TransactionState) -> Vec<TopicPartition> {
     topics.flat_map(|topic| topic.partitions.iter().map(|it| TopicPartition::new(&topic.topic, *it))).collect()
 }
 
-/// The producers that each partition knows.
+/// The active producers of each partition.
 pub type Producers = BTreeMap<TopicPartition, Vec<ProducerState>>;
 
-/// The producers that partitions know, asked of their leaders or of one replica.
+/// Requests the active producers of partitions from their leaders, or from the replicas on `broker`.
 pub async fn producers(client: &mut Client, of: &[TopicPartition], broker: Option<i32>) -> Result<Producers, Error> {
     let places = match broker {
         Some(broker) => BTreeMap::from([(broker, of.iter().collect())]),
@@ -97,7 +97,7 @@ pub async fn producers(client: &mut Client, of: &[TopicPartition], broker: Optio
     Ok(found)
 }
 
-/// Producers with a transaction that has not moved since then.
+/// The producers that have an open transaction, and whose last timestamp is before `since`.
 pub fn old(producers: Producers, since: i64) -> impl Iterator<Item = (TopicPartition, ProducerState)> {
     let all = producers
         .into_iter()
@@ -105,7 +105,7 @@ pub fn old(producers: Producers, since: i64) -> impl Iterator<Item = (TopicParti
     all.filter(move |(_, producer)| producer.current_txn_start_offset >= 0 && producer.last_timestamp < since)
 }
 
-/// Those of these open transactions that no coordinator knows, and so none will end.
+/// The hanging transactions among `open`: no coordinator knows them, so they will never end.
 pub async fn hanging(
     client: &mut Client,
     open: &[(TopicPartition, ProducerState)],

@@ -1,4 +1,4 @@
-//! Asks the leader of a partition to compare its replicas.
+//! The request that makes the leader of a partition compare its replicas.
 
 use std::time::Duration;
 
@@ -8,14 +8,16 @@ use crate::client::{Client, Error, OwnRequest, To};
 
 /// The first `milena.version` with this request.
 const MILENA_VERSION: i16 = 5;
-/// A broker answers after ten seconds at the latest.
+/// A broker responds after ten seconds at the latest.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
-    /// Begins the comparison, or waits for it. Returns `None` while it goes on; without another call it ends.
+    /// Starts the comparison, or waits for it. Returns `None` while it is running. The comparison stops unless the
+    /// caller calls again.
     ///
     /// # Errors
-    /// The broker refuses, or does not lead the partition. `UnsupportedVersionException` if it is a Kafka or an older Milena.
+    /// The broker rejects the request, or does not lead the partition. `UnsupportedVersionException` if it runs Apache
+    /// Kafka or an older Milena.
     pub async fn verify(&mut self, leader: i32, request: &Request) -> Result<Option<Verification>, Error> {
         let invalid =
             |why: String| Error::local("InvalidRequestException", format!("The response cannot be read: {why}"));

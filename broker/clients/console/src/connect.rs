@@ -31,7 +31,7 @@ const CHANGE_TIME: Duration = Duration::from_secs(30);
 pub struct Connect {
     service: Service,
     urls: Vec<String>,
-    /// The place in `urls` of the worker that has answered last.
+    /// The index in `urls` of the worker that responded last.
     first: Arc<AtomicUsize>,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Connector {
     pub(crate) group: String,
     /// Each key of the config, and its value unless that may be a secret.
     pub(crate) config: BTreeMap<String, Option<String>>,
-    /// What the worker has sent, with all secrets.
+    /// The worker's response, with all secrets.
     response: Value,
 }
 
@@ -73,7 +73,7 @@ impl State {
     }
 }
 
-/// How a connector or a task fares.
+/// The status of a connector or a task.
 pub(crate) struct Status {
     pub(crate) state: State,
     pub(crate) worker: String,
@@ -83,11 +83,12 @@ pub(crate) struct Status {
 /// Why a connector or a task has failed.
 pub(crate) struct Exceptions {
     pub(crate) classes: String,
-    /// With their messages, which may quote records, but no secret of the config. `None` if the secrets are unknown.
+    /// The exceptions with their messages, which may quote records, but no secret of the config. `None` if the secrets
+    /// are unknown.
     pub(crate) whole: Option<String>,
 }
 
-/// What the console asks a worker to do with a connector.
+/// An action on a connector that the console sends to a worker.
 #[derive(Clone, Copy)]
 pub(crate) enum Order {
     Pause,
@@ -167,7 +168,8 @@ impl Connect {
         self.send(method, &format!("/connectors/{}/{end}", escaped(name)), CHANGE_TIME).await.map(drop)
     }
 
-    /// Asks the workers in turn, beginning with the one that has answered last. A worker's own message may repeat a config, so no error has it.
+    /// Tries the workers in turn, beginning with the one that responded last. Errors omit the worker's own message,
+    /// because it may quote a config.
     async fn send(&self, method: &'static str, path: &str, time: Duration) -> Result<Value, Error> {
         let (mut reasons, first) = (Vec::new(), self.first.load(Ordering::Relaxed));
         for index in (first..self.urls.len()).chain(0..first) {
@@ -195,7 +197,7 @@ impl Connector {
         self.tasks.values().map(|task| task.state).fold(self.status.state, State::min)
     }
 
-    /// `passwords` is that of [`Config::new`].
+    /// For `passwords`, see [`Config::new`].
     fn read(name: &str, response: &Value, passwords: Option<&BTreeSet<String>>) -> Self {
         let (config, status) = (Config::new(&response["info"]["config"], passwords), &response["status"]);
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

@@ -1,7 +1,7 @@
 //! Decodes the keys and values of one page or export, within a budget of lookups and time.
 //!
-//! Decoding never waits. It notes the schemas that it lacks; the caller then calls [`Decoder::fetch`] and reads again.
-//! Plain data can begin like a schema's id, so a schema counts only if it decodes all bytes.
+//! Decoding never waits. It records which schemas are missing; the caller then calls [`Decoder::fetch`] and reads
+//! again. Plain data can begin like a schema's id, so a schema counts only if it decodes all bytes.
 
 use std::{
     cmp::Reverse,
@@ -23,7 +23,7 @@ const WANTED_MAX: usize = 1000;
 /// After decoding for this long, a reader lets other requests run.
 const TURN: Duration = Duration::from_millis(250);
 
-/// What a page or an export may still spend.
+/// The remaining lookups and time of a page or an export.
 #[derive(Clone, Copy)]
 pub(crate) struct Budget {
     /// Lookups for bytes that probably begin with an id.
@@ -43,7 +43,7 @@ impl Budget {
     pub(crate) const EXPORT: Self =
         Self { likely_lookups: 200, other_lookups: 20, waiting: Duration::from_secs(30), decoding: Duration::MAX };
 
-    /// The lookups of this kind that are left. `None` if there are none, or no time for them.
+    /// The remaining lookups of this kind. `None` if no lookups or no time are left.
     fn lookups(&mut self, is_likely: bool) -> Option<&mut usize> {
         let left = if is_likely { &mut self.likely_lookups } else { &mut self.other_lookups };
         (*left > 0 && !self.waiting.is_zero()).then_some(left)
@@ -101,7 +101,7 @@ pub(crate) struct Decoder {
     wanted: BTreeMap<Lookup, (bool, usize)>,
     /// The time of decoding since the last pause.
     busy: Duration,
-    /// The first reason for which a record was left without its schema.
+    /// The first reason why a record could not be decoded with its schema.
     pub(crate) problem: Option<String>,
 }
 
@@ -155,7 +155,7 @@ impl Decoder {
         true
     }
 
-    /// Whether the caller should let other requests run. A few bytes can decode to very much JSON.
+    /// Whether the caller should let other requests run. A few bytes can decode to a large amount of JSON.
     pub(crate) fn needs_pause(&mut self) -> bool {
         self.busy > TURN && !mem::take(&mut self.busy).is_zero()
     }

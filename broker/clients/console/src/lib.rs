@@ -6,8 +6,8 @@
 //! A request passes `gate`, which applies `policy` and `sessions`. A file in `pages` then calls `kafka` with the user's
 //! `pool`, and renders the result with `view` and `form`. Links are relative, so any path prefix works.
 //!
-//! The console has no access to the broker's internals, and stores no files. Beside Kafka it asks only a schema registry,
-//! an identity provider and the workers of Kafka Connect.
+//! The console has no access to the broker's internals, and stores no files. Besides Kafka, it connects only to a
+//! schema registry, an identity provider and the workers of Kafka Connect.
 
 mod command;
 mod connect;

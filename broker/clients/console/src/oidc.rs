@@ -1,7 +1,7 @@
 //! Sign-in with OpenID Connect: the authorization code flow with PKCE.
 //!
-//! A sign-in that has begun lives only in a cookie, so strangers cannot fill the console's memory. The state, the nonce and the
-//! code verifier all derive from the secret in that cookie.
+//! A pending sign-in is stored only in a cookie, so unauthenticated clients cannot fill the console's memory. The
+//! state, the nonce and the code verifier all derive from the secret in that cookie.
 
 mod grant;
 mod provider;
@@ -44,7 +44,7 @@ pub struct Oidc {
 /// Why a sign-in or a refresh has failed. The reason has no token and no secret.
 pub(crate) struct Failure {
     pub(crate) reason: String,
-    /// Whether the provider has neither delivered nor refused, so that a retry may succeed.
+    /// Whether the provider has neither issued tokens nor rejected the request, so that a retry may succeed.
     pub(crate) is_outage: bool,
 }
 
@@ -95,7 +95,7 @@ impl Oidc {
         }))
     }
 
-    /// Returns the address at which the browser signs in. `link` is that of the console, and `secret` that of the cookie.
+    /// Returns the URL at which the browser signs in. `link` is the console's URL, and `secret` is the cookie's secret.
     pub(crate) async fn begin(&self, link: &str, secret: &str) -> Result<String, Failure> {
         let provider = Provider::discover(self).await?;
         let own = [
@@ -113,7 +113,7 @@ impl Oidc {
         Ok(with_query(&provider.authorization, own.iter().copied().chain(more)))
     }
 
-    /// Checks what the browser brings back from the provider, and exchanges its code for tokens.
+    /// Checks the authorization response that the browser brings from the provider, and exchanges its code for tokens.
     pub(crate) async fn finish(&self, link: &str, secret: &str, response: &Request) -> Result<Rc<Grant>, Failure> {
         let text = |name| response.parameter(name).unwrap_or_default();
         if secret.is_empty() || !is_same(&state_of(secret), &text("state")) {

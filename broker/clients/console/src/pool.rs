@@ -149,7 +149,7 @@ impl Pool {
         self.denials.take();
     }
 
-    /// Like [`Self::read`], but asks several brokers concurrently. A dead broker affects only its own result.
+    /// Like [`Self::read`], but queries several brokers concurrently. A dead broker affects only its own result.
     pub(crate) async fn read_each<T>(
         &self,
         brokers: impl IntoIterator<Item = i32>,

@@ -1,4 +1,5 @@
-//! What a user may do, and which actions a page then offers. `kafka::rights` asks the brokers.
+//! The rights of a user, and the actions that a page offers with them. `kafka::rights` requests the rights from the
+//! brokers.
 
 use std::{cell::Cell, time::Instant};
 
@@ -32,7 +33,7 @@ impl Allowed {
         self.0 & (1 << operation as u8) != 0
     }
 
-    /// Whether a request is worth trying.
+    /// Whether the operation is allowed, or the rights are unknown.
     pub(crate) fn may(self, operation: Operation) -> bool {
         self.0 < 0 || self.has(operation)
     }
@@ -52,16 +53,16 @@ pub(crate) fn denial(operation: Operation, resource: &str) -> Error {
 pub(crate) struct Known {
     pub(crate) since: Option<Instant>,
     pub(crate) cluster: Allowed,
-    /// On at least one topic, once a page has asked.
+    /// The rights on at least one topic. `None` until a page needs them.
     pub(crate) any_topic: Option<Allowed>,
 }
 
 /// The user's rights on the resources of one page.
 #[derive(Default)]
 pub(crate) struct Rights {
-    /// On its topic or its group.
+    /// The rights on the page's topic or group.
     pub(crate) resource: Cell<Allowed>,
-    /// On at least one topic. The names that an ACL's prefix would allow are unknown.
+    /// The rights on at least one topic. The names that a prefixed ACL would allow are unknown.
     pub(crate) any_topic: Cell<Allowed>,
 }
 

@@ -1,4 +1,4 @@
-//! Requests to the servers that the console asks beside Kafka: an identity provider, and the workers of Kafka Connect.
+//! Requests to servers other than Kafka: an identity provider, and the workers of Kafka Connect.
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
@@ -36,7 +36,8 @@ impl Service {
         Self { authorization: Some(format!("Basic {}", STANDARD.encode(user_info))), ..self }
     }
 
-    /// Sends a request on a blocking thread, and returns the status and the JSON of the answer. Other text counts as `null`.
+    /// Sends a request on a blocking thread, and returns the status and the JSON of the response. A body that is not
+    /// JSON counts as `null`.
     pub(crate) async fn send(
         &self,
         method: &'static str,
@@ -47,7 +48,7 @@ impl Service {
         let (authorization, url, deadline) = (self.authorization.clone(), url.to_owned(), Instant::now() + time);
         let request = async {
             let turn = Arc::clone(&self.turns).acquire_owned().await;
-            // The thread must end with the request, or a server that hangs would keep every turn.
+            // The thread must end when the request times out, or a hanging server would hold all permits.
             let rest = self.rest.within(deadline.saturating_duration_since(Instant::now()));
             let sent = spawn_blocking(move || {
                 let _turn = turn;
@@ -72,7 +73,7 @@ pub(crate) fn value<'a>(properties: &'a Properties, key: &str) -> Option<&'a str
     properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
 }
 
-/// Refuses a key with this prefix that is neither known nor one of `ssl.*`. A mistyped key could switch a protection off.
+/// Rejects a key with this prefix that is neither known nor one of `ssl.*`. A mistyped key could disable a protection.
 pub(crate) fn check_keys(properties: &Properties, prefix: &str, known: &[&str]) -> Result<(), String> {
     let mut names = properties.keys().filter_map(|key| key.strip_prefix(prefix));
     let unknown = names.find(|name| !known.contains(name) && !name.starts_with("ssl."));

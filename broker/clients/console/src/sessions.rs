@@ -82,7 +82,7 @@ impl<T> Sessions<T> {
     }
 }
 
-/// Logins that have failed or are under way, oldest first.
+/// Logins that have failed or are in progress, oldest first.
 #[derive(Default)]
 pub(crate) struct Attempts(VecDeque<(Instant, IpAddr)>);
 

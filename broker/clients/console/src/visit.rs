@@ -54,7 +54,7 @@ pub(crate) struct Health {
 #[derive(Default)]
 pub(crate) struct Job {
     pub(crate) task: RefCell<Option<AbortHandle>>,
-    /// The moves that are done, and all moves.
+    /// The number of finished moves, and the total number.
     pub(crate) moves: Cell<(usize, usize)>,
 }
 

@@ -138,7 +138,8 @@ async fn may_read_group(client: &mut Client, group: &str) -> Result<bool, Error>
     Ok(client.call(To::Any, |_| request).await?.error_code != GROUP_AUTHORIZATION_FAILED)
 }
 
-/// Asks any broker, which checks authorization first. InitProducerId would fence the running producer.
+/// Sends DescribeTransactions to any broker, which checks authorization first. InitProducerId would fence the running
+/// producer.
 async fn may_describe_transactions(client: &mut Client, id: &str) -> Result<bool, Error> {
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
     let states = client.call(To::Any, |_| request).await?.transaction_states;

@@ -24,7 +24,7 @@ const DEFAULTS: [(&str, &str); 3] =
 /// The outcome of `milena doctor`.
 #[derive(Debug, Clone)]
 pub struct Diagnosis {
-    /// Whether a bootstrap server has answered Metadata.
+    /// Whether a bootstrap server has responded to Metadata.
     pub is_connected: bool,
     /// The findings. Their commands contain the cluster's address.
     pub report: Report,
@@ -45,7 +45,7 @@ impl Diagnosis {
     }
 }
 
-/// Runs all checks as a client with these properties. `on_step` gets a few words about each step.
+/// Runs all checks as a client with these properties. Calls `on_step` with a short description of each step.
 ///
 /// # Errors
 /// Fails if an address or a property is malformed, or if a file that a property names cannot be read.
@@ -93,14 +93,14 @@ pub async fn diagnose(
     let scope =
         Scope { application: &application, free_disk_percent: arguments.min_free_disk, unusable, watch, on_step };
     let mut of_cluster = cluster::examine_with(&mut client, &scope).await;
-    // The other tools read only Java's form.
+    // The other tools read only the keys of Java clients.
     let name =
         |file: &PathBuf| if is_translated { "JAVA.properties".to_owned() } else { word(&file.to_string_lossy()) };
     let file = arguments.command_config.as_ref().map(|file| format!(" --command-config {}", name(file)));
     of_cluster.name_servers(&format!("--bootstrap-server {}{}", word(&entrance.to_string()), file.unwrap_or_default()));
     report.append(of_cluster);
 
-    // A producer or a consumer needs no permission to look at the cluster.
+    // A producer or a consumer needs no permission to describe the cluster.
     if is_about_client {
         report.excuse("uthorization failed");
     }

@@ -1,7 +1,7 @@
 //! Every kind of finding. An id never changes: scripts and alerts rely on it.
 //! `docs/doctor-reference.md` has a row for each one.
 //!
-//! A cause stands before its effects, and the report keeps this order.
+//! A cause is listed before its effects, and the report keeps this order.
 
 use crate::report::{
     Kind,
@@ -22,7 +22,7 @@ pub(crate) mod schemas;
 pub(crate) mod scrubbing;
 pub(crate) mod symptoms;
 
-/// Returns the place of a kind in the list.
+/// Returns the index of a kind in the list.
 pub(crate) fn rank(id: &str) -> Option<usize> {
     all().position(|kind| kind.id == id)
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs};
 
 use milena_client::Error;
 
-/// Adds Java's key for each of librdkafka's. A key that the file has in Java's form stays.
+/// Adds the Java key for each librdkafka key. A Java key that is already set is not changed.
 pub(crate) fn translate(properties: &mut BTreeMap<String, String>) -> Result<(), Error> {
     let get = |key: &str| properties.get(key).map(|value| value.trim().to_owned());
     let mut java = Vec::new();
@@ -24,7 +24,7 @@ pub(crate) fn translate(properties: &mut BTreeMap<String, String>) -> Result<(),
         ("ssl.certificate.location", "ssl.certificate.pem", "ssl.keystore.certificate.chain", "ssl.keystore.type"),
         ("ssl.key.location", "ssl.key.pem", "ssl.keystore.key", "ssl.keystore.type"),
     ] {
-        // With `probe`, librdkafka takes the system's authorities, as Java does without a truststore.
+        // With `probe`, librdkafka uses the system's CA certificates, as Java does without a truststore.
         let path = get(file).filter(|path| path != "probe");
         let pem = path.map(|path| fs::read_to_string(&path).map_err(|error| format!("{file}={path}: {error}")));
         let pem = pem.transpose().map_err(|reason| Error::local("InvalidConfigurationException", reason))?;

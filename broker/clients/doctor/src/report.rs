@@ -61,7 +61,7 @@ pub struct Skipped {
     pub check: &'static str,
     /// The reason why the check is incomplete.
     pub reason: String,
-    /// False if the check does not apply to this cluster or to this question. The exit code then ignores it.
+    /// False if the check does not apply to this cluster or to this client. The exit code then ignores it.
     pub is_needed: bool,
     /// All parts of the reason. `reason` shows only the first ones.
     gaps: Vec<String>,
@@ -76,7 +76,7 @@ pub struct Report {
     pub skipped: Vec<Skipped>,
     /// The names of the checks that ran completely.
     pub checked: Vec<&'static str>,
-    /// When a scrub has last found each partition equal. A partition that was never verified is absent.
+    /// When a scrub last found the replicas of each partition equal. A partition that was never verified is absent.
     pub verified: BTreeMap<String, Timestamp>,
 }
 
@@ -118,12 +118,12 @@ impl Report {
         self.verified.extend(other.verified);
     }
 
-    /// Notes that a check could not run.
+    /// Records that a check could not run.
     pub fn skip(&mut self, check: &'static str, reason: impl Display) {
         self.add(check, Vec::new(), vec![reason.to_string()]);
     }
 
-    /// Marks the incomplete checks whose gaps all contain `words` as not needed.
+    /// Marks an incomplete check as not needed if all of its reasons contain `words`.
     pub(crate) fn excuse(&mut self, words: &str) {
         for skipped in &mut self.skipped {
             skipped.is_needed &= !skipped.gaps.iter().all(|gap| gap.contains(words));

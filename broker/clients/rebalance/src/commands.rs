@@ -156,7 +156,7 @@ fn run(command: impl Future<Output = Result<(), Error>>) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Connects to the cluster. Fails at once if no server answers; later requests are retried for a minute.
+/// Connects to the cluster. Fails at once if no server responds; later requests are retried for a minute.
 async fn connect(
     client_id: &str,
     servers: &[String],

@@ -156,8 +156,8 @@ impl Decommission {
     }
 }
 
-/// Says why a controller stays registered. That is no failure: the node has neither a vote nor replicas. A cluster below
-/// `metadata.version` 33 cannot unregister a controller, so there is nothing to say.
+/// Returns a note that says why a controller stays registered. That is not a failure, because the node is no longer a
+/// voter and has no replicas. A cluster below `metadata.version` 33 cannot unregister a controller, so it gets no note.
 fn note_of_controller(id: i32, error: &Error) -> Option<String> {
     let is_settled = error.is(CONTROLLER_ID_NOT_REGISTERED) || error.is_unsupported_version();
     (!is_settled).then(|| {
@@ -229,7 +229,7 @@ async fn await_majority(client: &mut Client, id: i32) -> Result<(), Error> {
     let mut since = None;
     loop {
         let voters = voters(client).await?;
-        // The leader's own timestamp is its current time. An answer without the leader has no timestamps.
+        // The leader's own timestamp is its current time. A response without the leader has no timestamps.
         since = since.or(voters.iter().map(|voter| voter.last_fetch_timestamp).max().filter(|now| *now >= 0));
         match check_majority(&voters, id, since.unwrap_or(i64::MAX)) {
             Err(_) if voters.len() > 1 && Instant::now() < give_up => sleep(VOTER_TIMEOUT / 25).await,

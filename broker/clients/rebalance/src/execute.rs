@@ -74,7 +74,7 @@ pub async fn execute(
     };
     cancel(client, &plan.cancelled).await?;
     let mut waiting: Vec<&Move> = plan.moves.iter().collect();
-    // The planned bytes of each move under way. They are unknown for the moves of an earlier run.
+    // The planned bytes of each move in progress. They are unknown for the moves of an earlier run.
     let mut active: BTreeMap<&TopicPartition, Option<u64>> = plan.running.iter().map(|name| (name, None)).collect();
     let mut progress = Progress { moves: waiting.len() + active.len(), ..Progress::default() };
     let (mut skipped, mut bytes_done) = (Vec::new(), 0);
@@ -148,7 +148,8 @@ async fn refuse_if_cancelled(client: &mut Client, mut ended: Ongoing) -> Result<
     Ok(())
 }
 
-/// Leaves a move running if only its new replicas are in sync. With unclean elections, the controller would drop their records.
+/// Cancels reassignments, except those of which only the new replicas are in sync. With unclean elections, the
+/// controller would drop their records.
 async fn cancel(client: &mut Client, partitions: &[TopicPartition]) -> Result<(), Error> {
     let mut unclean = Vec::new();
     for chunk in partitions.chunks(PARTITIONS_MAX) {

@@ -38,7 +38,7 @@ pub(crate) struct Partition {
     pub(crate) leader: Option<i32>,
     /// The size of its largest replica.
     pub(crate) bytes: u64,
-    /// Whether a reassignment is under way.
+    /// Whether a reassignment is in progress.
     pub(crate) is_moving: bool,
     /// The brokers that get a replica by that reassignment.
     pub(crate) adding: Vec<i32>,

@@ -26,7 +26,7 @@ pub struct Plan {
     pub throttled_topics: Vec<String>,
     /// Brokers with a throttled rate that no topic uses. It is removed at the end.
     pub throttled_brokers: Vec<i32>,
-    /// Whether a rebalance copies nothing only because the disks lack room.
+    /// Whether a rebalance copies nothing only because there is not enough disk space.
     pub lacks_space: bool,
     /// Messages about the limitations of the plan.
     pub notes: Vec<String>,
@@ -51,9 +51,9 @@ pub struct BrokerChange {
     pub id: i32,
     /// `broker.rack`
     pub rack: Option<String>,
-    /// Its load once the running reassignments have ended.
+    /// The broker's load once the running reassignments have ended.
     pub before: Load,
-    /// Its load after the plan.
+    /// The broker's load after the plan.
     pub after: Load,
 }
 
@@ -62,7 +62,7 @@ pub struct BrokerChange {
 pub struct Load {
     /// The number of replicas.
     pub replicas: usize,
-    /// The number of partitions that prefer it as their leader.
+    /// The number of partitions whose preferred leader is the broker.
     pub leaders: usize,
     /// The size of the replicas.
     pub bytes: u64,

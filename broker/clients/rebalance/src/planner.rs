@@ -1,7 +1,8 @@
 //! Decides which brokers get which replicas. This module does no IO.
 //!
 //! The planner changes a model of the cluster one replica at a time; the plan is the difference at the end. Only open
-//! brokers with room get replicas. `rebalance` and `empty` do not change a partition that is moving or has no leader.
+//! brokers with enough disk space get replicas. `rebalance` and `empty` do not change a partition that is moving or has
+//! no leader.
 
 mod balance;
 #[cfg(test)]
@@ -80,10 +81,10 @@ struct Broker {
     /// Free bytes after the planned copies. A departing replica frees no space, because it may be the last to move.
     available_bytes: u64,
     held: BTreeSet<usize>,
-    /// How many replicas of each topic it holds.
+    /// The number of replicas on this broker, by topic.
     by_topic: Vec<i64>,
     leaders: i64,
-    /// How many partitions of each topic prefer it as their leader.
+    /// The number of partitions whose preferred leader is this broker, by topic.
     leaders_by_topic: Vec<i64>,
     weight: i64,
 }

@@ -29,7 +29,7 @@ pub struct RunningMove {
     pub bytes: u64,
 }
 
-/// Returns all running reassignments, sorted by partition. Replicas on a broker that does not answer count as empty.
+/// Returns all running reassignments, sorted by partition. Replicas on a broker that does not respond count as empty.
 pub async fn running_moves(client: &mut Client) -> Result<Vec<RunningMove>, Error> {
     let ongoing = reassignments::ongoing(client).await?;
     Ok(measure(client, &ongoing).await)

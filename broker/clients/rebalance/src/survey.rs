@@ -26,7 +26,7 @@ pub(crate) struct Survey {
     pub(crate) has_hidden_topics: bool,
 }
 
-/// Asks for all brokers and partitions, with sizes, free disk and running reassignments.
+/// Reads all brokers and partitions, with sizes, free disk space and running reassignments.
 pub(crate) async fn survey(client: &mut Client, keep_free_percent: u8) -> Result<Survey, Error> {
     let ongoing = reassignments::ongoing(client).await?;
     client.operation("describeLogDirs", async |client| attempt(client, &ongoing, keep_free_percent).await).await
@@ -81,7 +81,7 @@ async fn attempt(
     Ok(Survey { layout, has_hidden_topics: entries.iter().any(|entry| entry.error_code == TOPIC_AUTHORIZATION_FAILED) })
 }
 
-/// Marks the brokers that accept no new replicas, as far as this user may see that.
+/// Marks the brokers that accept no new replicas. Skips a broker whose log dirs or configs this user cannot read.
 pub(crate) async fn note_cordons(client: &mut Client, layout: &mut Layout) {
     for broker in &mut layout.brokers {
         if let (Ok(dirs), Ok(cordoned)) =
@@ -99,7 +99,7 @@ pub(crate) async fn refresh_brokers(client: &mut Client) -> Result<Vec<i32>, Err
     Ok(client.cluster().await?.nodes.keys().copied().collect())
 }
 
-/// Builds a layout from Metadata alone: the running brokers have unlimited room, and the partitions have size 0.
+/// Builds a layout from Metadata alone: the running brokers have unlimited disk space, and the partitions have size 0.
 pub(crate) fn layout_of(metadata: &MetadataResponse) -> Layout {
     let mut layout = Layout::default();
     for entry in &metadata.brokers {

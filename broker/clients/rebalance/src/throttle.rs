@@ -92,7 +92,7 @@ pub(crate) async fn remove(client: &mut Client, plan: &Plan) -> Result<(), Error
     Ok(())
 }
 
-/// Notes in a plan which throttles it removes. A broker that was down at the last removal still has its rates.
+/// Adds the throttles that must be removed to a plan. A broker that was down at the last removal still has its rates.
 pub(crate) async fn note(client: &mut Client, plan: &mut Plan) -> Result<(), Error> {
     let Throttled { listed, lasting } = throttled(client).await?;
     if listed.is_empty() && lasting.is_empty() {

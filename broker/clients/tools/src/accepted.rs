@@ -1,6 +1,7 @@
 //! Compares a parser with Kafka's, on the inputs in `golden/accepted.txt`. `golden/Accepted.java` makes that file.
 
-/// Asserts that `parse` takes each input that Kafka's parser of this name takes, and finds the same items in any order.
+/// Asserts that `parse` accepts each input that Kafka's parser of this name accepts, and finds the same items in any
+/// order.
 #[track_caller]
 pub(crate) fn check(parser: &str, parse: impl Fn(&str) -> Option<Vec<String>>) {
     let lines = include_str!("../golden/accepted.txt").lines();

@@ -2,16 +2,16 @@
 //!
 //! Kafka's tools write line breaks within quotes but cannot read them. This reader accepts them.
 
-/// Jackson quotes longer texts without looking at them.
+/// Jackson always quotes longer texts.
 const UNQUOTED_CHARS_MAX: usize = 24;
 
-/// A field, in quotes where Jackson sets them.
+/// Quotes a field if Jackson would quote it.
 pub(crate) fn quoted(text: &str) -> String {
     let needs_quotes = text.chars().count() > UNQUOTED_CHARS_MAX || text.contains(|char| char <= ',');
     if needs_quotes { format!("\"{}\"", text.replace('"', "\"\"")) } else { text.to_owned() }
 }
 
-/// Whether a spreadsheet takes the field for a formula, even in quotes.
+/// Whether a spreadsheet treats the field as a formula, even in quotes.
 pub(crate) fn is_formula(text: &str) -> bool {
     text.trim_start().starts_with(['=', '+', '-', '@'])
 }
@@ -37,7 +37,7 @@ pub(crate) fn rows(text: &str) -> Result<Vec<(usize, Vec<String>)>, usize> {
     Ok(rows)
 }
 
-/// Takes the text up to the next comma or line end outside quotes. Blanks around the field are dropped.
+/// Takes the text up to the next comma or line end outside quotes. Whitespace around the field is dropped.
 fn take_field(rest: &mut &str) -> Option<String> {
     let unquoted = |text| str::split_at(text, text.find([',', '\r', '\n']).unwrap_or(text.len()));
     let mut field = None::<String>;

@@ -1,4 +1,4 @@
-//! `milena storage aside --export`: writes records that lie aside to a file or a topic.
+//! `milena storage aside --export`: writes quarantined records to a file or a topic.
 
 mod sink;
 
@@ -18,24 +18,24 @@ use sink::Sink;
 /// What to export.
 #[derive(Debug)]
 pub struct Export {
-    /// Entries of the list, in its order.
+    /// The quarantined entries, in the order in which they are listed.
     pub entries: Vec<Quarantined>,
     /// Where the records go.
     pub destination: Destination,
-    /// Replaces the offset that an entry has noted.
+    /// Overrides the first offset to export, which is otherwise stored with each entry.
     pub from_offset: Option<i64>,
-    /// Whether the records of transactions without a marker are taken.
+    /// Whether to export the records of transactions without a marker.
     pub takes_open_transactions: bool,
 }
 
-/// Files whose transactions belong together.
+/// Segment files that are read as one log, because a transaction may span them.
 struct Log {
     partition: TopicPartition,
     from: i64,
     segments: Vec<PathBuf>,
 }
 
-/// How many records have met each fate.
+/// The numbers of exported and skipped records.
 #[derive(Default)]
 struct Counts {
     exported: u64,
@@ -45,7 +45,7 @@ struct Counts {
 
 impl Export {
     pub(crate) async fn run(&self, shell: &mut Shell) -> Result<(), End> {
-        // Damage ends the export before it writes anything.
+        // Corruption ends the export before it writes anything.
         let logs = self.logs()?;
         let has_two_topics = logs.windows(2).any(|pair| pair[0].partition.topic != pair[1].partition.topic);
         if has_two_topics && matches!(self.destination, Destination::Topic { .. }) {
@@ -77,7 +77,7 @@ impl Export {
         Ok(())
     }
 
-    /// Each directory is a log. So are all single files of a partition.
+    /// Groups the entries into logs. Each directory is one log, and all single files of a partition form another.
     fn logs(&self) -> Result<Vec<Log>, End> {
         let (mut dirs, mut files) = (Vec::<Log>::new(), Vec::<Log>::new());
         for Quarantined { path, segments, partition, own_from, .. } in &self.entries {

@@ -1,16 +1,16 @@
 //! The feature versions of Kafka 4.4.0 (`MetadataVersion`, `Feature`), as `kafka-storage.sh` and
 //! `kafka-features.sh` show them.
 
-/// A `metadata.version`: name, level, and the release name that stands for it.
+/// A `metadata.version` with its name and level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MetadataVersion {
     /// Such as `4.0-IV1`.
     pub name: &'static str,
-    /// What records and requests have in place of the name.
+    /// The number that identifies the version in records and requests.
     pub level: i16,
 }
 
-/// All of them, the lowest first; the last one is not stable yet.
+/// All versions, the lowest first. The last one is not stable yet.
 const METADATA_VERSIONS: [&str; 28] = [
     "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1",
     "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0",
@@ -18,11 +18,11 @@ const METADATA_VERSIONS: [&str; 28] = [
 ];
 const LOWEST_LEVEL: i16 = 7;
 
-/// The one that a new cluster gets.
+/// The version that a new cluster gets.
 pub const LATEST: MetadataVersion = MetadataVersion { name: "4.4-IV2", level: 33 };
 
-/// Features beside `metadata.version`, with the `metadata.version` level that each of their levels from 1 needs to be
-/// chosen by default.
+/// The features other than `metadata.version`. For each feature level from 1, the list has the lowest
+/// `metadata.version` level at which it is the default.
 pub const FEATURES: [(&str, &[i16]); 6] = [
     ("kraft.version", &[21]),
     ("transaction.version", &[24, 24]),
@@ -42,7 +42,7 @@ impl MetadataVersion {
         Self::all().find(|version| version.level == level)
     }
 
-    /// `4.0-IV1`, or `4.0` for the last stable version of that release, perhaps with a patch level.
+    /// Parses `4.0-IV1`, or `4.0` for the last stable version of that release. A patch level is ignored.
     ///
     /// # Errors
     /// Kafka's message, if there is no such version.

@@ -53,7 +53,7 @@ pub(crate) enum Embedded {
 pub(crate) struct CoordinatorRecord {
     pub(crate) record_type: i16,
     pub(crate) key: String,
-    /// With its version; `None` for a tombstone.
+    /// The version and the JSON of the value; `None` for a tombstone.
     pub(crate) value: Option<(i16, String)>,
 }
 
@@ -119,7 +119,7 @@ fn json(message: &Message, version: i16, bytes: &[u8], embedded: Embedded) -> Re
     Ok(Walk { version, embedded }.object(message.fields(), &mut Reader::new(bytes, encoding))?)
 }
 
-/// The way through one message.
+/// The state for decoding one message.
 struct Walk {
     version: i16,
     embedded: Embedded,

@@ -1,4 +1,4 @@
-//! JSON files that list partitions or topics. An error names the file and the place in it.
+//! JSON files that list partitions or topics. An error names the file and the location in it.
 
 use milena_client::TopicPartition;
 use serde_json::{Deserializer, Value};

@@ -1,8 +1,8 @@
 //! Kafka's command line tools: the options, the output and the exit codes of Apache Kafka's scripts, without a JVM.
 //!
-//! `milena-client` asks brokers and controllers, and `options` reads the command line. A file in `tools` for each tool
-//! decides what to ask, and prints what Kafka prints; functions without IO build the text.
-//! The table in `tools/mod.rs` names all tools.
+//! `milena-client` sends the requests to brokers and controllers, and `options` reads the command line. A file in
+//! `tools` for each tool chooses the requests, and prints what Kafka prints; functions without IO build the text. The
+//! table in `tools/mod.rs` names all tools.
 //!
 //! Output differs from Kafka's in two things: there are no stack traces, and `--help` has descriptions of its own. Where
 //! Kafka prints in the order of a hash map, lines are sorted.
@@ -39,7 +39,7 @@ use shell::{End, Shell};
 /// The release of Kafka whose tools these are.
 const KAFKA_VERSION: &str = "4.4.0";
 
-/// The name of the tool that a script or command is for: `kafka-topics.sh`, `kafka-topics` and `topics` are one.
+/// The name of the tool for a script or command. `kafka-topics.sh`, `kafka-topics` and `topics` are the same tool.
 pub fn tool_named(name: &str) -> Option<&'static str> {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     let name = name.strip_prefix("kafka-").unwrap_or(name);
@@ -62,7 +62,7 @@ pub fn run(tool: &str, arguments: &[String], rules: PropertyRules) -> ExitCode {
     in_shell(rules, async |shell| tools::start(tool, arguments, shell).await)
 }
 
-/// Exports records that lie aside, and returns the exit code of the process.
+/// Exports quarantined records, and returns the exit code of the process.
 pub fn export(export: &Export, rules: PropertyRules) -> ExitCode {
     in_shell(rules, async |shell| Box::pin(export.run(shell)).await)
 }

@@ -1,4 +1,4 @@
-//! A line on a terminal that shows how far long work has come. Pipes and files get nothing of it.
+//! A progress line on a terminal. It is not written to pipes and files.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -29,7 +29,7 @@ impl Progress {
         }
     }
 
-    /// Makes room for other output.
+    /// Erases the line, so that other output can follow.
     pub(crate) fn erase(&mut self) {
         if std::mem::take(&mut self.is_shown) {
             let _ = io::stderr().write_all(ERASE_LINE.as_bytes());

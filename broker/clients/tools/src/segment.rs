@@ -15,7 +15,7 @@ use milena_protocol::{
 
 use crate::shell::End;
 
-/// A file of which one batch at a time is in memory.
+/// A segment file. Only one batch at a time is in memory.
 pub(crate) struct Segment {
     path: PathBuf,
     file: File,
@@ -30,7 +30,7 @@ impl Segment {
         Ok(Self { path: path.to_owned(), file, length, buffer: Vec::new() })
     }
 
-    /// The batch at this position; `None` if the file ends before it does.
+    /// The batch at this position; `None` if the file ends before the batch does.
     pub(crate) fn batch_at(&mut self, position: u64) -> Result<Option<Batch<'_>>, End> {
         if !self.fill(position, HEADER_BYTES_UP_TO_MAGIC)? {
             return Ok(None);
@@ -52,7 +52,7 @@ impl Segment {
     }
 }
 
-/// The end of a tool that cannot read a file.
+/// The error for a file that cannot be read.
 pub(crate) fn unreadable(path: &Path, error: &io::Error) -> End {
     End::failed(format!("{}: {error}", path.display()))
 }

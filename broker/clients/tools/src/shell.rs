@@ -1,4 +1,4 @@
-//! What a tool has around it: standard output, the client that its options describe, and how it ends.
+//! The environment of a tool: standard output, the client that its options describe, and its exit.
 
 use std::{
     collections::BTreeMap,
@@ -25,7 +25,7 @@ pub struct PropertyRules {
     pub resolve: fn(&mut Keys) -> Result<(), String>,
 }
 
-/// Standard output, and what client options need.
+/// Standard output, and the functions that read the properties of a client.
 pub(crate) struct Shell {
     stdout: BufWriter<StdoutLock<'static>>,
     progress: Progress,
@@ -46,23 +46,23 @@ impl Shell {
     /// Prints a line, or several.
     pub(crate) fn say(&mut self, text: impl Display) {
         self.progress.erase();
-        // Whoever reads may have enough, as `head` has.
+        // The reader may have closed the pipe, as `head` does.
         let _ = writeln!(self.stdout, "{text}");
     }
 
-    /// Prints a line on standard error, after all that was said before.
+    /// Flushes standard output, and then prints a line on standard error.
     pub(crate) fn complain(&mut self, text: impl Display) {
         self.flush();
         let _ = writeln!(io::stderr(), "{text}");
     }
 
-    /// Shows what was said so far.
+    /// Flushes standard output.
     pub(crate) fn flush(&mut self) {
         self.progress.erase();
         let _ = self.stdout.flush();
     }
 
-    /// Shows on a terminal how far the work has come, until the next output.
+    /// Shows a progress line on a terminal, until the next output.
     pub(crate) fn progress(&mut self, done: u64, total: u64, unit: &str) {
         self.progress.show(done, total, unit);
     }
@@ -157,7 +157,7 @@ pub(crate) fn warn(line: &str) {
     let _ = writeln!(io::stderr(), "WARN {line}");
 }
 
-/// How a tool ends early, and its last words.
+/// The early exit of a tool: its exit code and its final messages.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct End {
     pub(crate) exit_code: u8,
@@ -186,7 +186,7 @@ impl End {
         Self { exit_code: 0, stdout: message.into(), stderr: String::new() }
     }
 
-    /// Prints the last words.
+    /// Prints the final messages, and returns the exit code.
     pub(crate) fn print(&self) -> ExitCode {
         if !self.stdout.is_empty() {
             let _ = writeln!(io::stdout(), "{}", self.stdout);

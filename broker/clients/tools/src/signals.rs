@@ -23,8 +23,8 @@ pub(crate) fn interruption() -> Result<impl Future<Output = End>, End> {
     })
 }
 
-/// Resolves at a second signal while a tool finishes its work. It ignores the first second, because `timeout` sends
-/// its signal twice, to the process and to its group.
+/// Resolves if another signal arrives while a tool finishes its work. Signals within one second are ignored, because
+/// `timeout` sends its signal twice, to the process and to its group.
 pub(crate) async fn second_signal() -> Result<End, End> {
     tokio::time::sleep(Duration::from_secs(1)).await;
     Ok(interruption()?.await)

@@ -1,12 +1,12 @@
 //! Output in columns.
 
-/// A value with blanks after it, as wide as its column. (`format!` knows no column wider than 65,535.)
+/// Pads a value with spaces to the width of its column. (`format!` supports no width above 65,535.)
 pub(crate) fn padded(value: &str, width: usize) -> String {
     format!("{value}{}", " ".repeat(width.saturating_sub(value.chars().count())))
 }
 
-/// Rows below their headers, with a blank between columns. Each header has the least width of its column, and the last
-/// column is not filled up.
+/// Formats rows below their headers, with a space between columns. Each header has the minimum width of its column. The
+/// last column is not padded.
 pub(crate) fn columns(headers: &[(&str, usize)], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let header = headers.iter().map(|(name, _)| (*name).to_owned()).collect();
     let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();

@@ -44,7 +44,7 @@ pub(crate) async fn delete(client: &mut Client, names: &[impl AsRef<str>]) -> Re
     deleted.await
 }
 
-/// Kafka's client repeats a change only if the controller has moved.
+/// Kafka's client retries a change only if the controller has moved.
 pub(crate) fn unless_moved(error: Error) -> Error {
     if error.is(code::NOT_CONTROLLER) { error } else { error.at_once() }
 }

@@ -1,4 +1,5 @@
-//! Which topics a `--topic` means: a regular expression for whole names, as Kafka's `TopicFilter.IncludeList` reads it.
+//! The topics that `--topic` selects: a regular expression for whole names, as Kafka's `TopicFilter.IncludeList` reads
+//! it.
 
 use milena_client::{consumer::Subscription, pattern::Pattern};
 
@@ -12,7 +13,7 @@ pub(crate) fn is_internal(topic: &str) -> bool {
     INTERNAL.contains(&topic)
 }
 
-/// What `--include` or `--topic` names for a consumer.
+/// The subscription of a consumer, from `--include` or `--topic`.
 pub(crate) fn subscription(options: &Options) -> Result<Subscription, End> {
     Ok(match options.value("include")? {
         Some(pattern) => Subscription::Matching(Box::new(Pattern::new(pattern).map_err(End::of_class)?)),
@@ -25,7 +26,7 @@ pub(crate) fn subscription(options: &Options) -> Result<Subscription, End> {
 pub(crate) struct TopicFilter(Pattern);
 
 impl TopicFilter {
-    /// Reads a pattern. Commas separate alternatives, blanks and quotes around it do not count.
+    /// Parses a pattern. Commas separate alternatives. Spaces and surrounding quotes are ignored.
     pub(crate) fn new(pattern: &str) -> Result<Self, End> {
         let pattern = pattern.trim().replace(',', "|").replace(' ', "");
         let pattern = pattern.trim_matches(['"', '\'']);
@@ -33,7 +34,7 @@ impl TopicFilter {
         Ok(Self(regex.map_err(|_| End::failed(format!("{pattern} is an invalid regex.")))?))
     }
 
-    /// Whether the whole name fits.
+    /// Whether the whole name matches.
     pub(crate) fn allows(&self, topic: &str) -> bool {
         self.0.matches(topic)
     }

@@ -4,7 +4,7 @@ pub use milena_net::address::Address;
 
 use super::Error;
 
-/// Reads a list of `host:port` with commas between. A protocol before an address (`PLAINTEXT://`) is left out.
+/// Parses a comma-separated list of `host:port`. A protocol before an address (`PLAINTEXT://`) is ignored.
 ///
 /// # Errors
 /// An address lacks its port, or there is no address.

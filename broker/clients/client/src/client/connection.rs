@@ -13,7 +13,7 @@ use super::{Address, Error, Settings, security::connection_error};
 pub(super) struct Connection(kafka::Connection);
 
 impl Connection {
-    /// Connects and learns the versions. `Err` if the server cannot be reached or closes the connection.
+    /// Connects and requests the API versions. `Err` if the server cannot be reached or closes the connection.
     pub(super) async fn open(address: &Address, settings: &Settings) -> Result<Self, Error> {
         let stream = settings.connector.open(&address.host, address.port).await;
         let stream = stream
@@ -26,22 +26,22 @@ impl Connection {
         self.0.is_usable()
     }
 
-    /// The highest `milena.version` that the server supports; 0 for a Kafka.
+    /// The highest `milena.version` that the server supports; 0 for Apache Kafka.
     pub(super) fn milena_version(&self) -> i16 {
         self.0.milena_version()
     }
 
-    /// What the server says about itself.
+    /// Requests the server's API versions and features.
     pub(super) async fn api_versions(&mut self, time: Duration) -> Result<ApiVersionsResponse, Error> {
         self.0.api_versions(time).await.map_err(failed)
     }
 
-    /// The newest version of a request that both sides speak.
+    /// The newest version of a request that both sides support.
     pub(super) fn version<R: Request>(&self) -> Result<i16, Error> {
         self.0.version::<R>(i16::MAX).map_err(failed)
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(super) async fn call<R: Request>(
         &mut self,
         request: &R,
@@ -51,12 +51,12 @@ impl Connection {
         self.0.call(request, version, time).await.map_err(failed)
     }
 
-    /// The newest of the `known` versions of an API that the server speaks.
+    /// The newest of the `known` versions of an API that the server supports.
     pub(super) fn version_of(&self, key: i16, known: RangeInclusive<i16>) -> Result<i16, Error> {
         self.0.version_of(key, known).map_err(failed)
     }
 
-    /// Sends a request that is encoded already, and returns the body of its answer.
+    /// Sends a request that is already encoded, and returns the body of its response.
     pub(super) async fn call_encoded(
         &mut self,
         key: i16,
@@ -67,17 +67,17 @@ impl Connection {
         self.0.call_encoded(key, version, body, time).await.map_err(failed)
     }
 
-    /// Sends version 0 of a request of Milena's own, and returns the body of its answer.
+    /// Sends version 0 of a request that only Milena has, and returns the body of its response.
     pub(super) async fn call_own(&mut self, key: i16, body: &[u8], time: Duration) -> Result<Bytes, Error> {
         self.call_encoded(key, 0, body, time).await
     }
 
-    /// Sends a request without waiting for its answer, and returns its correlation id.
+    /// Sends a request without waiting for its response, and returns its correlation id.
     pub(super) async fn send<R: Request>(&mut self, request: &R, version: i16, time: Duration) -> Result<i32, Error> {
         self.0.send(request, version, time).await.map_err(failed)
     }
 
-    /// Reads the next answer, which must have this correlation id.
+    /// Reads the next response, which must have this correlation id.
     pub(super) async fn receive<R: Request>(
         &mut self,
         id: i32,

@@ -5,14 +5,14 @@ use std::fmt;
 use kafka_protocol::protocol::StrBytes;
 use milena_protocol::errors;
 
-/// What went wrong with a request.
+/// The failure of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
-    /// Kafka's error code; `None` for what no broker answered.
+    /// Kafka's error code; `None` for an error that did not come from a broker.
     pub code: Option<i16>,
     /// Name of Kafka's exception, with its package.
     pub class: String,
-    /// What the exception says.
+    /// The exception's message.
     pub message: String,
     /// Whether the same request may succeed a moment later.
     pub is_retriable: bool,
@@ -49,7 +49,7 @@ pub mod code {
 }
 
 impl Error {
-    /// The error of this code with the broker's message, or Kafka's usual one.
+    /// The error for this code, with the broker's message or Kafka's default message.
     pub fn new(code: i16, message: Option<&str>) -> Self {
         let known = errors::of_code(code);
         let package = if known.class.contains('.') { "" } else { "org.apache.kafka.common.errors." };
@@ -61,29 +61,29 @@ impl Error {
         }
     }
 
-    /// An error that no broker answered.
+    /// An error that did not come from a broker. `class` is in the package `org.apache.kafka.common.errors`.
     pub fn local(class: &str, message: impl Into<String>) -> Self {
         let class = format!("org.apache.kafka.common.errors.{class}");
         Self { code: None, class, message: message.into(), is_retriable: false }
     }
 
-    /// An error that no broker answered, of a class in any package.
+    /// Like [`Self::local`], but `class` includes its package.
     pub fn of_class(class: &str, message: impl Into<String>) -> Self {
         Self { class: class.to_owned(), ..Self::local("", message) }
     }
 
-    /// A connection that could not be made or broke.
+    /// The retriable error for a connection that could not be opened or was lost.
     pub(super) fn disconnected(message: impl Into<String>) -> Self {
         Self { is_retriable: true, ..Self::local("DisconnectException", message) }
     }
 
-    /// The same, for a caller who does not want to wait until it passes.
+    /// Marks the error as not retriable, so that an operation fails at once.
     #[must_use]
     pub fn at_once(self) -> Self {
         Self { is_retriable: false, ..self }
     }
 
-    /// Whether the broker answered with this code.
+    /// Whether the error has this code.
     pub fn is(&self, code: i16) -> bool {
         self.code == Some(code)
     }

@@ -1,4 +1,5 @@
-//! A connection of its own to one node, for requests that wait or that run beside others: Produce, Fetch, JoinGroup.
+//! A dedicated connection to one node, for requests that wait or run concurrently with others: Produce, Fetch,
+//! JoinGroup.
 
 use std::time::Duration;
 
@@ -9,18 +10,18 @@ use kafka_protocol::{
 
 use super::{Address, Client, Error, Settings, connection::Connection};
 
-/// Connects when it is used, and again after an error or a cancelled call.
+/// Connects on first use, and again after an error or a cancelled call.
 #[derive(Debug)]
 pub(crate) struct Link {
     address: Address,
     settings: Settings,
     connection: Option<Connection>,
-    /// How long the broker ignores the connection after its last Produce answer, because of a quota (KIP-219).
+    /// How long the broker ignores the connection after its last Produce response, because of a quota (KIP-219).
     throttle: Duration,
 }
 
 impl Client {
-    /// A link to a node that the cluster names now.
+    /// Creates a link to a node that is in the current metadata.
     pub(crate) async fn link(&mut self, node: i32) -> Result<Link, Error> {
         Ok(Link {
             address: self.address_of(node).await?,
@@ -32,7 +33,7 @@ impl Client {
 }
 
 impl Link {
-    /// Sends a request in the newest common version up to `version_max`. The node may hold it back for `wait`.
+    /// Sends a request in the newest common version up to `version_max`. The node may delay the response for `wait`.
     pub(crate) async fn call<R: Request>(
         &mut self,
         version_max: i16,
@@ -52,8 +53,8 @@ impl Link {
         Ok(())
     }
 
-    /// Sends all requests before it reads an answer. `responses` gets those that arrived before an error; it is `None`
-    /// with `acks=0`.
+    /// Sends all requests before it reads a response. `responses` gets the responses that arrived before an error; it
+    /// is `None` with `acks=0`.
     pub(crate) async fn produce(
         &mut self,
         version_max: i16,

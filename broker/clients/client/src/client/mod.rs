@@ -1,6 +1,6 @@
 //! A client for the requests of administrators, with the retries and timeouts of Kafka's `KafkaAdminClient`.
 //!
-//! [`Client::operation`] repeats an operation until it succeeds, fails for good or runs out of time. Within it,
+//! [`Client::operation`] retries an operation until it succeeds, fails with a fatal error or times out. Within it,
 //! [`Client::call`] sends single requests to the node that [`To`] names. Nodes, the controller, coordinators and
 //! partition leaders are looked up when they are needed, and again after an error that says that they have changed.
 //!
@@ -47,23 +47,23 @@ use connection::{Connection, failed};
 pub struct Node {
     /// `node.id`
     pub id: i32,
-    /// Where it is reached.
+    /// The advertised address.
     pub address: Address,
     /// `broker.rack`
     pub rack: Option<String>,
 }
 
-/// Who is to answer a request.
+/// The destination of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum To {
     /// Any node.
     Any,
-    /// The controller, or the node that brokers name in its place.
+    /// The controller, or the node that brokers report as the controller.
     Controller,
     Node(i32),
 }
 
-/// What a coordinator is responsible for.
+/// The key type of FindCoordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Coordinated {
     /// A consumer group.
@@ -72,7 +72,7 @@ pub enum Coordinated {
     Transaction = 1,
 }
 
-/// What kind of servers were named.
+/// The kind of the bootstrap servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Servers {
     /// `--bootstrap-server`
@@ -91,24 +91,25 @@ pub struct Client {
     servers: Servers,
     cluster: Option<Cluster>,
     connections: BTreeMap<Address, Connection>,
-    /// What has been said about servers that cannot be reached.
+    /// Shows a warning to the user, for example about a server that cannot be reached.
     warn: fn(&str),
     last_warning: String,
 }
 
-/// The nodes as a server has named them.
+/// The cluster as a server has described it.
 #[derive(Debug, Clone, Default)]
 pub struct Cluster {
     /// `cluster.id`
     pub id: Option<String>,
     /// The controller, if there is one.
     pub controller: Option<i32>,
-    /// All living nodes, by id.
+    /// All running nodes, by id.
     pub nodes: BTreeMap<i32, Node>,
 }
 
 impl Client {
-    /// A client without connections. `warn` takes one line if no server can be reached at first.
+    /// Creates a client without connections. It calls `warn` with one line of text, for example if no server can be
+    /// reached.
     pub fn new(settings: Settings, bootstrap: Vec<Address>, servers: Servers, warn: fn(&str)) -> Self {
         Self {
             settings,
@@ -122,7 +123,7 @@ impl Client {
         }
     }
 
-    /// A client that asks a ZooKeeper ensemble for the brokers before its first request.
+    /// Creates a client that reads the list of brokers from a ZooKeeper ensemble before its first request.
     pub fn through_zookeeper(settings: Settings, connect_string: &str, warn: fn(&str)) -> Self {
         Self { ensemble: Some(connect_string.to_owned()), ..Self::new(settings, Vec::new(), Servers::Brokers, warn) }
     }
@@ -134,12 +135,11 @@ impl Client {
         Self { ensemble: self.ensemble.clone(), ..fork }
     }
 
-    /// Which servers this client was given.
+    /// The kind of the bootstrap servers.
     pub fn servers(&self) -> Servers {
         self.servers
     }
 
-    /// How this client behaves.
     pub(crate) fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -155,20 +155,20 @@ impl Client {
     /// Gets a token from the identity provider, if the settings name one. Otherwise the first request gets it.
     ///
     /// # Errors
-    /// The provider refuses, or does not answer within `sasl.login.retry.backoff.max.ms`.
+    /// The provider refuses, or does not respond within `sasl.login.retry.backoff.max.ms`.
     pub async fn log_in(&self) -> Result<(), Error> {
         self.settings.connector.log_in().await.map_err(|error| security::connection_error("The login failed", &error))
     }
 
-    /// Gives each operation this time from now on.
+    /// Sets the timeout of all later operations.
     pub fn set_operation_timeout(&mut self, milliseconds: u64) {
         self.settings.operation_timeout = Duration::from_millis(milliseconds);
     }
 
-    /// Repeats `attempt` while its error may pass, with growing pauses, until `default.api.timeout.ms` is over.
+    /// Retries `attempt` after each retriable error, with exponential backoff, until `default.api.timeout.ms` expires.
     ///
     /// # Errors
-    /// The last error; `TimeoutException` with Kafka's words if no node could be asked in time.
+    /// The last error; `TimeoutException` with Kafka's message if no node responded in time.
     pub async fn operation<T>(
         &mut self,
         name: &str,
@@ -184,7 +184,7 @@ impl Client {
         }
     }
 
-    /// Waits for the next attempt of an operation. Returns its error if there is to be none.
+    /// Waits before the next attempt of an operation. Returns an error if the operation must not be retried.
     fn pause_after<'a>(
         &'a mut self,
         error: Error,
@@ -210,15 +210,15 @@ impl Client {
         })
     }
 
-    /// Sends one request. `request` makes it for the version that both sides speak.
+    /// Sends one request and returns its response. `request` builds it for the newest version that both sides support.
     ///
     /// # Errors
-    /// The node cannot be reached, does not answer in `request.timeout.ms` or does not serve the request.
+    /// The node cannot be reached, does not respond within `request.timeout.ms` or does not support the request.
     pub async fn call<R: Request>(&mut self, to: To, request: impl FnOnce(i16) -> R) -> Result<R::Response, Error> {
         self.call_up_to(to, kafka::highest_version::<R>(), request).await
     }
 
-    /// The same in no version above `newest`.
+    /// Like [`Client::call`], but uses no version above `newest`.
     ///
     /// # Errors
     /// Those of [`Client::call`].
@@ -236,7 +236,8 @@ impl Client {
         kafka::decode::<R>(self.exchange(address, R::KEY, version, body).await?, version).map_err(failed)
     }
 
-    /// Connects to the node that is to answer. Returns its address, and the newest of the `known` versions that it speaks.
+    /// Connects to the node that `to` names. Returns its address, and the newest of the `known` versions that it
+    /// supports.
     fn choose(&mut self, to: To, key: i16, known: RangeInclusive<i16>) -> BoxFuture<'_, Result<(Address, i16), Error>> {
         Box::pin(async move {
             let (address, connection) = self.connection(to).await?;
@@ -256,7 +257,7 @@ impl Client {
         Box::pin(async move {
             let (address, mut connection) = self.connection_to(&address).await?;
             let response = connection.call_encoded(key, version, &body, self.settings.request_timeout).await;
-            // One that broke in the middle of an answer is dropped.
+            // A retriable error may have interrupted a response, so the connection is then dropped.
             if response.as_ref().err().is_none_or(|error| !error.is_retriable) {
                 self.connections.insert(address, connection);
             }
@@ -267,7 +268,7 @@ impl Client {
     /// The versions and features that a node serves.
     ///
     /// # Errors
-    /// The node cannot be reached or does not answer.
+    /// The node cannot be reached or does not respond.
     pub async fn api_versions(&mut self, to: To) -> Result<ApiVersionsResponse, Error> {
         let (address, mut connection) = self.connection(to).await?;
         let response = connection.api_versions(self.settings.request_timeout).await?;
@@ -276,10 +277,10 @@ impl Client {
         Ok(response)
     }
 
-    /// The cluster's nodes, as they were when the current operation first asked.
+    /// The cluster's nodes. They are cached until the next retry or the next call of [`Client::topics`].
     ///
     /// # Errors
-    /// No server answers.
+    /// No server responds.
     pub async fn cluster(&mut self) -> Result<&Cluster, Error> {
         if self.cluster.is_none() {
             let cluster = match self.servers {
@@ -300,10 +301,10 @@ impl Client {
         Ok(self.cluster.as_ref().expect("it was set above"))
     }
 
-    /// The topics of these names, or all topics.
+    /// Requests the metadata of these topics, or of all topics.
     ///
     /// # Errors
-    /// No server answers. Errors of single topics stand in their rows.
+    /// No server responds. The errors of single topics are in the response.
     pub async fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, Error> {
         self.fetch_metadata(topics, false).await
     }
@@ -313,16 +314,17 @@ impl Client {
         let topics = topics.map(|names| names.iter().map(topic).collect::<Vec<_>>());
         self.call(To::Any, |version| {
             let request = MetadataRequest::default().with_topics(topics);
-            // Before version 4 the broker decides about it.
+            // Before version 4, only the broker decides whether to create a missing topic.
             if version < 4 { request } else { request.with_allow_auto_topic_creation(may_create) }
         })
         .await
     }
 
-    /// All nodes of the kind that this client was given, with fenced brokers if asked for.
+    /// Describes all brokers or all controllers, depending on the bootstrap servers. `with_fenced` includes fenced
+    /// brokers.
     ///
     /// # Errors
-    /// No server answers.
+    /// No server responds.
     pub async fn describe_cluster(&mut self, with_fenced: bool) -> Result<DescribeClusterResponse, Error> {
         let kind = self.servers as i8;
         let request =
@@ -335,7 +337,7 @@ impl Client {
     /// The node that coordinates a group or transaction.
     ///
     /// # Errors
-    /// No node does at the moment, or the caller may not know.
+    /// There is no coordinator at the moment, or the client is not authorized.
     pub async fn coordinator(&mut self, of: Coordinated, key: &str) -> Result<i32, Error> {
         let key = StrBytes::from_string(key.to_owned());
         let request = |version| {
@@ -372,7 +374,7 @@ impl Client {
             .clone())
     }
 
-    /// One that is open, or the first server that answers.
+    /// Takes an open connection, or connects to the first server that responds.
     async fn any_connection(&mut self) -> Result<(Address, Connection), Error> {
         if let Some(open) = self.connections.pop_first() {
             return Ok(open);
@@ -405,7 +407,7 @@ impl Client {
     }
 }
 
-/// What Kafka's clients say after waiting in vain.
+/// The timeout error of Kafka's admin client.
 fn timed_out(operation: &str) -> Error {
     Error::local("TimeoutException", format!("Timed out waiting for a node assignment. Call: {operation}"))
 }
@@ -420,17 +422,17 @@ fn cluster_of(response: &MetadataResponse) -> Cluster {
 }
 
 fn node(id: i32, host: &StrBytes, port: i32, rack: Option<&StrBytes>) -> Node {
-    // A port that does not fit is that of a node that cannot be reached.
+    // An invalid port becomes 0, so the node cannot be reached.
     let address = Address { host: host.to_string(), port: u16::try_from(port).unwrap_or_default() };
     Node { id, address, rack: rack.map(ToString::to_string) }
 }
 
-/// A text of the protocol.
+/// Converts a string to the protocol's type.
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// A topic's name in the protocol.
+/// Converts a topic name to the protocol's type.
 pub fn topic_name(name: &str) -> kafka_protocol::messages::TopicName {
     text(name).into()
 }
@@ -438,7 +440,7 @@ pub fn topic_name(name: &str) -> kafka_protocol::messages::TopicName {
 /// The leader of a partition.
 ///
 /// # Errors
-/// The error of the row, or `LeaderNotAvailableException`.
+/// The partition's error, or `LeaderNotAvailableException`.
 pub fn leader(partition: &MetadataResponsePartition) -> Result<i32, Error> {
     check(partition.error_code, None)?;
     if partition.leader_id.0 < 0 { Err(Error::new(5, None)) } else { Ok(partition.leader_id.0) }

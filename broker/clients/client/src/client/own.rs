@@ -14,11 +14,11 @@ pub(crate) struct OwnRequest {
     pub(crate) body: Vec<u8>,
     /// A server has the request if it supports this `milena.version`.
     pub(crate) milena_version: i16,
-    /// How long the answer may take.
+    /// The request's timeout.
     pub(crate) time: Duration,
 }
 
-/// The body of an answer; `None` if the server lacks the request.
+/// The body of a response; `None` if the server does not support the request.
 type Reply = Result<Option<Bytes>, Error>;
 
 impl Client {
@@ -30,7 +30,7 @@ impl Client {
         Ok(response)
     }
 
-    /// Asks one broker.
+    /// Sends the request to one broker.
     pub(crate) async fn call_own(&mut self, to: To, request: &OwnRequest) -> Reply {
         let (address, mut connection) = self.connection(to).await?;
         let response = request.send(&mut connection).await?;
@@ -38,9 +38,9 @@ impl Client {
         Ok(response)
     }
 
-    /// Asks all running brokers at once.
+    /// Sends the request to all running brokers concurrently.
     pub(crate) async fn call_own_on_all(&mut self, request: &OwnRequest) -> Result<BTreeMap<i32, Reply>, Error> {
-        // This renews the list of brokers.
+        // This refreshes the list of brokers.
         self.topics(Some(&[]), false).await?;
         let nodes = self.cluster().await?.nodes.clone();
 

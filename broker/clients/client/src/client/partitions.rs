@@ -1,4 +1,4 @@
-//! Requests that only the leader of a partition answers.
+//! Requests that only the leader of a partition serves.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,14 +16,12 @@ use super::{Client, Error, To, check, error::code, leader, topic_name};
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicPartition {
-    /// The topic's name.
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
 }
 
 impl TopicPartition {
-    /// The partition of this topic and index.
     pub fn new(topic: &str, partition: i32) -> Self {
         Self { topic: topic.to_owned(), partition }
     }
@@ -35,7 +33,7 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// Partitions under their topics, as requests list them.
+/// Groups partitions by topic, as requests list them.
 pub fn by_topic<'a, T>(
     partitions: impl IntoIterator<Item = (&'a TopicPartition, T)>,
 ) -> BTreeMap<&'a str, Vec<(i32, T)>> {
@@ -46,7 +44,7 @@ pub fn by_topic<'a, T>(
     topics
 }
 
-/// Timestamps of ListOffsets with a meaning of their own.
+/// The special timestamps of ListOffsets.
 pub mod timestamp {
     /// The end of the partition.
     pub const LATEST: i64 = -1;
@@ -56,14 +54,14 @@ pub mod timestamp {
     pub const EARLIEST_LOCAL: i64 = -4;
 }
 
-/// What ListOffsets says about one partition: the offset, -1 if there is none.
+/// The result of ListOffsets for one partition: the offset, or -1 if there is none.
 pub type ListedOffset = Result<i64, Error>;
 
 impl Client {
-    /// Those of these partitions that have a leader.
+    /// Keeps only the partitions that have a leader.
     ///
     /// # Errors
-    /// No server answers.
+    /// No server responds.
     pub async fn led(&mut self, partitions: BTreeSet<TopicPartition>) -> Result<BTreeSet<TopicPartition>, Error> {
         let topics: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
         let topics: Vec<&str> = topics.into_iter().collect();
@@ -79,7 +77,7 @@ impl Client {
         Ok(partitions.intersection(&led).cloned().collect())
     }
 
-    /// The leaders of partitions, with what each one leads.
+    /// Groups partitions by their leader.
     ///
     /// # Errors
     /// A partition does not exist or has no leader at the moment.
@@ -91,10 +89,10 @@ impl Client {
         without.map_or(Ok(leaders), Err)
     }
 
-    /// The leaders that exist, and the error of a partition that has none.
+    /// Groups partitions by their leader. If some have no leader, also returns the error of one of them.
     ///
     /// # Errors
-    /// No server answers.
+    /// No server responds.
     pub async fn find_leaders<'a>(
         &mut self,
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
@@ -118,10 +116,10 @@ impl Client {
         Ok((leaders, without))
     }
 
-    /// The offset that belongs to a time, for each partition. An error that may pass fails the whole call.
+    /// Looks up the offset for a timestamp in each partition. A retriable error fails the whole call.
     ///
     /// # Errors
-    /// A leader cannot be found or asked.
+    /// A leader cannot be found, or the request to it fails.
     pub async fn offsets(
         &mut self,
         times: &BTreeMap<TopicPartition, i64>,
@@ -131,10 +129,10 @@ impl Client {
         Ok(offsets)
     }
 
-    /// The same as a whole operation, in which a partition without a leader does not keep the others back.
+    /// Like [`Client::offsets`], but with retries. A partition without a leader does not fail the other partitions.
     ///
     /// # Errors
-    /// No partition has an answer.
+    /// No partition has a result.
     pub async fn list_offsets(
         &mut self,
         times: &BTreeMap<TopicPartition, i64>,
@@ -152,10 +150,11 @@ impl Client {
         }
     }
 
-    /// Asks one leader of several. An error that may pass is kept in `passing`, so that the other leaders are asked as well.
+    /// Sends a request to one of several leaders. A retriable error is stored in `passing`, so that the caller can
+    /// continue with the other leaders.
     ///
     /// # Errors
-    /// The leader refuses for good.
+    /// The request fails with an error that is not retriable.
     pub async fn call_leader<R: Request>(
         &mut self,
         leader: i32,
@@ -171,7 +170,7 @@ impl Client {
         }
     }
 
-    /// Moves what has an answer from `left` to `offsets`.
+    /// Sends ListOffsets, and moves each partition that gets a final result from `left` to `offsets`.
     pub(crate) async fn take_offsets(
         &mut self,
         isolation_level: i8,

@@ -1,4 +1,4 @@
-//! `security.protocol`, `ssl.*` and `sasl.*` of a client, and its errors when it is refused.
+//! The `security.protocol`, `ssl.*` and `sasl.*` of a client, and its authentication errors.
 
 use std::{collections::BTreeMap, env, fs, io};
 
@@ -24,7 +24,7 @@ pub(super) fn connector(
     Connector::of_client(properties, client_id, setup, tls, login).map_err(invalid)
 }
 
-/// Adds the AWS credentials of the environment to properties that ask for IAM and have none.
+/// Adds the AWS credentials from the environment if the properties select IAM and have no credentials.
 fn with_aws_variables(properties: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let variables = [
         (aws::KEY_ID, "AWS_ACCESS_KEY_ID"),
@@ -38,7 +38,7 @@ fn with_aws_variables(properties: &BTreeMap<String, String>) -> BTreeMap<String,
     properties
 }
 
-/// The error for a connection that failed at `what`. A failed authentication is not tried again.
+/// The error for a failed connection; `what` describes the failure. An authentication error is not retriable.
 pub(super) fn connection_error(what: &str, error: &io::Error) -> Error {
     if let Some(failure) = TlsFailure::find_in(error) {
         return Error::local("SslAuthenticationException", failure.to_string());

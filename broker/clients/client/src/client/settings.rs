@@ -1,4 +1,4 @@
-//! What a client takes from `--command-config`: the keys of Kafka's `AdminClientConfig` that it knows.
+//! The settings from `--command-config`: the supported keys of Kafka's `AdminClientConfig`.
 
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
@@ -6,18 +6,18 @@ use milena_net::{ConnectionSetup, Connector};
 
 use super::{Error, security};
 
-/// How a client behaves.
+/// The settings of a client.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// `client.id`
     pub client_id: String,
     /// `security.protocol`, `ssl.*`, `sasl.*` and `socket.connection.setup.*`
     pub connector: Connector,
-    /// `default.api.timeout.ms`: the time for one operation, with all its requests.
+    /// `default.api.timeout.ms`: the timeout of one operation, with all its requests.
     pub operation_timeout: Duration,
-    /// `request.timeout.ms`: the time for one answer.
+    /// `request.timeout.ms`: the timeout of one request.
     pub request_timeout: Duration,
-    /// `retry.backoff.ms`: the first wait before another try. It doubles each time.
+    /// `retry.backoff.ms`: the delay before the first retry. It doubles with each retry.
     pub retry_backoff: Duration,
     /// `retry.backoff.max.ms`
     pub retry_backoff_max: Duration,
@@ -27,7 +27,7 @@ impl Settings {
     /// Reads the keys of a properties file.
     ///
     /// # Errors
-    /// A value is no number, or the keys for TLS or SASL cannot be used.
+    /// A value is not a number, or the keys for TLS or SASL are invalid.
     pub fn read(properties: &BTreeMap<String, String>) -> Result<Self, Error> {
         let get = |key: &str| properties.get(key).map(String::as_str);
         let time = |key: &str, default: u64| -> Result<Duration, Error> {

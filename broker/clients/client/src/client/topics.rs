@@ -1,4 +1,4 @@
-//! What producers and consumers know about topics: their ids, partitions and leaders.
+//! Topic metadata for producers and consumers: ids, partitions and leaders.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,12 @@ use uuid::Uuid;
 
 use super::{Client, Error, check, cluster_of};
 
-/// Topics by name, or why the broker does not describe them.
+/// The metadata or the error of each topic, by name.
 pub type Topics = BTreeMap<String, Result<Topic, Error>>;
 
 /// A topic that exists.
 #[derive(Debug)]
 pub struct Topic {
-    /// The topic's id.
     pub id: Uuid,
     /// Whether Kafka itself writes the topic.
     pub is_internal: bool,
@@ -30,7 +29,7 @@ pub struct Leader {
 }
 
 impl Client {
-    /// Describes these topics, or all, and learns the current nodes with the same answer.
+    /// Describes these topics, or all topics, and updates the list of nodes from the same response.
     pub async fn topics(&mut self, names: Option<&[&str]>, may_create: bool) -> Result<Topics, Error> {
         let response = self.fetch_metadata(names, may_create).await?;
         let cluster = cluster_of(&response);
@@ -55,7 +54,7 @@ impl Client {
 }
 
 impl Error {
-    /// Names the topic in the errors in which Kafka's producer and consumer name it.
+    /// Adds the topic's name to the message, for the errors where Kafka's producer and consumer do so.
     pub(crate) fn about_topic(self, topic: &str) -> Self {
         const INVALID_TOPIC: i16 = 17;
         const TOPIC_AUTHORIZATION_FAILED: i16 = 29;

@@ -8,7 +8,7 @@ use crate::client::TopicPartition;
 pub(super) enum Assignor {
     /// Each topic is cut into consecutive ranges.
     Range,
-    /// The partitions of all topics are dealt out in turn.
+    /// The partitions of all topics are assigned to the members in turn.
     RoundRobin,
 }
 
@@ -21,7 +21,7 @@ impl Assignor {
         }
     }
 
-    /// Its name in JoinGroup.
+    /// The protocol name in JoinGroup.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Range => "range",

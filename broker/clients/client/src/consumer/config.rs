@@ -92,12 +92,12 @@ impl GroupConfig {
     }
 }
 
-/// The time that lies a duration back, in milliseconds since 1970.
+/// The current time minus `duration`, in milliseconds since 1970.
 pub fn time_before(duration: &str) -> Option<i64> {
     Some(Timestamp::now().as_millisecond().saturating_sub(duration_ms(duration)?).max(0))
 }
 
-/// Reads what Java reads, and also the other forms of ISO 8601 and those like `90m`.
+/// Parses Java's durations, the other forms of ISO 8601, and forms such as `90m`.
 fn duration_ms(text: &str) -> Option<i64> {
     iso_duration::parse_ms(text).or_else(|| {
         let span: Span = text.parse().ok()?;

@@ -1,4 +1,4 @@
-//! One Fetch request, and the records that a consumer may see of its answer.
+//! One Fetch request, and the records of its response that a consumer may see.
 
 use std::{cmp::Reverse, collections::BTreeSet, ops::ControlFlow};
 
@@ -62,8 +62,8 @@ pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config
     Fetched { node, link, requested: wanted.into_iter().map(|it| (it.partition, it.position)).collect(), response }
 }
 
-/// Gives `take` the records from `position` on, without markers and aborted transactions, and moves `position` past
-/// each of them.
+/// Passes the records from `position` on to `take`, without control records and aborted transactions. Advances
+/// `position` past each record.
 pub(super) fn read(
     partition_response: &PartitionData,
     position: &mut Committed,

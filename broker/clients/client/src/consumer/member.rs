@@ -38,13 +38,13 @@ pub(super) struct Member {
     topics: BTreeSet<String>,
     next_heartbeat: Instant,
     next_commit: Instant,
-    /// Classic: the member has to join before it may read on.
+    /// Classic: the member must join before it continues to read.
     must_join: bool,
-    /// Classic: the numbers of partitions that this member has divided as the leader.
+    /// Classic: the partition count of each topic that this member has assigned as the group's leader.
     divided: BTreeMap<String, usize>,
     /// KIP-848: the partitions that the member reads.
     owned: incremental::ByTopicId,
-    /// KIP-848: the partitions that it is to read.
+    /// KIP-848: the target assignment.
     target: incremental::ByTopicId,
 }
 
@@ -65,7 +65,7 @@ impl Member {
         }
     }
 
-    /// Takes the subscribed topics after a look at the metadata. New topics or partitions cause a rebalance.
+    /// Updates the subscribed topics after a metadata refresh. New topics or partitions cause a rebalance.
     pub(super) async fn subscribe(&mut self, client: &mut Client, topics: BTreeSet<String>) -> Result<(), Error> {
         if topics != self.topics || classic::partition_counts(client, self.divided.keys()).await? != self.divided {
             (self.topics, self.must_join, self.next_heartbeat) = (topics, true, Instant::now());
@@ -73,7 +73,7 @@ impl Member {
         Ok(())
     }
 
-    /// When [`Member::tend`] has something to do.
+    /// When [`Member::tend`] must be called next.
     pub(super) fn deadline(&self) -> Instant {
         if self.config.commit_interval.is_some() {
             self.next_heartbeat.min(self.next_commit)
@@ -82,8 +82,8 @@ impl Member {
         }
     }
 
-    /// Commits, sends a heartbeat or joins, as far as that is due. Returns the member's partitions if they have changed;
-    /// the caller must stop reading the others before the next call.
+    /// Commits, sends a heartbeat or joins, if that is due. Returns the member's assignment if it has changed; the
+    /// caller must stop reading other partitions before the next call.
     pub(super) async fn tend(
         &mut self,
         client: &mut Client,
@@ -92,7 +92,8 @@ impl Member {
         let now = Instant::now();
         if let Some(interval) = self.config.commit_interval.filter(|_| now >= self.next_commit) {
             self.next_commit = now + interval;
-            // The next commit makes up for it, and the heartbeat finds out what has happened to the group.
+            // An error can be ignored: the next commit replaces this one, and the heartbeat detects changes of the
+            // group.
             let _ = self.try_commit(client, positions).await;
         }
         if now < self.next_heartbeat {
@@ -165,7 +166,7 @@ impl Member {
         if committed.as_ref().is_err_and(|error| error.is_retriable) {
             self.coordinator = None;
         }
-        // A deleted topic does not come back by waiting.
+        // Retrying does not help if the topic was deleted.
         committed.map_err(|error| if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) { error.at_once() } else { error })
     }
 

@@ -1,8 +1,8 @@
 //! A consumer with Kafka's settings: a member of a group of either protocol, or the reader of some partitions.
 //! [`ShareConsumer`] is the member of a share group.
 //!
-//! Everything happens within [`Consumer::poll`], heartbeats too. One Fetch request is under way to each leader. A position
-//! moves when the caller gets the record, so a commit never covers records that were only fetched.
+//! All work happens within [`Consumer::poll`], including heartbeats. One Fetch request is in flight to each leader. A
+//! position advances when the caller gets the record, so a commit never covers records that were only fetched.
 //!
 //! Absent: fetch sessions, fetching from followers, the sticky assignors.
 
@@ -35,7 +35,7 @@ use config::{Config, GroupConfig};
 use fetch::{Fetched, Wanted, fetch, read};
 use member::{Assignment, Member};
 
-/// How long a commit before a rebalance or before the end is retried.
+/// How long a commit is retried before a rebalance or before closing.
 const COMMIT_TIMEOUT_MS: u64 = 30_000;
 
 /// What a consumer reads.
@@ -56,20 +56,20 @@ pub struct Consumer {
     member: Option<Member>,
     topics: Topics,
     next_refresh: Instant,
-    /// An assigned partition begins here, where it waits for its committed offset.
+    /// Newly assigned partitions that wait for their committed offset.
     new: Assignment,
-    /// Without a usable offset it waits here, for the offset of a timestamp.
+    /// Partitions without a usable offset, each with the timestamp whose offset must be looked up.
     resetting: BTreeMap<TopicPartition, i64>,
-    /// From here it is fetched.
+    /// The partitions that can be fetched, with their positions.
     positions: Positions,
-    /// Where the consumer was in partitions that it gave up. A group without commits continues there.
+    /// The last positions in revoked partitions. If the group has no committed offset, the consumer resumes there.
     former: Positions,
     /// Partitions that are not fetched before the next refresh, because their leader failed.
     paused: BTreeSet<TopicPartition>,
-    /// By node; `None` while a request is under way.
+    /// By node; `None` while a request is in flight.
     links: BTreeMap<i32, Option<Link>>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, Fetched>>,
-    /// The last partition that gave records. The next request begins after it, so that all get their turn.
+    /// By node, the last partition that returned records. For fairness, the next request begins after it.
     last_served: BTreeMap<i32, TopicPartition>,
     unassigned_since: Option<Instant>,
     rebalance_time: Duration,
@@ -107,23 +107,23 @@ impl Consumer {
         })
     }
 
-    /// Whether it is a member of a group with the classic protocol.
+    /// Whether the consumer is a member of a group with the classic protocol.
     pub fn is_classic_member(&self) -> bool {
         self.member.as_ref().is_some_and(|member| member.config.is_classic)
     }
 
-    /// Whether it commits its positions.
+    /// Whether the consumer commits its positions.
     pub fn commits(&self) -> bool {
         self.member.as_ref().is_some_and(|member| member.config.commit_interval.is_some())
     }
 
-    /// How long it has waited for partitions that it then got.
+    /// The total time that the consumer has waited for assignments, without the current wait.
     pub fn rebalance_time(&self) -> Duration {
         self.rebalance_time
     }
 
-    /// Does what is due, and gives `take` the records of at most one answer until it breaks. Errors that may pass are
-    /// retried by later calls. After a cancelled call only [`Consumer::close`] may follow.
+    /// Does the work that is due, and passes the records of at most one response to `take`, until `take` returns
+    /// `Break`. Later calls retry after retriable errors. After a cancelled call, only [`Consumer::close`] may follow.
     pub async fn poll(
         &mut self,
         take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>,
@@ -158,7 +158,7 @@ impl Consumer {
         }
     }
 
-    /// Turns an error that may pass into a look at the metadata soon.
+    /// Turns a retriable error into `None`, and schedules a metadata refresh.
     fn tolerate<T>(&mut self, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
         match outcome {
             Err(error) if error.is_retriable => {
@@ -212,7 +212,7 @@ impl Consumer {
         self.former.extend(self.positions.extract_if(.., |partition, _| !assignment.remove(partition)));
         self.resetting.retain(|partition, _| assignment.remove(partition));
         self.new = assignment;
-        // The leader of the group may have asked a broker that did not know a new topic yet.
+        // The group's leader may have got its metadata from a broker that did not know a new topic yet.
         self.refresh_soon();
     }
 
@@ -294,7 +294,8 @@ impl Consumer {
             return Ok(());
         };
         self.links.insert(node, Some(link));
-        // A slow caller must not cost the membership. The rest of the answer is fetched again after the heartbeat.
+        // A slow caller must not make the session time out. The rest of the response is fetched again after the
+        // heartbeat.
         let deadline = self.member.as_ref().map(Member::deadline);
         let mut take = |partition: &TopicPartition, record: &Record<'_>| {
             take(partition, record)?;

@@ -1,7 +1,8 @@
 //! A member of a share group (KIP-932) that reads one topic.
 //!
-//! Everything happens within [`ShareConsumer::poll`], heartbeats too. The caller decides about each record as it gets it,
-//! and the next request to the leader carries the decision. If that request fails, the records are delivered again.
+//! All work happens within [`ShareConsumer::poll`], including heartbeats. The caller acknowledges each record when it
+//! gets it, and the next request to the leader carries the acknowledgement. If that request fails, the records are
+//! delivered again.
 //!
 //! Absent: the renewal of locks.
 
@@ -38,7 +39,7 @@ use crate::{
 };
 use session::{Fetched, Partitions, Session, Terms};
 
-/// Keys of consumers that a share group sets in its own configs, or does not have.
+/// Consumer keys that a share group does not have, or sets in its group configs.
 const REFUSED_KEYS: [&str; 10] = [
     "auto.offset.reset",
     "enable.auto.commit",
@@ -52,11 +53,11 @@ const REFUSED_KEYS: [&str; 10] = [
     "group.remote.assignor",
 ];
 
-/// The `share.acquire.mode` in which the number of records holds exactly.
+/// The `share.acquire.mode` in which the maximum number of records is a strict limit.
 const RECORD_LIMIT: i8 = 1;
 /// The member epoch with which a member leaves.
 const LEAVES: i32 = -1;
-/// The longest pause between heartbeats without partitions. A new group gets them only with a later heartbeat.
+/// Maximum heartbeat interval while the member has no partitions. A new group gets them only with a later heartbeat.
 const UNASSIGNED_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Reads the records of a topic together with the other members of a share group.
@@ -71,9 +72,9 @@ pub struct ShareConsumer {
     member_epoch: i32,
     next_heartbeat: Instant,
     assignment: Partitions,
-    /// By node; `None` while a request is under way.
+    /// By node; `None` while a request is in flight.
     sessions: BTreeMap<i32, Option<Session>>,
-    /// Nodes that are not asked before the next refresh, because they failed.
+    /// Nodes that failed. They get no request before the next metadata refresh.
     paused: BTreeSet<i32>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, Fetched>>,
     /// How many more records the caller accepts; `None` without a limit.
@@ -124,8 +125,9 @@ impl ShareConsumer {
         (self.records_left, self.terms.acquire_mode) = (Some(records_left), RECORD_LIMIT);
     }
 
-    /// Does what is due, and gives `take` the records of at most one answer. If it breaks, the other records are released.
-    /// Errors that may pass are retried by later calls. After a cancelled call only [`ShareConsumer::close`] may follow.
+    /// Does the work that is due, and passes the records of at most one response to `take`. If `take` returns `Break`,
+    /// the other records are released. Later calls retry after retriable errors. After a cancelled call, only
+    /// [`ShareConsumer::close`] may follow.
     pub async fn poll(
         &mut self,
         take: impl FnMut(&Delivery<'_>) -> ControlFlow<Acknowledge, Acknowledge>,
@@ -148,7 +150,7 @@ impl ShareConsumer {
 
     /// Sends the last acknowledgements, releases all other records and leaves the group.
     pub async fn close(mut self) {
-        // A session belongs to its connection, so a request that is under way must end first.
+        // A session belongs to its connection, so a request in flight must finish first.
         while let Some(fetched) = self.fetches.next().await {
             self.sessions.insert(fetched.node, Some(fetched.session));
         }
@@ -164,7 +166,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Turns an error that may pass into a look at the metadata soon.
+    /// Turns a retriable error into `None`, and schedules a metadata refresh.
     fn tolerate<T>(&mut self, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
         match outcome {
             Err(error) if error.is_retriable => {
@@ -223,7 +225,7 @@ impl ShareConsumer {
             Some(node) => node,
             None => *self.coordinator.insert(self.client.coordinator(Coordinated::Group, &self.terms.group_id).await?),
         };
-        // Every heartbeat is a full one, so a lost answer needs no special care.
+        // Every heartbeat has all fields, so a lost response needs no special handling.
         let request = self
             .heartbeat_request(self.member_epoch)
             .with_subscribed_topic_names(Some(vec![topic_name(&self.topic_name)]));

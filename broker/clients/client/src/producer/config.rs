@@ -10,7 +10,7 @@ use crate::{
     properties::{Properties, config_error},
 };
 
-/// A broker remembers so many batches of an idempotent producer.
+/// The number of batches of an idempotent producer that a broker remembers.
 const IN_FLIGHT_MAX: usize = 5;
 
 #[derive(Debug)]

@@ -16,7 +16,7 @@ const VERSION_MAX: i16 = 11;
 
 /// The batches for each partition.
 pub(super) type Windows = BTreeMap<usize, Vec<Bytes>>;
-/// An answer for each of these batches.
+/// The result of each batch, by partition.
 pub(super) type Outcomes = BTreeMap<usize, Vec<Result<(), Error>>>;
 
 /// Sends the first batch of every partition in one request, the second in the next, and so on. `Err` means that nothing

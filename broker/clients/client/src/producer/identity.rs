@@ -21,7 +21,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// Asks for a new identity. With a transactional id this aborts an open transaction.
+    /// Sends InitProducerId. With a transactional id this aborts an open transaction.
     pub(super) async fn obtain(client: &mut Client, config: &Config) -> Result<Self, Error> {
         let to = match &config.transactional_id {
             Some(id) => To::Node(client.coordinator(Coordinated::Transaction, id).await?),

@@ -35,9 +35,10 @@ use queue::Queue;
 
 /// The usual size of a record's lengths and deltas.
 const RECORD_OVERHEAD: usize = 10;
-/// What Kafka's producer adds to that when it compares a record with `max.request.size`.
+/// Additional bytes that Kafka's producer counts when it compares a record with `max.request.size`.
 const BATCH_OVERHEAD: usize = 76;
-/// A link that rested longer is replaced. The broker may have closed it, which a request with `acks=0` would not notice.
+/// A link that was idle for longer is replaced. The broker may have closed it, and a request with `acks=0` would not
+/// detect that.
 const IDLE_MAX: Duration = Duration::from_secs(5);
 
 /// A record to send.
@@ -56,7 +57,7 @@ pub struct Record {
     created: Instant,
 }
 
-/// What the producer remembers of a record.
+/// The data that the producer keeps about a record to report its outcome.
 #[derive(Debug, Clone, Copy)]
 pub struct Sent {
     /// When [`Record::new`] made it.
@@ -67,7 +68,7 @@ pub struct Sent {
     pub value_bytes: Option<usize>,
 }
 
-/// What became of some records.
+/// The result of sending some records.
 #[derive(Debug)]
 pub struct Outcome {
     /// The records, in their order.
@@ -77,7 +78,7 @@ pub struct Outcome {
 }
 
 impl Record {
-    /// A record of this moment, without headers.
+    /// Creates a record with the current time and without headers.
     pub fn new(key: Option<Vec<u8>>, value: Option<Vec<u8>>) -> Self {
         Self {
             key,
@@ -89,7 +90,7 @@ impl Record {
         }
     }
 
-    /// About its size in a batch.
+    /// The record's approximate size in a batch.
     fn bytes(&self) -> usize {
         let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let headers: usize = self.headers.iter().map(|(key, value)| 2 + key.len() + size(value)).sum();
@@ -117,7 +118,7 @@ pub struct Producer {
     queues: BTreeMap<usize, Queue>,
     links: BTreeMap<i32, Link>,
     last_flush: Instant,
-    /// For queues that have none.
+    /// The producer id and epoch for queues that have none.
     identity: Option<Identity>,
     /// The partitions of the open transaction.
     in_transaction: BTreeSet<i32>,
@@ -151,8 +152,8 @@ impl Producer {
         self.config.buffer_bytes
     }
 
-    /// Waits for a record, then takes up to `count_max`: those that wait already, and those that arrive within
-    /// `linger.ms` while no batch is full. Returns `false` if the channel has ended without one.
+    /// Waits for a record, then takes up to `count_max` records: those already in the channel, and those that arrive
+    /// within `linger.ms` while no batch is full. Returns `false` if the channel is closed and empty.
     pub async fn gather(&mut self, records: &mut Receiver<Record>, count_max: usize) -> bool {
         let Some(mut record) = records.recv().await else { return false };
         if let Err(error) = self.find_topic().await {
@@ -180,7 +181,7 @@ impl Producer {
         }
     }
 
-    /// Sends what was gathered, for at most `delivery.timeout.ms`. Every record has an outcome afterwards.
+    /// Sends the gathered records, for at most `delivery.timeout.ms`. Every record has an outcome afterwards.
     pub async fn flush(&mut self) -> Vec<Outcome> {
         if self.last_flush.elapsed() > IDLE_MAX {
             self.links.clear();
@@ -260,7 +261,8 @@ impl Producer {
         Ok(())
     }
 
-    /// Sends a window of every partition. A retriable error asks for a pause and new metadata.
+    /// Sends the next batches of every partition. After a retriable error, the caller must back off and refresh the
+    /// metadata.
     async fn round(&mut self) -> Result<(), Error> {
         self.prepare().await?;
         let mut last_failure = Ok(());
@@ -308,7 +310,7 @@ impl Producer {
         last_failure
     }
 
-    /// Gets what a round needs: leaders, a producer id, and the partitions' place in the transaction.
+    /// Prepares a round: gets the leaders and a producer id, and adds the partitions to the transaction.
     async fn prepare(&mut self) -> Result<(), Error> {
         if Instant::now() >= self.next_refresh {
             self.leaders = leaders_of(&mut self.client, &self.topic).await?;

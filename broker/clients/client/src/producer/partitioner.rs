@@ -18,7 +18,7 @@ pub(super) struct Partitioner {
     partitioning: Partitioning,
     batch_bytes: usize,
     current: usize,
-    /// What the current partition has got in this turn.
+    /// Bytes assigned to the current partition since it was chosen.
     bytes: usize,
 }
 
@@ -27,7 +27,8 @@ impl Partitioner {
         Self { partitioning, batch_bytes, current: first, bytes: 0 }
     }
 
-    /// An index into `leaders`, which is not empty. Only a key can choose a partition without a leader over others.
+    /// Returns an index into `leaders`, which must not be empty. Prefers partitions with a leader, unless the key
+    /// decides.
     pub(super) fn choose(&mut self, key: Option<&[u8]>, bytes: usize, leaders: &[Option<Leader>]) -> usize {
         if let Some(key) = key.filter(|_| self.partitioning == Partitioning::ByKey) {
             return partition_of(key, leaders.len());

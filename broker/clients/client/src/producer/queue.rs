@@ -1,8 +1,8 @@
-//! The batches that wait for one partition, and what the broker's answers mean for them. No IO.
+//! The unacknowledged batches of one partition, and the handling of their Produce results. No IO.
 //!
-//! A batch gets its sequence number from its place in the queue, so a retry carries the same number and the broker
-//! recognises a duplicate. A batch that fails for good leaves a gap: the queue then continues under a new producer id.
-//! A batch that is too large for its topic is sent again in halves.
+//! A batch gets its sequence number from its position in the queue, so a retry carries the same number and the broker
+//! recognises a duplicate. A batch that fails permanently leaves a gap: the queue then continues under a new producer
+//! id. A batch that is too large for its topic is split in two and sent again.
 
 use std::{collections::VecDeque, mem};
 
@@ -92,7 +92,8 @@ impl Queue {
 
     /// The batches to send now, in order.
     pub(super) fn window(&mut self, config: &Config) -> Vec<Bytes> {
-        // A broker that does not know the producer accepts any sequence: a second batch could overtake a refused first.
+        // A broker that does not know the producer accepts any sequence, so the second batch could overtake a rejected
+        // first batch.
         let count = if self.identity.is_some() && self.sequence == 0 { 1 } else { config.in_flight };
         let (identity, mut sequence) = (self.identity, self.sequence);
         let encode = |batch: &mut Batch| {
@@ -105,7 +106,7 @@ impl Queue {
         self.batches.iter_mut().take(count).map(encode).collect()
     }
 
-    /// Takes the answers to the last window. Batches that are to be sent again stay in the queue.
+    /// Processes the results of the last window. Batches that must be retried stay in the queue.
     pub(super) fn settle(&mut self, responses: Vec<Result<(), Error>>, config: &Config, outcomes: &mut Vec<Outcome>) {
         let (mut kept, mut has_gap) = (0, false);
         for result in responses {
@@ -126,7 +127,7 @@ impl Queue {
                     }
                     config.transactional_id.is_none() && batch.failures <= config.retries
                 }
-                // It may be in the log, and a retry under the next producer id would repeat it.
+                // The batch may be in the log, and a retry under the next producer id would duplicate it.
                 Err(_) if config.is_idempotent && has_gap => false,
                 // These retries cannot write a duplicate, so only `delivery.timeout.ms` limits them.
                 Err(error) if config.is_idempotent && leader_is_gone(error) => true,
@@ -148,7 +149,7 @@ impl Queue {
         }
     }
 
-    /// Gives up all batches.
+    /// Fails all batches with this error.
     pub(super) fn fail(&mut self, error: &Error, outcomes: &mut Vec<Outcome>) {
         if !self.batches.is_empty() {
             let batches = mem::take(self).batches.into_iter();

@@ -1,4 +1,4 @@
-//! Remembers schemas and failures, so that records cause few requests. The caller passes the current time.
+//! Caches schemas and failures, so that records cause few requests. The caller passes the current time.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    /// Returns `None` if the registry should be asked.
+    /// Returns `None` if the caller must query the registry.
     pub(super) fn get(&self, lookup: &Lookup, now: Instant) -> Option<Found> {
         if let Some(schema) = self.schemas.get(lookup) {
             return Some(Ok(Arc::clone(schema)));

@@ -5,14 +5,14 @@ use std::fmt;
 /// The registry's code for an id that names no schema.
 const SCHEMA_NOT_FOUND: i64 = 40403;
 
-/// Why a registry gave no usable answer. It contains no secret.
+/// Why a registry gave no usable response. The error contains no secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegistryError {
-    /// The HTTP status; `None` without an answer.
+    /// The HTTP status; `None` if there was no response.
     pub status: Option<u16>,
-    /// The `error_code` of the answer, such as 40401.
+    /// The `error_code` of the response, such as 40401.
     pub error_code: Option<i64>,
-    /// The registry's message, or what is wrong with its answer.
+    /// The registry's message, or a description of the invalid response.
     pub message: String,
 }
 
@@ -21,7 +21,7 @@ impl RegistryError {
         Self { status, error_code: None, message: message.into() }
     }
 
-    /// The registry has answered with something that cannot be used.
+    /// The registry's response cannot be used.
     pub(super) fn unusable(message: impl Into<String>) -> Self {
         Self::new(Some(200), message)
     }

@@ -30,7 +30,7 @@ impl Lookup {
         Self { id, subject: format!("{topic}-{}", if is_key { "key" } else { "value" }), is_doubtful: false }
     }
 
-    /// Returns the schema, and the size of all texts that it was made of.
+    /// Returns the schema, and the total size of its text and the texts of its references.
     pub(super) fn run(&self, get: Get<'_>) -> Result<(Arc<Schema>, usize), RegistryError> {
         let response = match self.id {
             SchemaId::Guid(guid) => get(&format!("/schemas/guids/{}", uuid::Uuid::from_bytes(guid)))?,

@@ -37,9 +37,9 @@ use settings::{Login, Settings};
 
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const REQUESTS_AT_ONCE: usize = 8;
-/// Maximum size of an answer, which may be a list.
+/// Maximum size of a response, which may be a list.
 const RESPONSE_BYTES_MAX: u64 = 32 << 20;
-/// Maximum size of an answer with one schema.
+/// Maximum size of a response with one schema.
 const SCHEMA_BYTES_MAX: u64 = 4 << 20;
 /// Maximum characters of a registry's text in an error.
 const MESSAGE_CHARS_MAX: usize = 2_000;
@@ -54,7 +54,7 @@ pub type Found = Result<Arc<Schema>, RegistryError>;
 pub struct Registry {
     servers: Arc<Servers>,
     login: Option<Login>,
-    /// It takes the place of `login`.
+    /// If set, it is used instead of `login`.
     token: Option<Bearer>,
     cache: Arc<Mutex<Cache>>,
 }
@@ -117,17 +117,17 @@ impl Registry {
         self.servers.urls.iter().all(|url| rest::is_private(url))
     }
 
-    /// Sends a request. A subject in `path_and_query` must be [`escaped`]. An answer without a body is `null`.
+    /// Sends a request. A subject in `path_and_query` must be [`escaped`]. A response without a body is `null`.
     ///
     /// # Errors
-    /// No address answers, the status is not 2xx, or the answer is not JSON of at most 32 MiB.
+    /// No address responds, the status is not 2xx, or the response is not JSON of at most 32 MiB.
     pub async fn call(&self, method: &str, path_and_query: &str, body: Option<&Json>) -> Result<Json, RegistryError> {
         let (method, path, body) = (method.to_owned(), path_and_query.to_owned(), body.map(Json::to_string));
         self.on_a_thread(move |registry| registry.send(&method, &path, body.as_deref(), RESPONSE_BYTES_MAX)).await
     }
 
-    /// Returns a schema with its references. Schemas are cached, and failures for a short time. Exceeding `time`
-    /// counts as an outage until the answer arrives.
+    /// Returns a schema with its references. Schemas are cached, and failures are cached for a short time. Exceeding
+    /// `time` counts as an outage until the response arrives.
     pub async fn schema_within(&self, lookup: &Lookup, time: Duration) -> Found {
         timeout(time, self.look_up(lookup.clone())).await.unwrap_or_else(|_| {
             self.cached(lookup).unwrap_or_else(|| {
@@ -185,7 +185,7 @@ impl Registry {
         }
     }
 
-    /// Tries each address once, until one answers with a status below 500. Blocks.
+    /// Tries each address once, until one responds with a status below 500. Blocks.
     fn send(&self, method: &str, path: &str, body: Option<&str>, bytes_max: u64) -> Result<Json, RegistryError> {
         let Servers { rest, urls, first, .. } = &*self.servers;
         let login = self.token.as_ref().map(|token| Login::bearer(&token.expose())).or_else(|| self.login.clone());

@@ -74,7 +74,7 @@ impl<'a> Config<'a> {
         }
     }
 
-    /// A config provider gives the worker values that the config only names.
+    /// Whether a value refers to a config provider. The worker then has values that are not in the config.
     pub(super) fn names_provider(&self) -> bool {
         self.values.values().any(|value| PROVIDER.is_match(value))
     }
@@ -155,7 +155,7 @@ fn credentials_in<'a>(text: &'a str, joints: &'a str) -> impl Iterator<Item = &'
 
 /// Replaces each secret with its name.
 fn masked<'a>(text: &str, secrets: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    // The name that hides each byte.
+    // For each byte, the name that replaces it.
     let mut hidden: Vec<Option<&str>> = vec![None; text.len()];
     for (name, secret) in secrets {
         for (start, found) in text.match_indices(secret) {
@@ -181,7 +181,7 @@ pub(super) fn classes_in(trace: &str) -> String {
     classes.take(LINES_MAX).collect::<Vec<_>>().join("\n")
 }
 
-/// Divides a line after the class of its exception. The first part is empty if the line names none.
+/// Splits a line after the class of its exception. The first part is empty if the line names no class.
 fn split_class(line: &str) -> (&str, &str) {
     let exception = line.trim_start_matches("Caused by: ");
     let class = exception.split(':').next().unwrap_or_default();

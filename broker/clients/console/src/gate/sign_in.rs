@@ -1,4 +1,4 @@
-//! The routes by which a user with an identity provider enters and leaves.
+//! The routes for signing in and out with an identity provider.
 
 use std::rc::Rc;
 
@@ -13,7 +13,7 @@ use crate::{
     visit::{Account, Fields, redirect},
 };
 
-/// How long a user may take at the provider.
+/// Time limit for signing in at the provider.
 const SIGN_IN_SECONDS: u32 = 600;
 /// Maximum size of the encoded link in a cookie. nginx refuses a request whose cookies have more than 8 KiB together.
 const NEXT_BYTES_MAX: usize = 1500;
@@ -47,7 +47,7 @@ impl Gate {
         }
     }
 
-    /// Takes the provider's answer, and begins a session if the brokers accept the token.
+    /// Handles the provider's response, and begins a session if the brokers accept the token.
     pub(super) async fn finish_sign_in(&self, oidc: &Oidc, request: &Request) -> Response {
         let name = self.sign_in_name(&request.parameter("state").unwrap_or_default());
         let cookie = cookie_of(request, &name);
@@ -60,7 +60,7 @@ impl Gate {
 
         let (user, peer) = (grant.user.clone(), request.peer.ip());
         let pool = self.shared.pool.with_login(Login::of_bearer(grant.bearer.clone()));
-        // The broker may wait for the provider's new key, which takes longer than a read may.
+        // The broker may wait for the provider's new key, which can exceed the time limit of a read.
         match pool.once(async |client| client.metadata(Some(&[])).await).await {
             Err(_) if pool.is_refused() => return self.entrance(401, &next, "", Some(TOKEN_REFUSED)),
             Err(error) => return self.entrance(502, &next, "", Some(&error.message)),
@@ -74,7 +74,8 @@ impl Gate {
         self.begin(&user, account, &own_page(&next)).with_header("set-cookie", self.sign_in_cookie(&name, "", 0))
     }
 
-    /// The answer to a logout. The content security policy forbids a form to redirect to the provider, so a page does that.
+    /// The response to a logout. The content security policy forbids a form to redirect to the provider, so a page
+    /// redirects instead.
     pub(super) fn after_logout(&self, account: &Rc<Account>) -> Response {
         match account.grant.as_ref().and_then(|grant| grant.sign_out(&self.policy.link())) {
             Some(url) => view::html(200, frame::signed_out(&url)),

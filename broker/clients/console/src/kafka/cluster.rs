@@ -27,13 +27,13 @@ pub(crate) type Each<T> = BTreeMap<i32, Result<T, Error>>;
 /// The tiered partitions of a topic, by index.
 pub(crate) type Tiers<'a> = BTreeMap<i32, &'a TieredPartition>;
 
-/// The answer to a Metadata request.
+/// The content of a Metadata response.
 pub(crate) struct Layout {
     pub(crate) cluster_id: String,
     /// The brokers that are alive.
     pub(crate) brokers: BTreeMap<i32, Node>,
     pub(crate) topics: BTreeMap<String, Topic>,
-    /// The error for a requested topic that is missing from the answer.
+    /// The error of a requested topic that is missing from `topics`.
     refusal: Option<Error>,
 }
 
@@ -94,7 +94,7 @@ impl Layout {
         self.topics.values().flat_map(|topic| topic.partitions.values())
     }
 
-    /// Asks the leaders for the offsets at `time` with ListOffsets. An offset of -1 means that no record is that new.
+    /// Sends ListOffsets for `time` to the leaders. An offset of -1 means that no record is that new.
     pub(crate) async fn offsets(&self, pool: &Pool, partitions: &BTreeSet<TopicPartition>, time: i64) -> Offsets {
         let leader = |it: &TopicPartition| self.topics.get(&it.topic)?.partitions.get(&it.partition)?.leader;
         list_offsets(pool, partitions.iter().filter_map(|it| Some((leader(it)?, it.clone()))), time).await
@@ -184,7 +184,8 @@ pub(crate) fn is_mixed(activities: &Each<Activity>) -> bool {
     is_joined(activities) && activities.values().any(|it| it.as_ref().is_err_and(Error::is_unsupported_version))
 }
 
-/// Returns the program that a broker runs. Returns `None` if the broker has not answered, or the cluster is not joined.
+/// Returns the program that a broker runs. Returns `None` if the broker has not responded, or the cluster is not
+/// joined.
 pub(crate) fn program(activities: &Each<Activity>, id: i32) -> Option<&'static str> {
     match activities.get(&id).filter(|_| is_joined(activities))? {
         Ok(_) => Some("Milena"),
@@ -192,8 +193,8 @@ pub(crate) fn program(activities: &Each<Activity>, id: i32) -> Option<&'static s
     }
 }
 
-/// Returns the rates of the topics with traffic, summed over the brokers. Returns `None` if no broker has answered,
-/// or if the cluster is mixed.
+/// Returns the rates of the topics with traffic, summed over the brokers. Returns `None` if no broker has responded, or
+/// if the cluster is mixed.
 pub(crate) fn rates(activities: &Each<Activity>) -> Option<BTreeMap<String, TopicRates>> {
     activities.values().flatten().next().filter(|_| !is_mixed(activities))?;
 

@@ -18,7 +18,7 @@ pub(crate) const DEFAULT_SOURCE: i8 = 5;
 
 pub(crate) type Config = DescribeConfigsResourceResult;
 
-/// The owner of configs.
+/// A config resource.
 #[derive(Clone, Copy)]
 pub(crate) enum Owner<'a> {
     Topic(&'a str),
@@ -26,7 +26,7 @@ pub(crate) enum Owner<'a> {
 }
 
 impl Owner<'_> {
-    /// The node to ask, and the type and name of the resource.
+    /// The node to query, and the type and name of the resource.
     fn resource(self) -> (To, i8, String) {
         match self {
             Self::Topic(name) => (To::Any, TOPIC, name.to_owned()),

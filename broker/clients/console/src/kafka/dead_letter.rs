@@ -10,7 +10,7 @@ const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
 /// Maximum length of a topic's name.
 const NAME_BYTES_MAX: usize = 249;
 
-/// The place of the source record, and the reason why the group gave it up.
+/// The location of the source record, and the reason why it became a dead letter.
 #[derive(Debug, Default)]
 pub(crate) struct DeadLetter {
     pub(crate) topic: Option<String>,

@@ -77,7 +77,7 @@ fn json(bytes: &[u8]) -> Option<Value> {
     serde_json::from_slice(Some(bytes).filter(|it| it.len() <= JSON_BYTES_MAX)?).ok()
 }
 
-/// Also looks at JSON without its needless escapes, such as `\u00fc` and `\/`.
+/// Also matches JSON after removing unnecessary escapes, such as `\u00fc` and `\/`.
 fn has_match(pattern: &Regex, bytes: &[u8]) -> bool {
     pattern.is_match(bytes)
         || bytes.contains(&b'\\') && json(bytes).is_some_and(|it| pattern.is_match(it.to_string().as_bytes()))

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{pool::Pool, visit::missing};
 
-/// The groups of the brokers that answer.
+/// The groups of the brokers that respond.
 pub(crate) struct Listing {
     /// The groups, sorted by id.
     pub(crate) groups: Vec<ListedGroup>,
@@ -62,7 +62,8 @@ pub(crate) async fn find(pool: &Pool, id: &str) -> Result<ListedGroup, Error> {
     found.ok_or_else(|| failures.pop().map_or_else(absent, |(_, error)| error))
 }
 
-/// A user with Describe on the cluster gets a list of all groups, but may not describe each.
+/// Sends a request about a group, unless it was denied before. A user with Describe on the cluster can list all groups,
+/// but may lack the right to describe some of them.
 async fn read<T>(
     pool: &Pool,
     group: &ListedGroup,
@@ -103,7 +104,7 @@ pub(crate) struct Summary {
     pub(crate) lag: Option<i64>,
 }
 
-/// Returns a summary of each group whose coordinator answers in time. With a `topic`, only its lag counts.
+/// Returns a summary of each group whose coordinator responds in time. With a `topic`, only that topic's lag counts.
 pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup], topic: Option<&str>) -> BTreeMap<String, Summary> {
     let one = async |group: &&ListedGroup| {
         let standing = standing(pool, group).await.ok()?;

@@ -34,7 +34,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a reader waits for its quota without getting a record.
 const QUOTA_TIMEOUT: Duration = Duration::from_mins(1);
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
-/// The marker in the place of a batch whose records cannot be read.
+/// The marker that replaces a batch whose records cannot be read.
 const UNREADABLE: &str = "batch too large or corrupt";
 const ABORT_MARKER: &str = "abort marker";
 
@@ -80,7 +80,7 @@ pub(crate) struct Reader<'a> {
     /// Partitions that could not be read to the end of their range, each with its first unread offset.
     pub(crate) failures: BTreeMap<i32, (i64, Error)>,
     pub(crate) partition_bytes: i32,
-    /// How long it waits for a new leader.
+    /// How long the reader waits for a new leader.
     pub(crate) timeout: Duration,
     /// The decompressed size of the batches read so far.
     pub(crate) bytes_read: usize,
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
         if self.left != before {
             self.progressed = Instant::now();
         } else if partition_responses.is_empty() {
-            // A throttled answer has no partitions.
+            // A throttled response has no partitions.
             if response.throttle_time_ms <= 0 || self.progressed.elapsed() > QUOTA_TIMEOUT {
                 for index in &requested {
                     self.fail(*index, Error::new(code::THROTTLING_QUOTA_EXCEEDED, None));
@@ -165,7 +165,7 @@ impl<'a> Reader<'a> {
         self.on_errors(pool, errors).await;
     }
 
-    /// Handles one partition of an answer that had no records. Returns an error if the partition must be fetched again.
+    /// Handles one partition of a response without records. Returns an error if the partition must be fetched again.
     fn on_empty(&mut self, partition_response: &PartitionData) -> Option<(i32, Error)> {
         let index = partition_response.partition_index;
         let end = self.left.get(&index)?.end;
@@ -183,7 +183,8 @@ impl<'a> Reader<'a> {
         None
     }
 
-    /// Asks for the leaders again, or gives up.
+    /// Refreshes the leaders after a retriable error. A partition fails if its error is fatal, or if the timeout has
+    /// expired.
     async fn on_errors(&mut self, pool: &Pool, errors: Vec<(i32, Error)>) {
         let is_late = self.progressed.elapsed() > self.timeout;
         let (passing, lasting): (Vec<_>, Vec<_>) = errors
@@ -310,7 +311,7 @@ fn marker(control: &Record<'_>) -> &'static str {
     }
 }
 
-/// One empty record in the place of a batch.
+/// An empty placeholder record for a batch.
 fn stand_in<'a>(offset: i64, timestamp: i64) -> Records<'a> {
     let record =
         Record { offset, timestamp, timestamp_type: None, key: None, value: None, headers: None, old_message: None };

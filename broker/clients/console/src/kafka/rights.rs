@@ -1,4 +1,4 @@
-//! Asks a broker what the user may do.
+//! Requests the user's authorized operations from a broker.
 //!
 //! The `check` functions authorize requests to servers that have no ACLs. The other functions only adapt pages to the user: a page
 //! offers no action that a broker would deny, and its refresh repeats no request that a broker has denied and logged.
@@ -18,7 +18,7 @@ use crate::{
     rights::{Allowed, Known, Rights},
 };
 
-/// The version of Metadata that first tells the operations.
+/// The first version of Metadata with authorized operations.
 const OPERATIONS_VERSION: i16 = 8;
 /// How long automatic page refreshes use the cached rights of the user.
 const KNOWN_FOR: Duration = Duration::from_mins(5);
@@ -31,7 +31,7 @@ pub(crate) async fn renew(pool: &Pool, is_refresh: bool) {
         return;
     }
     pool.forget_denials();
-    // If no broker answers in time, the last answer stays.
+    // If no broker responds in time, the cached rights stay.
     let cluster = Some(briefly(on_cluster(pool)).await).filter(|it| it.0 >= 0).unwrap_or(pool.known.get().cluster);
     pool.known.set(Known { since: Some(Instant::now()), cluster, any_topic: None });
 }
@@ -48,7 +48,7 @@ impl Rights {
     }
 
     pub(crate) async fn learn_any_topic(&self, pool: &Pool) {
-        // Whoever may change ACLs is rarely limited, and the metadata of all topics may be large.
+        // A user who may change ACLs is rarely restricted, and the metadata of all topics may be large.
         let known = pool.known.get();
         let allowed = match known.any_topic {
             Some(allowed) => allowed,
@@ -69,7 +69,7 @@ async fn briefly(request: impl Future<Output = Result<Allowed, Error>>) -> Allow
     timeout(REQUEST_TIMEOUT, Box::pin(request)).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
-/// Fails unless the user may do this on the cluster. A broker tells that only to a user with Describe.
+/// Fails unless the user may perform this operation on the cluster. A broker reports that only to a user with Describe.
 pub(crate) async fn check_cluster(pool: &Pool, operation: Operation) -> Result<(), Error> {
     on_cluster(pool).await?.require(operation, "the cluster")
 }
@@ -100,7 +100,7 @@ async fn on_topics(pool: &Pool, name: Option<&str>) -> Result<Allowed, Error> {
             .with_include_topic_authorized_operations(true)
     };
     let response = pool.read(async |client| client.call(To::Any, request).await).await?;
-    // Without a topic, nothing shows what the user may do.
+    // If the response has no topic, the user's rights are unknown.
     Ok(response
         .topics
         .iter()

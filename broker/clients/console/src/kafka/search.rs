@@ -136,7 +136,7 @@ pub(crate) async fn search(
         }
     }
 
-    // A partition that cannot be read must not hold the others back.
+    // A partition that cannot be read must not block the others.
     for (_, all) in scanned.iter_mut().filter(|(partition, _)| failures.contains_key(partition)) {
         all.frontier = Some(i64::MAX);
     }

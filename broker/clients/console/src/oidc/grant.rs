@@ -29,7 +29,8 @@ pub(crate) struct Grant {
     refresh_token: RefCell<Option<String>>,
     /// When the token expires; 0 after the provider has refused a refresh.
     expiry_ms: Cell<i64>,
-    /// Only then is the refresh token revoked. Keycloak also ends the user's newer sessions in that browser.
+    /// The refresh token is revoked only after a logout, because Keycloak then also ends the user's newer sessions in
+    /// that browser.
     has_logged_out: Cell<bool>,
 }
 
@@ -58,13 +59,14 @@ impl Grant {
         self.expiry_ms.get() <= now_ms()
     }
 
-    /// Notes a logout. Returns the address at which the browser signs out at the provider, if that has one.
+    /// Records a logout. Returns the provider's sign-out URL, if it has one.
     pub(crate) fn sign_out(&self, link: &str) -> Option<String> {
         self.has_logged_out.set(true);
         self.provider.sign_out(&self.id_token, link)
     }
 
-    /// Refreshes after two thirds of the time that is left. So it tries several times while the provider is down.
+    /// Refreshes the token after two thirds of its remaining lifetime. This allows several attempts while the provider
+    /// is down.
     async fn keep_fresh(grant: Weak<Self>) -> Option<()> {
         loop {
             let left_ms = grant.upgrade().filter(|grant| !grant.is_over())?.expiry_ms.get().saturating_sub(now_ms());
@@ -89,7 +91,7 @@ impl Grant {
     async fn refresh(&self, refresh_token: &str) -> Result<(), Failure> {
         let form = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
         let response = self.provider.call(&form).await?;
-        // The old refresh token may be used up, whatever the checks find.
+        // The old refresh token may now be invalid, even if the checks below fail.
         if let Some(new) = response.text("refresh_token") {
             self.refresh_token.replace(Some(new));
         }

@@ -14,7 +14,7 @@ const SECRET_FIELDS: [&str; 4] = ["code", "code_verifier", "refresh_token", "tok
 /// Temporary errors: the provider has neither accepted nor rejected the request.
 const PASSING_ERRORS: [&str; 4] = ["server_error", "temporarily_unavailable", "slow_down", "too_many_requests"];
 
-/// What the discovery document of a provider says.
+/// The content of a provider's discovery document.
 #[derive(Clone)]
 pub(super) struct Provider {
     oidc: Oidc,
@@ -23,9 +23,9 @@ pub(super) struct Provider {
     keys: String,
     revocation: Option<String>,
     end_session: Option<String>,
-    /// Whether each answer that a browser brings back has its issuer (RFC 9207).
+    /// Whether each authorization response includes the issuer (RFC 9207).
     pub(super) names_itself: bool,
-    /// Whether it takes the client's secret only in the form.
+    /// Whether the provider accepts the client secret only in the form.
     wants_posted_secret: bool,
 }
 
@@ -46,7 +46,7 @@ impl Response {
 pub(super) struct Tokens {
     /// The token for the brokers.
     pub(super) bearer: String,
-    /// The user that brokers read from it.
+    /// The user name that brokers read from the token.
     pub(super) user: String,
     pub(super) expiry_ms: i64,
     pub(super) id: Option<String>,
@@ -85,9 +85,10 @@ impl Provider {
         })
     }
 
-    /// Asks for tokens.
+    /// Sends a request to the token endpoint.
     pub(super) async fn call(&self, form: &[(&str, &str)]) -> Result<Response, Failure> {
-        // The keys come first: a code or a refresh token may be good for one request, whose answer must then not be lost.
+        // Fetch the keys first: a code or a refresh token may be valid for only one request, so its response must not
+        // be lost.
         let keys = self.fetch_keys().await?;
         Ok(Response { json: self.post(&self.token, form).await?, keys })
     }
@@ -126,7 +127,7 @@ impl Provider {
         read(&self.keys, self.oidc.service.send("GET", &self.keys, None, REQUEST_TIME).await)
     }
 
-    /// Tells the provider that nobody needs a refresh token any more (RFC 7009).
+    /// Revokes a refresh token (RFC 7009).
     pub(super) async fn revoke(self, token: String) {
         if let Some(url) = &self.revocation {
             _ = self.post(url, &[("token", &token), ("token_type_hint", "refresh_token")]).await;
@@ -199,7 +200,7 @@ pub(super) fn refusal(error: &str, description: &str) -> Failure {
     Failure::refused(format!("the provider returned {}{joint}{}{hint}", printable(error), printable(description)))
 }
 
-/// Returns the start of a stranger's text, for a page and for a line of the log.
+/// Truncates an untrusted text and replaces its control characters, for a page or a log line.
 fn printable(text: &str) -> String {
     text.chars().take(300).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }

@@ -27,7 +27,7 @@ pub(super) struct Nodes {
     /// Whether each broker is alive, by id.
     registered: BTreeMap<i32, bool>,
     quorum: Option<describe_quorum_response::PartitionData>,
-    /// The broker has found no leader of the quorum.
+    /// Whether the broker has reported that the quorum has no leader.
     pub(super) is_quorum_lost: bool,
     log_dirs: Each<Vec<DescribeLogDirsResult>>,
     pub(super) activities: Each<Activity>,
@@ -61,7 +61,7 @@ impl Nodes {
         self.registered.values().filter(|is_alive| !**is_alive).count()
     }
 
-    /// Counts the brokers that are registered and do not answer the console.
+    /// Counts the registered brokers that do not respond to the console.
     pub(super) fn silent(&self) -> usize {
         self.registered.keys().filter(|id| self.is_silent(**id)).count()
     }
@@ -168,7 +168,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(live(visit, &title, html! { (top) (corruption(&scrubbing)) (dirs) }))
 }
 
-/// Damage that waits for healing, and the last repairs. Nothing if the broker has had none.
+/// Renders the corruption that is not repaired yet, and the last repairs. It is empty if the broker has neither.
 fn corruption(Scrubbing { corrupt, repairs, .. }: &Scrubbing) -> Markup {
     let rows = html! {
         @for it in corrupt { tr {

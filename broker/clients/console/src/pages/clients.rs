@@ -42,7 +42,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(live(visit, "Clients", content))
 }
 
-/// Renders the brokers' answers as a list, with a notice for each broker that failed.
+/// Renders the brokers' responses as a list, with a notice for each broker that failed.
 fn from_brokers<T>(outcomes: &Each<T>, list: impl FnOnce(&[(i32, &T)]) -> Markup) -> Markup {
     let responses: Vec<_> = outcomes.iter().filter_map(|(id, outcome)| Some((*id, outcome.as_ref().ok()?))).collect();
     let mut failures = outcomes.iter().filter_map(|(id, outcome)| Some((id, outcome.as_ref().err()?)));
@@ -71,7 +71,7 @@ fn connections(visit: &Visit<'_>, layout: &Layout, activities: &[(i32, &Activity
         clients.entry(texts(&connection.peer)).or_default().push(connection);
     }
     let mut clients: Vec<_> = clients.iter().filter(|(peer, _)| view::is_wanted(visit, *peer)).collect();
-    // A broker gives its id as its client id. An earlier release names no software.
+    // A broker uses its node id as its client id. Earlier releases send no software name.
     let is_broker = |id: &str, software: &str| {
         (software.is_empty() || software.starts_with("milena"))
             && id.parse().is_ok_and(|id| layout.brokers.contains_key(&id))

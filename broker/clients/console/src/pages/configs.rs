@@ -106,7 +106,7 @@ async fn change(visit: &Visit<'_>, owner: Owner<'_>, (kind, name): (&str, &str),
     Ok(form.show("Save"))
 }
 
-/// A form would show a secret in its command.
+/// A sensitive config is not editable, because the form would show the secret in its shell command.
 fn is_editable(config: &Config) -> bool {
     !config.read_only && !config.is_sensitive
 }

@@ -1,4 +1,5 @@
-//! The connectors of Kafka Connect and their tasks. Connect has no ACLs, so rights on the cluster stand in for them.
+//! The connectors of Kafka Connect and their tasks. Connect has no ACLs, so the user's rights on the cluster apply
+//! instead.
 
 use std::collections::BTreeMap;
 

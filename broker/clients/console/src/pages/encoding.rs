@@ -130,7 +130,7 @@ impl Choice {
         (!subject.is_empty()).then_some(Self { subject, version, message })
     }
 
-    /// The error holds the field at fault.
+    /// The error includes the name of the invalid form field.
     async fn encode(&self, visit: &Visit<'_>, names: &Names, json: &[u8]) -> Result<Encoded, (&'static str, Error)> {
         let of_subject = |error: Error| (names.fields[0].0, error);
         let of_content = |error: milena_schema::Error| (names.content, Error::local("InvalidRecordException", error.0));

@@ -61,7 +61,7 @@ struct Reset {
     number: i64,
 }
 
-/// The outcome of a reset, for the partitions whose leaders answered.
+/// The outcome of a reset, for the partitions whose leaders responded.
 struct Plan {
     new_offsets: Offsets,
     end_offsets: Offsets,
@@ -92,7 +92,7 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
     form.depends_on(plan.new_offsets.keys().map(ToString::to_string).collect::<Vec<_>>());
     form.pin(plan.new_offsets.values_mut().collect());
 
-    // The preview comes before the obstacles, so that a group with members has one, too.
+    // Render the preview before the remaining checks, so that a group with members also gets one.
     if form.is_valid() {
         form.effect(plan.render(&committed));
     }

@@ -35,7 +35,8 @@ pub(super) async fn examine(account: &Account, connect: Option<&Connect>) -> Hea
     health
 }
 
-/// Without these rights, brokers would deny and log most of the doctor's requests.
+/// Runs the doctor, unless the user lacks DescribeConfigs on the cluster: brokers would then deny and log most of its
+/// requests.
 async fn doctor(pool: &Pool) -> Result<Report, Error> {
     may_watch(pool)?;
     Ok(Box::pin(milena_doctor::examine(&mut pool.client_with_read_timeout())).await)

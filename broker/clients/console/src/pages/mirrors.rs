@@ -80,7 +80,7 @@ async fn read(visit: &Visit<'_>) -> Result<Vec<Mirror>, Error> {
     visit.pool().read(async |client| client.mirrors(None).await).await
 }
 
-/// No mirrors if a broker is slow, or the user may not describe the cluster.
+/// Returns no mirrors if a broker is slow, or the user may not describe the cluster.
 async fn read_briefly(visit: &Visit<'_>) -> Vec<Mirror> {
     timeout(NOTE_TIME, Box::pin(read(visit))).await.ok().and_then(Result::ok).unwrap_or_default()
 }

@@ -113,7 +113,7 @@ pub(crate) async fn respond(visit: &Visit<'_>) -> Response {
 
     outcome.unwrap_or_else(|error| {
         let status = view::status_of(&error);
-        // This error page refreshes itself, so the content returns when the cluster answers again.
+        // This error page refreshes itself, so the content returns when the cluster responds again.
         let frame = if status == 502 && is_page(visit.route) { frame::live } else { frame::still };
         view::html(status, frame(visit, "Error", view::card("", view::failure(&error))))
     })

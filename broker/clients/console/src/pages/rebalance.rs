@@ -150,7 +150,7 @@ pub(super) async fn cancel(visit: &Visit<'_>) -> Outcome {
 
     if form.is_ready() {
         let cancel = async |client: &mut Client| {
-            // The job may be another user's, so the controller first checks that this one may cancel.
+            // The job may belong to another user, so an empty request first checks that this user may cancel.
             reassignments::alter(client, reassignments::changes(std::iter::empty())).await?;
             visit.job.task.take().inspect(tokio::task::AbortHandle::abort);
             let plan = plan_cancellation(client).await?;
@@ -164,7 +164,7 @@ pub(super) async fn cancel(visit: &Visit<'_>) -> Outcome {
     Ok(form.show("Cancel the moves"))
 }
 
-/// Runs the console's job with the user's credentials. It goes on when the user leaves.
+/// Runs the console's job with the user's credentials. The job continues when the user leaves.
 fn spawn(
     visit: &Visit<'_>,
     name: &'static str,

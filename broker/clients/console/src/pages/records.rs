@@ -115,7 +115,7 @@ pub(super) struct Page {
     searched: i64,
     /// The number of offsets on all pages.
     all: i64,
-    /// The fields that this page and the pages before it have met.
+    /// The statistics of the fields on this page and the pages before it.
     census: Census,
 }
 

@@ -64,7 +64,7 @@ pub(super) async fn register(visit: &Visit<'_>) -> Outcome {
     Ok(form.show("Register"))
 }
 
-/// Shows the registry's verdict on a schema, and registers it if the form is submitted. Returns whether it has done that.
+/// Shows whether a schema is compatible, and registers it if the form is submitted. Returns whether it was registered.
 async fn judge_and_register(
     visit: &Visit<'_>,
     form: &mut Form<'_>,

@@ -149,7 +149,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(still(visit, name, content))
 }
 
-/// A version of a subject, as the registry has answered.
+/// A version of a subject, as the registry returned it.
 struct Version {
     id: String,
     format: &'static str,

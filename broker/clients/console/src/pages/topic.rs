@@ -126,7 +126,8 @@ async fn partitions(visit: &Visit<'_>, layout: &Layout, topic: &Topic) -> Markup
     }
 }
 
-/// When the replicas were last found equal, and what the last scrub has found instead.
+/// Renders when the replicas were last verified as equal, and the result of the last scrub if it did not find them
+/// equal.
 fn verified(scrubbed: Option<&ScrubbedPartition>) -> Markup {
     html! {
         @match scrubbed.and_then(|it| it.verified_ms) { Some(time_ms) => (time(time_ms)), None => "never", }

@@ -36,7 +36,7 @@ impl Render for Snippet {
     }
 }
 
-/// Returns what the bytes are, and the text that stands for them. A label that ends with `?` is a guess.
+/// Returns a label for the format of the bytes, and the text to show for them. A label that ends with `?` is a guess.
 pub(crate) fn interpret(part: Part, bytes: &[u8], reading: Option<&Reading>) -> (Option<String>, Option<String>) {
     let Some(reading) = reading.filter(|it| it.content.is_some() || !matches!(it.basis, Basis::Mismatch(_))) else {
         let key = Some(bytes).filter(|_| part == Part::Key).and_then(plain_key);

@@ -126,7 +126,7 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
     document(title, "console", body)
 }
 
-/// Renders the entrance. `user` is `None` if the cluster takes no passwords.
+/// Renders the login page. `user` is `None` if the cluster accepts no passwords.
 pub(crate) fn login(next: &str, user: Option<&str>, has_provider: bool, problem: Option<&str>) -> Markup {
     let form = html! {
         form.card method="post" action="./login" {
@@ -150,7 +150,8 @@ pub(crate) fn login(next: &str, user: Option<&str>, has_provider: bool, problem:
     document("Log in", "entrance", form)
 }
 
-/// Renders a page that sends the browser to the identity provider's sign-out URL. A proxy may refuse so long a `Location` header.
+/// Renders a page that sends the browser to the identity provider's sign-out URL. A proxy may reject a `Location`
+/// header of that length.
 pub(crate) fn signed_out(url: &str) -> Markup {
     let content =
         html! { .empty { strong { "You have logged out" } a href=(url) { "Sign out at your provider, too" } } };

@@ -14,12 +14,13 @@ use crate::{
 
 const ONLY_MILENA: &str = "only Milena brokers report this";
 const HOUR_MS: i64 = 3_600_000;
-/// How long before its expiry a certificate is reported. Issuers renew a short-lived one in the last third of its life, so it gets a quarter.
+/// How long before its expiry a certificate is reported. Issuers renew a short-lived certificate in the last third of
+/// its lifetime, so the notice is at most a quarter of the lifetime.
 const EXPIRY_NOTICE_MS: i64 = 30 * 24 * HOUR_MS;
-/// A client that was refused within this time is still in trouble.
+/// A client that was rejected within this time counts as still failing.
 const FRESH_MS: i64 = 300_000;
 
-/// Returns what the brokers have reported.
+/// Returns the activity of each Milena broker that responds.
 pub(super) async fn examine(
     client: &mut Client,
     layout: &Layout,

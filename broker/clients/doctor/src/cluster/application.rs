@@ -35,7 +35,7 @@ const STATE_TOPICS: [(&str, &str); 4] = [
     ("status.storage.topic", "connect-status"),
 ];
 
-/// The client that the user asks about.
+/// The client application that the user wants to check.
 #[derive(Debug, Default)]
 pub(crate) struct Application {
     properties: BTreeMap<String, String>,

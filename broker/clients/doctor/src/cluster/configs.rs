@@ -115,7 +115,8 @@ pub(super) async fn examine(
     }
     application.judge(&mut seen, layout, &known);
 
-    // Most files for one node leave the factor of this topic at 3, which does no harm without share groups.
+    // Most single-node configurations leave the replication factor of this topic at 3, which does no harm without share
+    // groups.
     let mut findings = seen.findings();
     if let Some(index) = findings.iter().position(|finding| finding.id == kinds::SHARE_GROUPS_IMPOSSIBLE.id) {
         let is_used = within(SHORT, has_share_groups(client, layout)).await;

@@ -1,6 +1,6 @@
 //! Finds the share groups whose dead letters cannot be written.
 //!
-//! The leader of a partition reports the letters that wait, but only after a consumer has fetched. The configs show most
+//! The leader of a partition reports blocked dead letters, but only after a consumer has fetched. The configs show most
 //! causes at any time, also with Apache Kafka.
 
 use std::collections::BTreeSet;
@@ -30,14 +30,15 @@ const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const CONSENT: &str = "errors.deadletterqueue.group.enable=true";
 pub(super) const BROKER_KEYS: &[&str] = &[PREFIX, AUTO_CREATE];
 
-/// A gap that does not change the exit code, because most groups name no topic.
+/// Marks a reason for an incomplete check that does not change the exit code, because most groups have no dead-letter
+/// topic.
 const MAY_NAME: &str = "may have a dead-letter topic";
 const INVALID_TOPIC: i16 = 17;
 
-/// An obstacle, and a sentence about the topic.
+/// The kind of problem, and a sentence about the topic.
 type Cause = (Obstacle, String);
 
-/// A share group whose configured topic cannot take letters.
+/// A share group whose configured topic cannot accept dead letters.
 #[derive(Debug)]
 pub(super) struct Unfit {
     group: String,
@@ -45,9 +46,10 @@ pub(super) struct Unfit {
     cause: Cause,
 }
 
-/// Reads the configs of the share groups and their topics. It adds only its gaps to the report; [`judge`] makes the findings.
+/// Reads the configs of the share groups and their topics. Reports only why the check is incomplete; [`judge`] creates
+/// the findings.
 pub(super) async fn examine(client: &mut Client, layout: &Layout, known: &Known, report: &mut Report) -> Vec<Unfit> {
-    // The other checks report a silent broker and a failure to list the groups.
+    // The other checks report an unresponsive broker and a failure to list the groups.
     if layout.require_all_brokers().is_err() {
         return Vec::new();
     }
@@ -80,8 +82,8 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, known: &Known,
     unfit
 }
 
-/// Judges a topic in the broker's order. `enable` is the answer about its config, and the others are the brokers' configs.
-/// If those are unknown, they cause no finding.
+/// Checks a topic in the same order as the broker. `enable` is the result of reading the topic's config. `prefix` and
+/// `auto_create` are broker configs, which cause no finding if they are unknown.
 fn cause_of<'a>(
     topic: &str,
     enable: Result<&str, &'a Error>,
@@ -104,7 +106,7 @@ fn cause_of<'a>(
     }
 }
 
-/// Reports the letters that wait, and then the causes that no broker has reported for their group.
+/// Reports the blocked dead letters, and then the causes that no broker has reported for their group.
 pub(super) fn judge(brokers: &[(i32, Activity)], unfit: &[Unfit]) -> Vec<Finding> {
     let mut seen = Observations::default();
     let reported = || brokers.iter().flat_map(|(_, activity)| &activity.blocked_letters);

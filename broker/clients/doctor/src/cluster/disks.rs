@@ -85,7 +85,7 @@ fn judge(
     // A mirrored topic has only its local retention.
     let has_retention = |topic: &str| tiered.contains(topic) || !mirrored.contains(topic);
     let command = largest.filter(|(topic, _)| own >= used / 2 && has_retention(topic)).map(|(topic, _)| {
-        // A `retention.ms` that frees the disk would delete the whole tier first.
+        // A `retention.ms` that frees the disk would first delete all of the topic's data in remote storage.
         let key = if tiered.contains(topic) { "local.retention.ms" } else { "retention.ms" };
         tool("configs", format_args!("--alter --topic {} --add-config {key}=MILLISECONDS", word(topic)))
     });

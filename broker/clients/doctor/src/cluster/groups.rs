@@ -75,13 +75,13 @@ pub(super) async fn examine(
     Ok(seen.findings())
 }
 
-/// Returns the partition of `__consumer_offsets` that keeps a group.
+/// Returns the partition of `__consumer_offsets` that stores a group.
 fn home_of<'a>(layout: &'a Layout, group: &str) -> Option<&'a Partition> {
     let partitions = &layout.topics.get("__consumer_offsets").filter(|it| !it.partitions.is_empty())?.partitions;
     partitions.get(partition_for(group, i32::try_from(partitions.len()).ok()?) as usize)
 }
 
-/// Judges a group that has no offset in a topic with records.
+/// Checks a group that has no committed offset in a topic with records.
 fn judge_start(seen: &mut Observations, application: &Application, configs: &Known, group: &str, topic: &str) {
     let without = format!("group {group} has no committed offset in topic {topic}");
     let reset = application.text("auto.offset.reset").unwrap_or("latest");

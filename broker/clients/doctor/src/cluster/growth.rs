@@ -1,4 +1,4 @@
-//! Asks whether each disk is going to last.
+//! Checks whether a disk will become full.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,13 +22,13 @@ use crate::{
 
 const RETENTION_BYTES: &str = "retention.bytes";
 const SEGMENT_BYTES: &str = "segment.bytes";
-/// The configs of a topic that these rules read, beside those for an application.
+/// The configs of a topic that these rules read, in addition to those for an application.
 pub(super) const TOPIC_KEYS: &[&str] = &[RETENTION_BYTES, SEGMENT_BYTES, "local.retention.bytes", "local.retention.ms"];
 
-/// How long it takes to see whether a log grows, and to measure how fast.
+/// The times of the later samples: one to detect whether a log grows, and one to measure the rate.
 const LOOKS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(3)];
 const HOURS_MAX: u8 = 24;
-/// Brokers accept one hour by default.
+/// A timestamp this far in the future is reported. Brokers accept one hour by default.
 const FUTURE_MS: i64 = 2 * 3_600_000;
 
 /// How one topic grows in one log dir.
@@ -92,7 +92,7 @@ pub(super) async fn examine(
     Ok(seen.findings())
 }
 
-/// A limit of retention on the disks, if the topic has one.
+/// A retention limit for the local disks, if the topic has one.
 fn limit(configs: &Known, topic: &str, key: &str) -> Option<i64> {
     configs.of_topic(topic, POLICY).filter(|policy| policy.contains("delete"))?;
     let local =
@@ -126,7 +126,8 @@ fn judge_limits(seen: &mut Observations, configs: &Known, broker: i32, log_dir: 
     }
 }
 
-/// Leaves out what does not go on growing: compacted topics, and replicas that catch up.
+/// Measures the growth of each topic. Skips compacted topics and replicas that are catching up, because they do not
+/// keep growing.
 fn growths<'a>(
     layout: &Layout,
     configs: &Known,

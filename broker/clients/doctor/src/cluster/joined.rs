@@ -1,6 +1,6 @@
 //! Reports that Milena brokers have joined an Apache Kafka cluster, and replaces the advice that cannot work there.
 //!
-//! Only a broker can tell: an upgraded Milena cluster may have `milena.version` 0 too.
+//! Only a broker knows whether it is joined: an upgraded Milena cluster may also have `milena.version` 0.
 
 use milena_client::activity::Activity;
 
@@ -14,7 +14,7 @@ const ELECTION: &str = "Start the brokers that have a replica of these partition
     choose the most complete log, so records may be lost. If a Milena replica has lost records, its broker's log shows \
     how to accept the loss. See docs/joining.md.";
 
-/// The cures for a joined cluster, by finding.
+/// The advice for a joined cluster, by finding id.
 const CURES: [(&str, &str); 6] = [
     (
         kinds::QUORUM_LOST.id,

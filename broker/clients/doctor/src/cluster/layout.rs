@@ -11,7 +11,7 @@ use uuid::Uuid;
 pub(super) struct Layout {
     /// The brokers that are not fenced.
     pub(super) nodes: BTreeMap<i32, Node>,
-    /// The unfenced brokers that do not answer this client.
+    /// The unfenced brokers that do not respond to this client.
     pub(super) silent: BTreeSet<i32>,
     /// The brokers that run, but lack this client's listener.
     pub(super) unlisted: BTreeSet<i32>,
@@ -35,7 +35,7 @@ pub(super) struct Topic {
 pub(super) struct Partition {
     pub(super) name: TopicPartition,
     pub(super) leader: Option<i32>,
-    /// Whether it has a leader, which may lack this client's listener.
+    /// Whether the partition has a leader, which may lack this client's listener.
     pub(super) is_online: bool,
     /// The replicas, except those that a reassignment is adding.
     pub(super) replicas: Vec<i32>,
@@ -85,7 +85,7 @@ impl Layout {
         self.topics.values().flat_map(|topic| &topic.partitions)
     }
 
-    /// Returns the partitions whose leader answers this client.
+    /// Returns the partitions whose leader responds to this client.
     pub(super) fn served(&self) -> impl Iterator<Item = &TopicPartition> {
         let responses = |id: i32| self.nodes.contains_key(&id) && !self.silent.contains(&id);
         self.partitions().filter(move |it| it.leader.is_some_and(responses)).map(|partition| &partition.name)
@@ -113,7 +113,7 @@ impl Layout {
         self.racks().len() + self.unlisted.len()
     }
 
-    /// Fails if an unfenced broker does not answer.
+    /// Fails if an unfenced broker does not respond, or lacks this client's listener.
     pub(super) fn require_all_brokers(&self) -> Result<(), Error> {
         let silent = |id| Err(Error::local("DisconnectException", format!("broker {id} does not respond")));
         self.silent.first().or(self.unlisted.first()).map_or(Ok(()), silent)

@@ -16,7 +16,7 @@ use crate::{
 /// The longest lag that is not reported.
 const LAG_MAX_MS: i64 = 60_000;
 
-/// Also notes the mirrored topics in `layout`.
+/// Also records the mirrored topics in `layout`.
 pub(super) async fn examine(client: &mut Client, layout: &mut Layout, report: &mut Report) {
     // A description waits for every broker, but any broker knows whether there is a mirror.
     if !layout.silent.is_empty() {

@@ -34,7 +34,7 @@ pub(crate) const FREE_DISK_PERCENT: u8 = 10;
 
 /// Time limit for one request, or a few.
 const SHORT: Duration = Duration::from_secs(10);
-/// Time limit for a check that asks about every group or partition.
+/// Time limit for a check that queries every group or partition.
 const LONG: Duration = Duration::from_mins(1);
 
 /// What to check, and for how long.
@@ -45,13 +45,14 @@ pub(crate) struct Scope<'a> {
     pub(crate) unusable: &'a [i32],
     /// The longest time for which suspected groups are watched.
     pub(crate) watch: Duration,
-    /// Gets a few words about each step.
+    /// Called with a short description of each step.
     pub(crate) on_step: &'a dyn Fn(&str),
 }
 
-/// Checks a cluster without watching it. It changes nothing, and reports a check that could not run in [`Report::skipped`].
+/// Checks a cluster without waiting to observe groups or disk growth. It changes nothing, and reports a check that
+/// could not run in [`Report::skipped`].
 ///
-/// It asks about every partition and group, so do not call it often.
+/// It queries every partition and group, so do not call it often.
 pub async fn examine(client: &mut Client) -> Report {
     let (application, watch) = (&Application::default(), Duration::ZERO);
     let scope = Scope { application, free_disk_percent: FREE_DISK_PERCENT, unusable: &[], watch, on_step: &|_| () };
@@ -129,7 +130,7 @@ async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, Erro
     }
 }
 
-/// Asks each reachable broker. Returns the answers, and a reason for each broker that gave none.
+/// Queries each reachable broker. Returns the responses, and a reason for each broker that gave none.
 async fn query_brokers<T>(
     client: &mut Client,
     layout: &Layout,

@@ -20,7 +20,7 @@ const PROTOCOLS: [&str; 4] = ["", "consumer", "streams", "share"];
 
 type Listed = BTreeMap<TopicPartition, ListedOffset>;
 
-/// The offsets of all groups, and the bounds of the logs. It has no bounds if there is no group.
+/// The offsets of all groups, and the start and end offsets of the logs. All are empty if there is no group.
 #[derive(Debug, Default)]
 pub(super) struct Offsets {
     pub(super) groups: Vec<Committer>,
@@ -77,7 +77,7 @@ async fn examine_groups(
         }
     }
 
-    // Read the ends last, because consumers go on meanwhile.
+    // Read the end offsets last, because consumers continue meanwhile.
     let ends = client.offsets(&layout.served_and_own().map(|it| (it.clone(), timestamp::LATEST)).collect()).await?;
     let failed =
         starts.iter().chain(ends.iter().filter(|(partition, _)| starts.get(partition).is_some_and(Result::is_ok)));

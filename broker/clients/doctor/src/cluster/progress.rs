@@ -1,4 +1,4 @@
-//! Asks whether each group with lag makes progress.
+//! Checks whether each group with lag makes progress.
 //!
 //! A group is suspected if a record has waited for it much longer than the group takes between two commits. The doctor then
 //! watches its offsets. A member is cleared as soon as it advances in one suspected partition, because it reads a backlog
@@ -28,12 +28,13 @@ use crate::{
 };
 
 const MINUTE_MS: i64 = 60_000;
-/// How long a record may wait: at least, at most, and if the pace of the group's commits is unknown.
+/// How long a record may stay unread: the minimum, the maximum, and the value if the group's commit interval is
+/// unknown.
 const STALL_TIMEOUT_MS: (i64, i64, i64) = (30_000, 5 * MINUTE_MS, 2 * MINUTE_MS);
 const RECENT_MS: i64 = 15 * MINUTE_MS;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// What the brokers remember of a group, as ages.
+/// The time since a group's offsets last changed, and its commit interval, as the brokers report them.
 #[derive(Debug, Clone, Copy)]
 struct Pace {
     still_ms: i64,
@@ -46,7 +47,7 @@ struct Waiting {
     partition: TopicPartition,
     committed: Option<i64>,
     end: i64,
-    /// The id of the member that has the partition, and words about it.
+    /// The id and a description of the member that owns the partition.
     owner: Option<(String, String)>,
     unread: Unread,
 }
@@ -55,7 +56,7 @@ struct Waiting {
 struct Suspect<'a> {
     group: &'a Committer,
     waiting: Vec<Waiting>,
-    /// The lag of a share group at the last look. It falls if records after the start offset are finished.
+    /// The lag of a share group at the last poll. It falls if records after the start offset are finished.
     share_lag: Option<i64>,
 }
 
@@ -71,7 +72,7 @@ pub(super) async fn examine(
     let is_written =
         |topic: &str| brokers.iter().flat_map(|it| &it.1.topics).any(|it| it.topic == topic && it.messages_in > 0.0);
 
-    // One request spares a look at most partitions of a busy cluster.
+    // In a busy cluster, this one ListOffsets call avoids a Fetch for most partitions.
     let recent =
         client.offsets(&offsets.ends.keys().map(|it| (it.clone(), now - STALL_TIMEOUT_MS.0)).collect()).await?;
     let is_recent = |partition: &TopicPartition, offset: i64| {
@@ -138,7 +139,8 @@ fn stall_timeout_ms(pace: Option<Pace>) -> i64 {
     })
 }
 
-/// A group that commits too rarely for the watch counts as healthy as long as it keeps its pace.
+/// Whether a group must be examined. A group that commits too rarely to be watched counts as healthy while it commits
+/// at its usual interval.
 fn is_worth_a_look(pace: Option<Pace>, has_members: bool, watch: Duration) -> bool {
     match pace {
         None => has_members && !watch.is_zero(),
@@ -192,7 +194,7 @@ async fn watch(client: &mut Client, suspects: &mut Vec<Suspect<'_>>, scope: &Sco
 async fn judge(client: &mut Client, seen: &mut Observations, group: &Committer, waiting: &Waiting, now: i64) {
     let evidence = evidence(group, waiting, now);
     if let Some((producer, offset)) = waiting.unread.transaction {
-        // The finding holds without the transaction's name.
+        // The finding is valid even if the transactional id is unknown.
         let listed =
             transactions::list(client, &Filter { duration_ms: -1, pattern: None, producers: &[producer] }).await;
         let id = listed.unwrap_or_default().pop().map(|[id, ..]| id);
@@ -230,7 +232,7 @@ fn evidence(Committer { id, state, .. }: &Committer, waiting: &Waiting, now: i64
     )
 }
 
-/// One expulsion may be an accident.
+/// Reports the groups that lose members repeatedly. A single removal is not reported.
 fn judge_expulsions(seen: &mut Observations, brokers: &[(i32, Activity)]) {
     for (_, activity) in brokers {
         for GroupPast { group, expulsions, expelled_ms, expelled_client, .. } in &activity.groups {

@@ -48,7 +48,7 @@ fn judge(seen: &mut Observations, quorum: &PartitionData, brokers: usize) {
         seen.add(&kinds::TOO_FEW_VOTERS, format!("there are {brokers} brokers, and the voters are {ids}"), []);
     }
 
-    // The leader's own timestamp is its current time. Only an answer from the leader contains it.
+    // The leader's own timestamp is its current time. Only a response from the leader contains it.
     let leader = voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
     let Some(now) = leader.map(|leader| leader.last_fetch_timestamp).filter(|now| *now >= 0) else {
         return seen.add(&kinds::QUORUM_LOST, format!("no quorum leader responds; the voters are {ids}"), []);

@@ -1,4 +1,4 @@
-//! Judges what the brokers report about scrubs, damage and repairs.
+//! Checks the brokers' reports about scrubs, corruption and repairs.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,11 @@ use crate::{
     report::{Finding, Observations, tool, word},
 };
 
-/// From this many repairs in 30 days on, a disk is suspect. The alert `MilenaDiskNeedsRepairs` has the same number.
+/// A disk is reported if it needed at least this many repairs in 30 days. The alert `MilenaDiskNeedsRepairs` has the
+/// same number.
 const REPAIRS_OF_A_BAD_DISK: usize = 3;
 
-/// The partitions that were verified, with the last time.
+/// The verified partitions, each with the time of its last verification.
 pub(super) fn verified(brokers: &[(i32, Activity)]) -> impl Iterator<Item = (String, Timestamp)> {
     let partitions = brokers.iter().flat_map(|(_, activity)| &activity.scrubbing.partitions);
     partitions.filter_map(|it| {

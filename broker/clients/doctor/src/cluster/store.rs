@@ -1,4 +1,4 @@
-//! Checks the store of tiered storage, as each broker sees it. The doctor itself never contacts the store.
+//! Checks remote storage, as each broker reports it. The doctor itself never contacts remote storage.
 
 use milena_client::activity::{Activity, StoreState};
 

@@ -1,4 +1,5 @@
-//! Finds the next record that a consumer would get. A lag alone says little: markers and aborted records count in it, too.
+//! Finds the next record that a consumer would get. The lag alone is not enough, because it also counts markers and
+//! aborted records.
 
 use kafka_protocol::messages::{
     FetchRequest,
@@ -14,7 +15,7 @@ const FETCH_BYTES: i32 = 64 << 10;
 const FETCHES_MAX: usize = 8;
 const TOPIC_ID_VERSION: i16 = 13;
 
-/// The first batch that waits for a consumer.
+/// The first batch that a consumer has not read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Unread {
     pub(super) timestamp: i64,
@@ -22,7 +23,8 @@ pub(super) struct Unread {
     pub(super) transaction: Option<(i64, i64)>,
 }
 
-/// Looks from `position` on. Without one, it looks only for an open transaction.
+/// Searches from `position` on. Without a position, searches from the last stable offset, and so finds only an open
+/// transaction.
 pub(super) async fn find(
     client: &mut Client,
     layout: &Layout,
@@ -96,7 +98,7 @@ async fn fetch(
 
     let response = client.call(To::Node(leader), request).await?;
     check(response.error_code, None)?;
-    // A throttled answer has no partitions.
+    // A throttled response has no partitions.
     let entry = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
     let entry = entry.ok_or_else(|| Error::new(code::THROTTLING_QUOTA_EXCEEDED, None))?;
     check(entry.error_code, None).map(|()| entry)

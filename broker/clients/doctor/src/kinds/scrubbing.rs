@@ -1,4 +1,4 @@
-//! The findings of scrubs, and of the check after a reassignment. They stand before those about mirrors in the list.
+//! The findings of scrubs, and of the check after a reassignment. They come before those about mirrors in the list.
 
 use super::{Error, Kind, Note, Warning};
 

@@ -1,4 +1,5 @@
-//! The findings that begin with what a user notices: consumers that stand still, refused producers, and disks that will fill.
+//! The findings about symptoms that a user notices: stalled consumers, rejected producers, and disks that will become
+//! full.
 
 use super::{Kind, Note, Warning};
 

@@ -25,7 +25,7 @@ pub(crate) struct Way {
     bootstrap: Vec<Walk>,
     /// The results for the addresses that the first usable bootstrap server advertises, by broker id.
     advertised: BTreeMap<i32, Walk>,
-    /// The id of the broker that answers at each broker's address. Empty if the cluster has only one broker.
+    /// The id of the broker that responds at each broker's address. Empty if the cluster has only one broker.
     responding: BTreeMap<i32, Result<i32, Error>>,
 }
 
@@ -66,7 +66,7 @@ impl Way {
         report.add("addresses", seen.findings(), gaps);
     }
 
-    /// Returns the first bootstrap server that answers Metadata.
+    /// Returns the first bootstrap server that responds to Metadata.
     pub(crate) fn entrance(&self) -> Option<&Address> {
         self.first_usable().map(|walk| &walk.address)
     }
@@ -127,7 +127,7 @@ impl Way {
         self.bootstrap.iter().find(|walk| walk.end.is_ok())
     }
 
-    /// Returns the addresses that have answered, by cluster id.
+    /// Returns the addresses that have responded, by cluster id.
     fn clusters(&self) -> BTreeMap<&str, Vec<&Address>> {
         let mut clusters: BTreeMap<&str, Vec<&Address>> = BTreeMap::new();
         for walk in self.bootstrap.iter().chain(self.advertised.values()) {

@@ -17,7 +17,7 @@ use crate::{errors::is_of_class, report::list};
 /// The resource type of DescribeConfigs for a broker.
 const BROKER: i8 = 4;
 const TLS_FAILURE: &str = "SslAuthenticationException";
-/// Part of the error message of `milena-tls` when the peer's first answer is not TLS.
+/// Part of the error message of `milena-tls` when the peer's first response is not TLS.
 const NOT_TLS: &str = "does not speak TLS";
 
 /// The result of connecting to one address.
@@ -84,7 +84,8 @@ pub(super) async fn walk(settings: &Settings, address: &Address) -> Walk {
     Walk { address: address.clone(), resolved, end }
 }
 
-/// Returns the id of the broker at this address. A broker names itself when it is asked for the configs of another one.
+/// Returns the id of the broker at this address. A broker reports its own id in the error if a request is for the
+/// configs of another broker.
 pub(super) async fn identify(settings: &Settings, address: &Address, expected: i32) -> Result<i32, Error> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER)
@@ -152,8 +153,8 @@ impl Port<'_> {
         }
     }
 
-    /// Returns the port's SASL mechanisms, which it lists when it refuses an unknown one. Every listener answers this
-    /// request.
+    /// Returns the port's SASL mechanisms, which it lists when it rejects an unknown one. Every listener responds to
+    /// this request.
     async fn mechanisms(&self, connector: Connector) -> Result<String, Error> {
         let request = SaslHandshakeRequest::default().with_mechanism(text("MILENA-DOCTOR"));
         Ok(list(self.client(connector).call(To::Any, |_| request).await?.mechanisms))

@@ -8,7 +8,7 @@ use milena_client::{To, check};
 
 use super::{ReadProperties, connect, run, terminal::say};
 
-/// The controller takes an upgrade to this level as the request for the guard. A higher level stays.
+/// The controller treats an upgrade to this level as the request to enable the guard. It does not lower a higher level.
 const GUARD_LEVEL: (&str, i16) = ("milena.version", 2);
 const UPGRADE: i8 = 1;
 
@@ -24,7 +24,7 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Asks the controller for the guard.
+    /// Sends the request that enables the guard to the controller.
     pub fn run(&self, read: ReadProperties) -> ExitCode {
         let (feature, level) = GUARD_LEVEL;
         let update = FeatureUpdateKey::default().with_feature(feature.into()).with_max_version_level(level);

@@ -83,7 +83,7 @@ pub(super) struct Meter {
     is_on_terminal: bool,
     /// The moves and bytes that were left at the last progress, and the time of that progress.
     last_change: ((usize, u64), Instant),
-    /// The brokers that it has already reported as down.
+    /// The brokers that were already reported as down.
     down: BTreeSet<i32>,
     next_line: Instant,
 }

@@ -60,7 +60,8 @@ impl Model {
         while self.even_out(Goal::Leaders, &open, band) + self.spread_leaders_of_topics() > 0 {}
     }
 
-    /// One busy topic can have all the traffic, so even totals are not enough. Returns the number of changes.
+    /// Balances the preferred leaders of each topic. Equal totals are not enough, because one topic can have all the
+    /// traffic. Returns the number of changes.
     fn spread_leaders_of_topics(&mut self) -> usize {
         let mut changes = 0;
         for index in 0..self.partitions.len() {

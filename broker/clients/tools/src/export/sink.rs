@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 
 use crate::shell::{End, Shell, warn};
 
-/// The records that wait for the producer are sent when they are so many, or so large.
+/// Buffered records are sent when they reach this count, or `WAITING_BYTES_MAX`.
 const WAITING_MAX: usize = 1_000;
 const WAITING_BYTES_MAX: usize = 8 << 20;
 
@@ -55,7 +55,7 @@ impl Sink {
         let mut properties =
             Properties(file.as_deref().map(|file| shell.properties(file)).transpose()?.unwrap_or_default());
         shell.resolve(&mut properties.0)?;
-        // The broker knows the limit of the topic.
+        // Leave the size check to the broker, which knows the topic's limit.
         properties.set_default("max.request.size", "104857600");
         let mut client = Client::new(Settings::read(&properties.0)?, addresses(servers)?, Servers::Brokers, warn);
         check_is_not_compacted(&mut client, name).await?;
@@ -63,7 +63,7 @@ impl Sink {
         Ok(Self::Topic { producer, waiting: Vec::new(), bytes: 0, sent: 0 })
     }
 
-    /// A record keeps its key, value, headers and timestamp, and its partition if the topic has that.
+    /// A record keeps its key, value, headers and timestamp. It keeps its partition if the topic has that partition.
     pub(super) async fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> Result<(), End> {
         match self {
             Self::File(path, file) => writeln!(file, "{}", line(partition, record))
@@ -135,7 +135,8 @@ async fn check_is_not_compacted(client: &mut Client, topic: &str) -> Result<(), 
     Ok(())
 }
 
-/// Bytes that are no UTF-8 get a name with `Base64`, as in the console's downloads.
+/// Formats a record as JSON. Bytes that are not UTF-8 go into a field with the suffix `Base64`, as in the console's
+/// downloads.
 fn line(partition: &TopicPartition, record: &Record<'_>) -> Value {
     let add = |object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>| {
         match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)).transpose() {

@@ -17,10 +17,11 @@ use crate::shell::{End, Shell};
 /// Stands for the partitions of a topic that cannot be described.
 const WHOLE_TOPIC: i32 = -1;
 
-/// What became of each group.
+/// The result for each group.
 pub(crate) type Outcomes = BTreeMap<String, Result<(), Error>>;
 
-/// Deletes groups. DeleteGroups takes every kind, so the tools of share and streams groups check the kind first.
+/// Deletes groups. DeleteGroups accepts every kind of group, so the tools for share and streams groups check the kind
+/// first.
 pub(crate) async fn delete(client: &mut Client, kind: GroupKind, ids: Vec<String>) -> Result<Outcomes, End> {
     let listed = if kind == GroupKind::Consumer { None } else { Some(super::list(client, kind, &[], &[]).await?) };
     let mut outcomes = Outcomes::new();

@@ -18,20 +18,20 @@ use crate::{
     table::columns,
 };
 
-/// Stands in a table for a value that does not exist.
+/// The placeholder for a missing value in a table.
 pub(crate) const MISSING: &str = "-";
 
-/// The options that say what `--describe` shows of every kind of group.
+/// The options that select the view of `--describe`, for every kind of group.
 pub(crate) const VIEWS: &[&str] = &["members", "offsets", "state"];
 
-/// A client with the time of `--timeout` for each operation.
+/// Creates a client that uses `--timeout` for each operation.
 pub(crate) fn client(options: &Options, shell: &Shell) -> Result<Client, End> {
     let mut client = shell.client(options)?;
     client.set_operation_timeout(options.parsed("timeout")?.unwrap_or(30_000));
     Ok(client)
 }
 
-/// Checks the options that say what `--describe` shows.
+/// Checks the options that select the view of `--describe`.
 pub(crate) fn check_views(options: &Options, views: &[&str]) -> Result<(), End> {
     if !options.has("describe") {
         return Ok(());
@@ -70,7 +70,7 @@ pub(crate) fn requires_one_of(options: &Options, action: &str, needed: &[&str]) 
     Err(options.usage(format!("Option [{action}] takes one of these options: [{}]", needed.join("], ["))))
 }
 
-/// What Kafka's tool prints for an error of a broker. Only the tool for streams groups then fails.
+/// Formats a broker's error as Kafka's tool does. Only the tool for streams groups exits with code 1.
 pub(crate) fn failed(kind: GroupKind, reason: &str) -> End {
     let text = error_text(&format!("Executing {} group command failed due to {reason}", kind.name()));
     if kind == GroupKind::Streams { End::failed_aloud(text) } else { End::said(text) }
@@ -129,7 +129,7 @@ pub(crate) async fn print_list(
     Ok(())
 }
 
-/// The values of a list, spelled as brokers do.
+/// Parses a comma-separated option, and returns its values in the spelling of `valid`.
 pub(crate) fn known<'a>(options: &Options, option: &str, valid: &[&'a str]) -> Result<Vec<&'a str>, End> {
     let Some(list) = options.value(option)?.filter(|list| !list.is_empty()) else { return Ok(Vec::new()) };
     let known = |word: &str| valid.iter().find(|valid| valid.eq_ignore_ascii_case(word.trim())).copied();

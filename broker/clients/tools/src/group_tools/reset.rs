@@ -16,7 +16,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-/// The options that say where to, but for [`TO_CURRENT`].
+/// The options that select the target of the reset, except [`TO_CURRENT`].
 pub(crate) const OPTIONS: &[Opt] = &[
     value(&["to-offset"], "offset", "Reset to this offset."),
     value(&["from-file"], "file", "Reset to the offsets in this CSV file."),
@@ -38,12 +38,12 @@ pub(crate) const EXECUTE_AND_DRY_RUN: &str = "Option [reset-offsets] only accept
 /// An offset for each partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// Where offsets are moved to.
+/// The target of a reset.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ResetTarget {
     Offset(i64),
     Shifted(i64),
-    /// The first offset since then; also `timestamp::EARLIEST` and `LATEST`.
+    /// The first offset at or after this time; also `timestamp::EARLIEST` and `LATEST`.
     Time(i64),
     Committed,
     These(Vec<offsets_file::Row>),
@@ -87,7 +87,7 @@ fn time(text: &str) -> Option<i64> {
     Some(time.as_millisecond())
 }
 
-/// Java's `SimpleDateFormat` takes numbers of any width and blanks before them, and ignores text after the zone.
+/// Java's `SimpleDateFormat` accepts numbers of any width and spaces before them, and ignores text after the zone.
 fn as_iso_8601(text: &str) -> Option<String> {
     let pattern = r"^N-N-NTN:N:N\.N[ \t]*(Z|[+-]\d\d(?::\d\d)?)".replace('N', r"[ \t]*(\d+)");
     let (_, [numbers @ .., zone]) = Regex::new(&pattern).expect("the pattern is valid").captures(text)?.extract::<8>();
@@ -137,7 +137,7 @@ fn missing<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> Option<E
     (!list.is_empty()).then(|| Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, Some(&message)).at_once())
 }
 
-/// Refuses the first row of a file that names no existing partition.
+/// Fails at the first row of a file whose partition does not exist.
 async fn check_rows(client: &mut Client, rows: &[&offsets_file::Row]) -> Result<(), Error> {
     let names: BTreeSet<&str> = rows.iter().map(|row| &*row.partition.topic).collect();
     let topics = client.topics(Some(&Vec::from_iter(names)), false).await?;
@@ -152,7 +152,7 @@ async fn check_rows(client: &mut Client, rows: &[&offsets_file::Row]) -> Result<
     Ok(())
 }
 
-/// Finds new offsets for the tool of a kind of groups.
+/// Computes the new offsets for the groups of one kind.
 pub(crate) struct Reset<'a> {
     pub(crate) kind: GroupKind,
     pub(crate) options: &'a Options,
@@ -160,7 +160,7 @@ pub(crate) struct Reset<'a> {
 }
 
 impl Reset<'_> {
-    /// Whether the offsets of a group may be reset. A group that does not exist gets its first ones.
+    /// Whether the offsets of a group may be reset. That is also true for a group that does not exist.
     pub(crate) async fn is_inactive(&self, client: &mut Client, group: &str, shell: &mut Shell) -> Result<bool, End> {
         let state = match super::describe(client, self.kind, group).await {
             Ok(described) if !["Empty", "Dead"].contains(&&*described.state) => described.state,
@@ -173,7 +173,7 @@ impl Reset<'_> {
         Ok(false)
     }
 
-    /// The new offsets of `wanted`, or of the partitions in the file. With `--execute` the group gets them.
+    /// Computes the new offsets of `wanted`, or of the partitions in the file. With `--execute`, also sets them.
     pub(crate) async fn apply(
         &self,
         client: &mut Client,
@@ -243,7 +243,7 @@ pub(crate) async fn committed(client: &mut Client, group: &str) -> Result<Offset
     Ok(positions.await?.into_iter().map(|(partition, position)| (partition, position.offset)).collect())
 }
 
-/// The offset of each partition for a time; negative if no record is so new.
+/// The offset of each partition for a time; negative if no record is that new.
 pub(crate) async fn list_offsets(
     client: &mut Client,
     of: &BTreeSet<TopicPartition>,
@@ -256,7 +256,7 @@ pub(crate) async fn list_offsets(
     found.await
 }
 
-/// The first offset of each partition since a time. A partition without such a record gives its end.
+/// The first offset of each partition at or after a time, or the end offset if there is no such record.
 async fn at(client: &mut Client, of: BTreeSet<TopicPartition>, time: i64, shell: &mut Shell) -> Result<Offsets, Error> {
     let mut offsets = list_offsets(client, &of, time).await?;
     let late: BTreeSet<TopicPartition> =
@@ -271,7 +271,7 @@ async fn at(client: &mut Client, of: BTreeSet<TopicPartition>, time: i64, shell:
     Ok(offsets)
 }
 
-/// Offsets between the start and the end of their partitions.
+/// Clamps each offset to the start and the end of its partition, and warns about each change.
 async fn within_range(client: &mut Client, mut offsets: Offsets, shell: &mut Shell) -> Result<Offsets, Error> {
     let partitions: BTreeSet<TopicPartition> = offsets.keys().cloned().collect();
     let starts = list_offsets(client, &partitions, timestamp::EARLIEST).await?;

@@ -1,8 +1,8 @@
 //! Options as Kafka's tools read them, which use the Java library joptsimple.
 //!
-//! `--topic a`, `--topic=a`, `-topic a` and, if no other option begins so, `--top a` are the same. An option that needs a
-//! value takes the next word whatever it is. An option may be repeated where the tool reads all its values. Words that
-//! belong to no option are kept: some tools have a command there.
+//! `--topic a`, `--topic=a`, `-topic a` and, if no other option has that prefix, `--top a` are the same. An option that
+//! needs a value always takes the next word. An option may be repeated where the tool reads all its values. Words that
+//! belong to no option are kept, because some tools take a command from them.
 //!
 //! A few tools use argparse4j. There the last of several values counts, and `-i3` is `-i 3`.
 
@@ -15,7 +15,7 @@ use crate::End;
 /// One option of a tool.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Opt {
-    /// The long name, then others.
+    /// The long name, followed by the aliases.
     names: &'static [&'static str],
     value: Value,
     description: &'static str,
@@ -24,9 +24,9 @@ pub(crate) struct Opt {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Value {
     None,
-    /// With a word for what it is.
+    /// Holds the name of the value in the usage text.
     Required(&'static str),
-    /// As `Required`, for an option that also stands alone.
+    /// Like `Required`, but the value may be omitted.
     Optional(&'static str),
 }
 
@@ -60,15 +60,15 @@ pub(crate) const COMMAND_PROPERTY: Opt =
 /// `--new-consumer` of Kafka 0.9 to 1.1.
 pub(crate) const NEW_CONSUMER: Opt = flag(&["new-consumer"], "Has no effect; accepted for old scripts.");
 
-/// Comes with `--bootstrap-server`, and stands in for it.
+/// An alternative to `--bootstrap-server`, in every tool that has that option.
 const ZOOKEEPER: Opt = value(&["zookeeper"], "host:port,…/chroot", "Find the brokers through this ZooKeeper ensemble.");
 const HELP: Opt = flag(&["help", "h"], "Print this text.");
 const VERSION: Opt = flag(&["version"], "Print the version of Kafka that this tool is compatible with.");
 
-/// Options of tools before Kafka 4, and those that took their place.
+/// Options of tools before Kafka 4, and their replacements.
 const OLD_NAMES: [(&str, &str); 2] = [("broker-list", "bootstrap-server"), ("whitelist", "include")];
 
-/// What a tool says about a deprecated option. `OLD` and `NEW` stand for the names.
+/// The messages about a deprecated option. `OLD` and `NEW` are placeholders for the names.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Deprecation {
     /// Printed if the old name is used.
@@ -78,7 +78,7 @@ pub(crate) struct Deprecation {
 }
 
 impl Deprecation {
-    /// The words of most tools.
+    /// The messages of most tools.
     pub(crate) const USUAL: Self = Self {
         notice: "Option --OLD has been deprecated and will be removed in a future version. Use --NEW instead.",
         conflict: "--OLD and --NEW cannot be specified together.",
@@ -92,21 +92,22 @@ pub(crate) enum Library {
     Argparse4j,
 }
 
-/// What was typed.
+/// A parsed command line.
 #[derive(Debug)]
 pub(crate) struct Options {
     library: Library,
     known: Vec<Opt>,
     /// Options in their order: the index in `known`, and the value.
     found: Vec<(usize, Option<String>)>,
-    /// What belongs to no option.
+    /// The arguments that belong to no option.
     words: Vec<String>,
     /// Whether the value of `--bootstrap-server` came from `--zookeeper`.
     pub(crate) names_ensemble: bool,
 }
 
 impl Options {
-    /// Reads the arguments of a tool. Without any, or with `--help`, it ends with `purpose` and all options.
+    /// Parses the arguments of a tool. Without arguments, or with `--help`, the tool exits and prints `purpose` and all
+    /// options.
     pub(crate) fn parse(purpose: &str, known: &[Opt], arguments: &[String]) -> Result<Self, End> {
         Self::parse_as(Library::Joptsimple, purpose, known, arguments)
     }
@@ -170,7 +171,7 @@ impl Options {
         Ok(())
     }
 
-    /// The option of this name, of an old one, or of the beginning of only one.
+    /// Finds an option by its name, its old name, or a unique prefix.
     fn find(&self, name: &str) -> Option<usize> {
         let exactly = |name: &str| self.known.iter().position(|option| option.names.contains(&name));
         let old = || OLD_NAMES.iter().find(|(old, _)| *old == name).and_then(|(_, new)| exactly(new));
@@ -238,7 +239,7 @@ impl Options {
         }
     }
 
-    /// The value as a number, or as something else that is read from text.
+    /// Parses the value of an option, for example as a number.
     pub(crate) fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, End> {
         let wrong = |text| End::failed(format!("Cannot parse argument '{text}' of option {name}"));
         self.value(name)?.map(|text| text.parse().map_err(|_| wrong(text))).transpose()
@@ -257,13 +258,13 @@ impl Options {
         }
     }
 
-    /// The one of these options that was given; `None` if it was none or several.
+    /// Returns which of these options was given; `None` unless exactly one was.
     pub(crate) fn only_one_of<'a>(&self, names: &[&'a str]) -> Option<&'a str> {
         let mut given = names.iter().filter(|name| self.has(name));
         given.next().filter(|_| given.next().is_none()).copied()
     }
 
-    /// What belongs to no option.
+    /// The arguments that belong to no option.
     pub(crate) fn words(&self) -> impl Iterator<Item = &str> {
         self.words.iter().map(String::as_str)
     }

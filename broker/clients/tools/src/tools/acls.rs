@@ -144,7 +144,7 @@ async fn remove(shell: &mut Shell, client: &mut Client, options: &Options, bindi
     Ok(())
 }
 
-/// A script that gives no answer must not take the ACLs for removed.
+/// Fails if standard input ends, so that a script does not assume that the ACLs were removed.
 fn confirm(shell: &mut Shell, question: &str) -> Result<bool, Error> {
     shell.say(question);
     shell.flush();

@@ -1,4 +1,5 @@
-//! `kafka-cluster-mirrors.sh`, with the names of KIP-1279. No Kafka has the tool yet, so its output is Milena's own.
+//! `kafka-cluster-mirrors.sh`, with the names of KIP-1279. No Kafka release has the tool yet, so its output is Milena's
+//! own.
 
 mod describe;
 mod recover;
@@ -72,7 +73,7 @@ const OPTIONS: &[Opt] = &[
 /// The options that only some actions take.
 const DETAILS: [&str; 6] = ["mirror-config", "topics", "exclude", "force", "json", "yes"];
 
-/// Each action, the details that it needs, and those that it may have.
+/// Each action, with its required and its optional options from `DETAILS`.
 const ACTIONS: [(&str, &[&str], &[&str]); 11] = [
     ("create", &["mirror-config"], &[]),
     ("alter", &["mirror-config"], &[]),
@@ -151,7 +152,7 @@ fn action(options: &Options) -> Result<&'static str, End> {
     Ok(action)
 }
 
-/// Puts the contents of keystores in place of their paths, so that no broker needs the files.
+/// Replaces the paths of keystores with their contents, so that no broker needs the files.
 fn with_files(mut config: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, End> {
     for key in FILE_KEYS {
         let path = config.get(key).map_or("", |path| path.trim());
@@ -203,7 +204,7 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
     let mirror = session.mirror().await?;
 
     let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
-    // On the way back, a stopped topic begins again.
+    // In a failback, a stopped topic is mirrored again.
     let is_new = |name: &str, now: State| before.get(name).is_none_or(|then| *then == State::Stopped && now != *then);
     let began: Vec<String> =
         mirror.topics.iter().filter(|topic| is_new(&topic.name, topic.state)).map(|topic| topic.name.clone()).collect();

@@ -57,7 +57,7 @@ const OPTIONS: [Opt; 25] = [
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// New values, and `None` for what is removed.
+/// New values by key; `None` deletes the key.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
@@ -170,7 +170,7 @@ fn split_outside_brackets(text: &str, separator: char) -> Vec<&str> {
     parts
 }
 
-/// Configs of a broker are asked of this broker, unless the client speaks with controllers.
+/// A request about a broker's configs goes to that broker, unless the client is connected to controllers.
 fn node(client: &Client, entity: &Entity) -> To {
     let id = entity.name.as_ref().and_then(|name| name.parse().ok());
     match (client.servers(), entity.kind, id) {
@@ -230,7 +230,7 @@ async fn describe(client: &mut Client, entity: &Entity, all: bool, shell: &mut S
     Ok(())
 }
 
-/// The names that exist.
+/// The names of all entities of a kind.
 pub(super) async fn names(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     Ok(match kind {
         Kind::Topics => {

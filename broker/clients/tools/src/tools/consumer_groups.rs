@@ -1,6 +1,6 @@
 //! `kafka-consumer-groups.sh` (`org.apache.kafka.tools.consumer.group.ConsumerGroupCommand`).
 //!
-//! What brokers refuse is told on standard output, and the exit code stays 0, as with Kafka's tool.
+//! As with Kafka's tool, errors from brokers are printed on standard output, and the exit code stays 0.
 
 mod describe;
 mod reset;

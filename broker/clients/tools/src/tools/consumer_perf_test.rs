@@ -130,7 +130,7 @@ async fn consume(consumer: &mut Consumer, options: &Options, shell: &mut Shell) 
     Ok(totals)
 }
 
-/// What has happened since the start.
+/// The totals since the start of the test.
 #[derive(Debug, Clone, Copy, Default)]
 struct Totals {
     records: u64,

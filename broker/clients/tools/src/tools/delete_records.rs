@@ -34,7 +34,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     shell.say("Executing records delete operation");
     let mut left = offsets;
     let mut done = BTreeMap::new();
-    // What has been answered is not asked again.
+    // A retry covers only the partitions that have no result yet.
     let outcome = client.operation("deleteRecords", async |client| delete(client, &mut left, &mut done).await).await;
     shell.say("Records delete operation completed:");
     done.extend(left.into_keys().filter_map(|partition| Some((partition, Err(outcome.clone().err()?)))));

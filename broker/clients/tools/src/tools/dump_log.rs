@@ -1,4 +1,5 @@
-//! `kafka-dump-log.sh` (`org.apache.kafka.tools.DumpLogSegments`): the files of a partition as text. It writes to none.
+//! `kafka-dump-log.sh` (`org.apache.kafka.tools.DumpLogSegments`): prints the files of a partition as text. It changes
+//! no file.
 
 mod decoder;
 mod indexes;
@@ -63,12 +64,12 @@ fn dump_all(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     Ok(())
 }
 
-/// The work on one file.
+/// The state for dumping one file.
 struct Dump<'a> {
     path: &'a Path,
     options: &'a Options,
     shell: &'a mut Shell,
-    /// The numbers that do not fit together, for each kind of finding and each file.
+    /// The pairs of inconsistent values, for each kind of finding and each file.
     findings: &'a mut BTreeMap<(Finding, String), Vec<(i64, i64)>>,
 }
 
@@ -88,7 +89,7 @@ impl Dump<'_> {
     }
 }
 
-/// What is reported at the end, in this order.
+/// The kinds of inconsistencies. They are reported at the end, in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Finding {
     WrongOffset,

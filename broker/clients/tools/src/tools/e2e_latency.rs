@@ -77,7 +77,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     Ok(())
 }
 
-/// Gives values without options their names.
+/// Converts positional arguments to named options.
 fn named(arguments: &[String], shell: &mut Shell) -> Result<Vec<String>, End> {
     if arguments.is_empty() || arguments.iter().any(|word| word.starts_with("--")) {
         return Ok(arguments.to_vec());

@@ -179,7 +179,7 @@ struct Update<'a> {
 }
 
 impl Update<'_> {
-    /// The errors of features that keep their levels.
+    /// Sends the update, and returns the error of each feature that was not changed.
     async fn run(&self, client: &mut Client, is_unsafe: bool) -> BTreeMap<String, Error> {
         let upgrade_type = match (self.command, is_unsafe) {
             ("upgrade", _) => UPGRADE,

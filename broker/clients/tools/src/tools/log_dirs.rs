@@ -68,7 +68,7 @@ async fn describe(client: &mut Client, ids: &BTreeSet<i32>) -> Result<BTreeMap<i
     Ok(found)
 }
 
-/// One line of JSON, its keys in the order that scripts have seen so far.
+/// One line of JSON, with the keys in the order that existing scripts expect.
 fn json(brokers: &BTreeMap<i32, DescribeLogDirsResponse>, topics: &BTreeSet<&str>) -> String {
     let quoted = |text: &str| Value::from(text).to_string();
     let dirs = |response: &DescribeLogDirsResponse| {

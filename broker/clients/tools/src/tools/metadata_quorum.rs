@@ -81,7 +81,7 @@ fn leader(quorum: &PartitionData) -> Option<&ReplicaState> {
     quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id)
 }
 
-/// A line for each node: the leader, then the other voters, then observers. With `now`, times are distances from it.
+/// A line for each node: the leader, then the other voters, then observers. With `now`, times are relative to it.
 fn replication(quorum: &PartitionData, now: Option<i64>) -> String {
     let end = leader(quorum).map_or(0, |leader| leader.log_end_offset);
     let time = |time: i64| match now {

@@ -1,6 +1,7 @@
 //! `kafka-producer-perf-test.sh` (`org.apache.kafka.tools.ProducerPerformance`).
 //!
-//! A thread makes the records. Their latency counts from there, so it includes the wait in `buffer.memory`, as in Kafka.
+//! A thread creates the records. Latency is measured from a record's creation, so it includes the wait in
+//! `buffer.memory`, as in Kafka.
 
 mod load;
 mod statistics;
@@ -130,7 +131,7 @@ fn producer_properties(options: &Options, shell: &Shell) -> Result<Properties, E
     Ok(properties)
 }
 
-/// The figures so far.
+/// The statistics so far.
 struct Report {
     interval: Duration,
     total: Statistics,

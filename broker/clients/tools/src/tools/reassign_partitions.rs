@@ -224,7 +224,7 @@ async fn cancel(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
         let (s, partitions) = (plural(ongoing.len()), joined(ongoing.keys(), ","));
         shell.say(format_args!("Successfully cancelled partition reassignment{s} for: {partitions}"));
     }
-    // A move to the present log dir cancels the move under way.
+    // A move to the current log dir cancels the move in progress.
     let Locations { current, future, .. } =
         Locations::on(client, plan.dirs.keys().map(|replica| replica.broker)).await?;
     let back: BTreeMap<_, _> =
@@ -288,7 +288,7 @@ fn move_timeout(options: &Options) -> Result<Duration, End> {
     Ok(Duration::from_millis(options.parsed("timeout")?.unwrap_or(10_000)))
 }
 
-/// Where the partitions of a plan are now. All its brokers and partitions must exist.
+/// The current assignment of a plan's partitions. All its brokers and partitions must exist.
 async fn rollback_plan(client: &mut Client, plan: &Plan) -> Result<Plan, End> {
     let nodes = brokers::alive(client).await.map_err(End::of_class)?;
     if let Some(id) = plan.brokers().iter().find(|id| !nodes.contains_key(id)) {
@@ -300,7 +300,7 @@ async fn rollback_plan(client: &mut Client, plan: &Plan) -> Result<Plan, End> {
     if missing.is_empty() { Ok(current) } else { Err(unknown(&format!("Unable to find partition: {missing}"))) }
 }
 
-/// Where the partitions of these topics are now. The topics must exist.
+/// The current assignment of these topics. The topics must exist.
 async fn current_plan(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Plan, End> {
     let plan =
         Plan { assignment: reassignments::assignment(client, topics).await.map_err(End::of_class)?, ..Plan::default() };

@@ -1,4 +1,5 @@
-//! `milena recover-partitions`: shows the way out that loses least for each partition that waits, and takes it with `--yes`.
+//! `milena recover-partitions`: for each partition that needs an operator, shows the recovery option that loses the
+//! fewest records. With `--yes`, executes it.
 //!
 //! Kafka has no such tool. One broker makes all plans (`milena_integrity::recovery`), and checks each again before it acts.
 
@@ -29,7 +30,7 @@ const CONNECTIONS: usize = 8;
 /// Maximum partitions that are shown with their replicas. The others get one line each.
 const DETAILS_MAX: usize = 50;
 
-/// A partition that waits.
+/// A partition that needs recovery.
 struct Waiting {
     name: TopicPartition,
     state: PartitionState,
@@ -112,7 +113,7 @@ async fn list(client: &mut Client, only: Option<&str>) -> Result<(i32, Vec<Topic
     )))
 }
 
-/// Leaves out the partitions that need nothing.
+/// Requests a plan for each partition, and omits the partitions that need no recovery.
 async fn plan_all(
     clients: &mut [Client],
     broker: i32,
@@ -144,7 +145,8 @@ async fn plan_all(
     Ok(planned)
 }
 
-/// Begins no further partition once one has changed or failed. Returns how many are recovered.
+/// Executes the plans. Starts no further plan once a partition has changed or failed. Returns the number of recovered
+/// partitions.
 async fn execute_all(clients: &mut [Client], broker: i32, partitions: &[&Waiting], shell: &mut Shell) -> usize {
     let next = Cell::new(0);
     let recovered = Cell::new(0);
@@ -178,7 +180,7 @@ async fn send_request(
     client.recover(broker, &Request::Partition { id: rand::random(), topic, partition: name.partition, execute }).await
 }
 
-/// Names these plans, so that `--yes` can refuse any others.
+/// A hash of these plans, so that `--yes` with `--plan` can reject any other plans.
 fn id_of(partitions: &[&Waiting]) -> String {
     let mut hasher = DefaultHasher::new();
     for Waiting { name, plan, .. } in partitions {

@@ -43,10 +43,10 @@ const OPTIONS: &[Opt] = &[
 const DEBUGGING: i32 = -2;
 /// The first version of Fetch that has the replica id in `replica_state`.
 const REPLICA_STATE: i16 = 15;
-/// The pause after a round without progress: brokers answer at once while one replica is ahead.
+/// The pause after a round without progress: brokers respond at once while one replica is ahead.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What each replica of a partition has sent, by broker. A replica that failed is missing.
+/// The Fetch response of each replica of a partition, by broker. A replica that failed is missing.
 type Copies = BTreeMap<i32, PartitionData>;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
@@ -161,7 +161,7 @@ impl Verification {
         }
     }
 
-    /// Asks all brokers at once.
+    /// Fetches from all brokers concurrently.
     async fn fetch(&mut self, mut warn: impl FnMut(String)) -> BTreeMap<TopicPartition, Copies> {
         let wanted = &self.wanted;
         let requested = self
@@ -212,7 +212,7 @@ impl Wanted {
             _ => request.with_replica_state(ReplicaState::default().with_replica_id(DEBUGGING.into())),
         };
 
-        // This renews the addresses, so that a broker is found after its restart.
+        // This refreshes the addresses, so that a broker is found after its restart.
         client.topics(Some(&[]), false).await?;
         let response = client.call(To::Node(broker), request).await?;
         check(response.error_code, None)?;

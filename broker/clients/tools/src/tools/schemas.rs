@@ -98,7 +98,7 @@ async fn import(target: &Registry, old: &Contents, new: &mut Contents, shell: &m
         return Err(End::failed(report(title, aliases)));
     }
 
-    // Another spelling is no conflict if the new registry finds the schema by it.
+    // A different text is not a conflict if the new registry finds the schema by the old text.
     let missed = verify::look_up(target, old, new, |there, here| there.body != here.body, shell).await;
     let mut conflicts = missed.map_err(|error| failure("new", &error))?;
     conflicts.extend(copy::conflicts(old, new));

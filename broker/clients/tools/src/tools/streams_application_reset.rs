@@ -98,7 +98,7 @@ struct Application<'a> {
     id: &'a str,
     inputs: Vec<&'a str>,
     intermediates: Vec<&'a str>,
-    /// Those of `--internal-topics`.
+    /// The topics of `--internal-topics`.
     internals: Vec<&'a str>,
     is_dry: bool,
 }
@@ -298,7 +298,7 @@ impl Application<'_> {
     }
 }
 
-/// An offset between start and end, with Kafka's note if it is at one of them.
+/// Clamps an offset to `start..=end`, and returns Kafka's note if the result is one of the bounds.
 fn limited(offset: i64, start: i64, end: i64) -> (i64, Option<String>) {
     let (limit, how) = match offset {
         _ if offset >= end => (end, "higher than latest"),

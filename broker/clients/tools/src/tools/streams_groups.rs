@@ -1,6 +1,6 @@
 //! `kafka-streams-groups.sh` (`org.apache.kafka.tools.streams.StreamsGroupCommand`).
 //!
-//! What brokers refuse is told on standard output.
+//! Errors from brokers are printed on standard output.
 
 mod describe;
 mod topology;

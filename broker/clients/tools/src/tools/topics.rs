@@ -142,7 +142,7 @@ fn check_options(options: &Options, action: &str) -> Result<(), End> {
     Ok(())
 }
 
-/// Names of the topics that `--topic` and `--exclude-internal` leave, sorted.
+/// The sorted names of the topics that match `--topic` and `--exclude-internal`.
 async fn names(client: &mut Client, options: &Options) -> Result<Vec<String>, End> {
     let filter = options.value("topic")?.map(TopicFilter::new).transpose()?;
     let all = client.operation("listTopics", async |client| client.metadata(None).await).await?;

@@ -94,7 +94,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     Ok(())
 }
 
-/// What Kafka's tool says when a broker refuses something.
+/// The message of Kafka's tool for an error from a broker.
 fn failed(what: &str) -> impl Fn(Error) -> End {
     move |error| End::failed(format!("Failed to {what}: {error}. Enable debug logging for additional detail."))
 }
@@ -166,7 +166,7 @@ fn producer_table(producers: &[ProducerState]) -> String {
     tabbed(&headers, &producers.iter().map(row).collect::<Vec<_>>())
 }
 
-/// Ends a transaction that no coordinator ends any more.
+/// Aborts a hanging transaction, which no coordinator will end.
 async fn abort(client: &mut Client, options: &Options) -> Result<(), End> {
     let partition = partition(options)?;
     let start: Option<i64> = options.parsed("start-offset")?;
@@ -213,7 +213,7 @@ async fn abort(client: &mut Client, options: &Options) -> Result<(), End> {
     aborted.await.map_err(failed(&format!("abort transaction of producer {producer} in {partition}")))
 }
 
-/// Aborts the transaction of a transactional id by taking it over from its producer.
+/// Aborts the transaction of a transactional id by fencing its producer.
 async fn fence(client: &mut Client, id: &str) -> Result<(), Error> {
     let coordinator = client.coordinator(Coordinated::Transaction, id).await?;
     let request = InitProducerIdRequest::default()

@@ -27,7 +27,7 @@ const OPTIONS: [Opt; 5] = [
     ),
 ];
 
-/// How often a partition is begun whose leader is missing, changes or does not answer.
+/// Maximum attempts for a partition whose leader is missing, changes or does not respond.
 const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -95,7 +95,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     Err(if equal == total { End::said(summary) } else { End::failed_aloud(summary) })
 }
 
-/// An error ends the tool. What concerns only this partition counts as not seen.
+/// Verifies one partition. An `Err` ends the tool; a failure that concerns only this partition gives
+/// [`Verdict::NotSeen`].
 async fn verify(
     client: &mut Client,
     request: &Request,
@@ -105,7 +106,7 @@ async fn verify(
     let (mut attempts, mut repairs) = (1..ATTEMPTS, Vec::new());
     loop {
         progress();
-        // Without a leader, the preferred broker may give up what it lacks, and then lead.
+        // Without a leader, the preferred broker may declare its missing records lost, and then become the leader.
         let findings = match leader.or(request.prefer) {
             None => vec!["It has no leader".to_owned()],
             Some(broker) => match client.verify(broker, request).await {

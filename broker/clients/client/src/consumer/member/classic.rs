@@ -1,4 +1,4 @@
-//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat, LeaveGroup. A rebalance takes all partitions away.
+//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat, LeaveGroup. A rebalance revokes all partitions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -105,7 +105,7 @@ impl Member {
         Ok(assigned(synced.assignment).into_iter().flatten().collect())
     }
 
-    /// The assignments of all members. Only the leader's answer names members.
+    /// Computes the assignments of all members. Only the leader's JoinGroup response lists members.
     async fn divide(
         &mut self,
         client: &mut Client,
@@ -155,7 +155,7 @@ pub(super) async fn partition_counts(
     Ok(topics.map(|(name, topic)| (name, topic.map_or(0, |topic| topic.leaders.len()))).collect())
 }
 
-/// A subscription or assignment in version 0, which every client reads.
+/// Encodes a subscription or an assignment in version 0, which every client reads.
 fn embed(message: &impl Encodable) -> Result<Bytes, Error> {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);

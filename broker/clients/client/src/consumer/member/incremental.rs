@@ -17,10 +17,10 @@ use crate::{
 
 /// The member epoch with which a member leaves.
 const LEAVES: i32 = -1;
-/// The same for a static member, which keeps its partitions until its session ends.
+/// The member epoch with which a static member leaves. It keeps its partitions until its session ends.
 const LEAVES_FOR_A_WHILE: i32 = -2;
 
-/// Partitions as heartbeats name them.
+/// Partitions by topic id, as in heartbeats.
 pub(super) type ByTopicId = BTreeMap<Uuid, BTreeSet<i32>>;
 
 impl Member {
@@ -32,7 +32,7 @@ impl Member {
         let owned = self.owned.iter().map(|(id, partitions)| {
             TopicPartitions::default().with_topic_id(*id).with_partitions(partitions.iter().copied().collect())
         });
-        // Every heartbeat is a full one, so a lost answer needs no special care.
+        // Every heartbeat has all fields, so a lost response needs no special handling.
         let request = self
             .heartbeat(self.epoch)
             .with_rebalance_timeout_ms(self.config.rebalance_timeout.as_millis() as i32)
@@ -55,7 +55,7 @@ impl Member {
         check(self.call(client, Duration::ZERO, |_| request).await?.error_code, None)
     }
 
-    /// Takes the target's partitions as far as the names of their topics are known. The next heartbeat confirms it.
+    /// Adopts the target assignment, for the topics whose names are known. The next heartbeat acknowledges it.
     async fn reconcile(&mut self, client: &mut Client, positions: &Positions) -> Result<Option<Assignment>, Error> {
         let names: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         let (mut owned, mut assignment) = (ByTopicId::new(), Assignment::new());

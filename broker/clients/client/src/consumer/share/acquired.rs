@@ -1,4 +1,4 @@
-//! The acquired offsets of one partition in an answer. Each of them gets exactly one acknowledgement.
+//! The acquired offsets of one partition in a response. Each offset gets exactly one acknowledgement.
 
 use std::{collections::VecDeque, ops::ControlFlow};
 
@@ -13,14 +13,14 @@ use crate::{
 /// The acknowledge type of an offset without a record.
 const GAP: i8 = 0;
 
-/// What becomes of a delivered record.
+/// The acknowledge type of a delivered record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acknowledge {
-    /// It was processed.
+    /// The record was processed.
     Accept = 1,
-    /// It is to be delivered again.
+    /// The record should be delivered again.
     Release = 2,
-    /// It cannot be processed, and is not delivered again.
+    /// The record cannot be processed, and is not delivered again.
     Reject = 3,
 }
 
@@ -52,7 +52,8 @@ impl Acquired {
         }
     }
 
-    /// Gives `take` the acquired records until it breaks. The batches may have other records, too.
+    /// Passes the acquired records to `take` until it returns `Break`. The batches may also contain records that were
+    /// not acquired.
     pub(super) fn deliver(
         &mut self,
         checks_crcs: bool,

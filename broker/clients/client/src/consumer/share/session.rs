@@ -64,7 +64,7 @@ impl Session {
         self.unsent.entry(partition).or_default().extend(batches);
     }
 
-    /// Sends the acknowledgements and asks for records of `wanted`. Without partitions it only closes the session.
+    /// Sends the acknowledgements and fetches records from `wanted`. If `wanted` is empty, only closes the session.
     pub(super) async fn fetch(mut self, node: i32, wanted: Partitions, records_max: i32) -> Fetched {
         let response = self.try_fetch(wanted, records_max).await;
         Fetched { node, session: self, response }
@@ -122,7 +122,7 @@ impl Session {
         let response = self.link.call(i16::MAX, Duration::ZERO, |_| request).await?;
         check_text(response.error_code, response.error_message.as_deref())?;
 
-        // The records of a refused acknowledgement come again, so the consumer can go on.
+        // If an acknowledgement is rejected, its records are delivered again, so the consumer can continue.
         let mut partition_responses = response.responses.iter().flat_map(|topic| &topic.partitions);
         let acknowledged = partition_responses.try_for_each(|partition_response| {
             check_text(partition_response.error_code, partition_response.error_message.as_deref())

@@ -16,7 +16,7 @@ static CONDITION: LazyLock<Regex> = LazyLock::new(|| regex(r"(?s)^([^=<>~!]+)(==
 /// Names with dots between them, each with any number of `[0]` or `[*]`.
 static PATH: LazyLock<Regex> =
     LazyLock::new(|| regex(r#"^(?:[^.\[\]()"]+|\[(?:\d+|\*)\])(?:\.[^.\[\]()"]+|\[(?:\d+|\*)\])*$"#));
-/// What looks like a mistake in a value without quotes.
+/// Matches a likely mistake in an unquoted value.
 static DOUBTFUL: LazyLock<Regex> = LazyLock::new(|| regex(r#"^$|^[=<>~"']|&&|\|\||[\s,;]\S+\s*[=<>~]"#));
 
 fn regex(pattern: &str) -> Regex {
@@ -27,11 +27,11 @@ fn regex(pattern: &str) -> Regex {
 pub(crate) struct Conditions(Vec<Vec<Condition>>);
 
 struct Condition {
-    /// As it was typed. It may be the name of a header, or of one field.
+    /// The path as the user typed it. It may also be the name of a header, or of one field.
     name: String,
     path: Vec<String>,
     operator: Operator,
-    /// Without its quotes.
+    /// The value without its quotes.
     text: String,
     /// The value, if it is JSON.
     json: Option<Value>,
@@ -42,7 +42,7 @@ enum Operator {
     Equals,
     Differs,
     Contains,
-    /// The field has one of these orders to the value.
+    /// Comparing the field with the value gives one of these results.
     Orders([Ordering; 2]),
 }
 
@@ -96,7 +96,8 @@ impl Conditions {
         self.0.iter().flatten().map(|condition| condition.name.as_str())
     }
 
-    /// The names that get a column, each with the place of its first condition. The key and the value have columns anyway.
+    /// The names that get a column, each with the index of its first condition. The key and the value always have
+    /// columns.
     pub(crate) fn columns(&self) -> impl Iterator<Item = (usize, &str)> {
         let is_first = |index, name| self.names().position(|it| it == name) == Some(index);
         let names = self.names().enumerate().filter(move |(index, name)| is_first(*index, *name));
@@ -174,7 +175,7 @@ impl Condition {
         Ok(Self { name: name.to_owned(), path, operator, text, json })
     }
 
-    /// A name may mean several fields.
+    /// Returns all fields that the name refers to. There may be several.
     fn fields<'a>(&self, Parts { key, value, headers }: &'a Parts<'_>) -> Vec<Cow<'a, Value>> {
         let as_text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
         let header = self.name.strip_prefix("header.").or_else(|| self.name.strip_prefix("headers."));
@@ -198,7 +199,7 @@ impl Condition {
         fields.into_iter().map(Cow::Borrowed).chain(texts.into_iter().map(Cow::Owned)).collect()
     }
 
-    /// One field that fits is enough, but for `!=` none may be equal.
+    /// One matching field is enough. For `!=`, no field may be equal.
     fn holds(&self, fields: &[Cow<'_, Value>]) -> bool {
         match self.operator {
             Operator::Equals => fields.iter().any(|field| self.equals(field)),
@@ -232,7 +233,7 @@ impl Condition {
     }
 }
 
-/// Adds the fields at a path. A name, and the end of the path, look into each element of an array.
+/// Adds the fields at a path. If an array comes before a name or at the end of the path, each element is visited.
 fn collect<'a>(json: &'a Value, path: &[String], fields: &mut Vec<&'a Value>) {
     match (json, path) {
         (_, []) => fields.extend([json].into_iter().chain(json.as_array().into_iter().flatten())),

@@ -93,7 +93,7 @@ pub(super) fn of(options: &Options) -> Result<Bindings, End> {
             let names = supported.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             return Err(options.usage(format!("ResourceType {resource_type} only supports operations [{names}]")));
         }
-        // A role has no use for some types of resources.
+        // A role has no operations for some types of resources.
         if !operations.is_empty() {
             bindings.insert(pattern, entries);
         }
@@ -134,7 +134,7 @@ pub(super) fn principals<'a>(options: &'a Options, option: &str) -> Result<Vec<&
     }
 }
 
-/// How the tool ends with an error that is no wrong combination of options.
+/// The exit for any error other than an invalid combination of options.
 pub(super) fn failed(message: &str) -> End {
     End::failed_aloud(format!("Error while executing ACL command: {message}"))
 }

@@ -77,7 +77,7 @@ pub(super) async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTr
     response.await.map(drop)
 }
 
-/// Asks any broker, or the active controller. Asks again while `verdict` finds an error that may pass.
+/// Sends a request to any broker, or to the active controller. Retries while `verdict` returns a retriable error.
 async fn send_request<R: Request + Clone>(
     client: &mut Client,
     name: &str,

@@ -13,7 +13,7 @@ use crate::{
     table::{columns, columns_without},
 };
 
-/// The most partitions in the table.
+/// Maximum partitions in the table.
 const ROWS_MAX: usize = 100;
 const UNKNOWN: &str = "unknown";
 
@@ -165,7 +165,8 @@ fn row(row: &Row<'_>) -> Vec<String> {
     ]
 }
 
-/// The reasons of failed topics, and all troubles. A message appears once, with the first thing that it concerns.
+/// Lists the reasons of failed topics, and all errors. Each message appears once, with the first topic, partition or
+/// group that it concerns.
 pub(super) fn problems(mirror: &Mirror) -> Vec<String> {
     let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed);
     let failed = failed.map(|topic| format!("{}: {}", topic.name, topic.reason.as_deref().unwrap_or(UNKNOWN)));
@@ -192,7 +193,8 @@ pub(super) fn problems(mirror: &Mirror) -> Vec<String> {
     [section("Failed topics:", failed), section("Errors:", errors)].concat()
 }
 
-/// What the mirror has not seen. A reason appears once for each subject, with the first thing that it concerns.
+/// Lists the items that the mirror could not verify. Each reason appears once for each subject, with the first item
+/// that it concerns.
 pub(super) fn not_seen(mirror: &Mirror) -> Vec<String> {
     let (unseen, mut alike) = (mirror.unseen(), BTreeMap::new());
     for it in &unseen {

@@ -1,4 +1,5 @@
-//! `--recover`: sets failed and diverged topics aside, so that the mirror copies them again. It first says what goes, and asks.
+//! `--recover`: quarantines failed and diverged topics, so that the mirror copies them again. It first lists what will
+//! be deleted, and asks for confirmation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,9 +22,9 @@ use super::{
 };
 use crate::options::Options;
 
-/// The most topics in one request.
+/// Maximum topics in one request.
 const TOPICS_PER_REQUEST: usize = 50;
-/// How long the command waits for the brokers to hear of a change.
+/// How long the command waits for the brokers to apply a change.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(250);
 
@@ -32,24 +33,24 @@ struct Doomed {
     name: String,
     reason: String,
     partitions: usize,
-    /// Whether clients have written to it in this cluster.
+    /// Whether clients have written to the topic in this cluster.
     was_own: bool,
-    /// Whether it is still an ordinary topic.
+    /// Whether the topic has diverged, and is still an ordinary topic rather than a failed copy.
     has_diverged: bool,
 }
 
-/// A partition as its leader has it.
+/// The log of a partition, as its leader reports it.
 struct Log {
     leader: i32,
     offsets: Range<i64>,
-    /// The earlier records are only in the tier.
+    /// The local log start offset. Earlier records are only in remote storage.
     local_start: i64,
 }
 
 type Logs = BTreeMap<TopicPartition, Log>;
 
 pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Error> {
-    // Only a round compares this cluster's own topics with the source.
+    // This cluster's own topics are compared with the source only during a refresh.
     let mut mirror = session.mirror().await?;
     if !mirror.diverged.is_empty() || doomed(&mirror).is_empty() {
         session.refresh().await?;
@@ -90,7 +91,7 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
              storage. Recovery would lose these records. Run --recover again to see the new plan.",
         ));
     }
-    // The request names each topic, so that one that fails meanwhile stays.
+    // The request names each topic, so that it does not delete another topic that fails meanwhile.
     for some in topics.chunks(TOPICS_PER_REQUEST) {
         let names: Vec<String> = some.iter().map(|topic| regex::escape(&topic.name)).collect();
         let (mirror, topics) = (session.name().to_owned(), vec![names.join("|")]);
@@ -131,7 +132,7 @@ fn partitions(topic: &Doomed) -> impl Iterator<Item = TopicPartition> {
     (0..).take(topic.partitions).map(|index| TopicPartition::new(&topic.name, index))
 }
 
-/// A partition is left out unless its leader answers.
+/// Reads the offsets of each partition. Omits a partition whose leader does not respond.
 async fn read_logs(client: &mut Client, topics: &[Doomed]) -> Logs {
     let all: Vec<TopicPartition> = topics.iter().flat_map(partitions).collect();
     let (leaders, _) = Box::pin(client.find_leaders(&all)).await.unwrap_or_default();
@@ -155,7 +156,7 @@ fn only_tiered(logs: &Logs) -> BTreeSet<(&TopicPartition, i64)> {
     tiered.map(|(partition, log)| (partition, log.local_start)).collect()
 }
 
-/// What becomes of each partition. No line is left out.
+/// Describes what will happen to each partition. The list is never truncated.
 fn plan(topics: &[Doomed], logs: &Logs, quarantines: bool) -> Vec<String> {
     let mut lines =
         vec!["This deletes the following topics on this cluster, with their configs and group offsets:".to_owned()];
@@ -238,7 +239,7 @@ async fn offsets_of_groups(client: &mut Client, topics: &[Doomed]) -> Result<Vec
     Ok(lines)
 }
 
-/// Makes the diverged topics failed ones, and waits until their leaders know.
+/// Marks the diverged topics as failed, and waits until their leaders confirm that.
 async fn close_diverged(session: &mut Session<'_>, topics: &[Doomed]) -> Result<(), Error> {
     let diverged: Vec<String> = topics.iter().filter(|it| it.has_diverged).map(|topic| topic.name.clone()).collect();
     for some in diverged.chunks(TOPICS_PER_REQUEST) {
@@ -261,7 +262,7 @@ async fn close_diverged(session: &mut Session<'_>, topics: &[Doomed]) -> Result<
     }
 }
 
-/// Fails if something keeps the mirror from copying a matching topic, also one that could not be recovered.
+/// Fails if an error prevents the mirror from copying a matching topic, including a topic that could not be recovered.
 async fn check_result(session: &mut Session<'_>, topics: &[Doomed]) -> Result<(), Error> {
     let failure = session.refresh().await?;
     let mirror = session.mirror().await?;

@@ -1,4 +1,4 @@
-//! What all actions share: the requests about one mirror, and output that is safe for a terminal.
+//! The code that all actions share: the requests about one mirror, and output that is safe for a terminal.
 
 use milena_client::{
     Client, Error,
@@ -8,7 +8,7 @@ use milena_client::{
 
 use crate::shell::Shell;
 
-/// The most lines that a list prints.
+/// Maximum lines that a list prints.
 const LINES_MAX: usize = 50;
 const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
 
@@ -69,7 +69,7 @@ impl Session<'_> {
             self.client.operation("describeClusterMirrors", async |client| client.mirrors(name.as_deref()).await);
         let mirrors = Box::pin(described).await?;
         if mirrors.is_empty() {
-            // This fails if the broker cannot have any.
+            // This request fails if the broker does not support mirrors.
             self.call(&Request::DescribeClusterMirrors { mirror: name.clone() }).await?;
             if let Some(name) = name {
                 return Err(refusal(format!("The mirror {name} does not exist.")));
@@ -78,7 +78,7 @@ impl Session<'_> {
         Ok(mirrors)
     }
 
-    /// The same, with only the selected topics and their troubles.
+    /// Like [`Self::whole_mirrors`], but with only the selected topics and their errors.
     pub(super) async fn mirrors(&mut self) -> Result<Vec<Mirror>, Error> {
         let mut mirrors = self.whole_mirrors().await?;
         for mirror in &mut mirrors {
@@ -118,12 +118,13 @@ pub(super) fn refusal(message: impl Into<String>) -> Error {
     Error::local("InvalidRequestException", message)
 }
 
-/// Whether nobody answered in time, or the error may pass for another reason.
+/// Whether the error is a timeout, or is retriable.
 pub(super) fn may_pass(error: &Error) -> bool {
     error.is_retriable || error.class.ends_with(".TimeoutException")
 }
 
-/// A line without characters that control a terminal or the direction of text. The source chooses names and messages.
+/// Replaces characters that control a terminal or the direction of text. Names and messages come from the source
+/// cluster, so they are untrusted.
 pub(crate) fn printable(line: &str) -> String {
     line.replace(
         |char: char| char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'),
@@ -136,7 +137,7 @@ pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// A title and the first of its lines; nothing without lines.
+/// Returns the title and at most `LINES_MAX` lines. Returns nothing if there are no lines.
 pub(crate) fn section(title: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut lines = lines.into_iter();
     let mut shown: Vec<String> = lines.by_ref().take(LINES_MAX).map(|line| format!("  {line}")).collect();

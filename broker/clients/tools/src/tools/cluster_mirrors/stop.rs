@@ -17,20 +17,20 @@ use super::{
     session::{Session, counted, may_pass, refusal, section},
 };
 
-/// The pause between two descriptions.
+/// The pause between two polls of the mirror's state.
 const POLL: Duration = Duration::from_millis(250);
-/// How often the command says what it waits for.
+/// How often the command prints what it waits for.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the command waits for the source while it has changed nothing.
 const FIRST_REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the command tries to copy the group offsets of stopped topics.
 const LAST_REFRESH_TIMEOUT: Duration = Duration::from_mins(2);
-/// How often in a row a change may be refused. A topic may have begun or failed since the last description.
+/// Maximum consecutive rejections of a change. A topic may have started or failed since the last poll.
 const REFUSALS_MAX: u32 = 8;
-/// The most topics in the printed ACL command.
+/// Maximum topics in the printed ACL command.
 const FENCED_TOPICS_MAX: usize = 100;
 
-/// Takes steps that may fail for a while, and says what it waits for.
+/// Retries steps that fail temporarily, and prints what the command waits for.
 #[derive(Default)]
 struct Waiting {
     said_at: Option<Instant>,
@@ -46,7 +46,7 @@ impl Waiting {
         sleep(time).await;
     }
 
-    /// The value, or `None` after a pause if the error may pass.
+    /// Returns the value. After a timeout or a retriable error, pauses and returns `None`.
     async fn outlast<T>(&mut self, session: &mut Session<'_>, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
         match outcome {
             Err(error) if may_pass(&error) => {
@@ -57,7 +57,7 @@ impl Waiting {
         }
     }
 
-    /// The selected topics, as soon as a broker answers.
+    /// Returns the selected topics. Retries until a broker responds.
     async fn topics(&mut self, session: &mut Session<'_>) -> Result<Vec<Topic>, Error> {
         loop {
             let outcome = session.mirror().await;
@@ -89,7 +89,7 @@ impl Waiting {
 
 pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
     let mirror = session.mirror().await?;
-    // A matching topic that could not begin is left at the source.
+    // A matching topic whose mirroring could not start is not cut over.
     session.say(problems(&mirror));
 
     let (mut cut_over, mut waiting, began) = (CutOver::default(), Waiting::default(), Instant::now());
@@ -156,7 +156,8 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// The groups that do not have the source's offsets although they have not moved, and what else was not seen beside records.
+/// Lists the groups whose offsets differ from the source's although they have not moved to this cluster, and all
+/// unverified items other than records.
 fn doubts(mirror: &Mirror) -> Vec<String> {
     let differing = mirror.groups.iter().filter(|it| matches!(it.offsets(), Comparison::Different(_)));
     let differing = differing.filter(|it| !it.has_members || it.partitions_not_copied > 0);
@@ -166,7 +167,7 @@ fn doubts(mirror: &Mirror) -> Vec<String> {
     [section(title, differing.map(group)), not_seen(&without_records)].concat()
 }
 
-/// The last words about the topics. An ACL here may still refuse their producers.
+/// The final message about the topics. An ACL in this cluster may still reject their producers.
 fn stopped(how: &str, topics: &[Topic]) -> Vec<String> {
     let fences: BTreeSet<&str> = topics.iter().flat_map(|topic| &topic.fences).map(String::as_str).collect();
     if fences.is_empty() {
@@ -182,7 +183,8 @@ fn stopped(how: &str, topics: &[Topic]) -> Vec<String> {
     section(&title, fences.into_iter().map(command))
 }
 
-/// Adds a line if a partition gets no answer of the source. A new partition has not asked yet.
+/// Adds the advice to use `--force` if the source does not respond for a partition. A new partition has not sent a
+/// request yet, so it does not count.
 fn with_way_out(mut lines: Vec<String>, topics: &[Topic]) -> Vec<String> {
     let mut reported = rows(topics).filter(is_copied).filter_map(|(_, partition)| partition.progress.as_ref());
     if reported.any(|it| it.lag_records.is_none() && (it.source_end.is_some() || it.error.is_some())) {
@@ -204,7 +206,7 @@ fn given_up(reason: &str, topics: &[Topic]) -> Error {
     refusal(format!("The cutover cannot continue. {reason}. Once this is resolved, run --stop again.{others}"))
 }
 
-/// What an operator must know before the topics take writes.
+/// Warnings for the operator, before the topics accept writes.
 fn warnings(source: &str, topics: &[Topic]) -> Vec<String> {
     let open: Vec<&Topic> = topics.iter().filter(|topic| topic.state != State::Stopped).collect();
     if open.is_empty() {
@@ -275,7 +277,7 @@ pub(super) async fn force(session: &mut Session<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// What a forced cut-over opens without knowing the source.
+/// Warnings about the topics and groups that a forced cutover opens without checking the source.
 fn risks(mirror: &Mirror) -> Vec<String> {
     let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed);
     let failed =
@@ -294,7 +296,7 @@ fn risks(mirror: &Mirror) -> Vec<String> {
     lines
 }
 
-/// A line for the partitions without lag, and one for each other.
+/// Returns one line for all partitions without lag, and one for each other partition.
 fn last_lag(topics: &[Topic]) -> Vec<String> {
     let (mut lines, mut caught_up) = (Vec::new(), 0);
     for (topic, partition) in rows(topics).filter(is_copied) {
@@ -333,7 +335,7 @@ impl Aborted {
         }
     }
 
-    /// `before` has the topics as they were before the cut-over.
+    /// `before` has the topics as they were before the cutover.
     fn lines(&self, before: &[Topic]) -> Vec<String> {
         let mut lines = Vec::new();
         for (topic, partition) in rows(before) {

@@ -33,9 +33,9 @@ use reader::Side;
 
 /// How many partitions are read at once.
 const WORKERS: usize = 8;
-/// The most partitions in one ListOffsets request.
+/// Maximum partitions in one ListOffsets request.
 const PARTITIONS_PER_REQUEST: usize = 500;
-/// The most topics that one note names.
+/// Maximum topics that one note names.
 const NAMES_MAX: usize = 20;
 /// How long the command waits for a copy that does not advance.
 const STANDSTILL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -102,7 +102,8 @@ async fn connect(mirror: &Mirror, config: Option<BTreeMap<String, String>>) -> R
     Ok(source)
 }
 
-/// The mirror's keys, if they are enough. With SASL they are not: the source would get this user's own credentials.
+/// Returns the mirror's configs if they are enough to connect. With SASL they are not: the source would get this user's
+/// own credentials.
 fn without_secrets(mirror: &Mirror) -> Option<BTreeMap<String, String>> {
     let values = mirror.config.iter().map(|(key, value)| Some((key.clone(), value.clone()?)));
     let config: BTreeMap<String, String> = values.collect::<Option<_>>()?;
@@ -180,7 +181,7 @@ fn not_compared<'a>(mirror: &Mirror, selected: impl Iterator<Item = &'a str>) ->
     notes
 }
 
-/// The offsets of a topic that were declared lost. A comparison of both logs would take them for deleted.
+/// Reports the offsets of a topic that were declared lost. A comparison of both logs would treat them as deleted.
 fn losses(topic: &Topic) -> Findings {
     let mut findings = Findings::new();
     for partition in &topic.partitions {
@@ -194,7 +195,7 @@ fn losses(topic: &Topic) -> Findings {
     findings
 }
 
-/// Fixes the bounds of each partition that both clusters have.
+/// Determines the offset ranges to compare, for each partition that both clusters have.
 async fn plan(
     comparison: &mut Comparison<'_>,
     topics: &[&Topic],
@@ -258,7 +259,7 @@ pub(super) async fn log_ranges(
     Ok(ranges)
 }
 
-/// Waits for the copy to reach the fixed bounds of the source, as long as it advances.
+/// Waits for the copy to reach the source's end offsets in `jobs`, as long as the copy advances.
 async fn catch_up(session: &mut Session<'_>, jobs: &mut [Job]) -> Result<(), Error> {
     let is_running = |job: &Job| job.stop_offset.is_none() && matches!(job.state, State::Mirroring | State::Stopping);
     let (mut advanced, mut has_said) = (Instant::now(), false);

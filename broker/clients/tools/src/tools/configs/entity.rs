@@ -1,4 +1,4 @@
-//! What has the configs: `--entity-type` and `--entity-name`, or their short forms.
+//! The entities that have configs: `--entity-type` and `--entity-name`, or their short forms.
 
 use crate::{options::Options, shell::End};
 
@@ -92,7 +92,7 @@ pub(crate) struct Entity {
 }
 
 impl Entity {
-    /// The source of configs that were set for this very entity; `None` if there is no other source.
+    /// The source of the configs that were set for this entity itself; `None` if there is no other source.
     pub(super) fn source(&self) -> Option<i8> {
         match self.kind {
             Kind::Topics => Some(1),

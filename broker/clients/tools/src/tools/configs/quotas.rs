@@ -1,4 +1,4 @@
-//! Quotas of users, clients and addresses, which are no configs in the protocol.
+//! Quotas of users, clients and addresses. The protocol does not treat them as configs.
 
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, DescribeClientQuotasRequest,
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::shell::{End, Shell};
 
-/// The name of a kind in requests, and in what is printed.
+/// The name of a kind in requests, and in the output.
 fn names(kind: Kind) -> (&'static str, &'static str) {
     match kind {
         Kind::Users => ("user", "user-principal"),

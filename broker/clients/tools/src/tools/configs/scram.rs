@@ -45,7 +45,7 @@ pub(super) fn requests(user: &str, changes: &Changes) -> Result<Vec<AlterUserScr
         }
         requests.push(request);
     }
-    // If a new credential is refused, the user keeps the old one.
+    // Deletions come last, so that the user keeps the old credential if a new one is rejected.
     requests.sort_by_key(|request| request.upsertions.is_empty());
     Ok(requests)
 }
@@ -60,7 +60,7 @@ fn upsertion(mechanism: ScramMechanism, value: &str) -> Result<ScramCredentialUp
         let message = format!("Iterations {iterations} is less than the minimum {minimum} required for {name}");
         return Err(End::failed(message));
     }
-    // Text, as Kafka's salts are: some clients treat a salt as a C string.
+    // The salt is text, as in Kafka, because some clients treat it as a C string.
     let salt = format!("{:032x}", rand::random::<u128>());
     Ok(ScramCredentialUpsertion::default()
         .with_mechanism(mechanism.id())

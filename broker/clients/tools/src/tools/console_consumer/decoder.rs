@@ -1,6 +1,7 @@
 //! Turns keys and values that name a schema into JSON, with the registry of `schema.registry.url`, or by a guess.
 //!
-//! The consumer blocks while the registry is asked. So no commit or acknowledgement covers a record that is not printed yet.
+//! The consumer blocks during a request to the registry, so no commit or acknowledgement covers a record that is not
+//! printed yet.
 
 use std::{thread, time::Duration};
 
@@ -20,11 +21,11 @@ use crate::{
 /// The classes of Confluent's console consumers, without their packages.
 const FORMATTERS: [&str; 3] = ["AvroMessageFormatter", "ProtobufMessageFormatter", "JsonSchemaMessageFormatter"];
 const CONFLUENT_DESERIALIZERS: &str = "io.confluent.kafka.serializers.";
-/// The property that prints what the bytes show without a registry.
+/// The property that enables guessing the format from the bytes, without a registry.
 const GUESS: &str = "guess.formats";
 /// How long a record waits for its schema. This is enough to skip an address that accepts no connection.
 const WAIT: Duration = Duration::from_secs(10);
-/// How long a record waits if the last request got no answer.
+/// How long a record waits if the last request got no response.
 const WAIT_IN_OUTAGE: Duration = Duration::from_secs(1);
 
 pub(super) struct Decoder {
@@ -102,7 +103,7 @@ impl Decoder {
         Ok(schema.decode(payload).map_err(|error| error.0)?.to_string().into_bytes())
     }
 
-    /// Asks the registry. A late answer still reaches the cache, and serves later records.
+    /// Queries the registry. A late response still reaches the cache, and serves later records.
     fn fetch(&mut self, registry: &Registry, lookup: &Lookup) -> Result<Found, String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| error.to_string())?;
@@ -113,7 +114,7 @@ impl Decoder {
     }
 }
 
-/// The schema's id with what its payload shows, or a key as an integer or a UUID. `None` for other bytes.
+/// The schema id with a guess of the payload's content, or a key as an integer or a UUID. `None` for other bytes.
 fn guessed(bytes: &[u8], header: Option<&[u8]>, is_key: bool) -> Option<Vec<u8>> {
     let Some((id, payload)) = wire::split(bytes, header).filter(|_| wire::has_likely_id(bytes, header)) else {
         return wire::plain_key(bytes).filter(|_| is_key).map(|(_, text)| text.into_bytes());

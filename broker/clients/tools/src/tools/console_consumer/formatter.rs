@@ -9,7 +9,7 @@ use crate::{
     java::decimal,
 };
 
-/// What a record does not say about itself.
+/// The metadata that is not in the record itself.
 #[derive(Clone, Copy)]
 pub(super) struct Origin<'a> {
     pub(super) topic: &'a str,

@@ -40,7 +40,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value(&["consumer-property"], "key=value", "Deprecated: use --command-property."),
 ];
 
-/// Where records come from.
+/// The source of the records.
 pub(crate) enum Reader {
     Consumer(Box<Consumer>),
     /// A share consumer, its topic, and the acknowledgement for a printed record.
@@ -48,7 +48,7 @@ pub(crate) enum Reader {
 }
 
 impl Reader {
-    /// `take` returns what became of the record, and whether it wants another one.
+    /// `take` returns the outcome of the record, and whether it wants another one.
     async fn poll(&mut self, mut take: impl FnMut(Origin<'_>, &Record<'_>) -> (Fate, bool)) -> Result<(), Error> {
         match self {
             Self::Consumer(consumer) => {
@@ -85,11 +85,11 @@ impl Reader {
     }
 }
 
-/// What became of a record.
+/// The outcome of printing a record.
 #[derive(Clone, Copy)]
 enum Fate {
     Printed,
-    /// It cannot be formatted, and the tool goes on.
+    /// The record cannot be formatted, and the tool continues.
     Skipped,
     /// The tool ends.
     Failed,
@@ -109,7 +109,7 @@ pub(crate) struct Printer {
 }
 
 impl Printer {
-    /// The option `skip_option` makes it go on after a record that cannot be formatted.
+    /// With the option `skip_option`, the printer continues after a record that cannot be formatted.
     pub(crate) fn new(options: &Options, skip_option: &str, shell: &Shell) -> Result<Self, End> {
         let mut properties = shell.file_of(options, "formatter-config")?;
         for (option, key) in [("key-deserializer", "key.deserializer"), ("value-deserializer", "value.deserializer")] {

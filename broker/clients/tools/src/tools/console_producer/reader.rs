@@ -17,9 +17,9 @@ const DISTINCT: [(&str, &str); 7] = [
 ];
 
 pub(super) struct LineReader {
-    /// What ends the headers, if lines have some.
+    /// The delimiter after the headers, if lines have headers.
     headers_end: Option<String>,
-    /// What ends the key, if lines have one.
+    /// The separator after the key, if lines have a key.
     key_end: Option<String>,
     between_headers: Pattern,
     header_key_end: String,

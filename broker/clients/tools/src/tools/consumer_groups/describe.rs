@@ -43,7 +43,7 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
     Ok(())
 }
 
-/// Says what is special about a group's state. Whether the group exists.
+/// Prints a note if the group is dead, empty or rebalancing. Returns whether the group exists.
 fn note(group: &Group, shell: &mut Shell) -> bool {
     let id = &group.id;
     match group.state.as_str() {

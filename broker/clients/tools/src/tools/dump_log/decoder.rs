@@ -33,7 +33,7 @@ impl Decoder {
         Ok(all.find(|(option, _)| options.has(option)).map(|(_, decoder)| decoder))
     }
 
-    /// ` key: … payload: …`, as far as the record has them.
+    /// Formats ` key: … payload: …`, without the parts that the record lacks.
     pub(super) fn contents(&self, record: &Record<'_>) -> Result<String, End> {
         let offset = record.offset;
         let refuse = |why| {
@@ -76,7 +76,7 @@ fn of_class(class: Option<&str>) -> Result<Plain, End> {
     })
 }
 
-/// What a control record says; `None` if it is damaged.
+/// Formats a control record; `None` if it is corrupt.
 pub(super) fn control(record: &Record<'_>) -> Option<String> {
     let (key, value) = (record.key?, record.value.unwrap_or_default());
     let (label, message) = match ControlRecordType::parse(key)?.id() {

@@ -50,7 +50,7 @@ pub(super) async fn add(client: &mut Client, options: &Options, shell: &mut Shel
     Ok(())
 }
 
-/// Takes a controller out of the voters, and with `--unregister` out of the cluster.
+/// Removes a controller from the voters. With `--unregister`, also unregisters it.
 pub(super) async fn remove(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let id: i32 =
         options.parsed("controller-id")?.ok_or_else(|| options.usage("argument --controller-id/-i is required"))?;

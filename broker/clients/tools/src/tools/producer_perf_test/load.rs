@@ -33,7 +33,7 @@ enum Keys {
 }
 
 enum Payload {
-    /// So many random capital letters.
+    /// This number of random capital letters.
     Letters(usize),
     OneOf(Vec<Vec<u8>>),
     /// The record's number.
@@ -68,7 +68,7 @@ impl Load {
         Ok(Self { count, warmup_count, steady_since: OnceLock::new(), throughput, keys, payload, seed })
     }
 
-    /// About the most memory that one waiting record takes.
+    /// The approximate maximum memory of one queued record.
     pub(super) fn record_bytes(&self) -> usize {
         let payload = match &self.payload {
             Payload::Letters(size) => *size,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
-/// The records of one stretch of time.
+/// The statistics of one time interval.
 pub(super) struct Statistics {
     pub(super) start: Instant,
     pub(super) count: u64,

@@ -1,4 +1,4 @@
-//! Where replicas lie on their brokers, and moves between the log dirs of one broker.
+//! The log dirs of replicas, and moves between the log dirs of one broker.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,13 +20,13 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(super) struct Locations {
     pub(super) current: BTreeMap<Replica, String>,
-    /// Where a move leads.
+    /// The destination log dir of each move in progress.
     pub(super) future: BTreeMap<Replica, String>,
     pub(super) bytes: BTreeMap<Replica, u64>,
 }
 
 impl Locations {
-    /// Asks those of these brokers that are alive.
+    /// Queries these brokers, and skips those that are not running.
     pub(super) async fn on(client: &mut Client, brokers: impl IntoIterator<Item = i32>) -> Result<Self, End> {
         let (mut unasked, mut found) = (brokers::alive(client).await.map_err(End::of_class)?, Self::default());
         for broker in brokers.into_iter().filter(|broker| unasked.remove(broker).is_some()) {
@@ -103,7 +103,7 @@ pub(super) async fn start_moves(
     }
 }
 
-/// Returns whether the replica was there.
+/// Starts a move. Returns `false` if the broker has not created the replica yet.
 async fn start_move(client: &mut Client, replica: &Replica, dir: &str) -> Result<bool, End> {
     let TopicPartition { topic, partition } = &replica.partition;
     let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(topic)).with_partitions(vec![*partition]);

@@ -29,7 +29,7 @@ impl Display for Replica {
     }
 }
 
-/// Where replicas are, or are to be.
+/// The current or the desired brokers and log dirs of replicas.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
     pub(super) assignment: Assignment,
@@ -154,7 +154,7 @@ pub(super) fn joined(items: impl IntoIterator<Item: Display>, separator: &str) -
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
 }
 
-/// The ending of a noun for so many things.
+/// The plural ending of a noun for this count.
 pub(super) fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }

@@ -1,4 +1,4 @@
-//! What `milena recover-partitions` prints.
+//! The output of `milena recover-partitions`.
 
 use milena_client::recovery::{Condition, Difference, Replica, ReplicaLog, Response, Way, list_offsets};
 use milena_protocol::TopicPartition;
@@ -25,7 +25,7 @@ pub(super) fn details(Waiting { name, state, plan }: &Waiting) -> String {
         lines.push(format!("If you can, first start broker {brokers} with all disks. That loses nothing."));
     }
     match plan.way {
-        // An election is no way out for a partition that has a leader.
+        // An election does not help a partition that has a leader.
         Way::RequestAgain(_) if state.leader.is_some() => {}
         Way::DeclareLost(id) if state.leader == Some(id) && !plan.start_first.is_empty() => {
             lines.push("The partition may lose its leader meanwhile, and then needs another plan.".to_owned());
@@ -57,7 +57,7 @@ pub(super) fn offer(waiting: usize, executable: &[&Waiting], id: &str) -> String
     format!("{counts}\nNothing was changed. To recover them, repeat this command with: --yes --plan {id}")
 }
 
-/// What has become of a plan.
+/// The result of executing a plan.
 pub(super) fn outcome(name: &TopicPartition, response: &Response) -> String {
     match response {
         Response::Done { steps, leader, needs_next_plan } => {
@@ -82,7 +82,7 @@ pub(super) fn outcome(name: &TopicPartition, response: &Response) -> String {
     }
 }
 
-/// Whether the plan's loss says anything about this way.
+/// Whether the plan's loss applies to this recovery option.
 fn has_loss(way: Way) -> bool {
     !matches!(way, Way::Wait | Way::RequestAgain(_) | Way::StartBrokers | Way::Compare)
 }

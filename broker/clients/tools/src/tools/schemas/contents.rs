@@ -39,7 +39,7 @@ pub(super) struct Version {
 pub(super) struct Contents {
     /// All versions, including the soft-deleted ones. A subject outside the default context begins with `:.context:`.
     pub(super) versions: BTreeMap<SubjectVersion, Version>,
-    /// What can have a config and a mode: [`GLOBAL`], each `:.context:`, and each subject.
+    /// The scopes that can have a config and a mode: [`GLOBAL`], each `:.context:`, and each subject.
     pub(super) scopes: BTreeSet<String>,
     pub(super) configs: BTreeMap<String, Json>,
     pub(super) modes: BTreeMap<String, String>,
@@ -183,7 +183,7 @@ fn comparable(mut members: Vec<(String, Json)>) -> Json {
     object
 }
 
-/// Adds the subjects of all pages. A registry without pages repeats its answer, which also ends the list.
+/// Adds the subjects of all pages. A registry without pagination repeats its response, which also ends the list.
 async fn add_subjects(registry: &Registry, path: &str, subjects: &mut BTreeSet<String>) -> Result<(), RegistryError> {
     let mut listed = BTreeSet::new();
     loop {

@@ -1,6 +1,7 @@
-//! Plans the requests that give the new registry what the old one has.
+//! Plans the requests that copy the contents of the old registry to the new one.
 //!
-//! A plan depends only on the contents of both, so a second run continues an interrupted one. It deletes no schema for good.
+//! A plan depends only on the contents of both, so a second run continues an interrupted one. It deletes no schema
+//! permanently.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,7 +15,8 @@ pub(super) fn additions(old: &Contents, new: &Contents) -> Vec<String> {
     added.map(|subject_version| line(subject_version, "only the new registry has it")).collect()
 }
 
-/// What the old registry has, and the new one lacks or has in another way. Texts are left to [`look_up`].
+/// Lists the versions and settings of the old registry that are missing or different in the new one. [`look_up`]
+/// compares the schema texts.
 pub(super) fn differences(old: &Contents, new: &Contents) -> Vec<String> {
     let mut lines = Vec::new();
     for (subject_version, there) in &old.versions {
@@ -46,7 +47,7 @@ pub(super) fn differences(old: &Contents, new: &Contents) -> Vec<String> {
         if there != here {
             lines.push(format!("{name}: {}", both("the config", &shown(there), &shown(here))));
         }
-        // Some registries answer with the global mode for a subject that has none.
+        // Some registries return the global mode for a subject that has none.
         if old.modes.get(scope) != new.modes.get(scope) && old.mode(scope) != new.mode(scope) {
             lines.push(format!("{name}: {}", both("the mode", old.mode(scope), new.mode(scope))));
         }
@@ -54,7 +55,8 @@ pub(super) fn differences(old: &Contents, new: &Contents) -> Vec<String> {
     lines
 }
 
-/// Asks the new registry for the chosen versions that both have: by the old text as a producer does, and by id as a consumer does.
+/// Looks up the chosen versions that both registries have in the new one: by the old text as a producer does, and by id
+/// as a consumer does.
 pub(super) async fn look_up(
     target: &Registry,
     old: &Contents,

@@ -1,4 +1,4 @@
-//! `kafka-streams-groups.sh --describe --topology`. Only a Kafka with a plug-in stores descriptions (KIP-1331).
+//! `kafka-streams-groups.sh --describe --topology`. Only Apache Kafka with a plug-in stores descriptions (KIP-1331).
 //!
 //! Source: `TopologyDescriptionFormatter`.
 

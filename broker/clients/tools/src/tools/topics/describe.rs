@@ -21,10 +21,10 @@ use crate::{
 };
 
 const TOPIC_RESOURCE: i8 = 2;
-/// The source of a config that nobody set.
+/// The config source of a default value.
 const DEFAULT_CONFIG: i8 = 5;
 const PARTITIONS_PER_RESPONSE: i32 = 2_000;
-/// Topics whose configs are asked for in one request: an answer has room for some thousand.
+/// Maximum topics in one DescribeConfigs request. A response can hold a few thousand.
 const TOPICS_AT_ONCE: usize = 500;
 
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ struct Topic {
     name: String,
     id: Uuid,
     partitions: Vec<Partition>,
-    /// Name, value, and whether somebody set it.
+    /// The name, the value, and whether the config is set explicitly.
     configs: Vec<(String, String, bool)>,
 }
 
@@ -42,14 +42,14 @@ struct Partition {
     leader: Option<i32>,
     replicas: Vec<i32>,
     in_sync: Vec<i32>,
-    /// `None` if the broker is too old to know.
+    /// `None` if the broker is too old to report them.
     eligible_leaders: Option<Vec<i32>>,
     last_known_eligible_leaders: Option<Vec<i32>>,
     /// Replicas that a reassignment adds and removes.
     changing: Option<(Vec<i32>, Vec<i32>)>,
 }
 
-/// Which lines are wanted.
+/// The filters that select the lines to print.
 #[derive(Debug, Clone, Copy, Default)]
 struct Report {
     under_replicated: bool,
@@ -105,7 +105,7 @@ async fn by_id(client: &mut Client, id: &str, options: &Options) -> Result<Vec<T
     }
 }
 
-/// Topics with their partitions, in pieces. Brokers before Kafka 3.8 only know Metadata.
+/// Describes topics with their partitions, page by page. Brokers before Kafka 3.8 support only Metadata.
 async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Vec<Topic>, Error> {
     let mut topics: Vec<Topic> = Vec::new();
     let mut cursor: Option<(String, i32)> = None;
@@ -225,7 +225,7 @@ async fn add_changes(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
         .with_timeout_ms(30_000)
         .with_topics(Some(topics.iter().map(all).collect()));
     let response = match client.call(To::Controller, |_| request).await {
-        // Who may not see them still sees the topics.
+        // A user who may not list reassignments still sees the topics.
         Err(error) if !error.is_retriable => return Ok(()),
         response => response?,
     };

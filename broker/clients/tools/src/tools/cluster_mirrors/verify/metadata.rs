@@ -41,7 +41,7 @@ const TOPICS_PER_REQUEST: usize = 500;
 /// How long the mirror may take to copy a group's offsets.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Each finding with what it concerns.
+/// Each finding with its subject, such as a topic or a group.
 pub(super) type Findings = Vec<(String, Finding)>;
 type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -52,7 +52,7 @@ pub(super) struct Group {
     offsets: Offsets,
 }
 
-/// Both clusters, and what was found so far.
+/// The clients of both clusters, and the findings so far.
 pub(super) struct Comparison<'a> {
     mirror: &'a Mirror,
     settings: Settings,
@@ -139,7 +139,8 @@ impl<'a> Comparison<'a> {
         Ok(compare_acls(&source, &here, &self.settings, |topic| selected.matches(topic)))
     }
 
-    /// The topics that the source copies from this cluster after a way back. Their records beyond the stop offset are not late.
+    /// The topics that the source copies from this cluster in a failback. Their records beyond the stop offset are not
+    /// late.
     pub(super) async fn mirrored_back(&mut self) -> BTreeSet<String> {
         let id = Box::pin(self.copy.cluster()).await.ok().and_then(|cluster| cluster.id.clone());
         let mut mirrors = Box::pin(self.source.mirrors(None)).await.unwrap_or_default();
@@ -165,7 +166,7 @@ impl<'a> Comparison<'a> {
             Vec::new()
         });
 
-        // A group that the mirror knows may be in no list now.
+        // A group that the mirror knows may be missing from the source's list now.
         let kind = |is_share_group| if is_share_group { GroupKind::Share } else { GroupKind::Consumer };
         let mut all: BTreeMap<_, _> =
             self.mirror.groups.iter().map(|it| (it.name.clone(), kind(it.is_share_group))).collect();
@@ -198,7 +199,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Waits a little for each group to have the offsets that it had at the source. `ends` has the ends of the copy.
+    /// Waits up to `GROUPS_TIMEOUT` for the groups to get the offsets that they had at the source. `ends` has the end
+    /// offsets of the copy.
     pub(super) async fn groups(&mut self, mut groups: Vec<Group>, ends: &BTreeMap<&TopicPartition, i64>) {
         for group in &mut groups {
             group.offsets.retain(|partition, _| ends.contains_key(partition));
@@ -290,7 +292,7 @@ async fn describe_configs(client: &mut Client, topics: &[&Topic]) -> Result<Desc
     Ok(rows.map(|row| (row.resource_name.to_string(), check(row.error_code, None).map(|()| row.configs))).collect())
 }
 
-/// A cluster without an authorizer has none.
+/// Returns all ACLs. A cluster without an authorizer has none.
 async fn describe_acls(client: &mut Client) -> Result<Vec<Acl>, Error> {
     let request = acl::request_for_all();
     let response = client.operation("describeAcls", async |client| {

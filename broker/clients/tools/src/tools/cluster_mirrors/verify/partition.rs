@@ -1,4 +1,4 @@
-//! Reads one partition on both sides, and gives what it reads to `milena_mirror::verify`.
+//! Reads one partition from both clusters, and passes the batches and records to `milena_mirror::verify`.
 
 use std::{ops::Range, time::Duration};
 
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::reader::{Isolation, RawBatch, Reader, Side};
 
-/// The most keys that the comparison of one partition remembers.
+/// Maximum keys that the comparison of one partition keeps in memory.
 const KEYS_MAX: usize = 500_000;
 /// How long a read of the newest records may try to catch up with the producers.
 const TAIL_TIMEOUT: Duration = Duration::from_mins(10);
@@ -69,7 +69,7 @@ impl Sides {
                     findings.extend(finding);
                     break;
                 }
-                // Retention has passed the read. The rest is still there.
+                // Retention has deleted the next records to read. Continue at the new log start offset.
                 Err(error) if error.is(code::OFFSET_OUT_OF_RANGE) => match self.start(partition).await? {
                     start if start > offsets.start => offsets.start = start,
                     _ => return Err(error),
@@ -80,7 +80,7 @@ impl Sides {
         Ok(compared)
     }
 
-    /// The higher of both log starts.
+    /// The higher of the two log start offsets.
     async fn start(&mut self, partition: &TopicPartition) -> Result<i64, Error> {
         let mut start = 0;
         for side in [&mut self.source, &mut self.copy] {
@@ -120,7 +120,7 @@ impl Sides {
         Ok(Stop { offset: stop_offset, markers, has_own_records })
     }
 
-    /// Moves the start of `offsets` past what is compared.
+    /// Compares records, and advances the start of `offsets` past them.
     async fn records(
         &mut self,
         job: &Job,

@@ -1,4 +1,4 @@
-//! Reads one partition of one cluster as a consumer does, and keeps at most one answer.
+//! Reads one partition of one cluster as a consumer does, and keeps at most one response in memory.
 
 use std::{
     cmp::Reverse,
@@ -24,10 +24,10 @@ use milena_protocol::{BatchHeader, control_record::ControlRecordType};
 use tokio::time::{Instant, sleep};
 
 const FETCH_BYTES: i32 = 4 << 20;
-/// The most bytes and records of one batch after decompression.
+/// Maximum bytes and records of one batch after decompression.
 const BATCH_BYTES_MAX: usize = 128 << 20;
 const BATCH_RECORDS_MAX: usize = 1 << 21;
-/// How long a broker may answer without the next batch. A tier or a quota causes empty answers.
+/// How long a broker may respond without the next batch. Tiered storage or a quota causes empty responses.
 const EMPTY_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy)]
@@ -39,7 +39,7 @@ pub(super) enum Isolation {
 /// A client of one cluster, with the leaders of the topic that it has read last.
 pub(super) struct Side {
     pub(super) client: Client,
-    /// Whether that topic is compacted. Then it has no tier, and may have a gap before its end.
+    /// Whether that topic is compacted. Then it is not tiered, and may have a gap before its end.
     pub(super) is_compacted: bool,
     /// Such as `the source`.
     name: &'static str,
@@ -182,16 +182,16 @@ pub(super) struct Reader<'a> {
     fetch_bytes: i32,
     /// The offsets that are not read yet.
     offsets: Range<i64>,
-    /// Whether each answer moves the end to its last stable offset.
+    /// Whether each response moves the end of `offsets` to its last stable offset.
     is_tail: bool,
-    /// The rest of the last answer.
+    /// The rest of the last response.
     bytes: Bytes,
     /// First offsets and producers of aborted transactions that have not begun yet. The next one is last.
     aborts_ahead: Vec<(i64, i64)>,
     aborted_producers: BTreeSet<i64>,
-    /// What [`Reader::fill`] has read.
+    /// The records that [`Reader::fill`] has read.
     pub(super) records: VecDeque<Record>,
-    /// Whether compaction has removed a record from what was read.
+    /// Whether compaction has removed a record from the range that was read.
     pub(super) has_gap: bool,
 }
 
@@ -217,7 +217,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads from `start` until one answer reaches its own last stable offset. Compaction has used no record above that.
+    /// Reads from `start` until one response reaches its own last stable offset. Compaction has used no record above
+    /// that.
     pub(super) fn tail(side: &'a mut Side, partition: &'a TopicPartition, start: i64) -> Self {
         Self { is_tail: true, ..Self::new(side, partition, start..i64::MAX, Isolation::Committed) }
     }
@@ -251,7 +252,7 @@ impl<'a> Reader<'a> {
         Ok(None)
     }
 
-    /// Reads until `records` has one, or to the end. Markers are left out.
+    /// Reads until `records` is not empty, or to the end. Markers are skipped.
     pub(super) async fn fill(&mut self) -> Result<(), Error> {
         while self.records.is_empty() {
             let start = self.offsets.start;
@@ -274,7 +275,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Returns up to where the answer could have had batches.
+    /// Fetches the next batches. Returns the high watermark or the last stable offset, depending on the isolation
+    /// level.
     async fn fetch(&mut self) -> Result<i64, Error> {
         let partition_response =
             self.side.fetch(self.partition, self.offsets.start, self.fetch_bytes, self.isolation).await?;
