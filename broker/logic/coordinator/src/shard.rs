@@ -7,7 +7,7 @@
 //!             apply(record) for each record if needs_apply, then apply_soft(change) for each change
 //!                                  | the high watermark passes the shard's last appended offset
 //!                                  v
-//!             reply, replies to those who were parked, effects
+//!             reply, replies to parked requests, effects
 //! ```
 //!
 //! State that must survive the coordinator is in records. Other state, such as parked requests and session deadlines,
@@ -177,6 +177,7 @@ pub trait Shard: Sized + Send + Sync + 'static {
 
     /// Checks a decision against the present state, before any of it is written.
     ///
+    /// # Errors
     /// If the decision breaks an invariant, which is a bug. The shard's partition then goes offline.
     fn check(&self, _outcome: &Outcome<Self>) -> Result<(), BrokenInvariant> {
         Ok(())

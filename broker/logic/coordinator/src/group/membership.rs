@@ -49,7 +49,7 @@ impl Committer<'_> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MemberEpoch {
     pub(super) epoch: i32,
-    /// Whether the member speaks the classic protocol.
+    /// Whether the member uses the classic protocol.
     pub(super) is_classic: bool,
 }
 

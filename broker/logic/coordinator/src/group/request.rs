@@ -185,7 +185,7 @@ pub struct Copied {
 /// A request about the state that a share group has at the share coordinator.
 #[derive(Clone, Debug)]
 pub enum ShareStateRequest {
-    /// Asks for the initialized partitions.
+    /// Lists the initialized partitions.
     List,
     /// Begins to set the start offsets of partitions that exist. The group must be empty or new.
     Alter(BTreeMap<(Uuid, i32), Offset>),
@@ -206,7 +206,7 @@ pub enum ShareStateRequest {
         /// The next heartbeat initializes these again, unless they had state before.
         failed: Vec<(Uuid, i32)>,
     },
-    /// Begins to delete the state of topics, and asks for their partitions. The group must be empty.
+    /// Begins to delete the state of topics, and returns their partitions. The group must be empty.
     Delete(BTreeSet<Uuid>),
     /// Reports that the state of these topics is deleted.
     Deleted(BTreeSet<Uuid>),
@@ -217,7 +217,7 @@ pub enum ShareStateRequest {
 pub enum ShareStateStep {
     /// Nothing is left to do.
     Done,
-    /// The partitions that were asked for.
+    /// The partitions of a List or a Delete.
     Partitions(Vec<(Uuid, i32)>),
     /// The broker must now call the share coordinator.
     Initialize(Initialization),

@@ -17,7 +17,7 @@ pub(super) struct Timers {
     pub(super) session: Option<Millis>,
     /// For revoking partitions or tasks.
     pub(super) revocation: Option<Millis>,
-    /// For its next JoinGroup, if it speaks the classic protocol.
+    /// For its next JoinGroup, if it uses the classic protocol.
     pub(super) join: Option<Millis>,
     /// For its SyncGroup after that.
     pub(super) sync: Option<Millis>,

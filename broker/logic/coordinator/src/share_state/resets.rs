@@ -1,7 +1,7 @@
 //! When share-partitions were last initialized or deleted.
 //!
 //! A request can arrive after its sender has given up and retried. Epochs do not reveal that: a deletion has none, and those of a
-//! deleted group begin anew. So a change is refused if it may have been sent before the last reset. A sender that still waits retries.
+//! deleted group start over. So a change is refused if it may have been sent before the last reset. A sender that still waits retries.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

@@ -11,8 +11,8 @@
 //! | the producer's epoch | abort, was before | abort, is current | commit, was before | commit, is current |
 //! |---|---|---|---|---|
 //! | Empty | fenced | ends | fenced | invalid |
-//! | CompleteAbort | told again | ends | invalid | invalid |
-//! | CompleteCommit | invalid | ends | told again | invalid |
+//! | CompleteAbort | same reply | ends | invalid | invalid |
+//! | CompleteCommit | invalid | ends | same reply | invalid |
 //!
 //! While markers are being written, requests get CONCURRENT_TRANSACTIONS before any other check. The producer already
 //! has its next epoch or its next producer id from the response, and may end its next transaction before these markers

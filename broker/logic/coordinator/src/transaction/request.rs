@@ -36,7 +36,7 @@ pub enum TransactionRequest {
         transactional_id: Arc<str>,
         producer: ProducerIdAndEpoch,
         partitions: Partitions,
-        /// `transaction.version` that the client speaks: 2 for what Produce and TxnOffsetCommit imply, else 0.
+        /// `transaction.version` that the client uses: 2 for what Produce and TxnOffsetCommit imply, else 0.
         client_transaction_version: i16,
     },
     /// Whether partitions belong to the ongoing transaction (AddPartitionsToTxn v4+ with `verify_only`).
@@ -46,7 +46,7 @@ pub enum TransactionRequest {
         transactional_id: Arc<str>,
         producer: ProducerIdAndEpoch,
         result: TransactionResult,
-        /// `transaction.version` that the client speaks: 2 from v5 on, else 0.
+        /// `transaction.version` that the client uses: 2 from v5 on, else 0.
         client_transaction_version: i16,
         /// As in `InitProducerId`: for an epoch that is exhausted.
         new_producer_id: Option<ProducerId>,

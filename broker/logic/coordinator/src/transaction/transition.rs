@@ -34,7 +34,7 @@ impl Transaction {
             .filter(|state| !matches!(state, TransactionState::Dead | TransactionState::PrepareEpochFence))?;
         let last_producer_epoch = match state {
             TransactionState::Empty => NO_PRODUCER_EPOCH,
-            // KIP-890: every end raises the epoch by one, or starts anew after the last.
+            // KIP-890: every end raises the epoch by one, or restarts at 0 after the last epoch.
             _ if state != TransactionState::Ongoing && value.client_transaction_version >= 2 => {
                 match value.producer_epoch {
                     0 => LAST_EPOCH,

@@ -2,10 +2,10 @@
 //! `__share_group_state` that this broker leads has a shard.
 //!
 //! ```text
-//!  handlers -> Runtime::ask -> the shard of the key's partition: decide, append, apply
+//!  handlers -> Runtime::call -> the shard of the key's partition: decide, append, apply
 //!                                      | the high watermark passes the shard's last offset
 //!                                      v
-//!              Answer (now, or later: a JoinGroup waits for the others)      effects -> markers
+//!            Deferred (now, or later: a JoinGroup waits for the others)      effects -> markers
 //! ```
 //!
 //! The state and the decisions are in `milena-coordinator`. This module loads, appends and waits. A shard begins and

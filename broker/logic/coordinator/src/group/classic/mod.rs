@@ -4,7 +4,7 @@
 //!            a member joins             all have joined, or time is up       the leader's assignment
 //!   Empty ------------------> Preparing ------------------------> Completing ----------------------> Stable
 //!     ^                        ^  |                                    |                                |
-//!     |      nobody is left    |  |      a member comes, changes, leaves or is silent                   |
+//!     |     no member is left  |  |      a member joins, changes, leaves or times out                   |
 //!     +---------------------------+------------------------------------+--------------------------------+
 //! ```
 //!

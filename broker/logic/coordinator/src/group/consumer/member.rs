@@ -85,7 +85,7 @@ impl Default for Member {
 }
 
 impl Member {
-    /// Whether it speaks the classic protocol.
+    /// Whether it uses the classic protocol.
     pub(super) fn is_classic(&self) -> bool {
         self.metadata.classic_member_metadata.is_some()
     }

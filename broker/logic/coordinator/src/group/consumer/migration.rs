@@ -2,10 +2,10 @@
 //! protocol.
 //!
 //! ```text
-//!                 somebody joins by ConsumerGroupHeartbeat
+//!                 a member joins by ConsumerGroupHeartbeat
 //!   classic group ----------------------------------------> consumer group, some of its members are classic
 //!                 <----------------------------------------
-//!                 the last one who speaks the consumer protocol is gone
+//!                 the last member of the consumer protocol leaves
 //! ```
 //!
 //! All members keep their partitions until the next rebalance, which begins at once. The generation becomes the member

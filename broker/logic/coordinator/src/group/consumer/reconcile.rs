@@ -1,7 +1,7 @@
 //! Moves a member from its current assignment to its target assignment, one heartbeat at a time.
 //!
 //! ```text
-//!            must give something back                     everything it gave back
+//!            must revoke partitions                       has revoked all of them
 //!   Stable ---------------------------> UnrevokedPartitions ----------------------> Stable, at the target epoch
 //!     ^                                                          |
 //!     |  the last one is free                                    |  others still own some of its target

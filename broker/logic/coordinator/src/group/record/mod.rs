@@ -126,7 +126,7 @@ pub struct ConsumerGroupMemberMetadataValue {
     pub subscribed_topic_regex: Option<Arc<str>>,
     pub rebalance_timeout_ms: i32,
     pub server_assignor: Option<Arc<str>>,
-    /// Set for a member that speaks the classic protocol.
+    /// Set for a member that uses the classic protocol.
     pub classic_member_metadata: Option<ClassicMemberMetadata>,
 }
 

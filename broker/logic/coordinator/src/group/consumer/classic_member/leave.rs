@@ -1,4 +1,4 @@
-//! LeaveGroup (key 13) in a consumer group: any member can be named, whichever protocol it speaks.
+//! LeaveGroup (key 13) in a consumer group: any member can be named, whichever protocol it uses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

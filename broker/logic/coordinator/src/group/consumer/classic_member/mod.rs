@@ -1,7 +1,8 @@
-//! Members of a consumer group that speak the classic protocol: the coordinator assigns to them as to all others.
+//! Members of a consumer group that use the classic protocol. The coordinator assigns partitions to them as to any
+//! other member.
 //!
 //! ```text
-//!   JoinGroup   takes the member a step towards the target assignment; its generation is its member epoch, nobody leads
+//!   JoinGroup   takes the member a step towards the target assignment; its generation is its member epoch; no leader
 //!   SyncGroup   brings what the member owns now
 //!   Heartbeat   says REBALANCE_IN_PROGRESS when there is another step to take
 //! ```

@@ -29,7 +29,7 @@ pub(in crate::group) fn sync(
         Err(error) => return Outcome::reply(sync_error(error)),
     };
 
-    // Who has yet to give partitions back must first learn which: it joins again after that.
+    // A member that must revoke partitions first needs this response to learn which ones. It rejoins after that.
     let is_behind = caller.member.epoch < group.assignment_epoch;
     if is_behind && caller.member.state != MemberState::UnrevokedPartitions {
         let join_ends = caller.join_ends(at);
