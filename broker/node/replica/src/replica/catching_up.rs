@@ -1,7 +1,7 @@
-//! The part of a change of the metadata that needs a partition's append lock or its disk.
+//! The part of a metadata change that needs a partition's append lock or its disk.
 //!
-//! Each partition does it in a task of its own. The change waits for them as long as they make progress, and never for a log dir
-//! that hangs. A task that is late ends when its disk answers.
+//! Each partition does this work in its own task. The metadata change waits for the tasks as long as they make
+//! progress, and never waits for a hung log dir. A late task ends when its disk responds.
 
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -13,10 +13,10 @@ use tokio::time::timeout;
 use super::Replicas;
 use super::partition::Partition;
 
-/// How long a change waits while no partition finishes its part.
+/// A metadata change stops waiting if no partition finishes within this time.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Waits for tasks as long as one of them ends from time to time.
+/// Waits until all tasks have ended, or none has ended for [`PROGRESS_TIMEOUT`].
 pub(super) async fn join_unless_stuck(tasks: &mut JoinSet<()>) {
     while let Ok(Some(_)) = timeout(PROGRESS_TIMEOUT, tasks.join_next()).await {}
 }
@@ -46,8 +46,9 @@ impl Replicas {
         }
     }
 
-    /// Runs `work` on a blocking thread until it has to wait, and from then on as a task. Usually the append lock is free, and it
-    /// ends there. A task would hand its runtime thread over for each partition, which starts a new thread on a busy machine.
+    /// Runs `work` on a blocking thread until it has to wait, and then as a task. Usually the append lock is free, so
+    /// the work ends on that thread. A task would hand over its runtime thread for each partition, which starts a new
+    /// thread on a busy machine.
     fn on_disk_thread<F>(&self, log_dir: usize, work: F) -> impl Future<Output = ()> + use<F>
     where
         F: Future<Output = ()> + Send + 'static,
@@ -64,7 +65,7 @@ impl Replicas {
         }
     }
 
-    /// Has partitions act on what they were offered.
+    /// Lets the partitions apply their pending metadata and configuration.
     pub(super) async fn catch_up(&self, partitions: Vec<Arc<Partition>>) {
         self.unless_stuck(partitions, |partition| async move { partition.catch_up().await }).await;
     }

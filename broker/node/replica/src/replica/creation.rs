@@ -1,8 +1,8 @@
-//! Creates the logs of new replicas while the broker runs, and opens logs again that lacked disk space or were repaired.
+//! Creates the logs of new replicas while the broker runs, and reopens logs that lacked disk space or were repaired.
 //!
-//! Each log has a task of its own. A change of the metadata waits for these tasks as long as they make progress (`catching_up`).
-//! A task only opens the files. The task that applies the metadata then takes the log in, by the metadata of that later moment.
-//! Until then the replica is offline: it neither leads nor fetches, and no other log gets its name.
+//! Each log has its own task. A metadata change waits for these tasks as long as they make progress (`catching_up`). A
+//! task only opens the files. The task that applies the metadata then registers the log, using the metadata of that
+//! later moment. Until then the replica is offline: it neither leads nor fetches, and no other log gets its name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::env::spawn_blocking;
 /// A log that the broker is to create or open.
 #[derive(Debug, Clone)]
 pub(super) struct LogToOpen {
-    /// The metadata that asks for it.
+    /// The metadata image that assigns the replica to this broker.
     pub(super) image: Arc<MetadataImage>,
     pub(super) topic: Arc<TopicImage>,
     pub(super) index: i32,
@@ -46,14 +46,15 @@ impl LogToOpen {
     }
 }
 
-/// The logs whose tasks have begun, and that are not taken in yet.
+/// The logs whose tasks have started, and that are not registered yet.
 #[derive(Debug)]
 pub(super) struct Creations {
-    /// By log dir. A failover has other threads, so it does not queue behind slow creations.
+    /// Thread permits for each log dir. A failover uses other threads, so it does not queue behind slow creations.
     threads: Vec<Semaphore>,
-    /// [`LogToOpen::existing_log_dir`] of each, by its folded name. Only the task that applies the metadata changes this.
+    /// [`LogToOpen::existing_log_dir`] of each log, by its case-folded name. Only the task that applies the metadata
+    /// changes this.
     in_progress: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
-    /// Those whose tasks have ended, with or without a log.
+    /// The logs whose tasks have ended, each with its partition if the task succeeded.
     ended: Mutex<Vec<(LogToOpen, Option<Arc<Partition>>)>>,
 }
 
@@ -84,14 +85,16 @@ impl Creations {
 }
 
 impl Replicas {
-    /// Waits until [`Replicas::retry_when_space_is_free`] has work: a log has lacked room, is healed, or is late. Cancel-safe.
+    /// Waits until [`Replicas::retry_when_space_is_free`] has work: a log lacked disk space, was repaired, or is slow
+    /// to open. Cancel-safe.
     pub async fn has_waiting_logs(&self) {
         while self.pending_logs.lock().is_empty() && self.creations.in_progress.lock().is_empty() {
             self.log_repaired.notified().await;
         }
     }
 
-    /// Takes late logs in, and tries again those that wait. Never call it while [`Replicas::apply`] runs.
+    /// Registers the logs that were slow to open, and retries the pending logs. Never call it while [`Replicas::apply`]
+    /// runs.
     pub async fn retry_when_space_is_free(self: &Arc<Self>, now: Timestamp) {
         let image = self.image();
         self.register_ended(&image, now).await;
@@ -109,7 +112,7 @@ impl Replicas {
         self.host.caught_up.send_replace(());
     }
 
-    /// The logs that wait and have no task. Forgets those that this broker no longer needs.
+    /// Returns the pending logs that have no task. Forgets the logs that this broker no longer needs.
     fn waiting_logs(&self, image: &Arc<MetadataImage>) -> Vec<LogToOpen> {
         let mut wanted = Vec::new();
         self.pending_logs.lock().retain(|&(topic_id, index), &mut existing_log_dir| {
@@ -131,7 +134,7 @@ impl Replicas {
         wanted
     }
 
-    /// Creates or opens logs, many at once, and takes in those that are not stuck.
+    /// Creates or opens logs in parallel, and registers all logs that are not stuck.
     pub(super) async fn open_all(
         self: &Arc<Self>,
         image: &Arc<MetadataImage>,
@@ -149,7 +152,8 @@ impl Replicas {
                 self.pending_logs.lock().insert(waiting.key(), waiting.existing_log_dir);
             }
 
-            // Two threads could both claim the directory of names that differ only in case. So those take turns.
+            // Two threads could claim the same directory for names that differ only in case, so these logs are created
+            // one after the other.
             let (mut tasks, mut case_conflicts) = (JoinSet::new(), Vec::new());
             for wanted in wanted {
                 if self.creations.is_in_progress(&wanted) {
@@ -177,9 +181,9 @@ impl Replicas {
         self.creations.ended.lock().push((wanted, partition));
     }
 
-    /// Creates a log in the first log dir that takes it; `None` if none does.
+    /// Creates a log in the first log dir where that succeeds. Returns `None` if it succeeds in none.
     async fn create(self: &Arc<Self>, wanted: &LogToOpen, now: Timestamp) -> Option<Arc<Partition>> {
-        // A log dir that hangs is tried again later, as a full one is.
+        // A hung log dir is retried later, like a full one.
         let progress = |log_dir: usize| &self.directories.get(log_dir).health.progress;
         let mut tried: Vec<usize> = (0..self.directories.len()).filter(|log_dir| progress(*log_dir).hangs()).collect();
         let (name, mut is_full) = (wanted.name(), !tried.is_empty());
@@ -188,7 +192,7 @@ impl Replicas {
                 biased;
                 () = progress(log_dir).hanging() => None,
                 thread = self.creations.threads[log_dir].acquire() => {
-                    // It fails when the broker stops.
+                    // Acquiring a permit fails when the broker stops.
                     let _thread = thread.ok()?;
                     let (this, wanted) = (Arc::clone(self), wanted.clone());
                     spawn_blocking(move || this.create_in(log_dir, &wanted, now)).await.ok().flatten()
@@ -219,7 +223,8 @@ impl Replicas {
         None
     }
 
-    /// Blocks for the disk. `None` if the checkpoints may list an earlier log with this name, and cannot be written.
+    /// Blocks on disk I/O. Returns `None` if the checkpoints may list an earlier log with this name, and cannot be
+    /// written.
     fn create_in(
         &self,
         log_dir: usize,
@@ -233,7 +238,8 @@ impl Replicas {
         is_free.then(|| self.open_partition(image, topic, *index, (log_dir, Opening::New), config, now))
     }
 
-    /// Lets the logs whose tasks have ended act on `image`, or gives them up if this broker no longer has their replicas.
+    /// Registers the logs whose tasks have ended and applies `image` to them. Drops a log if this broker no longer has
+    /// its replica.
     async fn register_ended(self: &Arc<Self>, image: &Arc<MetadataImage>, now: Timestamp) {
         let ended = std::mem::take(&mut *self.creations.ended.lock());
         let (mut opened, mut behind, mut unwanted) = (Vec::new(), Vec::new(), Vec::new());
@@ -245,7 +251,7 @@ impl Replicas {
                 if wanted.existing_log_dir.is_none() {
                     unwanted.extend(partition);
                 } else {
-                    // It may have the last copy of some records. It stays, and the next startup quarantines it.
+                    // The log may have the last copy of some records. It stays, and the next startup quarantines it.
                     self.directories.forget_unopened(&wanted.name());
                     self.note_removed(&wanted.name());
                 }
@@ -276,7 +282,7 @@ impl Replicas {
         tokio::join!(self.remove(image, unwanted, now), self.catch_up(behind));
     }
 
-    /// A late log may have missed a change of its config. Returns whether it must catch up.
+    /// A log that was slow to open may have missed a config change. Returns whether it must catch up.
     fn offer_current_config(&self, partition: &Partition, image: &MetadataImage) -> bool {
         let topic = &partition.topic_partition.topic;
         let config = self.settings.log_config(image, topic);

@@ -1,4 +1,4 @@
-//! What all partitions of this broker have in common.
+//! The state that all partitions of this broker share.
 
 mod mandate;
 mod workers;
@@ -31,54 +31,53 @@ pub use workers::Workers;
 pub struct Host {
     /// `node.id`
     pub id: i32,
-    /// The log dirs.
     pub directories: Arc<[Directory]>,
-    /// What it follows, by leader.
+    /// The partitions that this broker follows, by leader.
     pub following: Following,
-    /// Changes of leadership that are under way.
+    /// The leadership changes in progress.
     pub handovers: Handovers,
-    /// Whether it may lead what its metadata says.
+    /// Whether this broker may lead the partitions that its metadata assigns to it.
     pub mandate: Mandate,
-    /// Whether its controlled shutdown has begun.
+    /// Whether the controlled shutdown has begun.
     pub is_leaving: AtomicBool,
-    /// Whether one of its partitions has had a `flush.ms`.
+    /// Whether any partition has had a `flush.ms` setting.
     pub flushes_by_time: AtomicBool,
     /// Whether an elected partition may wait for its truncation to a mirror's stop offset.
     pub has_pending_truncations: AtomicBool,
-    /// What its partitions ask the controller for.
+    /// The ISR changes that are to be sent to the controller.
     pub in_sync_changes: InSyncChanges,
-    /// A broker came or went, and with it perhaps a follower for which acknowledgements wait.
+    /// Notified when a broker's registration changes. Acknowledgements may be waiting for a follower on that broker.
     pub brokers_changed: Notify,
-    /// What the controller may have to hear about.
+    /// The topics that may need a report to the controller.
     pub unreported: Unreported,
-    /// A log dir has begun to hang, or answers again.
+    /// Notified when a log dir starts to hang, or responds again.
     pub hanging_changed: Notify,
-    /// A partition has acted on the metadata later than the others.
+    /// Changes when a partition applies the metadata later than the others.
     pub caught_up: watch::Sender<()>,
-    /// What is known against its replicas, and what was repaired.
+    /// The known defects of the replicas, and their repairs.
     pub(crate) integrity: IntegrityTable,
-    /// The logs whose segments are being written again.
+    /// The logs whose segments are being rewritten.
     pub(crate) rewriting: Rewriting,
-    /// The logs that the cleaner must leave alone.
+    /// The logs that the cleaner must not compact now.
     pub(crate) holds: Holds,
     /// Records and bytes by topic.
     pub traffic: Traffic,
     /// The store of tiered storage, if there is one.
     pub remote: OnceLock<Arc<Remote>>,
-    /// `image`, or the one that the partitions are acting on.
+    /// `image`, or the newer image that is being applied to the partitions.
     newest_image: ArcSwap<MetadataImage>,
     /// Whether `newest_image` has any tier. Without one, a read does not look for it.
     has_tiers: AtomicBool,
     /// The threads of the runtime.
     pub workers: Workers,
-    /// The epoch of its registration.
+    /// The epoch of this broker's registration.
     pub broker_epoch: i64,
     clock: Arc<dyn Clock>,
     image: ArcSwap<MetadataImage>,
 }
 
 impl Host {
-    /// The broker with the registration `broker_epoch`; `image` holds it.
+    /// `image` must contain this broker's registration with the epoch `broker_epoch`.
     pub fn new(
         id: i32,
         broker_epoch: i64,
@@ -119,17 +118,17 @@ impl Host {
         self.directories.iter().any(|directory| directory.health.progress.hangs())
     }
 
-    /// The metadata that partitions act on.
+    /// The metadata that has been applied to the partitions.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.load_full()
     }
 
-    /// Changes with [`Host::image`].
+    /// The offset of [`Host::image`] in the metadata log.
     pub fn metadata_offset(&self) -> i64 {
         self.image.load().offset
     }
 
-    /// The steady clock.
+    /// The monotonic clock.
     pub(crate) fn monotonic(&self) -> std::time::Duration {
         self.clock.monotonic()
     }
@@ -139,18 +138,19 @@ impl Host {
         self.clock.now()
     }
 
-    /// Partitions act on this metadata from now on.
+    /// Publishes an image that has been applied to the partitions.
     pub fn set_image(&self, image: Arc<MetadataImage>) {
         self.image.store(image);
     }
 
-    /// Partitions are about to act on this metadata. A new leader must know what the last one has tiered.
+    /// Publishes an image before it is applied to the partitions. A new leader must know what the previous leader has
+    /// tiered.
     pub(super) fn announce(&self, image: &Arc<MetadataImage>) {
         self.newest_image.store(Arc::clone(image));
         self.has_tiers.store(!image.tiers.is_empty(), Ordering::Release);
     }
 
-    /// The metadata for tiered storage. No partition has acted on a newer one.
+    /// The metadata for tiered storage. No partition has applied a newer image.
     pub fn newest_image(&self) -> Arc<MetadataImage> {
         self.newest_image.load_full()
     }
@@ -159,13 +159,14 @@ impl Host {
         self.has_tiers.load(Ordering::Acquire)
     }
 
-    /// What an event of a partition happens in. `image` is newer than [`Host::image`] while a change is being acted on.
+    /// The context for an event of a partition's core. `image` is newer than [`Host::image`] while a change is being
+    /// applied.
     pub fn context<'a>(&self, image: &'a MetadataImage) -> Context<'a> {
         let now = self.clock.monotonic().as_millis() as i64;
         Context { now, broker_epoch: self.broker_epoch, brokers: &image.brokers }
     }
 
-    /// Lends the context of an event that no change of the metadata causes.
+    /// Calls `event` with the current context, for events other than metadata changes.
     pub(super) fn with_context<T>(&self, event: impl FnOnce(&Context<'_>) -> T) -> T {
         event(&self.context(&self.image.load()))
     }

@@ -38,34 +38,34 @@ pub struct Directory {
     pub path: PathBuf,
     /// Its id in `meta.properties`; nil if that could not be read.
     pub id: Uuid,
-    /// Whether it serves.
+    /// Whether the log dir is online, full or hung.
     pub health: Health,
-    /// Its group committer.
+    /// The workers that sync its logs.
     pub committer: Arc<Committer>,
     partitions: AtomicUsize,
-    /// What each checkpoint said when it was last written: an idle broker writes nothing.
+    /// The entries that were last written to each checkpoint, so that an idle broker writes nothing.
     checkpointed: Mutex<BTreeMap<OffsetCheckpoint, BTreeMap<TopicPartition, Offset>>>,
     /// A high watermark may have moved since the last checkpoint.
     high_watermarks_dirty: AtomicBool,
     /// A log was opened that the cleaner's checkpoint must list.
     has_unlisted_holes: AtomicBool,
-    /// The number and the bytes of what lies aside, as last counted.
+    /// The number and total size of the quarantined directories and files, as last counted.
     quarantined_size: Mutex<(usize, u64)>,
     /// The old logs that were kept after a reassignment or a rebuild, each with the reason.
     kept: Mutex<Vec<LogProblem>>,
     has_new_quarantined: AtomicBool,
-    /// Takes no new partitions (KIP-1066).
+    /// A cordoned log dir takes no new partitions (KIP-1066).
     cordoned: AtomicBool,
-    /// What lies there and could not be opened: nobody knows its state, so no stop is a clean one.
+    /// The logs that could not be opened. Their state is unknown, so no shutdown counts as clean.
     unopened: Mutex<BTreeSet<TopicPartition>>,
-    /// Admits one query of the disk's size.
+    /// Allows one query of the disk's size at a time.
     space_query: Arc<Semaphore>,
-    /// `None` after a clean close, and if it could not be used at the start.
+    /// `None` after a clean close, and if the log dir was unusable at startup.
     dir: RwLock<Option<LogDir>>,
 }
 
 impl Directory {
-    /// The next checkpoint of the high watermarks is worth writing.
+    /// Records that the high watermark checkpoint must be written again.
     pub fn mark_high_watermarks_dirty(&self) {
         // Most calls only read, so processors do not compete for the flag.
         if !self.high_watermarks_dirty.load(Ordering::SeqCst) {
@@ -83,7 +83,7 @@ impl Directory {
         self.cordoned.load(Ordering::Relaxed)
     }
 
-    /// Whether a file lies in it.
+    /// Whether a file is inside this log dir.
     pub fn holds(&self, file: &Path) -> bool {
         std::path::absolute(file).is_ok_and(|file| file.starts_with(&self.path))
     }
@@ -93,7 +93,7 @@ impl Directory {
         self.dir.read().as_ref().and_then(|dir| dir.meta_properties().cloned())
     }
 
-    /// Its disk has failed.
+    /// Takes the log dir offline after a disk failure.
     pub fn fail(&self, reason: &dyn std::fmt::Display) {
         if self.health.fail() {
             let path = self.path.display();
@@ -105,15 +105,15 @@ impl Directory {
     }
 }
 
-/// A log dir as the start found it.
+/// A log dir as it was found at startup.
 #[derive(Debug)]
 pub struct FoundDir {
     pub path: PathBuf,
-    /// With its id, locked and formatted; `None` if it cannot be used.
+    /// The locked and formatted log dir, with its id; `None` if it cannot be used.
     pub dir: Option<(LogDir, Uuid)>,
 }
 
-/// A log as it was opened, with the high watermark that the checkpoint knew.
+/// An opened log, with its checkpointed high watermark.
 #[derive(Debug)]
 pub struct OpenedLog {
     pub log: Log,
@@ -123,7 +123,7 @@ pub struct OpenedLog {
     pub has_lost_batches: bool,
 }
 
-/// Opens a partition's log where it lies in a log dir, or creates it there.
+/// A function that opens or creates a partition's log in a log dir.
 type OpenIn = fn(&LogDir, LoadLog) -> Result<(Log, RecoveryReport), StorageError>;
 
 /// All log dirs, in the order of `log.dirs`.
@@ -132,18 +132,20 @@ pub struct Directories {
     all: Arc<[Directory]>,
     online: Online,
     recovery_threads: usize,
-    /// Where partitions are to be created that somebody asked to have in a log dir before they were there. Held while one is chosen.
+    /// The log dirs that clients have requested for partitions that are not on this broker yet. Locked while a log dir
+    /// is chosen.
     preferred_log_dirs: Mutex<BTreeMap<TopicPartition, usize>>,
-    /// Partitions whose move ends, and where: two log dirs list them meanwhile.
+    /// The partitions whose move is finishing, each with its target. Meanwhile the checkpoints of both log dirs list
+    /// them.
     arriving: Mutex<BTreeMap<TopicPartition, usize>>,
 }
 
-/// Wishes that are remembered: anybody may name partitions that will never be.
+/// Maximum number of preferred log dirs to remember. A client may name partitions that will never exist.
 const PREFERRED_LOG_DIRS_MAX: usize = 10_000;
 
 impl Directories {
-    /// Takes over opened and formatted log dirs and starts a committer for each. The broker ends with the one of
-    /// `metadata_log_dir`.
+    /// Takes ownership of opened and formatted log dirs, and starts a committer for each. The broker shuts down if
+    /// `metadata_log_dir` fails.
     pub fn new(
         dirs: Vec<FoundDir>,
         metadata_log_dir: &Path,
@@ -183,10 +185,10 @@ impl Directories {
         Ok(Self { all, online, recovery_threads, preferred_log_dirs: Mutex::default(), arriving: Mutex::default() })
     }
 
-    /// Notes the cluster's id in the log dirs of a new node, which has heard it from others.
+    /// Writes the cluster id to the log dirs of a new node, which has learned the id from other nodes.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Disk errors.
     pub fn learn_cluster_id(&self, id: &str) -> Result<(), DiskError> {
         self.change_meta_properties(|meta| _ = meta.cluster_id.get_or_insert_with(|| id.to_owned()))
     }
@@ -194,7 +196,7 @@ impl Directories {
     /// Rewrites `meta.properties` in each log dir where `change` makes a difference.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Disk errors.
     pub fn change_meta_properties(&self, change: impl Fn(&mut MetaProperties)) -> Result<(), DiskError> {
         for directory in self.iter().filter(|directory| !directory.health.is_offline()) {
             let Some(before) = directory.meta_properties() else { continue };
@@ -209,58 +211,54 @@ impl Directories {
         Ok(())
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// One of them.
+    /// The log dir at this index of `log.dirs`.
     pub fn get(&self, log_dir: usize) -> &Directory {
         &self.all[log_dir]
     }
 
-    /// All of them.
     pub fn iter(&self) -> impl Iterator<Item = &Directory> {
         self.all.iter()
     }
 
-    /// All of them, for their partitions.
+    /// All log dirs, to be shared with the partitions.
     pub fn shared(&self) -> Arc<[Directory]> {
         Arc::clone(&self.all)
     }
 
-    /// The path of one.
     pub fn path(&self, log_dir: usize) -> &Path {
         &self.all[log_dir].path
     }
 
-    /// Waits until the broker cannot go on, and says why: none is online, or the one with the metadata log is not.
-    /// Cancel-safe.
+    /// Waits until the broker must shut down, and returns the reason: all log dirs have failed, or the metadata log dir
+    /// has. Cancel-safe.
     pub async fn lost(&self) -> String {
         self.online.lost().await
     }
 
-    /// Tells of every failure from now on.
+    /// Subscribes to future log dir failures.
     pub fn failures(&self) -> Failures {
         self.online.failures()
     }
 
-    /// Waits until an append finds no room. Cancel-safe.
+    /// Waits until an append fails for lack of disk space. Cancel-safe.
     pub async fn space_needed(&self) {
         self.online.space_needed().await;
     }
 
-    /// How many appends have found no room so far.
+    /// How many appends have failed for lack of disk space.
     pub fn refused(&self) -> u64 {
         self.online.refused()
     }
 
-    /// Whether any is offline: what is not found may lie there.
+    /// Whether any log dir is offline. A log that is not found may be there.
     pub fn any_offline(&self) -> bool {
         self.all.iter().any(|directory| directory.health.is_offline())
     }
@@ -270,7 +268,7 @@ impl Directories {
         self.all.iter().position(|directory| directory.id == id && !directory.health.is_offline())
     }
 
-    /// The disk of a log dir has failed.
+    /// Takes a log dir offline after a disk failure.
     pub fn fail(&self, log_dir: usize, reason: &dyn std::fmt::Display) {
         self.all[log_dir].fail(reason);
     }
@@ -295,8 +293,11 @@ impl Directories {
         cordoned.map(|directory| directory.id).collect()
     }
 
-    /// The online log dir with the fewest partitions, one more now; not one of those that were tried. `None` if none is left. A cordoned one is chosen only
-    /// if there is no other: the controller gave this broker the partition before it knew. A wish comes first.
+    /// Chooses the log dir for a new partition, and counts the partition there. Returns `None` if all log dirs are
+    /// offline or in `tried`.
+    ///
+    /// The preferred log dir comes first, and then the one with the fewest partitions. Among those, a cordoned log dir
+    /// is chosen only if there is no other: the controller assigned the partition before it knew of the cordon.
     pub fn choose(&self, partition: &TopicPartition, tried: &[usize]) -> Option<usize> {
         let mut preferred_log_dirs = self.preferred_log_dirs.lock();
         let is_candidate = |index: &usize| !tried.contains(index) && !self.all[*index].health.is_offline();
@@ -315,7 +316,7 @@ impl Directories {
         Some(chosen)
     }
 
-    /// A partition that is not there yet is to be created in this log dir.
+    /// Sets the log dir in which a partition is to be created once it is assigned to this broker.
     pub fn set_preferred_log_dir(&self, partition: &TopicPartition, log_dir: usize) {
         let mut preferred_log_dirs = self.preferred_log_dirs.lock();
         if preferred_log_dirs.len() < PREFERRED_LOG_DIRS_MAX || preferred_log_dirs.contains_key(partition) {
@@ -323,24 +324,25 @@ impl Directories {
         }
     }
 
-    /// One partition more lies there.
+    /// Counts one more partition in a log dir.
     pub fn increment_partitions(&self, log_dir: usize) {
         self.all[log_dir].partitions.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// One partition less lies there.
+    /// Counts one partition less in a log dir.
     pub fn decrement_partitions(&self, log_dir: usize) {
         self.all[log_dir].partitions.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// The broker epoch of the last run if it ended cleanly: all log dirs are online and have the mark, with the same epoch.
+    /// The broker epoch of the last run if it ended cleanly: all log dirs are online and have a clean shutdown marker
+    /// with the same epoch.
     pub fn previous_broker_epoch(&self) -> Option<i64> {
         let mut epochs = (0..self.len()).map(|log_dir| self.with(log_dir, LogDir::previous_broker_epoch).flatten());
         let epoch = epochs.next().flatten();
         epoch.filter(|_| epochs.all(|other| other == epoch))
     }
 
-    /// Removes the marks of the last clean stop: from now on a crash is a crash.
+    /// Removes the clean shutdown markers, so that the next startup detects a crash.
     pub fn begin(&self) {
         for log_dir in 0..self.len() {
             if let Some(Err(error)) = self.with(log_dir, LogDir::begin) {
@@ -361,7 +363,7 @@ impl Directories {
         self.with(log_dir, LogDir::listed).is_some_and(|listed| listed.iter().any(|name| !has_log(name)))
     }
 
-    /// What lies in a log dir; nothing if it cannot be read.
+    /// Lists the partition directories in a log dir. If that fails, the log dir goes offline and the list is empty.
     pub fn partitions(&self, log_dir: usize) -> Vec<PartitionDir> {
         self.with(log_dir, LogDir::partitions)
             .transpose()
@@ -372,7 +374,7 @@ impl Directories {
             .unwrap_or_default()
     }
 
-    /// Gives the copy of a move its partition's name. Returns whether it has it.
+    /// Renames the copy of a move to its partition's name. Returns whether that succeeded.
     pub fn promote(&self, log_dir: usize, copy: &PartitionDir) -> bool {
         self.with(log_dir, |dir| dir.promote(copy).inspect_err(|error| self.fail(log_dir, error)).is_ok()) == Some(true)
     }
@@ -383,7 +385,7 @@ impl Directories {
         Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Replaces that file, or removes it if `text` is empty. Returns whether that has worked.
+    /// Replaces a small file in a log dir, or removes it if `text` is empty. Returns whether that succeeded.
     pub(crate) fn write_note(&self, log_dir: usize, name: &str, text: &str) -> bool {
         let write = |dir: &LogDir| {
             let (disk, note) = (&**dir.disk(), dir.path().join(name));
@@ -409,17 +411,17 @@ impl Directories {
         self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::HighWatermark, partition)).flatten().unwrap_or(0)
     }
 
-    /// Whether a directory there is the copy of a move that did not end; false if that cannot be told.
+    /// Whether a directory is the copy of an unfinished move; false if that cannot be determined.
     pub fn is_unfinished(&self, log_dir: usize, partition: &PartitionDir) -> bool {
         self.with(log_dir, |dir| dir.is_unfinished(partition)).is_some_and(|found| found.unwrap_or(false))
     }
 
-    /// Whether an unfinished copy there is that of a rebuild, and not of a move.
+    /// Whether an unfinished copy belongs to a rebuild, and not to a move.
     pub(crate) fn is_rebuild(&self, log_dir: usize, copy: &PartitionDir) -> bool {
         self.with(log_dir, |dir| dir.is_rebuild(copy)) == Some(true)
     }
 
-    /// Opens a log that lies there.
+    /// Opens an existing log.
     pub fn open_log(&self, log_dir: usize, load: LoadLog, image: &MetadataImage) -> Result<OpenedLog, StorageError> {
         let checkpointed =
             self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::HighWatermark, &load.topic_partition));
@@ -436,13 +438,14 @@ impl Directories {
         self.iter().filter(|directory| directory.unopened.lock().remove(partition)).count() > 0
     }
 
-    /// Creates a log: whatever the checkpoints say of an earlier one of that name, it begins anew.
+    /// Creates an empty log. It ignores checkpoint entries of an earlier log with the same name.
     pub fn create_log(&self, log_dir: usize, load: LoadLog, image: &MetadataImage) -> Result<OpenedLog, StorageError> {
         self.open_with(log_dir, load, image, LogDir::create_one)
             .inspect_err(|error| self.on_open_failure(log_dir, error))
     }
 
-    /// An empty copy of a partition that moves there; `None` if it cannot be made, which is logged.
+    /// Creates the empty copy for a partition that moves to this log dir. On failure, logs the error and returns
+    /// `None`.
     pub fn begin_move(
         &self,
         log_dir: usize,
@@ -466,19 +469,20 @@ impl Directories {
         log.ok()
     }
 
-    /// Lists a partition in the checkpoints of the log dir that it moves to, besides those of its own, until it has
-    /// [arrived](Directories::arrived). False if they cannot be written.
+    /// Lists a moving partition in the checkpoints of its target log dir too, until [`Directories::arrived`] is called.
+    /// Returns false if they cannot be written.
     pub fn announce(&self, log_dir: usize, partition: &Partition, partitions: &[Arc<Partition>]) -> bool {
         self.arriving.lock().insert(partition.topic_partition.clone(), log_dir);
         self.write_checkpoints(log_dir, partitions)
     }
 
-    /// The partition lies where it lies.
+    /// Ends [`Directories::announce`]: from now on, only the checkpoints of the partition's current log dir list it.
     pub fn arrived(&self, partition: &Partition) {
         self.arriving.lock().remove(&partition.topic_partition);
     }
 
-    /// A device that refuses takes the log dir with it; damage, a full disk or something in the way concern one partition.
+    /// A device failure takes the log dir offline. Corruption, a full disk or a conflicting file affect only one
+    /// partition.
     fn on_open_failure(&self, log_dir: usize, error: &StorageError) {
         if let StorageError::Disk(error) = error
             && error.is_device_failure()
@@ -487,7 +491,8 @@ impl Directories {
         }
     }
 
-    /// A crash may have kept a deleted topic's directory from going: it makes room for a new topic of the same name.
+    /// After a crash, the directory of a deleted topic may still exist. It is quarantined, so that a new topic can use
+    /// the name.
     fn open_with(
         &self,
         log_dir: usize,
@@ -512,7 +517,7 @@ impl Directories {
             opened => opened?,
         };
         self.all[log_dir].has_unlisted_holes.fetch_or(report.has_unlisted_holes, Ordering::Relaxed);
-        // After a crash every log is looked at; those that were empty are not worth a line.
+        // After a crash every log is scanned. Empty logs do not need a log message.
         if report.scanned_bytes > 0 {
             tracing::info!(
                 target: "kafka.log.UnifiedLog",
@@ -551,15 +556,15 @@ impl Directories {
         })
     }
 
-    /// Ends the committers, which sync what is still asked for.
+    /// Stops the committers, after they have run the syncs that are still requested.
     pub fn stop_committers(&self) {
         for directory in self.iter() {
             directory.committer.stop();
         }
     }
 
-    /// Marks a clean shutdown and releases the directory. One with a log that was never opened is not clean: the next
-    /// start recovers that log from its recovery point instead of trusting it.
+    /// Writes the clean shutdown marker and releases the log dir. Does nothing if one of its logs could not be opened,
+    /// so that the next startup recovers that log from its recovery point instead of trusting it.
     pub fn close(&self, log_dir: usize, broker_epoch: i64) {
         if !self.all[log_dir].unopened.lock().is_empty() {
             return;

@@ -1,8 +1,8 @@
 //! The partitions of this broker: they follow the metadata, delta by delta.
 //!
-//! [`Replicas::apply`] is called with every change in order by one task; when it returns, this broker acts on the
-//! change, and [`Replicas::applied`] lets an answer wait for that. The image handlers see is the one that replicas
-//! act on, never a newer one. Only a partition whose disk is stuck falls behind (`catching_up`, `creation`).
+//! One task calls [`Replicas::apply`] with every change, in order. When the call returns, this broker has applied the
+//! change. A response can wait for that with [`Replicas::applied`]. Handlers see the image that the replicas have
+//! applied, never a newer one. Only a partition whose disk is stuck falls behind (`catching_up`, `creation`).
 
 mod catching_up;
 mod creation;
@@ -46,10 +46,11 @@ use parallel::{in_parallel, on_separate_threads};
 use partition::{AccessError, Partition, mirror_phase};
 use repair::reassigned_logs::UnprovenLogs;
 
-/// Maximum threads that create logs in one log dir. As many others apply metadata changes to its existing logs.
+/// Maximum threads that create logs in one log dir. The same number of other threads apply metadata changes to its
+/// existing logs.
 const THREADS_MAX: usize = 16;
 
-/// The configuration a topic's logs act on, as the metadata and this broker's own settings make it.
+/// The effective configuration of a topic's logs, from the metadata and this broker's own settings.
 pub trait TopicSettings: Send + Sync + std::fmt::Debug {
     /// The log configuration of a topic.
     fn log_config(&self, image: &MetadataImage, topic: &str) -> Arc<LogConfig>;
@@ -68,7 +69,7 @@ fn lead_or_follow(partition: &Partition, registration: &PartitionRegistration, i
     }
 }
 
-/// Closes logs; false if one could not be.
+/// Closes the logs. Returns false if one could not be closed.
 fn close_all(partitions: &[&Arc<Partition>], now: Timestamp) -> bool {
     let clean = AtomicBool::new(true);
     in_parallel(partitions, |partition| {
@@ -81,20 +82,20 @@ fn close_all(partitions: &[&Arc<Partition>], now: Timestamp) -> bool {
     clean.into_inner()
 }
 
-/// How a log comes to be: opened where it lies, or created.
+/// Whether an existing log is opened or a new log is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Opening {
     Existing,
     New,
 }
 
-/// A partition that a start opens or creates.
+/// A log that is opened or created at startup: its topic, its partition index, and which of the two applies.
 type StartupLog = (Arc<TopicImage>, i32, Opening);
 
 /// The part of a change that needs the disks.
 #[derive(Debug, Default)]
 struct DiskWork {
-    /// Partitions that must catch up with what they were offered.
+    /// The partitions that must still apply their pending metadata.
     behind: Vec<Arc<Partition>>,
     moved_away: Vec<Arc<Partition>>,
     new: BTreeMap<(Uuid, i32), LogToOpen>,
@@ -118,25 +119,28 @@ pub struct Replicas {
     applied: watch::Sender<i64>,
     deletions: Deletions,
     moves: Moves,
-    /// What a disk that is full or hangs could not take: to be opened in the log dir where it lies, or to be created.
+    /// The logs to open or create later, because their disk was full or hung, or after a repair. An existing log has
+    /// its log dir.
     pending_logs: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
     /// The last disk error of each log that could not be opened or created.
     open_errors: Mutex<BTreeMap<(Uuid, i32), String>>,
-    /// A healed log was added to those.
+    /// Notified when a repaired log is added to `pending_logs`.
     log_repaired: Notify,
     creations: Creations,
-    /// For each log dir, the threads that changes of the metadata may use. Slow appends have others, and do not queue behind these.
+    /// For each log dir, the threads that metadata changes may use. Slow appends use other threads, and do not queue
+    /// behind these.
     threads: Arc<[Semaphore]>,
-    /// The logs that have left this broker, until another one shows their records.
+    /// The logs that were reassigned to other brokers. Each is kept until another broker has proved that it has the
+    /// records.
     pub(crate) unproven: UnprovenLogs,
     /// For each log dir, the partitions that are gone and that its checkpoints may still list.
     removed: Vec<RemovedNames>,
-    /// Partitions that are given up and still have their directory. No new one of that name is created meanwhile.
+    /// The removed partitions whose directory still exists. No new partition with such a name is created meanwhile.
     leaving: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl Replicas {
-    /// Opens the logs of every partition that the metadata gives this broker, in parallel over the log dirs.
+    /// Opens the logs of all partitions that the metadata assigns to this broker. The log dirs are loaded in parallel.
     pub fn open(
         host: Arc<Host>,
         settings: Arc<dyn TopicSettings>,
@@ -164,30 +168,30 @@ impl Replicas {
         replicas
     }
 
-    /// What the partitions have in common.
+    /// The state that the partitions share.
     pub fn host(&self) -> &Host {
         &self.host
     }
 
-    /// The metadata that replicas act on.
+    /// The metadata that the replicas have applied.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.host.image()
     }
 
-    /// Changes with the metadata that replicas act on.
+    /// Subscribes to the offset of the applied metadata.
     pub fn changes(&self) -> watch::Receiver<i64> {
         self.applied.subscribe()
     }
 
-    /// Waits until replicas act on the metadata up to `offset`. Cancel-safe.
+    /// Waits until the replicas have applied the metadata up to `offset`. Cancel-safe.
     pub async fn applied(&self, offset: i64) {
         // The sender lives as long as we do, so waiting cannot fail.
         let _ = self.applied.subscribe().wait_for(|applied| *applied >= offset).await;
     }
 
-    /// Waits until clients see everything that the logs of led partitions hold, as far as it depends on this broker alone. After
-    /// a crash, records with `flush.messages=1` are synced before. A consumer that asked earlier for an offset by time would be
-    /// told that there is none.
+    /// Waits until clients can see all records of the partitions whose only in-sync replica is this broker. After a
+    /// crash, records with `flush.messages=1` must be synced first. Before that, a search by timestamp would find no
+    /// offset.
     pub async fn visible(&self) {
         let is_alone = |partition: &Arc<Partition>| {
             self.registration(partition).is_some_and(|registration| registration.isr == [self.host.id])
@@ -199,7 +203,7 @@ impl Replicas {
             .filter(|it| is_alone(it) && is_complete(it))
             .filter_map(|partition| partition.until_visible())
         {
-            // A partition that goes offline or is given up answers for itself.
+            // If a partition goes offline or is removed, requests get that error from the partition itself.
             let _ = wait.done().await;
         }
     }
@@ -234,12 +238,11 @@ impl Replicas {
         hosted.filter(|partition| !partition.is_removed.load(Ordering::Acquire)).map(Arc::clone).collect()
     }
 
-    /// The log dirs.
     pub fn directories(&self) -> &Directories {
         &self.directories
     }
 
-    /// Files of a log dir whose time has come: on a full disk it has come for all. `now` is the steady clock.
+    /// Takes the deletions of a log dir that are due. On a full disk, all are due. `now` is the monotonic clock.
     pub fn due_deletions(&self, log_dir: usize, now: Duration) -> Vec<ScheduledDeletion> {
         self.deletions.take_due(log_dir, now, self.directories.get(log_dir).health.is_full())
     }
@@ -249,12 +252,12 @@ impl Replicas {
         !self.deletions.is_empty()
     }
 
-    /// Remembers files to be removed later.
+    /// Schedules files for a later deletion.
     pub fn schedule_deletion(&self, log_dir: usize, deletion: ScheduledDeletion) {
         self.deletions.add(log_dir, deletion);
     }
 
-    /// Acts on one change, then publishes it. The disk's part of it runs on other threads.
+    /// Applies one metadata change, and then publishes the image. Disk I/O runs on other threads.
     pub async fn apply(self: &Arc<Self>, delta: &MetadataDelta, image: Arc<MetadataImage>, now: Timestamp) {
         self.host.announce(&image);
         // Partitions give up their leadership before the image names the next leader.
@@ -292,7 +295,8 @@ impl Replicas {
             self.host.brokers_changed.notify_one();
         }
 
-        // Until now requests found a partition that nobody leads any more, and not a hole that looks like a failed disk.
+        // Removed partitions stay in the map until now. Requests find a partition without a leader, not a missing log,
+        // which would look like a failed disk.
         self.topics.rcu(|topics| {
             let rest = delta.topics.deleted.values().fold((**topics).clone(), |rest, topic| rest.without(&topic.id));
             moved_away.iter().fold(rest, |rest, partition| {
@@ -303,7 +307,7 @@ impl Replicas {
         });
         self.applied.send_replace(offset);
 
-        // Where new partitions lie is looked up in the image: only now is it the one that has them.
+        // The reports look up new partitions in the image, so they must come after the image is published.
         if concerns_all {
             self.host.unreported.add_all();
         } else {
@@ -327,7 +331,7 @@ impl Replicas {
         }
     }
 
-    /// Applies changed configuration to the topics it concerns: one, or all if the broker's own changed.
+    /// Applies config changes to the affected topics. A change of a broker config affects all topics.
     async fn reconfigure(&self, delta: &MetadataDelta, image: &MetadataImage) {
         if delta.configs.is_empty() {
             return;
@@ -354,7 +358,7 @@ impl Replicas {
         self.catch_up(behind).await;
     }
 
-    /// Offers the metadata to these partitions of a topic, and adds to `work` what needs a disk.
+    /// Offers the metadata to these partitions of a topic. Adds the steps that need a disk to `work`.
     fn follow(&self, image: &Arc<MetadataImage>, topic: &Arc<TopicImage>, indexes: Vec<i32>, work: &mut DiskWork) {
         let (known, mut config) = (self.of_topic(topic.id).unwrap_or_default(), None);
         for index in indexes {
@@ -373,7 +377,7 @@ impl Replicas {
                 continue;
             }
 
-            // An empty log could lose records if it took the place of one that is missing or could not be opened.
+            // Records could be lost if an empty log replaced a log that is missing or could not be opened.
             if !self.hosted_before(topic.id, index) || self.may_replace_log(image, topic, index, registration) {
                 let config = Arc::clone(config.get_or_insert_with(|| self.settings.log_config(image, &topic.name)));
                 let wanted = LogToOpen {
@@ -411,7 +415,7 @@ impl Replicas {
         }
     }
 
-    /// Whether this broker had a replica by the metadata before the change that is being acted on.
+    /// Whether this broker had a replica before the metadata change that is being applied.
     fn hosted_before(&self, topic_id: Uuid, index: i32) -> bool {
         let image = self.image();
         let before = image.topics.partition_by_id(topic_id, index);
@@ -426,7 +430,7 @@ impl Replicas {
         }
     }
 
-    /// Flushes and closes every log, writes the checkpoints and the clean shutdown marks.
+    /// Flushes and closes every log, and writes the checkpoints and the clean shutdown markers.
     pub fn close(&self, broker_epoch: i64, now: Timestamp) {
         self.creations.stop();
         let partitions = self.all();
@@ -464,12 +468,12 @@ impl Replicas {
         if self.directories.has_bounds_of(partition) { Ok(()) } else { self.write_bounds(partition) }
     }
 
-    /// Whether the metadata has this broker among the in-sync replicas of a hosted partition.
+    /// Whether the metadata has `broker` in the ISR of a hosted partition.
     pub fn is_in_sync(&self, partition: &Partition, broker: i32) -> bool {
         self.registration(partition).is_some_and(|registration| registration.isr.contains(&broker))
     }
 
-    /// The registration of a hosted partition in the metadata that replicas act on.
+    /// The registration of a hosted partition in the applied metadata.
     pub fn registration(&self, partition: &Partition) -> Option<Arc<PartitionRegistration>> {
         let image = self.image();
         image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition).cloned()

@@ -1,14 +1,14 @@
-//! Many things that wait for a disk, at once: a disk has a queue, and one thread cannot fill it.
+//! Runs disk operations in parallel, because one thread cannot fill a disk's queue.
 
 use std::thread;
 
 use crate::env::has_one_thread;
 
-/// Threads at most.
+/// Maximum threads of one call.
 const THREADS: usize = 16;
 
-/// Does the work for every item and returns when all is done. Blocks; the first share is worked on right here, and so is a
-/// share for which the system refuses a thread.
+/// Runs `work` for every item, and blocks until all are done. The calling thread handles the first share of the items,
+/// and any share for which the system refuses a thread.
 pub(super) fn in_parallel<T: Sync>(items: &[T], work: impl Fn(&T) + Sync) {
     if items.len() <= 1 || has_one_thread() {
         return items.iter().for_each(work);
@@ -25,7 +25,7 @@ pub(super) fn in_parallel<T: Sync>(items: &[T], work: impl Fn(&T) + Sync) {
     });
 }
 
-/// Does every piece of work on a thread of its own and returns when all are done. Blocks.
+/// Runs each closure on its own thread, and blocks until all are done.
 pub(super) fn on_separate_threads<'a>(pieces: impl Iterator<Item = Box<dyn FnOnce() + Send + 'a>>) {
     if has_one_thread() {
         return pieces.for_each(|work| work());

@@ -1,9 +1,9 @@
-//! One partition on this broker: its log under the append lock, its core, and those who wait for it.
+//! One partition on this broker: its log under the append lock, its core, and the requests that wait for it.
 //!
-//! The core (`broker/logic/partition-core`) knows who leads and what is committed. It hears of every change of the log under the append
-//! lock, and its published copy is all that readers and waiting requests look at. Appends take the append lock (async: a
-//! stalled disk suspends tasks, not threads); reads never do. The core is guarded by a short blocking lock that is never held
-//! while the disk works.
+//! The core (`broker/logic/partition-core`) knows the leader and the high watermark. Every change of the log is
+//! reported to it under the append lock. Reads and waiting requests use only its published state. Appends take the
+//! append lock, and reads never do. That lock is async, so a stalled disk suspends tasks and not threads. The core has
+//! a short blocking lock that is never held during disk I/O.
 
 mod appending;
 mod failing;
@@ -54,20 +54,19 @@ pub use reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
 use repair_state::RepairState;
 pub use tier_state::TierState;
 
-/// How often, and how far apart, a thread of low priority looks whether the log is free before it waits for its turn.
+/// How many times a low-priority thread tries to take the append lock before it queues for it, and the pause between
+/// the tries.
 const BACKGROUND_TRIES: u32 = 100;
 const BACKGROUND_PAUSE: Duration = Duration::from_micros(100);
 
 /// A partition on this broker.
 #[derive(Debug)]
 pub struct Partition {
-    /// Its name.
     pub topic_partition: TopicPartition,
-    /// Its topic's id.
     pub topic_id: Uuid,
     this: Weak<Self>,
     host: Arc<Host>,
-    /// Those of its topic.
+    /// The traffic meters of the topic.
     meters: Arc<Meters>,
     /// Which log dir holds the log; a move changes this under the append lock.
     log_dir: AtomicUsize,
@@ -75,13 +74,13 @@ pub struct Partition {
     reader: Arc<LogReader>,
     core: Mutex<PartitionCore>,
     published: watch::Sender<Published>,
-    /// The configuration of `log`, for those who do not hold the append lock.
+    /// The configuration of `log`, readable without the append lock.
     config: ArcSwap<LogConfig>,
-    /// The offset of the metadata that the core has last heard; it changes under the lock of the core.
+    /// The offset of the last metadata that was applied to the core. It changes under the core's lock.
     metadata_offset: AtomicI64,
-    /// The last stable offset that waiting fetches have last heard of; it changes under the lock of the core.
+    /// The last stable offset of which waiting fetches were last notified. It changes under the core's lock.
     notified_stable_offset: AtomicI64,
-    /// The same for the log start offset; it changes under the append lock.
+    /// The log start offset of which waiting fetches were last notified. It changes under the append lock.
     notified_start_offset: AtomicI64,
     /// Locked after the core.
     pending: Mutex<Pending>,
@@ -95,20 +94,20 @@ pub struct Partition {
     /// See [`ExpectedTruncation`].
     expected_truncation: AtomicI64,
     pub(super) repair_state: RepairState,
-    /// Whether the tier keeps this broker from leading.
+    /// Whether the tier prevents this broker from leading.
     pub tier_state: TierState,
-    /// Its log is deleted: no checkpoint may list it any more.
+    /// Set when the log is removed. No checkpoint may list it after that.
     pub is_removed: AtomicBool,
     /// Fetches of consumers that wait for this partition.
     pub fetch_waiters: FetchWaiters,
-    /// Followers that wait for it.
+    /// Followers that wait for this partition.
     pub followers: WaitingFollowers,
-    /// A follower has said how far its log reaches, or its broker has come or gone.
+    /// Notified when a follower reports its position, and when the followers or the leadership may have changed.
     follower_changed: Notify,
 }
 
 impl Partition {
-    /// A partition whose log is open in this log dir; nobody leads it yet.
+    /// Creates a partition for an open log in this log dir. It has no leader yet.
     pub fn new(host: &Arc<Host>, topic_id: Uuid, log_dir: usize, opened: OpenedLog, settings: Settings) -> Arc<Self> {
         let OpenedLog { mut log, high_watermark, .. } = opened;
         let core = PartitionCore::new(host.id, settings, log.position(), high_watermark);
@@ -151,7 +150,7 @@ impl Partition {
         partition
     }
 
-    /// The same partition, for those who must not keep it.
+    /// A weak reference to this partition.
     pub fn weak(&self) -> Weak<Self> {
         Weak::clone(&self.this)
     }
@@ -164,22 +163,21 @@ impl Partition {
         }
     }
 
-    /// The log's published side.
+    /// Reads the log without the append lock.
     pub fn reader(&self) -> &LogReader {
         &self.reader
     }
 
-    /// The same for another thread.
+    /// As [`Partition::reader`], for use on another thread.
     pub(crate) fn shared_reader(&self) -> Arc<LogReader> {
         Arc::clone(&self.reader)
     }
 
-    /// The configuration of its log.
     pub fn config(&self) -> Arc<LogConfig> {
         self.config.load_full()
     }
 
-    /// What is known of the partition now. It has failed with its log dir, whoever found that out.
+    /// The current state of the partition. It counts as failed as soon as its log dir is offline.
     pub fn published(&self) -> Published {
         let published = *self.published.borrow();
         if self.directory().health.is_offline() {
@@ -189,27 +187,27 @@ impl Partition {
         }
     }
 
-    /// Exclusive end of what consumers see.
+    /// Exclusive end of the records that consumers can read.
     pub fn high_watermark(&self) -> Offset {
         self.published.borrow().high_watermark
     }
 
-    /// Exclusive end of what readers of committed data see.
+    /// Exclusive end of the records that `read_committed` consumers can read.
     pub fn last_stable_offset(&self) -> Offset {
         self.reader.last_stable_offset(self.high_watermark())
     }
 
-    /// Everything below is on stable storage.
+    /// All records below this offset are on stable storage.
     pub fn recovery_point(&self) -> Offset {
         self.published.borrow().flushed
     }
 
-    /// Whether the log dir has failed, or the log turned out to be damaged.
+    /// Whether the log dir or the log has failed, for example because the log is corrupt.
     pub fn is_offline(&self) -> bool {
         self.published().standing == Standing::Failed
     }
 
-    /// Whether this broker has given the partition up: the topic is deleted, or the broker stops.
+    /// Whether the partition is closed on this broker: it was deleted or reassigned, or the broker shuts down.
     pub fn is_retired(&self) -> bool {
         self.published.borrow().is_given_up()
     }
@@ -219,7 +217,8 @@ impl Partition {
         self.check_leader(-1).ok()
     }
 
-    /// Leader epoch first, then leadership: `Partition.checkCurrentLeaderEpoch`. A negative epoch skips the check.
+    /// Checks the leader epoch and then the leadership, as `Partition.checkCurrentLeaderEpoch` does. A negative epoch
+    /// is not checked.
     pub fn check_leader(&self, client_epoch: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
         Ok(self.published().check_leader(client_epoch)?)
     }
@@ -233,7 +232,8 @@ impl Partition {
         }
     }
 
-    /// The append lock. The wait for it ends with the leadership, as a disk that hangs may hold it. Cancel-safe.
+    /// Takes the append lock. The wait ends if the leadership ends, because a write to a hung disk may hold the lock.
+    /// Cancel-safe.
     async fn lock_while_leading(&self) -> Result<MutexGuard<'_, Log>, AccessError> {
         let refusal = async {
             let mut published = self.published.subscribe();
@@ -247,12 +247,13 @@ impl Partition {
         }
     }
 
-    /// What must come before everything below `end` is on all in-sync replicas; `None` if it is.
+    /// Returns a wait until all in-sync replicas have the records below `end`, or `None` if they have them already.
     pub fn until_committed(&self, leader_epoch: LeaderEpoch, end: Offset) -> Option<AckWait> {
         self.until(milena_partition_core::AckWait::until_committed(leader_epoch, end))
     }
 
-    /// What must come before clients see everything that the log held when this broker took the leadership; `None` if they do.
+    /// Returns a wait until clients can read all records that the log had when this broker became the leader. `None` if
+    /// they can already, or if this broker does not lead.
     pub fn until_visible(&self) -> Option<AckWait> {
         let published = self.published();
         let leader_epoch = published.check_leader(-1).ok()?;
@@ -266,7 +267,7 @@ impl Partition {
         (!has_come).then(|| AckWait { published, wait, handovers: self.host.handovers.clone() })
     }
 
-    /// Lends the log to an operation that changes it, off the connection threads.
+    /// Runs `change` under the append lock, without blocking the threads that serve connections.
     pub async fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
         let mut log = self.lock().await;
         let _thread = self.progress().thread().await;
@@ -280,18 +281,19 @@ impl Partition {
         result
     }
 
-    /// The append lock, for a thread outside of the runtime. On a simulated node it is free: no task yields with it.
+    /// Takes the append lock on a thread outside the runtime. On a simulated node the lock is free, because no task
+    /// yields while it holds the lock.
     fn lock_blocking(&self) -> MutexGuard<'_, Log> {
         self.log.try_lock().unwrap_or_else(|_| self.log.blocking_lock())
     }
 
-    /// The same from a thread outside of the runtime.
+    /// As [`Partition::with_log`], for a thread outside the runtime.
     pub fn with_log_blocking<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
         self.modify_log(&mut self.lock_blocking(), change)
     }
 
-    /// The same from a thread of low priority. At first it does not queue up: the lock would be handed to a thread that may
-    /// get no processor for a while, and every append would wait for it.
+    /// As [`Partition::with_log_blocking`], for a low-priority thread. At first it does not queue for the lock: the
+    /// lock would be handed to a thread that may get no CPU time for a while, and every append would wait.
     pub fn with_log_in_background<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
         for _ in 0..BACKGROUND_TRIES {
             if let Ok(mut log) = self.log.try_lock() {
@@ -302,7 +304,8 @@ impl Partition {
         self.with_log_blocking(change)
     }
 
-    /// DeleteRecords up to an offset, -1 for the high watermark. Answers the low watermark.
+    /// Deletes the records below `up_to`, as DeleteRecords does; -1 stands for the high watermark. Returns the new log
+    /// start offset.
     pub async fn delete_records(&self, up_to: Offset, reason: Reason) -> Result<Offset, PartitionError> {
         let leader_epoch = self.check_leader(-1)?;
         let delete = |log: &mut Log| {
@@ -325,7 +328,7 @@ impl Partition {
         self.followers.wake_all(self);
     }
 
-    /// This broker stops. The log may now be closed.
+    /// Ends all work on the partition, at shutdown or after a reassignment. The log may now be closed.
     pub fn retire(&self) {
         self.end(PartitionCore::on_stopped);
     }
@@ -341,12 +344,13 @@ impl Partition {
         let before = self.published.borrow().standing;
         event(&mut core);
         self.publish(&core);
-        // Keep the lock. Otherwise this call could stop the fetches of a replica that a repair has just brought online.
+        // Keep the core's lock. Otherwise this call could stop the fetches of a replica that a repair has just brought
+        // online.
         self.host.following.set_leader(self, None);
         before
     }
 
-    /// The core hears where the log stands. A log that went offline without having been closed has met a failing disk.
+    /// Reports the log's new position to the core. If the log went offline without being closed, its disk has failed.
     fn on_log_changed(&self, log: &mut Log) {
         if let Some(broken) = log.broken_invariant() {
             return drop(self.on_broken_invariant(broken));
@@ -369,14 +373,14 @@ impl Partition {
         }
     }
 
-    /// Whether waiting fetches may not have been told yet of a change that a plan has seen.
+    /// Whether a read may have seen a change of which the waiting fetches have not been notified yet.
     pub(crate) fn may_report_later(&self) -> bool {
         drop(self.core.lock());
         self.log.try_lock().is_err() || self.is_offline()
     }
 
-    /// Does what the core wants after an event. Under the append lock, so that the log hears of high watermarks in order, and
-    /// before anybody else does.
+    /// Passes an event to the core, and carries out its effects. It runs under the append lock, so that the log
+    /// receives high watermarks in order, and before they are published.
     fn decide(&self, log: &mut Log, event: impl FnOnce(&mut PartitionCore, &Context<'_>) -> Effects) {
         let decided = self.host.with_context(|context| {
             let mut core = self.core.lock();
@@ -406,14 +410,14 @@ impl Partition {
                 let name = &self.topic_partition;
                 tracing::error!(target: "kafka.log.LogManager", "Cannot delete the oldest records of {name}: {error}");
             }
-            // Without progress, the core would ask again at once.
+            // Without progress, the core would repeat the request at once.
             if log.log_start_offset() >= log_start_offset || log.is_offline() {
                 self.on_log_changed(log);
             }
         }
     }
 
-    /// The core is locked, so that states are published in their order.
+    /// Publishes the core's state. The caller holds the core's lock, so states are published in order.
     fn publish(&self, core: &PartitionCore) {
         let now = core.published();
         let mut before = now;
@@ -429,7 +433,7 @@ impl Partition {
             self.followers.wake_all(self);
         }
         if now.followed_leader().is_some() && now.flushed != before.flushed {
-            // It may have held back what is on stable storage now.
+            // The follower may have delayed its next fetch until this sync.
             self.host.following.mark_due(self);
         }
         if now.cleaned_everywhere != before.cleaned_everywhere {
@@ -439,7 +443,8 @@ impl Partition {
         let stable = self.reader.last_stable_offset(now.high_watermark);
         let stable_before = self.notified_stable_offset.swap(stable, Ordering::Relaxed);
         if is_same_term && now.high_watermark == before.high_watermark {
-            // The log may hear of a high watermark after it is published, and a truncation rebuilds the transactions.
+            // The log may receive a high watermark after it is published, and a truncation rebuilds the transaction
+            // state.
             if stable != stable_before {
                 self.fetch_waiters.wake_all();
             }

@@ -1,4 +1,5 @@
-//! The topics of which the controller may have to hear something, so that a change of one topic costs no look at all.
+//! The topics that may need a report to the controller, so that a change of one topic does not cause a scan of all
+//! topics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +18,6 @@ pub struct Unreported {
 }
 
 impl Unreported {
-    /// Adds these topics.
     pub fn add(&self, ids: impl IntoIterator<Item = Uuid>) {
         if let Some(topics) = &mut *self.topics.lock() {
             topics.extend(ids);
@@ -25,18 +25,17 @@ impl Unreported {
         self.added.notify_one();
     }
 
-    /// Adds all topics.
     pub fn add_all(&self) {
         *self.topics.lock() = None;
         self.added.notify_one();
     }
 
-    /// Waits until something is added. There is one listener. Cancel-safe.
+    /// Waits until a topic is added. Only one task calls this. Cancel-safe.
     pub async fn added(&self) {
         self.added.notified().await;
     }
 
-    /// Takes what was added.
+    /// Takes the topics that were added.
     pub fn take(&self) -> Scope {
         Scope(self.topics.lock().replace(BTreeSet::new()))
     }
@@ -50,7 +49,7 @@ impl Scope {
     /// All topics.
     pub const ALL: Self = Self(None);
 
-    /// Those of them that `image` has.
+    /// The topics of this scope that exist in `image`.
     pub(super) fn topics<'a>(&self, image: &'a MetadataImage) -> Vec<&'a Arc<TopicImage>> {
         match &self.0 {
             Some(ids) => ids.iter().filter_map(|id| image.topics.by_id(*id)).collect(),

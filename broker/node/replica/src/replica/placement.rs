@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::Replicas;
 use super::pending_reports::Scope;
 
-/// A partition that this broker is to lead, and of which the controller has to hear first.
+/// A partition that this broker is to lead, and that needs a report to the controller first.
 #[derive(Debug)]
 pub(crate) struct NewLeader {
     pub(crate) topic_id: Uuid,
@@ -24,7 +24,8 @@ pub(crate) struct NewLeader {
 }
 
 impl Replicas {
-    /// The partitions of failed log dirs go offline: whoever waits for them is told. Answers the ids of these log dirs.
+    /// Takes the partitions of failed log dirs offline, which ends their waiting requests. Returns the ids of these log
+    /// dirs.
     pub(crate) fn fail_offline_partitions(&self) -> Vec<Uuid> {
         let directories = &self.directories;
         if !directories.any_offline() {
@@ -35,9 +36,11 @@ impl Replicas {
         offline.map(|directory| directory.id).collect()
     }
 
-    /// Log dir, topic and index of the partitions that the metadata has in another log dir, or in none. Those whose log has failed or
-    /// could not be opened, while the log dir serves, are in [`LOST_DIRECTORY`]: the controller gives their leadership to others.
-    /// So are those of a log dir that hangs and those that give way, unless no other replica is in sync.
+    /// Returns the log dir, topic id and index of each partition whose log dir differs from the one in the metadata.
+    ///
+    /// A log that has failed or could not be opened in an online log dir is reported in [`LOST_DIRECTORY`], so that the
+    /// controller moves its leadership. The same applies to the logs of a hung log dir and to leaders that give way, if
+    /// another replica is in sync.
     pub(crate) fn misplaced(&self, scope: &Scope) -> Vec<(Uuid, Uuid, i32)> {
         let (image, hosted) = (self.image(), self.topics.load());
         let Some(broker) = image.brokers.get(self.host.id) else { return Vec::new() };
@@ -69,14 +72,16 @@ impl Replicas {
                         continue;
                     }
                     _ if broker.has_online_directory(assigned) => LOST_DIRECTORY,
-                    // It must leave the ELR before it gets an empty log. A controller of an older release reads no report of a loss.
+                    // The replica must leave the ELR before it gets an empty log. A controller of an older release does
+                    // not read loss reports.
                     None if registration.has_leader()
                         && registration.elr.contains(&self.host.id)
                         && self.host.integrity.of((topic.id, *index), Integrity::has_no_log) =>
                     {
                         LOST_DIRECTORY
                     }
-                    // The controller knows, and after a restart the id tells where to look for the log.
+                    // The controller knows that the log dir is offline. After a restart, the assigned id tells where to
+                    // look for the log.
                     _ => continue,
                 };
                 if assigned != actual {

@@ -1,4 +1,4 @@
-//! Gives up partitions that the metadata has taken from this broker, and removes their logs.
+//! Removes the partitions that the metadata no longer assigns to this broker, and their logs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::partition::Partition;
 use super::repair::reassigned_logs;
 
 impl Replicas {
-    /// Gives up the partitions of deleted topics and renames their directories, many at once.
+    /// Removes the partitions of deleted topics, and renames their directories in parallel.
     pub(super) async fn delete(
         self: &Arc<Self>,
         image: &MetadataImage,
@@ -37,9 +37,11 @@ impl Replicas {
         self.remove(image, partitions, now).await;
     }
 
-    /// Gives partitions up, and removes their logs. A log that may be newer than `image` is kept as `-stray`. So is the
-    /// copy of a mirror, which only a recovery deletes: its source may lack any of the records. The log of a partition that
-    /// other brokers still have waits for a proof.
+    /// Removes partitions and their logs.
+    ///
+    /// A log that may be newer than `image` is kept as `-stray`. So is the log of a mirrored partition, which only a
+    /// recovery deletes: its source may lack any of the records. The log of a reassigned partition is kept until
+    /// another broker proves that it has the records.
     pub(super) async fn remove(
         self: &Arc<Self>,
         image: &MetadataImage,
@@ -111,7 +113,8 @@ impl Replicas {
         self.unless_stuck(partitions, remove).await;
     }
 
-    /// Notes a name for all log dirs: after a move, two of them list it. Call it when no new checkpoint can list the partition.
+    /// Records a removed name for all log dirs, because two log dirs list it after a move. Call it when no new
+    /// checkpoint can list the partition.
     pub(super) fn note_removed(&self, name: &TopicPartition) {
         self.removed.iter().for_each(|removed| removed.add(name));
     }

@@ -1,9 +1,8 @@
-//! The long poll of a fetch: one waiter object stands in the lists of all its partitions until enough bytes arrived,
-//! something else happened that the client must hear of, or the deadline passes. No polling interval.
+//! The long poll of a fetch. One waiter is in the lists of all its partitions until enough bytes have arrived, another
+//! change must be reported to the client, or the deadline passes. Nothing polls.
 //!
-//! A partition tells its waiters how many bytes became readable; only the one whose count is reached wakes. A waiter that
-//! is woken leaves the list. A session also learns which of its partitions has changed.
-//! Source: `kafka.server.DelayedFetch`.
+//! A partition tells its waiters how many bytes became readable. A waiter wakes only when it has enough bytes, and then
+//! leaves the list. A session also learns which of its partitions has changed. Source: `kafka.server.DelayedFetch`.
 
 use std::cell::LazyCell;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -22,7 +21,7 @@ pub struct FetchWaiter {
 }
 
 impl FetchWaiter {
-    /// A waiter that no bytes have reached yet and that misses none.
+    /// Creates a waiter whose count of missing bytes is 0.
     pub fn new() -> Arc<Self> {
         Arc::new(Self { missing_bytes: AtomicI64::new(0), changed: Mutex::default(), woken: Notify::new() })
     }
@@ -32,7 +31,8 @@ impl FetchWaiter {
         self.missing_bytes.load(Ordering::Acquire)
     }
 
-    /// The read that followed `count` misses this many bytes; what arrived since counts already.
+    /// Records that a read still needs `missing_bytes`. `count` is the count before that read, so bytes that have
+    /// arrived since are included.
     pub fn expect(&self, count: i64, missing_bytes: i64) {
         let more = missing_bytes - count;
         if self.missing_bytes.fetch_add(more, Ordering::AcqRel) + more <= 0 {
@@ -40,7 +40,7 @@ impl FetchWaiter {
         }
     }
 
-    /// Waits until woken; a wake that came before is not lost. Cancel-safe.
+    /// Waits until the waiter is woken. An earlier wake-up is not lost. Cancel-safe.
     pub async fn woken(&self) {
         self.woken.notified().await;
     }
@@ -59,7 +59,7 @@ impl FetchWaiter {
         self.changed.lock().contains(&slot)
     }
 
-    /// Returns whether it still misses bytes.
+    /// Counts new bytes, and returns whether the waiter still needs more.
     fn arrived(&self, bytes: impl FnOnce() -> i64) -> bool {
         // Most fetches wait for a single byte. They are woken without counting the new bytes.
         let takes_any = self.count() <= 1;
@@ -71,17 +71,17 @@ impl FetchWaiter {
 /// The waiters of one partition.
 #[derive(Debug, Default)]
 pub struct FetchWaiters {
-    /// Each with the slot that it has not been told of yet.
+    /// Each waiter, with the slot that the next change marks as changed.
     waiting: Mutex<Vec<(Weak<FetchWaiter>, Option<usize>)>>,
 }
 
 impl FetchWaiters {
-    /// Adds a waiter, unless it stands here already. It leaves when it is woken or dropped.
+    /// Adds a waiter, unless it is in the list already. It leaves the list when it is woken or dropped.
     pub fn add(&self, waiter: &Arc<FetchWaiter>) {
         self.enter(waiter, None);
     }
 
-    /// The same, and the next change marks `slot` as changed.
+    /// As [`FetchWaiters::add`], and the next change marks `slot` as changed.
     pub(crate) fn watch(&self, waiter: &Arc<FetchWaiter>, slot: usize) {
         self.enter(waiter, Some(slot));
     }
@@ -93,7 +93,7 @@ impl FetchWaiters {
             return;
         }
 
-        // Without this a partition that nobody writes to would gather the dead of every poll.
+        // Otherwise an idle partition would accumulate the dropped waiters of all earlier fetches.
         if waiting.len() >= 8 && waiting.len() == waiting.capacity() {
             waiting.retain(|(waiter, _)| waiter.strong_count() > 0);
             let living = waiting.len();
@@ -102,13 +102,14 @@ impl FetchWaiters {
         waiting.push((Arc::downgrade(waiter), slot));
     }
 
-    /// So many bytes more can be read; they are counted only if somebody needs the number.
+    /// Reports new readable bytes. `count_bytes` is called only if a waiter needs the number.
     pub fn arrived(&self, count_bytes: impl FnOnce() -> i64) {
         let bytes = LazyCell::new(count_bytes);
         self.notify(|waiter| waiter.arrived(|| *bytes));
     }
 
-    /// Something every reader must look at: another leader, a moved log start, a failed or deleted log.
+    /// Wakes all waiters, for example after a change of the leader or the log start, or when the log fails or is
+    /// deleted.
     pub fn wake_all(&self) {
         self.notify(|_| false);
     }

@@ -1,6 +1,8 @@
-//! Whether this broker may lead what its metadata says. Two things tell it that the metadata is outdated: the controller answers
-//! that it is fenced, or the process has stood still. `lifecycle` finds out both. It also holds a lease, during which the
-//! controller does not fence this broker for silence.
+//! Whether this broker may lead the partitions that its metadata assigns to it.
+//!
+//! The metadata is outdated if the controller responds that the broker is fenced, or if the process was paused.
+//! `lifecycle` detects both. The broker also holds a lease, during which the controller does not fence it for missed
+//! heartbeats.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,28 +22,28 @@ const NO_LEASE_YET: u64 = 0;
 #[derive(Debug)]
 pub struct Mandate {
     clock: Arc<dyn Clock>,
-    /// By the steady clock. It is renewed in time unless the process stands still.
+    /// The end of the mandate, on the monotonic clock. It is renewed in time unless the process is paused.
     until_ms: AtomicU64,
     renewed: Notify,
-    /// An offset of the metadata at which this broker was fenced, while its own metadata is older.
+    /// A metadata offset at which this broker was fenced. It is set only while the broker's own metadata is older.
     fenced_at: AtomicI64,
-    /// By the steady clock.
+    /// On the monotonic clock.
     lease_end_ms: AtomicU64,
 }
 
 impl Mandate {
-    /// That of a lone broker: it does not lapse.
+    /// Creates the mandate of a single broker, which does not expire.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let (until_ms, lease_end_ms) = (FOREVER.into(), NO_LEASE_YET.into());
         Self { clock, until_ms, renewed: Notify::new(), fenced_at: NOT_FENCED.into(), lease_end_ms }
     }
 
-    /// The steady clock.
+    /// The monotonic clock.
     pub fn now(&self) -> Duration {
         self.clock.monotonic()
     }
 
-    /// Appends may go on until this time of the steady clock, or for ever.
+    /// Allows appends until this time on the monotonic clock. `None` allows them forever.
     pub fn renew(&self, until: Option<Duration>) {
         self.until_ms.store(until.map_or(FOREVER, |until| until.as_millis() as u64), Ordering::SeqCst);
         self.renewed.notify_waiters();
@@ -53,18 +55,19 @@ impl Mandate {
         until_ms != FOREVER && self.now().as_millis() as u64 > until_ms
     }
 
-    /// Waits while it has lapsed. Cancel-safe.
+    /// Waits while the mandate has lapsed. Cancel-safe.
     pub async fn renewed(&self) {
         self.until(|| !self.has_lapsed()).await;
     }
 
-    /// The controller has answered a heartbeat, and this broker acts on the metadata that the controller had then.
+    /// Call it when the controller has responded to a heartbeat, and this broker has applied the metadata that the
+    /// controller had then.
     pub fn extend_lease(&self, end: Duration) {
         self.lease_end_ms.fetch_max(end.as_millis() as u64, Ordering::SeqCst);
         self.renewed.notify_waiters();
     }
 
-    /// Whether the lease lasts. A lone broker never has one.
+    /// Whether the lease is valid. A single broker never has one.
     pub fn has_lease(&self) -> bool {
         (self.now().as_millis() as u64) < self.lease_end_ms.load(Ordering::SeqCst)
     }
@@ -79,7 +82,7 @@ impl Mandate {
         self.until(|| self.has_lease()).await;
     }
 
-    /// Waits until a lease lasts beyond this time of the steady clock. Cancel-safe.
+    /// Waits until the lease extends beyond this time on the monotonic clock. Cancel-safe.
     pub(crate) async fn leased_beyond(&self, time: Duration) {
         self.until(|| (time.as_millis() as u64) < self.lease_end_ms.load(Ordering::SeqCst)).await;
     }
@@ -95,15 +98,16 @@ impl Mandate {
         }
     }
 
-    /// Whether this broker has been fenced since the metadata at `offset`, and so leads nothing that it led then.
+    /// Whether this broker was fenced after the metadata at `offset`. If so, it has lost all leaderships of that
+    /// metadata.
     pub fn is_fenced_since(&self, offset: i64) -> bool {
         offset < self.fenced_at.load(Ordering::SeqCst)
     }
 }
 
 impl Replicas {
-    /// The controller has answered a heartbeat; `fenced_at` is the offset of its metadata if it says that this broker is fenced.
-    /// Partitions with older metadata stop leading at once.
+    /// Handles a heartbeat response. If the response says that this broker is fenced, `fenced_at` is the offset of the
+    /// controller's metadata. Partitions with older metadata stop leading at once.
     pub fn on_heartbeat_response(&self, fenced_at: Option<i64>) {
         let known = &self.host.mandate.fenced_at;
         let before = known.load(Ordering::SeqCst);

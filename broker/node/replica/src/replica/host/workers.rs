@@ -25,7 +25,7 @@ impl Drop for Busy<'_> {
 }
 
 impl Workers {
-    /// Those of the current runtime.
+    /// Takes the number of threads from the current runtime.
     pub(super) fn new() -> Self {
         let threads = Handle::try_current().map_or(Semaphore::MAX_PERMITS, |runtime| runtime.metrics().num_workers());
         Self { busy: AtomicUsize::new(0), busy_max: threads - 1, computations: Semaphore::new(threads) }
@@ -38,7 +38,7 @@ impl Workers {
         (before < self.busy_max).then_some(busy)
     }
 
-    /// Runs a long computation on this thread, whose other tasks move to another one.
+    /// Runs a long computation on this thread. The runtime moves the thread's other tasks to another thread.
     pub async fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
         let _turn = self.computations.acquire().await;
         crate::env::blocking(work)

@@ -27,10 +27,10 @@ pub struct Position {
     pub stream: Stream,
 }
 
-/// Why a follower gets a row instead of waiting for records.
+/// Why a follower gets a partition response at once, instead of waiting for records.
 #[derive(Debug)]
 pub enum Rejection {
-    /// Its log has records after the end of this epoch that the leader's has not.
+    /// After the end of this epoch, the follower's log has records that the leader's log does not have.
     Diverges(EpochEndOffset),
     /// The leader does not accept the fetch.
     Refused(PartitionError),
@@ -39,24 +39,23 @@ pub enum Rejection {
 /// A fetch that the next response must reject.
 #[derive(Debug)]
 pub struct Rejected {
-    /// The partition that was fetched.
     pub partition: Arc<Partition>,
-    /// The fetch that the row must name.
+    /// The fetch whose position the partition response must repeat.
     pub fetch: FollowerFetch,
-    /// What the row says.
     pub rejection: Rejection,
 }
 
 /// The deferred fetches of one session.
 #[derive(Debug, Default)]
 pub(super) struct DeferredFetches {
-    /// Each entry has a task. It is `None` while that task applies the fetch, unless a newer one has come.
+    /// Each entry has a task. The value is `None` while that task applies the fetch, unless a newer fetch has arrived.
     open: BTreeMap<Key, Option<Position>>,
     rejected: BTreeMap<Key, Rejected>,
 }
 
 impl FollowerSession {
-    /// Accepts a follower's position, now or when the append lock is free. [`FollowerSession::take_rejected`] has the failures.
+    /// Accepts a follower's position, now or when the append lock is free. [`FollowerSession::take_rejected`] returns
+    /// the failures.
     pub fn on_position(self: &Arc<Self>, position: Position) {
         let partition = Arc::clone(&position.waiting.partition);
         let key = key_of(&partition);
@@ -67,7 +66,7 @@ impl FollowerSession {
         }
 
         if !matches!(position.stream, Stream::Reports(_)) {
-            // The follower no longer wants a row for its earlier position.
+            // The follower no longer wants a response for its earlier position.
             self.forget(&key);
         }
         let mut deferred = self.deferred.lock();
@@ -77,7 +76,7 @@ impl FollowerSession {
         }
     }
 
-    /// The fetches that need a row because the leader has not accepted them.
+    /// Takes the fetches that the leader has rejected. Each needs a partition response.
     pub fn take_rejected(&self) -> impl Iterator<Item = Rejected> + use<> {
         std::mem::take(&mut self.deferred.lock().rejected).into_values()
     }

@@ -1,4 +1,4 @@
-//! Holds NOT_LEADER_OR_FOLLOWER back while leadership moves to another broker.
+//! Delays NOT_LEADER_OR_FOLLOWER while leadership moves to another broker.
 //!
 //! A producer retries at once if the error names a newer leader (KIP-951) and that leader accepts the batch. Otherwise it
 //! waits for `retry.backoff.ms`, which is far longer than a handover takes.
@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// Maximum time from the start of a handover for which errors wait: the default of `retry.backoff.ms`.
+/// Maximum delay of errors, counted from the start of a handover. It is the default of `retry.backoff.ms`.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The handovers that are under way on this broker.
+/// The handovers in progress on this broker.
 #[derive(Debug, Clone, Default)]
 pub struct Handovers {
     deadlines: watch::Sender<Vec<Instant>>,
@@ -25,7 +25,6 @@ pub struct Handover<'a> {
 }
 
 impl Handovers {
-    /// Begins a handover.
     pub fn begin(&self) -> Handover<'_> {
         let deadline = Instant::now() + HANDOVER_TIMEOUT;
         self.deadlines.send_modify(|deadlines| deadlines.push(deadline));

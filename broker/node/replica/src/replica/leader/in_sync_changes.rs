@@ -1,4 +1,4 @@
-//! Changes of in-sync replicas that leaders here want the controller to make, until somebody sends them.
+//! The queue of ISR changes that this broker's leaders want the controller to make.
 
 use std::sync::{Arc, Weak};
 
@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::replica::partition::Partition;
 
-/// The changes that nobody has sent yet.
+/// The ISR changes that have not been sent yet.
 #[derive(Debug, Default)]
 pub struct InSyncChanges {
     waiting: Mutex<Vec<(Weak<Partition>, AlterPartition)>>,
@@ -16,13 +16,13 @@ pub struct InSyncChanges {
 }
 
 impl InSyncChanges {
-    /// A partition wants another in-sync set. It wants nothing else before it has heard what became of this.
+    /// Queues an ISR change. The partition requests no other change until it learns the outcome of this one.
     pub fn add(&self, partition: Weak<Partition>, change: AlterPartition) {
         self.waiting.lock().push((partition, change));
         self.added.notify_one();
     }
 
-    /// Waits for changes and takes them all. There is one listener. Cancel-safe.
+    /// Waits for changes and takes them all. Only one task calls this. Cancel-safe.
     pub async fn next(&self) -> Vec<(Arc<Partition>, AlterPartition)> {
         loop {
             let waiting = std::mem::take(&mut *self.waiting.lock());

@@ -1,7 +1,7 @@
-//! The positions that a Kafka follower has named in its fetch session (KIP-227). Pure.
+//! The positions that a Kafka follower has sent in its fetch session (KIP-227). Pure.
 //!
-//! Kafka names a partition again only after its position has changed, while a row ends the leader's wait. So the leader repeats
-//! the fetch of each answered partition itself, at the follower's next request.
+//! Kafka sends a partition again only after its position has changed, but a partition response ends the leader's wait.
+//! So at the follower's next request, the leader itself repeats the fetch of each partition that got a response.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::replica::followed::Key;
 pub struct Named {
     /// As the follower sent it.
     pub requested: FetchPartition,
-    /// The last high watermark that the follower was sent. It does not say which one it knows.
+    /// The last high watermark that was sent to the follower. The follower does not report which one it knows.
     pub high_watermark: Offset,
 }
 
@@ -23,7 +23,7 @@ pub struct Named {
 #[derive(Debug, Default)]
 pub struct NamedPositions {
     named: BTreeMap<Key, Named>,
-    /// Those for which no fetch waits.
+    /// The partitions that have no waiting fetch.
     due: BTreeSet<Key>,
 }
 
@@ -43,7 +43,7 @@ impl NamedPositions {
         std::mem::take(&mut self.due).into_iter().filter_map(|key| Some((key, *self.named.get(&key)?))).collect()
     }
 
-    /// The response has a row for this partition.
+    /// Records that the response includes this partition.
     pub fn on_partition_response(&mut self, key: Key, high_watermark: Offset) {
         if let Some(named) = self.named.get_mut(&key) {
             named.high_watermark = high_watermark;

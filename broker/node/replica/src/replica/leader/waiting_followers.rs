@@ -1,10 +1,12 @@
 //! Followers that wait for records of partitions which this broker leads.
 //!
-//! Each fetcher of a follower has one session. It names a partition to say how far its log reaches, and then waits for it until an answer
-//! has a row for it; after that it names the partition again. A row with only a new high watermark does not end the wait. An append makes a partition ready for those who wait, so a
-//! fetch looks at nothing but what has news, however many partitions there are.
+//! Each fetcher of a follower has one session. The fetcher sends a partition's position, waits for a partition
+//! response, and then sends the next position. A response with only a new high watermark does not end the wait. An
+//! append marks the partition as ready in the waiting sessions, so a fetch visits only the partitions that have
+//! changed.
 //!
-//! In a stream, the leader itself renews the wait after each row, at the end of that row. The follower only reports its progress.
+//! In a stream, the leader itself renews the wait after each partition response, at the end of the records sent. The
+//! follower only reports its progress.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,13 +26,13 @@ use crate::replica::followed::{Key, key_of};
 use crate::replica::partition::Partition;
 use crate::wake_chain;
 
-/// The epoch of a session that has ended. No request of a session has it.
+/// The epoch of a session that has ended. No request within a session has this epoch.
 const ENDED: i32 = -1;
 
-/// How long replicas wait that the limit of replication holds back, before they are looked at again.
+/// How long a throttled replica waits before the replication quota is checked again.
 const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
 
-/// The leader ends a stream if it has sent this many rows and the follower has reported no progress.
+/// The leader ends a stream after this many partition responses without a progress report from the follower.
 const UNREPORTED_MAX: u32 = 40;
 
 /// What a follower waits for.
@@ -38,11 +40,11 @@ const UNREPORTED_MAX: u32 = 40;
 pub struct Waiting {
     /// The partition that this broker leads.
     pub partition: Arc<Partition>,
-    /// Where the next row begins: at the end of the follower's log, or of the rows that were sent ahead.
+    /// Where the next partition response begins: at the follower's log end, or after the records that were sent ahead.
     pub fetch: FollowerFetch,
     /// `partition_max_bytes`
     pub max_bytes: i32,
-    /// Consumers read from the follower, so it must hear at once of a moved high watermark.
+    /// Whether consumers read from the follower. If so, a new high watermark must be sent to it at once.
     pub has_readers: bool,
     /// The id of the stream in which the leader sends ahead, if the follower has opened one.
     pub stream: Option<i32>,
@@ -51,39 +53,39 @@ pub struct Waiting {
 #[derive(Debug)]
 struct OpenStream {
     id: i32,
-    /// The rows since the follower's last report.
+    /// The number of partition responses since the follower's last report.
     unreported: u32,
 }
 
 #[derive(Debug, Default)]
 struct State {
     epoch: i32,
-    /// Without keeping the partition: its follower may be away for long.
+    /// The references are weak, because the follower may be absent for a long time.
     waiting: BTreeMap<Key, (Weak<Partition>, FollowerFetch, i32)>,
-    /// In the order in which something came for them.
+    /// The partitions that have something to send, in the order in which they became ready.
     ready: VecDeque<Key>,
-    /// Only their high watermark has moved, which waits for the next answer.
+    /// The partitions where only the high watermark has changed. It is sent with the next response.
     committed: BTreeSet<Key>,
-    /// Those of them that have readers at the follower: there it does not wait.
+    /// The waiting partitions whose consumers read from the follower. Their high watermark is sent at once.
     has_readers: BTreeSet<Key>,
-    /// Held back by the limit of replication, and since when.
+    /// The partitions that the replication quota delays, and since when.
     throttled: Option<(Instant, Vec<Key>)>,
-    /// An entry stays while a row of its partition is read.
+    /// An entry stays while the records for its partition are being read.
     streams: BTreeMap<Key, OpenStream>,
-    /// The request waits longer than usual, so a moved high watermark must wake it.
+    /// Whether the request waits until its idle deadline. If so, a new high watermark must wake it.
     is_idle: bool,
 }
 
 /// The session of one follower.
 #[derive(Debug)]
 pub struct FollowerSession {
-    /// Its number on the wire.
+    /// The session id in requests and responses.
     pub id: i32,
     /// Whether consumers may read from this follower.
     pub serves_consumers: bool,
-    /// Whether the follower understands rows that do not end its wait.
+    /// Whether the follower understands partition responses that do not end its wait.
     pub keeps_waiting: bool,
-    /// Set if the follower is a Kafka.
+    /// Set if the follower is a Kafka broker.
     pub positions: Option<Mutex<NamedPositions>>,
     /// Locked before `state`.
     pub(super) deferred: Mutex<DeferredFetches>,
@@ -92,7 +94,7 @@ pub struct FollowerSession {
 }
 
 impl State {
-    /// It waits no more: the follower names it again after the answer.
+    /// Ends the wait for a partition. The follower sends the partition again after the response.
     fn take(&mut self, key: &Key) -> Option<Waiting> {
         let waiting = self.get(key);
         self.has_readers.remove(key);
@@ -133,7 +135,7 @@ impl FollowerSession {
         self.state.lock().epoch
     }
 
-    /// The request with this epoch begins; the one before does not wait any longer.
+    /// Starts the request with this epoch, and ends the wait of the previous request.
     pub(crate) fn begin_request(&self, epoch: i32) {
         self.state.lock().epoch = epoch;
         self.changed.notify_one();
@@ -158,7 +160,7 @@ impl FollowerSession {
         self.epoch() == epoch
     }
 
-    /// The follower waits for a partition. `high_watermark` is what it knows of that.
+    /// Starts the follower's wait for a partition. `high_watermark` is the high watermark that the follower knows.
     pub fn wait(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset) {
         let partition = Arc::clone(&waiting.partition);
         let follower = waiting.fetch.replica_id;
@@ -171,7 +173,8 @@ impl FollowerSession {
         }
     }
 
-    /// A row of a stream is about to be sent. Waits for the row at `next`, and returns true; or ends the stream.
+    /// Call it before a partition response of a stream is sent. Starts a wait at `next` and returns true, or ends the
+    /// stream and returns false.
     pub fn send_ahead(self: &Arc<Self>, sent: Waiting, next: Option<FollowerFetch>, high_watermark: Offset) -> bool {
         let key = key_of(&sent.partition);
         let mut state = self.state.lock();
@@ -186,8 +189,8 @@ impl FollowerSession {
         true
     }
 
-    /// The follower has reported its progress in a stream. If the leader refuses that, the next row is the last one. The follower
-    /// then sends an ordinary fetch, and hears the reason.
+    /// Handles the follower's progress report in a stream. If the leader rejects the report, the next partition
+    /// response is the stream's last. The follower then sends an ordinary fetch, and learns the reason.
     pub fn on_report(&self, key: Key, id: i32, is_accepted: bool) {
         let mut state = self.state.lock();
         if is_accepted {
@@ -218,7 +221,7 @@ impl FollowerSession {
         }
 
         partition.followers.add(self, fetch.fetch_offset);
-        // What happened before that has woken nobody.
+        // Changes before this registration have not woken the session, so check for them now.
         let reader = partition.reader();
         if reader.log_end_offset() > fetch.fetch_offset || reader.deleted_end() > fetch.log_start_offset {
             self.ready(key);
@@ -240,7 +243,8 @@ impl FollowerSession {
         }
     }
 
-    /// Whether the request may wait longer than usual: no news waits for its usual deadline.
+    /// Returns whether the request may wait until its idle deadline. It may not if a high watermark or a throttled
+    /// partition is pending.
     pub fn begin_idle_wait(&self) -> bool {
         let mut state = self.state.lock();
         state.is_idle = state.committed.is_empty() && state.throttled.is_none();
@@ -252,7 +256,7 @@ impl FollowerSession {
         self.changed.notify_one();
     }
 
-    /// The next partition that has something.
+    /// Takes the next partition that has something to send.
     pub fn next_ready(&self) -> Option<Waiting> {
         let mut state = self.state.lock();
         loop {
@@ -263,7 +267,7 @@ impl FollowerSession {
         }
     }
 
-    /// Partitions that were held back have waited long enough.
+    /// Marks the throttled partitions as ready if they have waited long enough.
     pub fn release_throttled(&self, now: Instant) {
         let mut state = self.state.lock();
         if let Some((_, keys)) = state.throttled.take_if(|(since, _)| now >= *since + THROTTLED_PAUSE) {
@@ -271,12 +275,12 @@ impl FollowerSession {
         }
     }
 
-    /// A partition that was ready has to wait for the limit of replication.
+    /// Puts back a ready partition that must wait for the replication quota.
     pub fn put_back(&self, waiting: Waiting, now: Instant) {
         let Waiting { partition, fetch, max_bytes, has_readers, .. } = waiting;
         let key = key_of(&partition);
         let mut state = self.state.lock();
-        // The follower may have named it again meanwhile.
+        // The follower may have sent a new position meanwhile.
         if let Entry::Vacant(entry) = state.waiting.entry(key) {
             entry.insert((partition.weak(), fetch, max_bytes));
             if has_readers {
@@ -286,7 +290,7 @@ impl FollowerSession {
         state.throttled.get_or_insert_with(|| (now, Vec::new())).1.push(key);
     }
 
-    /// Partitions whose high watermark has moved and that have nothing else. The follower still waits for them.
+    /// Takes the partitions that have only a new high watermark to send. The follower still waits for them.
     pub fn committed(&self) -> Vec<Waiting> {
         let mut state = self.state.lock();
         state.is_idle = false;
@@ -306,7 +310,7 @@ impl FollowerSession {
         state.streams.remove(key);
     }
 
-    /// The follower has its answer for this fetch. A newer fetch of the partition still needs its own.
+    /// Ends the wait of a fetch that gets its response. A newer fetch of the partition keeps waiting.
     pub fn end_wait(&self, sent: &Waiting) {
         let key = key_of(&sent.partition);
         let mut state = self.state.lock();
@@ -325,7 +329,7 @@ impl FollowerSession {
 /// The followers that wait for one partition.
 #[derive(Debug, Default)]
 pub struct WaitingFollowers {
-    /// Each with the end of its log.
+    /// Each session, with the offset from which it fetches.
     waiting: Mutex<Vec<(Weak<FollowerSession>, Offset)>>,
 }
 
@@ -336,12 +340,12 @@ impl WaitingFollowers {
         waiting.push((Arc::downgrade(session), from));
     }
 
-    /// The log has grown: it is ready for those who have less.
+    /// Marks the partition as ready for the followers that are behind the new log end.
     pub fn on_log_end(&self, partition: &Partition, log_end_offset: Offset) {
         wake_chain::gather(|| self.wake(partition, |from| from < log_end_offset));
     }
 
-    /// Something that every follower must hear of: another leader, another log start, the end.
+    /// Marks the partition as ready for all followers: its leader or its log start has changed, or it was closed.
     pub fn wake_all(&self, partition: &Partition) {
         self.wake(partition, |_| true);
     }
@@ -356,7 +360,7 @@ impl WaitingFollowers {
         });
     }
 
-    /// The high watermark has moved, or the offset below which all replicas have compacted.
+    /// Call it when the high watermark changes, or the offset below which all replicas have compacted.
     pub fn on_offsets_moved(&self, partition: &Partition) {
         for session in self.waiting.lock().iter().filter_map(|(session, _)| session.upgrade()) {
             session.on_high_watermark(key_of(partition));

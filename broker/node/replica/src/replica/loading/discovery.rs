@@ -1,7 +1,9 @@
-//! A start looks for the logs of this broker's partitions: what lies in the log dirs is matched with the metadata.
+//! Finds the logs of this broker's partitions at startup, by matching the directories in the log dirs with the
+//! metadata.
 //!
-//! No log is deleted here: the metadata may be older than the disk. A log that the metadata does not give this broker is renamed to
-//! `-stray`, as `LogManager.loadLog` does. `copies` chooses where a partition has several directories.
+//! No log is deleted here, because the metadata may be older than the disk. A log that the metadata does not assign to
+//! this broker is renamed to `-stray`, as `LogManager.loadLog` does. `duplicates` decides if a partition has several
+//! directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,7 +26,7 @@ use crate::replica::{Opening, Replicas, StartupLog};
 /// Topic id and index.
 pub(in crate::replica) type Key = (Uuid, i32);
 
-/// What the log dirs hold of the partitions that the metadata knows.
+/// The directories of the partitions that the metadata knows.
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Found {
     /// The log dir of each log.
@@ -33,7 +35,7 @@ pub(in crate::replica) struct Found {
     pub(in crate::replica) strays: BTreeMap<Key, PartitionDir>,
     /// Copies in the log dirs that partitions were moving to.
     pub(super) moving: BTreeMap<Key, (usize, PartitionDir)>,
-    /// Partitions that have left the log dir where this is, for one that is not found.
+    /// The old directories of partitions that moved to another log dir, where their log is not found.
     left_over: BTreeMap<Key, PartitionDir>,
 }
 
@@ -56,7 +58,7 @@ fn warn_of_unknown_directory(directory: &PartitionDir) {
 }
 
 impl Replicas {
-    /// Matches what lies in the log dirs with the metadata, by name and topic id.
+    /// Matches the directories in the log dirs with the metadata, by name and topic id.
     pub(super) fn find_logs(&self, image: &MetadataImage) -> Found {
         let mut found = Found::default();
         let mut candidates = Candidates::default();
@@ -76,7 +78,8 @@ impl Replicas {
             self.resolve_interrupted_move(image, key, (log_dir, copy), &mut found);
         }
 
-        // A log that has left for another log dir stays while an election counts on it, and the other one is not found.
+        // Keep the old directory of a moved log if an election counts on this replica and the new directory is not
+        // found.
         for (key, log_dir, directory) in candidates.left_over {
             let registration = image.topics.partition_by_id(key.0, key.1);
             let is_needed = registration.is_some_and(|registration| registration.counts_on(self.host.id));
@@ -166,7 +169,8 @@ impl Replicas {
         }
     }
 
-    /// The log dirs whose checkpoints list partitions that are not there: the last run ended between the two.
+    /// The log dirs whose checkpoints list partitions without a log: the last run ended after a removal and before the
+    /// next checkpoint.
     pub(in crate::replica) fn with_outdated_checkpoints(&self, work: &BTreeMap<usize, Vec<StartupLog>>) -> Vec<usize> {
         let lists_missing = |log_dir: &usize| {
             let there = work.get(log_dir).into_iter().flatten().filter(|(.., opening)| *opening == Opening::Existing);
@@ -176,7 +180,7 @@ impl Replicas {
         (0..self.directories.len()).filter(lists_missing).collect()
     }
 
-    /// In which log dir each partition is opened or created, as the start found them. Says which are missing.
+    /// Groups this broker's partitions by the log dir in which they are to be opened or created. Logs the missing ones.
     pub(super) fn assign_log_dirs(&self, image: &MetadataImage, found: &Found) -> BTreeMap<usize, Vec<StartupLog>> {
         let mut logs: BTreeMap<usize, Vec<_>> = BTreeMap::new();
         let mut renamed = BTreeSet::new();
@@ -222,7 +226,8 @@ impl Replicas {
         logs
     }
 
-    /// Where the log of a partition that was not found is to be created; `None` if it must not be yet.
+    /// Chooses the log dir in which to create a log that was not found. Returns `None` if the log must not be created
+    /// yet.
     fn log_dir_for_missing_log(
         &self,
         topic: &TopicImage,
@@ -303,7 +308,7 @@ impl Replicas {
     }
 }
 
-/// Gives every `-stray` directory its name back, unless something has that name. For a POSIX shell.
+/// A POSIX shell command that restores the name of every `-stray` directory, unless that name is in use.
 fn restore_strays_command(log_dir: &Path) -> String {
     let quoted = log_dir.to_string_lossy().replace('\'', r"'\''");
     format!(r#"cd '{quoted}' && for dir in *-stray; do [ -e "${{dir%.*}}" ] || mv "$dir" "${{dir%.*}}"; done"#)

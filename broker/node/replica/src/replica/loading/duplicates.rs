@@ -1,6 +1,6 @@
-//! What a start does with directories that are not where the metadata expects them: a partition that lies twice, the copy of a move
-//! without its log, and the logs of a disk that has returned. The log dir that the metadata names decides, and nothing that may be a
-//! last copy is removed.
+//! Handles directories that are not where the metadata expects them at startup: a partition in several log dirs, the
+//! copy of a move without its log, and the logs of a disk that has returned. The log dir in the metadata decides, and
+//! nothing that may be a last copy is removed.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use super::discovery::{Found, Key};
 use crate::replica::Replicas;
 
 impl Replicas {
-    /// Takes the only directory of a partition for its log, or the one in the assigned log dir. The others are set aside.
+    /// Chooses a partition's log: its only directory, or the one in the assigned log dir. The other directories are
+    /// quarantined.
     pub(super) fn choose_log(
         &self,
         image: &MetadataImage,
@@ -39,7 +40,7 @@ impl Replicas {
         }
     }
 
-    /// Decides about the copy of a move that a stop has interrupted.
+    /// Decides what to do with the copy of a move that a shutdown has interrupted.
     pub(super) fn resolve_interrupted_move(
         &self,
         image: &MetadataImage,
@@ -47,7 +48,8 @@ impl Replicas {
         (log_dir, copy): (usize, PartitionDir),
         found: &mut Found,
     ) {
-        // Kafka names the new log dir when the copy has caught up, and renames it afterwards. Our copies have a note until then.
+        // Kafka assigns the new log dir in the metadata when the copy has caught up, and renames the copy afterwards.
+        // Milena's copies are marked as unfinished until then.
         let is_unfinished = self.directories.is_unfinished(log_dir, &copy);
         let is_whole = !is_unfinished && self.assigned_log_dir(image, key) == Some(log_dir);
         let is_move = !self.directories.is_rebuild(log_dir, &copy);
@@ -94,11 +96,12 @@ impl Replicas {
         }
     }
 
-    /// Reports a loss for the logs of a disk that was away while the broker ran: the metadata assigns them to the log dir that
-    /// stood in for it. They lack what the broker acknowledged meanwhile, so no election may measure other logs by them.
+    /// Marks the logs of a disk as stale if it was absent while the broker ran: the metadata assigns them to the log
+    /// dir that replaced it. They lack the records that the broker acknowledged meanwhile, so no election may compare
+    /// other logs with them.
     ///
-    /// The assignment is corrected at once. So the logs stay stale until their replicas are in sync. An earlier run has found the
-    /// log dirs in `known`.
+    /// The assignment is corrected at once, so the logs stay marked until their replicas are in sync. `known` has the
+    /// log dirs that an earlier run found to have returned.
     pub(super) fn mark_returned_logs_stale(&self, image: &MetadataImage, found: &Found, known: &BTreeSet<usize>) {
         let shared =
             || found.logs.iter().filter(|(key, _)| registration(image, **key).is_some_and(|it| it.replicas.len() > 1));

@@ -1,7 +1,9 @@
-//! A partition that the metadata gives this broker and whose log is in no log dir: may an empty log take its place? Pure.
+//! Decides whether an empty log may replace a log that the metadata assigns to this broker, but that is in no log dir.
+//! Pure.
 //!
-//! Kafka always creates one. An empty log that leads makes its followers truncate theirs, so here it is created only when it cannot
-//! lead, or when no other replica exists. Until then the missing log is itself the note of the loss, and no crash erases that.
+//! Kafka always creates an empty log. But a leader with an empty log makes its followers truncate their logs. So Milena
+//! creates one only if the replica cannot lead, or if no other replica exists. Until then the missing log itself is the
+//! record of the loss, and no crash erases it.
 
 use milena_metadata::PartitionRegistration;
 use milena_metadata::log_report::Loss;
@@ -9,15 +11,16 @@ use milena_metadata::log_report::Loss;
 /// What is known of a partition without a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Evidence {
-    /// Where the metadata has it.
+    /// The log dir that the metadata assigns.
     pub(in crate::replica) assigned: Assigned,
     /// A log dir is offline: the log may be there.
     pub(in crate::replica) any_offline: bool,
-    /// A checkpoint lists it: it had a log.
+    /// A checkpoint lists the partition, so it had a log.
     pub(in crate::replica) is_checkpointed: bool,
     /// The partition's other replicas.
     pub(in crate::replica) others: Others,
-    /// A directory of the partition lies under another name: `-stray`, or left by a move to a log dir that is not found.
+    /// The partition has a directory with another name: `-stray`, or left by a move to a log dir where the log is not
+    /// found.
     pub(super) is_renamed: bool,
     /// A reassignment is adding this replica, and no election counts on it yet. A renamed log is from an earlier assignment.
     pub(in crate::replica) is_new: bool,
@@ -26,22 +29,23 @@ pub(super) struct Evidence {
 /// The log dir that the metadata names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::replica) enum Assigned {
-    /// None yet: this broker was to choose one. Or its log has failed there.
+    /// No log dir is assigned: this broker had not chosen one yet, or the log has failed.
     Nowhere,
-    /// One that is online.
+    /// An online log dir.
     Online(usize),
-    /// None of those that are online: it has failed, or another disk is in its place.
+    /// A log dir that is not online: it has failed, or another disk has replaced it.
     Elsewhere,
 }
 
 /// The other replicas of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::replica) enum Others {
-    /// There is none.
+    /// This is the only replica.
     None,
-    /// Some are in sync, and this replica is neither in sync nor eligible: it must copy their records before it can lead.
+    /// Some replicas are in sync, and this replica is neither in sync nor eligible. It must copy their records before
+    /// it can lead.
     InSync,
-    /// They may have records, and this replica could be elected before it has copied them.
+    /// Other replicas may have records, and this replica could be elected before it has copied them.
     Undecided,
 }
 
@@ -58,20 +62,21 @@ impl Others {
     }
 }
 
-/// What to do about it.
+/// What to do about a missing log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::replica) enum Verdict {
     /// The only replica never had a log: the crash came between its creation in the metadata and its creation on the disk.
     New,
-    /// The log of the only replica is gone. An empty one takes its place, as in Kafka, and the operator must know.
+    /// The log of the only replica is gone. An empty log replaces it, as in Kafka, and the operator is told.
     Lost,
     /// An empty log is created and copies the records of the other replicas.
     Copied(Loss),
     /// The replica reports its loss. It gets a log when the partition has a leader.
     Waits(Loss),
-    /// Its records lie under another name, so it cannot report a loss. It gets a log when another replica leads.
+    /// The records are in a renamed directory, so the replica cannot report a loss. It gets a log when another replica
+    /// leads.
     Renamed,
-    /// Its log may be in a log dir that is offline.
+    /// The log may be in an offline log dir.
     Offline,
 }
 

@@ -1,4 +1,5 @@
-//! Opens or creates the log of one partition, and those of all partitions at a start. `creation` decides it for a running broker.
+//! Opens or creates the log of one partition, and all logs at startup. `creation` decides which logs a running broker
+//! opens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::replica::partition::{Partition, in_phase, mirror_phase};
 use crate::replica::{Opening, Replicas, StartupLog, case_folded, lead_or_follow};
 
 impl Replicas {
-    /// Opens the logs of a start.
+    /// Opens all logs at startup.
     pub(in crate::replica) fn load(&self, now: Timestamp) {
         let image = self.image();
         self.directories.begin();
@@ -114,7 +115,7 @@ impl Replicas {
         }
     }
 
-    /// A log could not be opened or created. Answers whether it lacks only room.
+    /// Logs why a log could not be opened or created. Returns whether the cause is a full disk.
     pub(in crate::replica) fn on_failure(&self, topic: &TopicImage, index: i32, error: &StorageError) -> bool {
         let name = &topic.name;
         if let StorageError::Disk(error) = error {
@@ -122,7 +123,7 @@ impl Replicas {
         }
         match error {
             StorageError::Disk(error) if error.is_full() => {
-                // It is tried every second: the first time is enough to say so.
+                // The log is retried every second, so report only the first failure.
                 if !self.pending_logs.lock().contains_key(&(topic.id, index)) {
                     tracing::error!(
                         target: "kafka.log.LogManager",
@@ -198,7 +199,8 @@ impl Replicas {
                     );
                 }
 
-                // Kafka's controller compares no logs. It would elect this one, and the others would truncate theirs.
+                // Kafka's controller does not compare logs. It would elect this replica, and the others would truncate
+                // their logs.
                 let is_shorter = end < stored || (image.is_joined() && opened.has_lost_batches);
                 if is_shorter && !self.host.integrity.of(place, Integrity::has_outdated_high_watermark) {
                     self.host.set_stale(place, Some(Stale::LostLog));
@@ -221,7 +223,7 @@ impl Replicas {
         Ok(Partition::new(&self.host, topic.id, log_dir, opened, replication))
     }
 
-    /// Notes what recovery has found in a log, and has its known corruption checked again.
+    /// Records the defects that recovery has found in a log, and schedules a new check of its known corruption.
     fn record_findings(
         &self,
         place: super::discovery::Key,
@@ -292,7 +294,8 @@ impl Replicas {
     }
 }
 
-/// Takes out the new logs whose names differ from another log's only in case. Two threads could both claim their directory.
+/// Removes and returns the new logs whose names differ from another log's only in case. Two threads could claim the
+/// same directory.
 fn take_case_conflicts(logs: &mut Vec<StartupLog>) -> Vec<StartupLog> {
     let name = |(topic, index, _): &StartupLog| case_folded(&topic.name, *index);
     let mut taken = BTreeSet::new();

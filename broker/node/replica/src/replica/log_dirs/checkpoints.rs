@@ -11,7 +11,8 @@ use super::Directories;
 use crate::replica::partition::Partition;
 
 impl Directories {
-    /// Writes recovery points, high watermarks, log start offsets and how far logs are compacted, for one log dir. Answers whether all are on disk.
+    /// Writes the recovery points, high watermarks, log start offsets and first dirty offsets of one log dir. Returns
+    /// whether all are on disk.
     pub fn write_checkpoints(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
         let bounds = self.write_bounds(log_dir, partitions);
         let high_watermarks =
@@ -21,7 +22,8 @@ impl Directories {
         bounds && high_watermarks
     }
 
-    /// Lists the compacted logs that an operator has copied here. Under another `cleanup.policy` their holes would look like damage.
+    /// Adds the compacted logs that an operator has copied here to the cleaner's checkpoint. Under another
+    /// `cleanup.policy`, their offset gaps would look like corruption.
     pub fn list_copied_logs(&self, partitions: &[Arc<Partition>]) {
         for log_dir in (0..self.len()).filter(|it| self.all[*it].has_unlisted_holes.swap(false, Ordering::Relaxed)) {
             self.write_bounds(log_dir, partitions);
@@ -62,7 +64,7 @@ impl Directories {
             && listed(OffsetCheckpoint::Cleaner) == Some(partition.reader().first_dirty_offset())
     }
 
-    /// Writes one checkpoint file of one log dir. Answers whether it is on disk.
+    /// Writes one checkpoint file of one log dir. Returns whether it is on disk.
     pub fn write_checkpoint(
         &self,
         log_dir: usize,
@@ -76,7 +78,7 @@ impl Directories {
         // Held until the file is written: two writers would use the same temporary file, and the later entries must win.
         let mut checkpointed = self.all[log_dir].checkpointed.lock();
         let arriving = self.arriving.lock().clone();
-        // The caller's list may be older than the end of some.
+        // Some partitions in the caller's list may have been removed since.
         let is_listed = |partition: &&Arc<Partition>| {
             let is_in_log_dir =
                 partition.log_dir() == log_dir || arriving.get(&partition.topic_partition) == Some(&log_dir);
@@ -102,7 +104,7 @@ impl Directories {
         }
         if let Some(Err(error)) = &written {
             if error.is_full() {
-                // The old one stays, which is only older; the next round tries again.
+                // The old checkpoint stays valid, and the next round tries again.
                 tracing::warn!(
                     target: "kafka.log.LogManager",
                     "Cannot write a checkpoint because the disk is full. The broker will retry: {error}"

@@ -1,4 +1,4 @@
-//! The files of logs that are not open: those that a start has refused, and those that have left this broker.
+//! Access to logs that are not open: logs that startup refused to open, and logs that were moved away from this broker.
 
 use std::path::Path;
 
@@ -53,7 +53,7 @@ impl Directories {
         self.with(log_dir, |dir| dir.prepare_rebuild(name, &offsets, high_watermark));
     }
 
-    /// Creates an empty file in a directory of a log dir, durably. Returns whether that has worked.
+    /// Durably creates an empty file in a directory of a log dir. Returns whether that succeeded.
     pub(in crate::replica) fn create_marker(&self, log_dir: usize, dir: &Path, name: &str) -> bool {
         let create = |it: &LogDir| it.disk().open(&dir.join(name), Open::Create).and_then(|_| it.disk().sync_dir(dir));
         self.with(log_dir, create).is_some_and(|created| created.is_ok())

@@ -1,7 +1,8 @@
 //! The workers of one log dir, which sync its logs and write them back. `queue` decides in which order.
 //!
-//! Each sync ends on its own, and appends that arrive during one share the next. When the last idle worker takes a job, it
-//! starts another worker. Idle workers do not exit. On a simulated node, disk jobs take the place of the workers.
+//! Each sync completes independently, and appends that arrive during a sync share the next one. When the last idle
+//! worker takes a job, it starts another worker. Idle workers do not exit. On a simulated node, disk jobs replace the
+//! workers.
 
 mod queue;
 
@@ -20,7 +21,7 @@ use queue::{Queue, WORKERS_MAX};
 
 /// A log that can be synced by a thread that may wait for the disk.
 pub trait Commit: Send + Sync + std::fmt::Debug {
-    /// Does what the log has asked for, and tells those who wait. Returns whether that included a sync.
+    /// Runs the requested sync or write-back, and notifies the waiters. Returns whether that included a sync.
     fn commit(&self, need: Need, now: Timestamp) -> bool;
 }
 
@@ -29,7 +30,8 @@ struct State {
     queue: Queue<Weak<dyn Commit>>,
     workers: Vec<JoinHandle<()>>,
     idle_count: usize,
-    /// A worker was woken or started, and has not looked at the queue yet. It calls the next one if it leaves a job there.
+    /// A worker was woken or started, and has not checked the queue yet. If it leaves a job in the queue, it wakes the
+    /// next worker.
     is_worker_coming: bool,
     stopped: bool,
 }
@@ -41,7 +43,7 @@ pub struct Committer {
     filled: Condvar,
     log_dir: usize,
     env: Env,
-    /// How long the sync of one log has taken.
+    /// The durations of single syncs.
     pub durations: Histogram,
 }
 
@@ -58,7 +60,7 @@ impl Committer {
         Ok(committer)
     }
 
-    /// Asks for a job for this log. The job covers what the log has when it begins.
+    /// Requests a job for this log. The job covers all data that the log has when the job begins.
     pub fn request(self: &Arc<Self>, log: &Weak<dyn Commit>, need: Need) {
         let mut state = self.state.lock();
         // The queue holds the `Weak`, so no other log can get this address.
@@ -72,7 +74,8 @@ impl Committer {
         self.state.lock().queue.has_progressed()
     }
 
-    /// Ends the workers, and does the syncs that are still asked for. It drops write-backs, because closing a log syncs it.
+    /// Stops the workers, and runs the syncs that are still requested. It drops write-backs, because closing a log
+    /// syncs it.
     pub fn stop(&self) {
         let workers = {
             let mut state = self.state.lock();
@@ -117,7 +120,8 @@ impl Committer {
                 state.is_worker_coming = false;
                 continue;
             };
-            // Only workers start workers: a thread inherits its priority, and the cleaner's is low. If the system refuses one, jobs wait.
+            // Only workers start workers, because a thread inherits its priority, and the cleaner's priority is low. If
+            // the system refuses a new thread, jobs wait.
             if state.idle_count == 0 && !state.is_worker_coming && state.workers.len() < WORKERS_MAX {
                 _ = self.start_worker(&mut state);
             }

@@ -1,14 +1,14 @@
-//! Files that wait for `file.delete.delay.ms`, for those who still read them.
+//! Files whose deletion waits for `file.delete.delay.ms`, because reads may still use them.
 //!
-//! The delay is counted on the steady clock, from the first look at the file on: a wall clock that is set forward removes
-//! nothing early, one that is set back keeps nothing.
+//! The delay runs on the monotonic clock, from the first check of the file. So a change of the wall clock neither
+//! shortens nor extends it.
 
 use std::time::Duration;
 
 use milena_storage::ScheduledDeletion;
 use parking_lot::Mutex;
 
-/// The files of all log dirs.
+/// The scheduled deletions of all log dirs.
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Deletions {
     waiting: Mutex<Vec<Waiting>>,
@@ -18,12 +18,12 @@ pub(in crate::replica) struct Deletions {
 struct Waiting {
     log_dir: usize,
     deletion: ScheduledDeletion,
-    /// `None` until the clock has been looked at.
+    /// `None` until the first check.
     due: Option<Duration>,
 }
 
 impl Deletions {
-    /// Remembers files of this log dir.
+    /// Schedules a deletion in this log dir.
     pub(in crate::replica) fn add(&self, log_dir: usize, deletion: ScheduledDeletion) {
         self.waiting.lock().push(Waiting { log_dir, deletion, due: None });
     }
@@ -32,7 +32,7 @@ impl Deletions {
         self.waiting.lock().is_empty()
     }
 
-    /// Takes the deletions of a log dir whose time has come, or all if it is full. `now` is the steady clock.
+    /// Takes the deletions of a log dir that are due, or all of them if it is full. `now` is the monotonic clock.
     pub(in crate::replica) fn take_due(&self, log_dir: usize, now: Duration, is_full: bool) -> Vec<ScheduledDeletion> {
         let mut waiting = self.waiting.lock();
         let due = waiting.extract_if(.., |waiting| {

@@ -1,7 +1,7 @@
-//! Log dirs that hang: a write, or a sync or seek that an acknowledgement waits for, blocks without an error.
+//! Detects hung log dirs: a write blocks without an error, or a sync or seek that an acknowledgement waits for does.
 //!
-//! Such a log dir is not offline. Its replicas leave the in-sync replicas wherever others remain (`placement`), it takes no new
-//! partitions, and changes of the metadata do not wait for it (`catching_up`). All that ends when the disk answers again.
+//! A hung log dir is not offline. Its replicas leave the ISR wherever other replicas remain (`placement`), it takes no
+//! new partitions, and metadata changes do not wait for it (`catching_up`). All this ends when the disk responds again.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,32 +14,35 @@ use tokio::time::sleep;
 use crate::readers::{Readers, Unresponsive};
 use crate::replica::Replicas;
 
-/// Maximum time between two looks at the log dirs, and the minimum number of looks until one hangs.
+/// Maximum time between two checks of the log dirs, and the minimum number of checks before a log dir counts as hung.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECKS_MIN: u32 = 4;
 /// Threads that may write to one log dir on behalf of tasks. The runtime has 512 for all purposes.
 const THREADS_MAX: usize = 32;
-/// Rows of each [`ApplyKind`] that the tasks of all fetchers apply to one log dir at once. Together they leave threads for producers.
+/// Maximum partition responses of each [`ApplyKind`] that all fetchers apply to one log dir concurrently. The limits
+/// leave threads for producers.
 const APPLY_TASKS_MAX: usize = 12;
 /// How long a read of a hanging log dir may take. Some volumes block only writes.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a row of a Fetch response does to a follower's log. Each kind has its own queue, so that no append waits behind syncs.
+/// What a partition response does to a follower's log. Each kind has its own queue, so that no append waits behind
+/// syncs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ApplyKind {
     Append,
-    /// It also syncs, truncates or moves the log start.
+    /// The response also causes a sync, a truncation or a move of the log start.
     Sync,
 }
 
 /// The work that one log dir has to do, and whether it hangs.
 #[derive(Debug)]
 pub struct Progress {
-    /// Writes under way, in two groups. New ones join the open group; the other one is opened when it is empty.
+    /// The number of running writes, in two groups. New writes join the open group. The other group is opened when it
+    /// is empty.
     writes: [AtomicU32; 2],
     open_group: AtomicUsize,
     threads: Semaphore,
-    /// Apart from `threads`, so that a write never waits for cold reads.
+    /// Separate from `threads`, so that a write never waits for cold reads.
     pub(crate) readers: Arc<Readers>,
     /// By [`ApplyKind`].
     apply_permits: [Semaphore; 2],
@@ -47,7 +50,7 @@ pub struct Progress {
     has_begun_to_hang: Notify,
 }
 
-/// A write that is under way until this is dropped.
+/// A write counts as running until this is dropped.
 #[derive(Debug)]
 pub(in crate::replica) struct Write<'a>(&'a AtomicU32);
 
@@ -101,7 +104,7 @@ impl Progress {
         }
     }
 
-    /// Waits until one more task may apply such a row. Cancel-safe.
+    /// Waits until one more task may apply a partition response of this kind. Cancel-safe.
     pub(crate) async fn apply_permit(&self, kind: ApplyKind) -> SemaphorePermit<'_> {
         self.apply_permits[kind as usize].acquire().await.expect("the semaphore is never closed")
     }
@@ -122,7 +125,8 @@ impl Progress {
         }
     }
 
-    /// Whether the oldest writes have ended. After two such answers, all have ended that began before the first.
+    /// Whether the oldest writes have ended. After it has returned true twice, all writes that began before the first
+    /// time have ended.
     fn has_progressed(&self) -> bool {
         let closed = 1 - self.open_group.load(Ordering::Relaxed);
         let is_empty = self.writes[closed].load(Ordering::Relaxed) == 0;
@@ -133,16 +137,16 @@ impl Progress {
     }
 }
 
-/// Judges one log dir. It counts looks and not time, so a process that stood still does not blame its disk. Pure.
+/// Decides whether one log dir hangs. It counts checks and not time, so a paused process does not blame its disk. Pure.
 #[derive(Debug, Clone, Default)]
 struct HangDetector {
     stalled_checks: u32,
-    /// How often the log dir must still move on until it no longer hangs.
+    /// How many more checks must find progress before the log dir no longer counts as hung.
     checks_until_recovered: u32,
 }
 
 impl HangDetector {
-    /// Whether the log dir hangs after this look.
+    /// Records one check, and returns whether the log dir hangs.
     fn check(&mut self, has_progressed: bool, checks_max: u32) -> bool {
         if has_progressed {
             (self.stalled_checks, self.checks_until_recovered) = (0, self.checks_until_recovered.saturating_sub(1));
@@ -155,7 +159,8 @@ impl HangDetector {
     }
 }
 
-/// Watches the log dirs until `stop` turns true. One hangs after `timeout` without progress. Owned by `Broker`.
+/// Watches the log dirs until `stop` turns true. A log dir counts as hung after `timeout` without progress. Owned by
+/// `Broker`.
 pub async fn watch(replicas: Arc<Replicas>, timeout: Duration, mut stop: watch::Receiver<bool>) {
     let (host, interval) = (replicas.host(), CHECK_INTERVAL.min(timeout / CHECKS_MIN));
     let checks_max = timeout.div_duration_f32(interval) as u32;

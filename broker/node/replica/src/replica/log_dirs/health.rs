@@ -1,5 +1,5 @@
-//! Whether a log dir serves. Any of its partitions may be the first to find out that it does not; with the last log dir
-//! the broker ends, and with the one that holds the metadata log, as in Kafka.
+//! Whether a log dir is online. Any of its partitions may be the first to detect a failure. As in Kafka, the broker
+//! shuts down when the last log dir fails, or the one with the metadata log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,31 +8,31 @@ use tokio::sync::{Notify, watch};
 
 use super::hang_detection::Progress;
 
-/// Which log dirs serve, all told.
+/// The combined state of all log dirs.
 #[derive(Debug, Clone, Default)]
 struct State {
     online: usize,
-    /// Why the broker cannot go on.
+    /// Why the broker must shut down.
     lost: Option<String>,
 }
 
-/// The log dirs together: who waits for a failure waits here.
+/// Reports failures and full disks of all log dirs.
 #[derive(Debug, Clone)]
 pub struct Online {
     state: watch::Sender<State>,
     space_needed: Arc<Notify>,
-    /// Appends that found no room, ever.
+    /// The total number of appends that failed for lack of disk space.
     refused: Arc<AtomicU64>,
 }
 
 impl Online {
-    /// So many of them serve at first.
+    /// `log_dirs` is the number of log dirs that are online at first.
     pub fn new(log_dirs: usize) -> Self {
         let state = watch::Sender::new(State { online: log_dirs, lost: None });
         Self { state, space_needed: Arc::default(), refused: Arc::default() }
     }
 
-    /// Waits until the broker cannot go on, and says why. Cancel-safe.
+    /// Waits until the broker must shut down, and returns the reason. Cancel-safe.
     pub async fn lost(&self) -> String {
         let mut state = self.state.subscribe();
         // The sender lives as long as we do, so waiting cannot fail.
@@ -40,17 +40,17 @@ impl Online {
         lost.ok().and_then(|state| state.lost.clone()).unwrap_or_default()
     }
 
-    /// Tells of every failure from now on.
+    /// Subscribes to future log dir failures.
     pub fn failures(&self) -> Failures {
         Failures(self.state.subscribe())
     }
 
-    /// Waits until an append finds no room. Cancel-safe.
+    /// Waits until an append fails for lack of disk space. Cancel-safe.
     pub async fn space_needed(&self) {
         self.space_needed.notified().await;
     }
 
-    /// How many appends have found no room so far.
+    /// How many appends have failed for lack of disk space.
     pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
@@ -63,7 +63,7 @@ pub struct Failures(watch::Receiver<State>);
 impl Failures {
     /// Waits for the next failure. Cancel-safe.
     pub async fn next(&mut self) {
-        // The sender lives in each log dir's health, and with it whoever waits here.
+        // Each log dir's `Health` owns the sender, and lives as long as the caller.
         let _ = self.0.changed().await;
     }
 }
@@ -71,18 +71,19 @@ impl Failures {
 /// The state of one log dir, shared with its partitions.
 #[derive(Debug)]
 pub struct Health {
-    /// Whether it hangs.
+    /// Whether the log dir hangs.
     pub progress: Progress,
     failed: AtomicBool,
-    /// The last append found no room.
+    /// The last append failed for lack of disk space.
     full: AtomicBool,
     online: Online,
-    /// Why the broker cannot go on without this one.
+    /// Set if the broker must shut down when this log dir fails.
     fatal_message: Option<String>,
 }
 
 impl Health {
-    /// A log dir that serves, one of those counted by `online`. `fatal_message`: what to say when the broker ends with it.
+    /// An online log dir, which `online` counts. If `fatal_message` is set, a failure shuts the broker down with that
+    /// message.
     pub fn new(online: &Online, fatal_message: Option<String>) -> Self {
         Self {
             progress: Progress::default(),
@@ -93,7 +94,7 @@ impl Health {
         }
     }
 
-    /// A log dir that could not be used at the start, and is not counted.
+    /// A log dir that was unusable at startup, and is not counted.
     pub fn unusable(online: &Online) -> Self {
         Self { failed: true.into(), ..Self::new(online, None) }
     }
@@ -103,24 +104,26 @@ impl Health {
         self.failed.load(Ordering::Acquire)
     }
 
-    /// Whether the last append found no room. Reads and deletions go on, and so do appends when there is some.
+    /// Whether the last append failed for lack of disk space. Reads and deletions continue, and appends do when there
+    /// is space.
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
     }
 
-    /// An append found no room: retention is asked to make some. True for the first who says so.
+    /// Records that an append failed for lack of disk space, and wakes retention. Returns true if the log dir was not
+    /// marked as full.
     pub fn note_full(&self) -> bool {
         self.online.refused.fetch_add(1, Ordering::Relaxed);
         self.online.space_needed.notify_one();
         !self.full.swap(true, Ordering::Relaxed)
     }
 
-    /// An append found room. True for the first one after [`Health::note_full`].
+    /// Records a successful append. Returns true for the first one after [`Health::note_full`].
     pub fn note_space_available(&self) -> bool {
         self.is_full() && self.full.swap(false, Ordering::Relaxed)
     }
 
-    /// Its disk has failed, and is not tried again. True for the first who says so.
+    /// Marks the disk as failed; it is not tried again. Returns true for the first call.
     pub fn fail(&self) -> bool {
         let is_first = !self.failed.swap(true, Ordering::AcqRel);
         if is_first {

@@ -1,7 +1,8 @@
-//! Which partitions move to another log dir of this broker, and how a move begins, is given up and ends (KIP-113).
+//! Starts, cancels and finishes the moves of partitions between this broker's log dirs (KIP-113).
 //!
-//! A move is a copy in the other log dir that follows the log until it takes the log's place. Its directory is what a start knows of it. Who copies, and when,
-//! is in `maintenance::moves`. Source: `ReplicaManager.alterReplicaLogDirs`, `LogManager.maybeUpdatePreferredLogDir`.
+//! A move creates a copy in the target log dir, which follows the log until it replaces the log. After a restart, the
+//! copy's directory is the only record of the move. `maintenance::moves` does the copying. Source:
+//! `ReplicaManager.alterReplicaLogDirs`, `LogManager.maybeUpdatePreferredLogDir`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use uuid::Uuid;
 use crate::replica::Replicas;
 use crate::replica::partition::{AccessError, Partition};
 
-/// Longest name of a directory.
+/// Maximum length of a directory name.
 const DIR_NAME_BYTES_MAX: usize = 255;
 /// What `.<32 hex digits>-future` adds to a partition's name.
 const FUTURE_SUFFIX_BYTES: usize = 40;
@@ -30,19 +31,19 @@ type Key = (Uuid, i32);
 /// Why a partition does not move.
 #[derive(Debug, thiserror::Error)]
 pub enum AlterLogDirError {
-    /// `log.dirs` does not name it.
+    /// The target is not in `log.dirs`.
     #[error("the log dir is not in this broker's log.dirs")]
     LogDirNotFound,
-    /// With the id of the move its directory's name would be too long.
+    /// The name of the `-future` directory would be too long.
     #[error("the topic's name is too long for a move between log dirs")]
     NameTooLong,
-    /// It takes no new partitions (KIP-1066).
+    /// The target takes no new partitions (KIP-1066).
     #[error("the log dir is cordoned")]
     Cordoned,
-    /// It has failed or hangs, or the copy cannot be made there.
+    /// The target has failed or hangs, or the copy cannot be created there.
     #[error("the log dir is offline")]
     Offline,
-    /// The partition is not here, or not yet.
+    /// The partition is not available on this broker, or not yet.
     #[error(transparent)]
     Partition(#[from] AccessError),
 }
@@ -51,16 +52,16 @@ pub enum AlterLogDirError {
 #[derive(Debug, Default)]
 pub struct Moves {
     all: Mutex<BTreeMap<Key, Arc<Move>>>,
-    /// One request after the other decides where partitions go.
+    /// Serializes the requests that start or cancel moves.
     altering: tokio::sync::Mutex<()>,
     begun: Notify,
 }
 
-/// A partition on its way.
+/// The move of one partition.
 #[derive(Debug)]
 pub struct Move {
     pub partition: Arc<Partition>,
-    /// Where it goes, by place in `log.dirs`.
+    /// The index of the target in `log.dirs`.
     pub target: usize,
     /// The copy.
     pub replica: Arc<FutureReplica>,
@@ -69,12 +70,12 @@ pub struct Move {
 
 #[derive(Debug)]
 enum State {
-    /// Nobody copies yet.
+    /// No thread has started to copy yet.
     Waiting(Box<FutureLog>),
     Copying,
-    /// Given up; the copier removes the files when it has ended.
+    /// Cancelled. The files are deleted when the copying thread has ended.
     GivenUp(Option<ScheduledDeletion>),
-    /// The copy is the log, or will be at the next start.
+    /// The copy has replaced the log, or will at the next startup.
     Done,
 }
 
@@ -84,15 +85,14 @@ impl Moves {
         self.begun.notified().await;
     }
 
-    /// Every move.
     pub fn all(&self) -> Vec<Arc<Move>> {
         self.all.lock().values().map(Arc::clone).collect()
     }
 
-    /// A move that nobody works on, with its copy: the caller does from now on.
+    /// Takes a waiting move and its copy. The caller must do the copying from now on.
     pub fn take(&self) -> Option<(Arc<Move>, Box<FutureLog>)> {
         self.all.lock().values().find_map(|found| {
-            // Who holds the lock works on the move, or gives it up.
+            // If the lock is busy, another thread is working on the move or cancelling it.
             let mut state = found.state.try_lock()?;
             match std::mem::replace(&mut *state, State::Copying) {
                 State::Waiting(future) => Some((Arc::clone(found), future)),
@@ -118,7 +118,7 @@ fn key(partition: &Partition) -> Key {
 }
 
 impl Move {
-    /// Whether it is to go on.
+    /// Whether the copying should continue.
     pub fn is_wanted(&self) -> bool {
         matches!(*self.state.lock(), State::Copying) && !self.partition.is_retired() && !self.partition.is_offline()
     }
@@ -130,10 +130,10 @@ impl Replicas {
         &self.moves
     }
 
-    /// Lets a partition lie in this log dir: begins a move, or gives one up that goes elsewhere.
+    /// Moves a partition to this log dir. Cancels a move of the partition to another log dir.
     ///
     /// # Errors
-    /// [`AlterLogDirError`]. A partition that is not here yet is created there.
+    /// [`AlterLogDirError`]. A partition that is not on this broker yet will be created in this log dir.
     pub async fn alter_log_dir(&self, name: &TopicPartition, log_dir: &str) -> Result<(), AlterLogDirError> {
         if name.to_string().len() + FUTURE_SUFFIX_BYTES > DIR_NAME_BYTES_MAX {
             return Err(AlterLogDirError::NameTooLong);
@@ -157,7 +157,7 @@ impl Replicas {
         crate::env::blocking(|| self.move_to(name, target))
     }
 
-    /// Blocks for the disks.
+    /// Blocks on disk I/O.
     fn move_to(&self, name: &TopicPartition, target: usize) -> Result<(), AlterLogDirError> {
         let partition = match self.by_name(name) {
             Err(error @ (AccessError::NotLeader | AccessError::Deleted)) => {
@@ -173,7 +173,7 @@ impl Replicas {
             }
             self.give_up(&current_move);
         }
-        // Only now is it sure where it lies.
+        // The partition's log dir is certain only after the other move has ended.
         if partition.log_dir() == target {
             return Ok(());
         }
@@ -201,7 +201,8 @@ impl Replicas {
         Some(())
     }
 
-    /// Ends a move and lets its copy go; nothing happens if it is done. Waits for the last moment of a move, which is short.
+    /// Cancels a move and discards its copy, unless the move is done. Waits if the move is in its final step, which is
+    /// short.
     pub fn give_up(&self, ended: &Arc<Move>) {
         let mut state = ended.state.lock();
         if !matches!(*state, State::Done | State::GivenUp(_)) {
@@ -223,7 +224,7 @@ impl Replicas {
         self.moves.forget(ended);
     }
 
-    /// The copier has ended, whatever the reason.
+    /// Call it when the copying thread has ended, for any reason.
     pub fn copier_ended(&self, ended: &Arc<Move>) {
         if let State::GivenUp(deletion) = &mut *ended.state.lock()
             && let Some(deletion) = deletion.take()
@@ -232,8 +233,8 @@ impl Replicas {
         }
     }
 
-    /// Lets the copy take the log's place if it is as good as whole. The checkpoints of the new log dir list the log before that: they say what a start must
-    /// know of it. False if the copy has to catch up first.
+    /// Replaces the log with the copy if the copy is almost complete. Returns false if the copy must catch up first.
+    /// Before the replacement, the log is listed in the target's checkpoints, because a startup needs these entries.
     pub async fn finish_move(
         &self,
         finished: &Arc<Move>,
@@ -262,7 +263,7 @@ impl Replicas {
                     partition.set_log_dir(*target);
                     *state = State::Done;
                 }
-                // It failed between the two names: the copy may be all that the next start finds.
+                // The move failed between the two renames, so the next startup may find only the copy.
                 Err(_) if log.is_offline() && !partition.is_retired() => *state = State::Done,
                 _ => {}
             }
@@ -279,7 +280,7 @@ impl Replicas {
         Ok(true)
     }
 
-    /// Goes on with the moves that the last stop interrupted.
+    /// Resumes the moves that the last shutdown interrupted.
     pub(in crate::replica) fn resume_moves(&self, interrupted: BTreeMap<Key, (usize, PartitionDir)>) {
         for ((topic_id, index), (target, copy)) in interrupted {
             // While its log cannot be opened, the copy may be all that is left of it.

@@ -1,4 +1,4 @@
-//! Sets logs aside, and counts what lies aside in each log dir.
+//! Quarantines logs, and counts the quarantined data in each log dir.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::{Directories, Directory};
 
 impl Directory {
-    /// The number and the bytes of the directories and files that lie aside, as last counted.
+    /// The number and total size of the quarantined directories and files, as last counted.
     pub fn quarantined(&self) -> (usize, u64) {
         *self.quarantined_size.lock()
     }
@@ -25,7 +25,7 @@ impl Directory {
         self.kept.lock().clone()
     }
 
-    /// Whether something may have been set aside since the last count.
+    /// Whether something may have been quarantined since the last count.
     pub fn has_new_quarantined(&self) -> bool {
         self.has_new_quarantined.load(Ordering::Relaxed)
     }
@@ -36,7 +36,8 @@ impl Directory {
 }
 
 impl Directories {
-    /// Renames the log of a partition that the metadata does not give this broker to `-stray`, and notes `own_from` there.
+    /// Renames a log that the metadata does not assign to this broker to `-stray`, and stores `own_from` in its
+    /// directory.
     pub fn quarantine(&self, log_dir: usize, partition: &TopicPartition, own_from: Option<Offset>) {
         let Some(path) = self.with(log_dir, |dir| dir.partition_path(partition)) else { return };
         let Some(path) = self.rename_to_stray(log_dir, &path, partition) else { return };
@@ -57,8 +58,8 @@ impl Directories {
         }
     }
 
-    /// Sets aside whatever has a partition's name, unless it belongs to another live topic. On a file system that ignores case,
-    /// `Orders-0` names the directory of `orders-0`.
+    /// Quarantines the file or directory that has a partition's name, unless it belongs to another live topic. On a
+    /// file system that ignores case, `Orders-0` names the directory of `orders-0`.
     pub(super) fn free_name(
         &self,
         (log_dir, dir): (usize, &LogDir),
@@ -106,7 +107,7 @@ impl Directories {
         reason: &str,
         is_alarm: bool,
     ) {
-        // Without room for the note, the reason is only in the log of the broker.
+        // If there is no disk space for the reason, only the broker's log has it.
         _ = self.with(log_dir, |dir| quarantine::note_reason(&**dir.disk(), path, reason));
         if let Some(path) = self.rename_to_stray(log_dir, path, partition) {
             let path = path.display();
@@ -126,10 +127,10 @@ impl Directories {
         }
     }
 
-    /// Counts what lies aside in a log dir, for [`Directory::quarantined`]. Blocks for the disk.
+    /// Counts the quarantined data in a log dir, for [`Directory::quarantined`]. Blocks on disk I/O.
     pub fn count_quarantined(&self, log_dir: usize) {
         let directory = &self.all[log_dir];
-        // Orders the listing after each rename whose note is cleared here.
+        // The listing must see every rename that set the flag which is cleared here.
         directory.has_new_quarantined.swap(false, Ordering::Acquire);
         if let Some(Ok(found)) = self.with(log_dir, |dir| quarantine::list(&**dir.disk(), dir.path())) {
             *directory.quarantined_size.lock() = (found.len(), found.iter().map(|it| it.bytes).sum());

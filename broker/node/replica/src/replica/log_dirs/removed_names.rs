@@ -1,7 +1,8 @@
 //! The names of removed partitions that the checkpoints of one log dir may still list.
 //!
-//! Entries go by name. After a crash, a new partition with an old name would begin where the old one did, and lose its records. So
-//! the checkpoints are written before such a name is used again. A startup writes them if they list a partition that has no log.
+//! Checkpoint entries are keyed by name. After a crash, a new partition with an old name would start at the old
+//! partition's log start, and lose its records. So the checkpoints are written before such a name is used again.
+//! Startup writes them if they list a partition that has no log.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ const NAMES_MAX: usize = 10_000;
 
 #[derive(Debug)]
 pub(in crate::replica) struct RemovedNames {
-    /// `None` stands for all names. It is never locked while the disk works.
+    /// `None` stands for all names. The lock is never held during disk I/O.
     names: Mutex<Option<BTreeSet<TopicPartition>>>,
     /// Held from the check of a name until the checkpoints are written.
     releasing: Mutex<()>,
@@ -44,7 +45,7 @@ impl RemovedNames {
         is_free || self.purge(write_checkpoints)
     }
 
-    /// Writes the checkpoints, and returns whether that has worked. No log may be created in the log dir meanwhile.
+    /// Writes the checkpoints, and returns whether that succeeded. No log may be created in the log dir meanwhile.
     pub(in crate::replica) fn purge(&self, write_checkpoints: impl FnOnce() -> bool) -> bool {
         // A name that is added during the write may still be in the files.
         *self.names.lock() = Some(BTreeSet::new());

@@ -1,4 +1,4 @@
-//! The size of a log dir's disk. The query blocks while a network volume is away.
+//! The size of a log dir's disk. The query blocks while a network volume is unreachable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use crate::env;
 const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Directories {
-    /// Asks the disk of a log dir on another thread, one query at a time. `None` if it fails or does not respond. Cancel-safe.
+    /// Queries the disk on another thread, one query at a time. Returns `None` if the disk fails or does not respond.
+    /// Cancel-safe.
     pub async fn space(&self, log_dir: usize) -> Option<Space> {
         let directory = &self.all[log_dir];
         if directory.health.progress.hangs() && directory.space_query.available_permits() == 0 {

@@ -1,4 +1,4 @@
-//! A leader's appends, and what follows every append.
+//! A leader's appends, and the steps that follow every append.
 
 use bytes::BytesMut;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
@@ -14,7 +14,7 @@ use crate::metrics::traffic::Counted;
 impl Partition {
     /// Appends records as the leader. The acknowledgement may have to wait: see [`Appended::wait`].
     ///
-    /// Not cancel-safe in the sense of HTTP handlers: a dropped call may still have appended.
+    /// Not cancel-safe: a dropped call may still have appended.
     pub async fn append(
         &self,
         records: BytesMut,
@@ -25,7 +25,8 @@ impl Partition {
         self.append_in(None, None, records, origin, acks, now).await
     }
 
-    /// Appends a coordinator's records, for all in-sync replicas, if this is still the leadership under which it decided them.
+    /// Appends a coordinator's records with `acks=all`, if this broker still leads in the epoch in which the
+    /// coordinator created them.
     pub async fn append_in_term(
         &self,
         leader_epoch: LeaderEpoch,
@@ -36,7 +37,7 @@ impl Partition {
         self.append_in(Some(leader_epoch), None, records, origin, -1, now).await
     }
 
-    /// Appends a client's batch for all in-sync replicas, if the log ends at the offset `at` in this leader epoch.
+    /// Appends a client's batch with `acks=all`, if the log ends at the offset `at` in this leader epoch.
     ///
     /// # Errors
     /// `UnexpectedAppendOffset` if it ends elsewhere; otherwise as [`Partition::append_in_term`].
@@ -50,7 +51,7 @@ impl Partition {
         self.append_in(Some(leader_epoch), Some(at), records, AppendOrigin::Client, -1, now).await
     }
 
-    /// Whether the coordinator must be asked before a transactional batch is appended: see [`Log::begin_verification`].
+    /// Whether the coordinator must verify the transaction before a batch is appended: see [`Log::begin_verification`].
     pub async fn begin_verification(
         &self,
         writer: TransactionalWriter,
@@ -74,8 +75,8 @@ impl Partition {
     ) -> Result<Appended, AppendFailure> {
         self.count(Counted::ProduceRequests, 1);
 
-        // Without the append lock, so that other producers can append at the same time. Errors of the batch are answered
-        // after those of the partition, by `Log::append_prepared`.
+        // Validate without the append lock, so that other producers can append meanwhile. `Log::append_prepared`
+        // returns the batch's errors, so the partition's errors take precedence.
         let prepared =
             self.validate(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
 
@@ -84,7 +85,7 @@ impl Partition {
             drop(locked);
             Box::pin(self.host.mandate.renewed()).await;
             Box::pin(self.host.handovers.finished()).await;
-            // This broker may be the next leader. It must not refuse this batch and then accept the one after it.
+            // This broker may be the next leader. It must not reject this batch and then accept the next one.
             locked = self.lock_to_append(term, acks).await;
         }
         let (mut log, leader_epoch) = locked?;
@@ -114,7 +115,7 @@ impl Partition {
         Ok(Appended { info, wait: wait.and_then(|wait| self.until(wait)) })
     }
 
-    /// The append lock, and the leader epoch in which records may be appended.
+    /// Takes the append lock, and returns the leader epoch in which records may be appended.
     pub(super) async fn lock_to_append(
         &self,
         term: Option<LeaderEpoch>,

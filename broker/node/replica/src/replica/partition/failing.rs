@@ -1,4 +1,5 @@
-//! How a partition goes offline: with its log dir, or alone. A restart brings it back, and so does the healing of its damage.
+//! Takes a partition offline, with its log dir or alone. A restart brings it back online, and so does a repair of its
+//! corruption.
 
 use std::fmt::Display;
 
@@ -11,8 +12,9 @@ use milena_storage::error::CorruptFile;
 use super::{AccessError, Partition, PartitionError};
 
 impl Partition {
-    /// Takes the partition offline, and answers the requests that wait for it. Returns false if it had failed already.
-    /// Use this result, not an earlier [`Partition::is_offline`]: a repair may bring the replica online between the two calls.
+    /// Takes the partition offline, and fails the requests that wait for it. Returns false if it had failed already.
+    /// Use this result, not an earlier [`Partition::is_offline`]: a repair may bring the replica online between the two
+    /// calls.
     pub fn fail(&self) -> bool {
         let is_new = self.end(PartitionCore::on_failed) != Standing::Failed;
         if is_new {
@@ -33,21 +35,23 @@ impl Partition {
         self.fail();
     }
 
-    /// The log holds other bytes than were written. It is neither read nor written until it is healed.
+    /// Takes the partition offline because its log is corrupt. The log is neither read nor written until it is
+    /// repaired.
     pub fn on_corruption(&self, corruption: &CorruptFile) -> PartitionError {
         self.host.on_corrupt_read(self.place(), corruption, self.fail_alone(corruption));
         AccessError::Offline.into()
     }
 
-    /// A bug has shown in the log, its replication, its tier or its coordinator. No record is added or removed any more.
+    /// Takes the partition offline after a bug in its log, replication, tier or coordinator. No record is added or
+    /// removed after that.
     pub fn on_broken_invariant(&self, broken: &BrokenInvariant) -> PartitionError {
         self.host.change_findings(self.place(), |findings| findings.is_offline = false);
         self.fail_alone(broken);
         AccessError::Offline.into()
     }
 
-    /// Lets a replica follow again whose damage is healed. Returns false while the controller does not know of its failure: it
-    /// must not continue a leadership that it has dropped.
+    /// Brings a repaired replica back online as a follower. Returns false until the controller knows of the failure,
+    /// because the replica must not resume a leadership that it has dropped.
     pub(in crate::replica) async fn revive(&self, settings: impl FnOnce(&MetadataImage) -> Settings) -> bool {
         let revive = |log: &mut Log| {
             let (image, id) = (self.host.newest_image(), self.host.id);
@@ -64,7 +68,7 @@ impl Partition {
             *core = PartitionCore::new(id, settings(&image), log.position(), self.high_watermark());
             self.publish(&core);
             drop(core);
-            // Only a new leader writes, and can fail.
+            // Only a new leader writes to the disk, so this cannot fail for a follower.
             _ = self.lead_or_follow(log, known, &image);
             true
         };

@@ -1,4 +1,4 @@
-//! What a follower of a partition asks its leader for, and what an answer does to its log.
+//! The follower's side of a partition: which fetch it sends, and how it applies the response to its log.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,12 +13,12 @@ use milena_storage::{AppendError, Log, Replicated, StorageError};
 
 use super::{AccessError, AppendFailure, Partition, PartitionError};
 
-/// What a leader answered for one partition.
+/// A leader's response for one partition.
 #[derive(Debug, Clone, Copy)]
 pub enum LeaderResponse<'a> {
     /// Batches from the end of this log on, perhaps none.
     Records {
-        /// As the leader has them; the last one may be cut off.
+        /// The batches as the leader stores them. The last one may be incomplete.
         records: &'a [u8],
         /// The leader's high watermark.
         high_watermark: Offset,
@@ -26,10 +26,10 @@ pub enum LeaderResponse<'a> {
         log_start_offset: Offset,
         /// The leader's log has no batch from the fetch offset up to this one.
         gap_end: Offset,
-        /// Every replica has compacted everything below.
+        /// All replicas have compacted their logs up to this offset.
         cleaned_everywhere: Offset,
     },
-    /// The logs differ, or the leader has nothing here.
+    /// The logs diverge, or the leader does not have the fetch offset.
     Other(FetchOutcome),
 }
 
@@ -63,11 +63,12 @@ impl Drop for ExpectedTruncation {
 }
 
 impl Partition {
-    /// The broker to ask, and for what. `None` while this one does not follow, must sync before it says what it has, waits
-    /// for a rebuild, has a log dir that hangs, or must stay out of the ISR.
+    /// The leader's id and the fetch to send to it. Returns `None` while this replica is not a follower, must sync
+    /// before it reports its position, waits for a rebuild, is in a hung log dir, or must stay out of the ISR.
     pub fn next_fetch(&self) -> Option<(i32, FollowerFetch)> {
         let waits = self.repair_state.is_paused.load(Ordering::SeqCst);
-        // Kafka's controller would let a replica into the ISR that it cannot elect, and then elect no other.
+        // Kafka's controller would add a replica to the ISR although it cannot elect it, and would then elect no other
+        // replica.
         let stays_out =
             |it: &Integrity| !it.may_replicate() || (it.needs_repair() && self.host.newest_image().is_joined());
         if waits || self.progress().hangs() || self.host.integrity.of(self.place(), stays_out) {
@@ -76,7 +77,7 @@ impl Partition {
         self.host.with_context(|context| self.core.lock().next_fetch(context))
     }
 
-    /// Whether the leader has committed records that this follower lacks, or has not answered yet.
+    /// Whether the leader has committed records that this follower lacks, or has not responded yet.
     pub fn lags(&self) -> bool {
         self.core.lock().lags()
     }
@@ -86,7 +87,7 @@ impl Partition {
         self.core.lock().lag()
     }
 
-    /// Lets a follower tell its leader how far it has compacted.
+    /// Schedules a fetch, which tells the leader how far this follower has compacted its log.
     pub fn report_compaction(&self) {
         self.host.following.mark_due(self);
     }
@@ -96,7 +97,7 @@ impl Partition {
         self.log.try_lock().ok().map(|log| !records.is_empty() && log.expects_sync_for(records, now))
     }
 
-    /// The leader has answered that its log has only the records before the end of this epoch in common with this one.
+    /// Call it when the leader responds that the two logs diverge after the end of this epoch.
     pub fn expect_truncation(self: &Arc<Self>, leaders: EpochEndOffset) -> ExpectedTruncation {
         let own_end = self.reader.end_offset_for_epoch(leaders.leader_epoch).map_or(Offset::MAX, |own| own.end_offset);
         self.expected_truncation.store(leaders.end_offset.min(own_end).max(0), Ordering::SeqCst);
@@ -110,11 +111,12 @@ impl Partition {
         Some(self.recovery_point().min(limit))
     }
 
-    /// The leader has sent an answer that it read for the position `read_for`. It is dropped unless this log ends there.
-    /// `write_checkpoints` is that of [`Partition::truncate_to`].
+    /// Applies a response that the leader read at the position `read_for`. The response is dropped unless this log ends
+    /// there. For `write_checkpoints`, see [`Partition::truncate_to`].
     ///
     /// # Errors
-    /// Nothing was appended: the records are damaged, the disk refuses them, or the partition must wait (`OffsetNotAvailable`).
+    /// Nothing was appended: the records are corrupt, the write failed, or the partition must wait
+    /// (`OffsetNotAvailable`).
     pub async fn on_fetch_response(
         &self,
         read_for: FetchPosition,

@@ -21,14 +21,14 @@ impl Partition {
         self.tier().is_some_and(has_gap) && !is_eligible()
     }
 
-    /// Whether this log has lost its oldest segments, and a follower would begin anew after them. It would drop its own copy, or
-    /// later lead without them.
+    /// Whether this log has lost its oldest segments, and a follower would restart its log after them. The follower
+    /// would drop its own copy of these records, or later lead without them.
     pub(super) fn must_wait_for_head(&self, fetch: &FollowerFetch) -> bool {
         self.reader.lost_from().is_some() && fetch.fetch_offset <= self.reader.log_start_offset()
     }
 
-    /// Whether a follower with a gap must stay out of sync while this leader has one, too. It could be elected in the place of
-    /// the replica that has the records.
+    /// Whether a follower with a gap must stay out of the ISR while this leader has a gap too. The follower could be
+    /// elected instead of the replica that has the records.
     pub(super) fn must_stay_out(&self, fetch: &FollowerFetch) -> bool {
         let start = self.reader.log_start_offset();
         let Some(tier) = self.tier().filter(|tier| tier.end() < start.min(fetch.log_start_offset)) else {
@@ -38,21 +38,22 @@ impl Partition {
         in_sync.iter().all(|it| it.id != fetch.replica_id) && in_sync.iter().any(|it| it.may_have(&(tier.end()..start)))
     }
 
-    /// What each follower has said of its log.
+    /// What each follower has reported about its log.
     pub(crate) fn follower_logs(&self) -> Vec<FollowerLog> {
         self.core.lock().follower_logs()
     }
 
-    /// Asks the controller for another leader than this one of `leader_epoch`.
+    /// Requests that the controller replace this broker as the leader of `leader_epoch`.
     pub(crate) fn give_way(&self, leader_epoch: LeaderEpoch) {
         self.tier_state.give_way(leader_epoch);
         self.host.unreported.add([self.topic_id]);
     }
 
-    /// How far a follower may follow its leader's log start: not over records that the tier lacks.
+    /// How far a follower may raise its log start towards the leader's. It must not skip records that the tier lacks.
     ///
     /// # Errors
-    /// `OffsetNotAvailable` if the leader's log has nothing of this one.
+    /// `OffsetNotAvailable` if the tier ends below the leader's log start, and the leader's log does not overlap with
+    /// this log.
     pub(super) fn start_to_follow(
         &self,
         leaders_start: Offset,

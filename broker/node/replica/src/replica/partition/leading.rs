@@ -1,4 +1,4 @@
-//! What the leader of a partition does for its followers, and what it asks the controller for.
+//! The leader's side of a partition: it serves its followers, and requests ISR changes from the controller.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,11 +15,12 @@ use tokio::task::JoinSet;
 use super::reading::Fetched;
 use super::{AccessError, Partition, PartitionError};
 
-/// How long a look at the followers waits for the log: the other partitions have their turn, too.
+/// How long a check of the followers waits for the append lock. Other partitions must be checked too.
 const APPEND_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Partition {
-    /// A follower says how far its log reaches, and which high watermark it knows. Answers whether the two logs agree there.
+    /// Handles a follower's position, and the high watermark that it knows. Returns whether the two logs agree at that
+    /// position.
     pub async fn on_follower_fetch(
         &self,
         fetch: &FollowerFetch,
@@ -37,7 +38,7 @@ impl Partition {
         Some(self.accept_fetch(&mut *self.log.try_lock().ok()?, fetch, high_watermark))
     }
 
-    /// The append lock. The wait for it ends with the leadership, or when the log dir counts as hanging. Cancel-safe.
+    /// Takes the append lock. The wait ends if the leadership ends or the log dir hangs. Cancel-safe.
     pub(in crate::replica) async fn lock_for_follower(&self) -> Result<MutexGuard<'_, Log>, AccessError> {
         tokio::select! {
             biased;
@@ -93,17 +94,18 @@ impl Partition {
         self.core.lock().remembers_fetch_of(follower)
     }
 
-    /// This broker, and the replicas that the controller may hold for in sync. Empty unless this broker leads.
+    /// This broker, and all replicas that the controller may have in the ISR. Empty unless this broker leads.
     pub fn maximal_in_sync(&self) -> Vec<i32> {
         self.core.lock().maximal_in_sync()
     }
 
-    /// The newest leader epoch of the log, while it keeps this broker from leading.
+    /// The log's newest leader epoch, if that epoch prevents this broker from leading.
     pub fn epoch_ahead(&self) -> Option<LeaderEpoch> {
         self.core.lock().epoch_ahead()
     }
 
-    /// Waits until no replica on a living broker has records below `offset`. Answers the lowest offset that one has. Cancel-safe.
+    /// Waits until no replica on a live broker has records below `offset`. Returns the lowest log start offset among
+    /// them. Cancel-safe.
     pub async fn low_watermark_from(&self, offset: Offset) -> Result<Offset, PartitionError> {
         loop {
             let mut changed = pin!(self.follower_changed.notified());
@@ -117,7 +119,7 @@ impl Partition {
         }
     }
 
-    /// Plans what a follower gets whose log agreed with this one: everything up to the log end, committed or not.
+    /// Plans a read up to the log end, including uncommitted records, for a follower whose position was accepted.
     pub fn read_for_follower(
         &self,
         fetch: &FollowerFetch,
@@ -138,8 +140,9 @@ impl Partition {
         Ok(Fetched { gap_end, found: Self::found(plan, cuts, max_bytes, now), ..nothing() })
     }
 
-    /// Time has passed, or a broker has changed: followers that fell behind leave the in-sync replicas, and others join them.
-    /// If the log is busy, a task in `late` does this. The follower of an idle partition sends no further fetch that could.
+    /// Removes lagging followers from the ISR, and adds followers that have caught up. If the append lock is busy, a
+    /// task in `late` does this, because the follower of an idle partition sends no further fetch that could trigger
+    /// it.
     pub async fn check_followers(self: &Arc<Self>, late: &mut JoinSet<()>) {
         self.follower_changed.notify_waiters();
         if self.progress().hangs() {
@@ -152,7 +155,8 @@ impl Partition {
         }
     }
 
-    /// The same however long the log is busy: a change of the in-sync replicas waits for it. Cancel-safe.
+    /// As [`Partition::check_followers`], but waits for the append lock without a timeout, because an ISR change is
+    /// pending. Cancel-safe.
     pub async fn update_in_sync_replicas(&self) {
         let mut log = self.lock().await;
         self.decide(&mut log, PartitionCore::on_tick);

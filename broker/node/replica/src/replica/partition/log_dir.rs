@@ -10,7 +10,7 @@ use crate::replica::log_dirs::Directory;
 use crate::replica::log_dirs::hang_detection::Progress;
 
 impl Partition {
-    /// Which of `log.dirs` holds it.
+    /// The index in `log.dirs` of the log dir that holds the log.
     pub fn log_dir(&self) -> usize {
         self.log_dir.load(Ordering::Acquire)
     }
@@ -19,7 +19,7 @@ impl Partition {
         &self.host.directories[self.log_dir()]
     }
 
-    /// Tells whether its log dir hangs.
+    /// The hang detection of the partition's log dir.
     pub fn progress(&self) -> &Progress {
         &self.directory().health.progress
     }
@@ -29,14 +29,14 @@ impl Partition {
         self.published.borrow().standing == Standing::Failed && !self.directory().health.is_offline()
     }
 
-    /// The log lies in another log dir from now on. Call it under the append lock.
+    /// Records that the log has moved to another log dir. Call it under the append lock.
     pub fn set_log_dir(&self, log_dir: usize) {
         self.log_dir.store(log_dir, Ordering::Release);
         self.directory().mark_high_watermarks_dirty();
     }
 
-    /// Whether a read or sync failed on a file that the log has left in another log dir: that one is offline then, and the
-    /// log is not.
+    /// If a read or sync failed on a file that the log has left in another log dir, takes that log dir offline and
+    /// returns true. The log itself stays online.
     pub(super) fn fail_former_log_dir(&self, error: &DiskError) -> bool {
         if self.directory().holds(&error.path) {
             return false;

@@ -1,5 +1,6 @@
-//! How a partition hears of new metadata and configuration. Both need the append lock, which a disk that hangs may hold, so they
-//! wait in the partition until it is free. A leadership that they end is resigned at once.
+//! Applies new metadata and configuration to a partition. Both need the append lock, which a write to a hung disk may
+//! hold, so they stay pending until the lock is free. If the new metadata ends this broker's leadership, the partition
+//! resigns at once.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +11,7 @@ use milena_storage::{Log, LogConfig, StorageError};
 
 use super::Partition;
 
-/// The newest changes that the partition has not acted on.
+/// The newest changes that the partition has not applied yet.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     metadata: Option<(Arc<PartitionRegistration>, Arc<MetadataImage>)>,
@@ -21,7 +22,8 @@ pub(super) struct Pending {
 }
 
 impl Partition {
-    /// Acts on new metadata if that needs neither a wait nor a write. Returns whether the caller must run [`Partition::catch_up`].
+    /// Applies new metadata if that needs neither a wait nor a write. Returns whether the caller must run
+    /// [`Partition::catch_up`].
     pub(in crate::replica) fn offer_metadata(
         &self,
         registration: &Arc<PartitionRegistration>,
@@ -35,7 +37,7 @@ impl Partition {
         must_catch_up
     }
 
-    /// The same for a new configuration of the topic or the broker.
+    /// As [`Partition::offer_metadata`], for a new configuration of the topic or the broker.
     pub(in crate::replica) fn offer_config(
         &self,
         config: Arc<LogConfig>,
@@ -56,7 +58,7 @@ impl Partition {
         // A new leader writes its epoch.
         let writes =
             pending.metadata.as_ref().is_some_and(|(it, _)| it.leader == self.host.id && it.leader_epoch > known_epoch);
-        // The end of `flush.messages=1` removes a file.
+        // Turning `flush.messages=1` off removes the synced marker file.
         let removes = self.is_marked_synced() && pending.config.as_ref().is_some_and(|(it, ..)| it.flush_messages > 1);
         let log = if writes || removes { None } else { self.log.try_lock().ok() };
         pending.is_awaited = log.is_none();
@@ -67,12 +69,12 @@ impl Partition {
         false
     }
 
-    /// The offset of the newest metadata on which the partition has acted.
+    /// The offset of the newest metadata that the partition has applied.
     fn metadata_offset(&self) -> i64 {
         self.metadata_offset.load(Ordering::Relaxed)
     }
 
-    /// Acts on what was offered, however long the log is busy.
+    /// Applies the pending changes. It waits for the append lock without a timeout.
     pub(in crate::replica) async fn catch_up(&self) {
         self.with_log(|log| self.act_on_pending(log)).await;
     }
@@ -85,7 +87,7 @@ impl Partition {
             self.config.store(Arc::clone(&config));
             log.set_config(config);
             log.set_producer_id_expiration_ms(producer_id_expiration_ms);
-            // A log that could not remove its mark must fail before it acknowledges without a sync.
+            // A log that could not remove its synced marker must fail before it acknowledges records without a sync.
             self.on_log_changed(log);
             self.decide(log, |core, context| core.on_settings(settings, context));
             self.request_synced_mark(log);
@@ -98,7 +100,8 @@ impl Partition {
         }
     }
 
-    /// Takes, keeps or gives up leadership, as the metadata says; what is offline stays so. Blocks: for a log that was just opened.
+    /// Becomes the leader or a follower, as the metadata says. An offline partition stays offline. Blocks, so use it
+    /// only for a log that was just opened.
     pub fn follow_metadata(
         &self,
         registration: &PartitionRegistration,
@@ -155,19 +158,20 @@ impl Partition {
         let now = self.published();
         let leader = now.followed_leader();
         if now.standing == Standing::Led && registration.isr.len() < registration.replicas.len() {
-            // Those out of sync must fetch after this moment. What they said before it may have been forgotten just now.
+            // Followers outside the ISR must fetch again, because the core may just have forgotten their positions.
             self.followers.wake_all(self);
         }
         if (now.standing, now.leader_epoch) != (before.standing, before.leader_epoch) || leader.is_none() {
             self.host.following.set_leader(self, leader);
         } else {
-            // The leader may wait for a fetch before it counts this replica again. One that is in sync again is throttled no more.
+            // The leader may need a new fetch before it counts this replica again. Also, a replica that has rejoined
+            // the ISR is no longer throttled.
             self.host.following.mark_due(self);
         }
         begun
     }
 
-    /// Stops leading if the metadata that the partition acts on is known to be outdated. Needs no append lock.
+    /// Stops leading if the applied metadata is known to be outdated. It does not need the append lock.
     pub fn follow_mandate(&self) {
         let mut core = self.core.lock();
         self.resign_if_outdated(&mut core);

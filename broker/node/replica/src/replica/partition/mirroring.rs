@@ -31,11 +31,11 @@ pub(super) struct Mirrored {
     /// The leader epoch in which the copy has ended.
     ended_in: Option<LeaderEpoch>,
     refused: RefusedBatches,
-    /// This broker is elected, and leads after [`Partition::truncate_to_lead`].
+    /// This broker is elected, but leads only after [`Partition::truncate_to_lead`].
     awaits_truncation: bool,
 }
 
-/// The phase of a partition by this metadata.
+/// The mirror phase of a partition in this metadata.
 pub(in crate::replica) fn mirror_phase(image: &MetadataImage, topic_id: Uuid, index: i32) -> MirrorPhase {
     if image.mirrors.refuses_writes(topic_id, index).is_some() {
         return MirrorPhase::Copying;
@@ -49,12 +49,12 @@ pub(in crate::replica) fn in_phase(config: &Arc<LogConfig>, mirror: MirrorPhase)
 }
 
 impl Partition {
-    /// Appends the source's batches in this leader epoch, and returns the new log end. It may take only the first ones. A gap may
-    /// lie between `at` and the first batch.
+    /// Appends the source's batches in this leader epoch, and returns the new log end. It may append only the first
+    /// batches. There may be a gap between `at` and the first batch.
     ///
     /// # Errors
-    /// `UnexpectedAppendOffset` if the log does not end at `at`, or the first batch begins below it; `Validation` for a wrong
-    /// checksum or order; `NotEnoughReplicas`, `NotLeader`, `NotCopying`, and those of the disk. Nothing was appended.
+    /// `UnexpectedAppendOffset` if the log does not end at `at`, or the first batch begins below it; `Validation` for a
+    /// wrong checksum or order; `NotEnoughReplicas`, `NotLeader`, `NotCopying`, and disk errors. Nothing was appended.
     pub async fn append_mirrored(
         &self,
         leader_epoch: LeaderEpoch,
@@ -75,7 +75,7 @@ impl Partition {
     /// Aborts the open transactions of a forced cut-over, and returns them as [`Partition::open_transactions`] does.
     ///
     /// # Errors
-    /// `NotCopying` unless the cut-over is forced; `NotEnoughReplicas`, `NotLeader`, and those of the disk.
+    /// `NotCopying` unless the cut-over is forced; `NotEnoughReplicas`, `NotLeader`, and disk errors.
     pub async fn abort_mirrored_transactions(
         &self,
         leader_epoch: LeaderEpoch,
@@ -118,7 +118,7 @@ impl Partition {
     /// As [`Log::last_aborts`].
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Disk errors.
     pub async fn last_aborts(&self) -> Result<(Offset, Offset), PartitionError> {
         self.with_log(|log| self.read(|_| log.last_aborts())).await
     }
@@ -126,7 +126,7 @@ impl Partition {
     /// The last batch of the log, committed or not. `None` if the log on this disk has no record.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Disk errors.
     pub async fn last_batch(&self) -> Result<Option<Bytes>, PartitionError> {
         self.with_log(|_| self.read(LogReader::last_batch)).await
     }
@@ -142,14 +142,14 @@ impl Partition {
     fn client_write_error(&self) -> AccessError {
         match self.mirror_state() {
             Some(MirrorState::Mirroring | MirrorState::Paused | MirrorState::Failed) => AccessError::Mirrored,
-            // Without a state, the log is about to hear of its stop offset.
+            // Without a state, the log is about to receive its stop offset.
             Some(MirrorState::Stopping | MirrorState::Ending | MirrorState::Forced | MirrorState::Stopped) | None => {
                 AccessError::MirrorStopping
             }
         }
     }
 
-    /// Whether a batch that is not the source's may be appended. `writer` is its producer, if it has one.
+    /// Whether a batch that does not come from the source may be appended. `writer` is its producer, if it has one.
     pub(super) fn admit(
         &self,
         log: &Log,
@@ -199,7 +199,7 @@ impl Partition {
         self.mirror_state().filter(|state| COPYING.contains(state)).map(drop).ok_or(AccessError::NotCopying)
     }
 
-    /// Whether the copy may begin anew: neither the disk nor the tier has a record.
+    /// Whether the copy may restart at another offset: neither the disk nor the tier has a record.
     pub(crate) fn check_mirror_is_empty(&self, leader_epoch: LeaderEpoch) -> Result<(), AccessError> {
         self.check_copying(leader_epoch)?;
         self.check_mirror(leader_epoch, &COPYING)?;
@@ -208,7 +208,7 @@ impl Partition {
         if is_empty { Ok(()) } else { Err(AccessError::OffsetOutOfRange) }
     }
 
-    /// Lets a log without records start and end at `offset`.
+    /// Moves the start and the end of an empty log to `offset`.
     pub(crate) async fn move_empty_mirror(
         &self,
         leader_epoch: LeaderEpoch,
@@ -247,7 +247,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Gives the log its phase. Call it under the append lock, before the core hears of the same metadata.
+    /// Sets the log's mirror phase. Call it under the append lock, before the same metadata is applied to the core.
     pub(super) fn follow_mirror(&self, log: &mut Log, image: &MetadataImage) {
         let phase = mirror_phase(image, self.topic_id, self.topic_partition.partition);
         if phase != log.config().mirror {
@@ -273,11 +273,12 @@ impl Partition {
         before
     }
 
-    /// Truncates an elected log that has the source's records beyond the stop offset, and leads. Clients would otherwise meet the
-    /// source's producer ids and open transactions. Blocks; `write_checkpoints` is that of [`Partition::truncate_to`].
+    /// Truncates the log of an elected replica that has the source's records beyond the stop offset, and then leads.
+    /// Otherwise clients would encounter the source's producer ids and open transactions. Blocks. For
+    /// `write_checkpoints`, see [`Partition::truncate_to`].
     ///
     /// # Errors
-    /// Those of the disk. Maintenance tries again.
+    /// Disk errors. Maintenance tries again.
     pub fn truncate_to_lead(
         &self,
         now: Timestamp,
@@ -313,8 +314,8 @@ impl Partition {
         })
     }
 
-    /// Sends a follower back to the stop offset if it has messages of formats 0 and 1 after it. These have no leader epoch that
-    /// could show the divergence. Below the stop offset, all replicas have the source's records.
+    /// Makes a follower truncate to the stop offset if it has messages of formats 0 and 1 after it. These have no
+    /// leader epoch that could show the divergence. Below the stop offset, all replicas have the source's records.
     pub(super) fn diverges_at_stop(&self, log: &Log, fetch: &FollowerFetch) -> Option<ReadPosition> {
         let end_offset = log.config().mirror.stop_offset()?;
         let diverges = fetch.last_fetched_epoch == NO_LEADER_EPOCH

@@ -1,7 +1,7 @@
 //! Consumers read from any replica, and the leader tells them of a nearer one (KIP-392).
 //!
-//! A follower serves what is committed as far as it knows. While consumers read from it, it has its leader tell of a moved high
-//! watermark at once. Source: `ReplicaManager.readFromLog`.
+//! A follower serves the records that it knows to be committed. While consumers read from a follower, its leader sends
+//! it each new high watermark at once. Source: `ReplicaManager.readFromLog`.
 
 use std::sync::atomic::Ordering;
 
@@ -10,14 +10,14 @@ use milena_partition_core::{ClientMetadata, Standing};
 use super::reading::{FetchSpec, Fetched, Found};
 use super::{AccessError, Partition, PartitionError};
 
-/// A consumer that got its records has asked again before this time is over, or has gone.
+/// A consumer that does not fetch again within this time after a response counts as gone.
 const READERS_RETURN_MS: i64 = 10_000;
 
 impl Partition {
     /// Plans a read of a consumer that may be sent to another replica. `client` is given if there may be a nearer one.
     ///
     /// # Errors
-    /// As [`Partition::fetch`]. A follower answers `OffsetNotAvailable` for what it does not have yet.
+    /// As [`Partition::fetch`]. A follower returns `OffsetNotAvailable` for offsets that it does not have yet.
     pub async fn fetch_from_replica(
         &self,
         spec: FetchSpec,
@@ -40,7 +40,8 @@ impl Partition {
         self.read_for_consumer(&published, spec).await
     }
 
-    /// A consumer waits for records here, for `max_wait_ms` at most. A follower's leader hears that it has readers.
+    /// Records that a consumer waits here for up to `max_wait_ms`. A follower then tells its leader that it has
+    /// consumers.
     pub fn on_reader_waits(&self, max_wait_ms: i32) {
         if self.published().followed_leader().is_none() {
             return;

@@ -1,4 +1,4 @@
-//! What a partition answers: its errors, the result of an append, and the wait for an acknowledgement.
+//! The results of a partition's operations: its errors, the result of an append, and the wait for an acknowledgement.
 
 use milena_partition_core::{AccessError, Published};
 use milena_storage::{AppendError, AppendInfo, StorageError};
@@ -7,13 +7,13 @@ use tokio::sync::watch;
 use crate::replica::leader::handover::Handovers;
 use crate::store_access::TierError;
 
-/// Why a partition does not do what was asked.
+/// Why an operation on a partition failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PartitionError {
     /// The partition's present state does not allow the request.
     #[error(transparent)]
     Refused(#[from] AccessError),
-    /// The log refused.
+    /// The local log failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// Remote storage failed.
@@ -21,13 +21,13 @@ pub enum PartitionError {
     Tier(#[from] TierError),
 }
 
-/// Why an append was refused.
+/// Why an append failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendFailure {
-    /// The partition cannot take it.
+    /// The partition cannot accept the append.
     #[error(transparent)]
     Partition(#[from] PartitionError),
-    /// The log refused the records.
+    /// The log rejected the records.
     #[error(transparent)]
     Log(#[from] AppendError),
 }
@@ -38,16 +38,16 @@ impl From<AccessError> for AppendFailure {
     }
 }
 
-/// An append that stands in the log, and what its acknowledgement still waits for.
+/// A completed append, and the condition that its acknowledgement still waits for.
 #[derive(Debug)]
 pub struct Appended {
-    /// What the log did.
+    /// The log's result of the append.
     pub info: AppendInfo,
-    /// What must come before the acknowledgement; `None` if it may leave now.
+    /// The wait before the acknowledgement; `None` if it may be sent now.
     pub wait: Option<AckWait>,
 }
 
-/// Waits for replicas and for the disk, as `acks` and `flush.messages` ask.
+/// Waits for replicas and for the disk, as `acks` and `flush.messages` require.
 #[derive(Clone, Debug)]
 pub struct AckWait {
     pub(super) published: watch::Receiver<Published>,
@@ -56,14 +56,14 @@ pub struct AckWait {
 }
 
 impl AckWait {
-    /// Ends when everything waited for has come, or with the leadership in which the record was appended. Cancel-safe.
+    /// Waits until the append may be acknowledged, or until the leadership in which it happened ends. Cancel-safe.
     pub async fn done(mut self) -> Result<(), PartitionError> {
         let mut outcome = None;
         let is_over = |now: &Published| {
             outcome = self.wait.outcome(now);
             outcome.is_some()
         };
-        // Without its partition nobody leads it here.
+        // If the partition was dropped, this broker is no longer its leader.
         _ = self.published.wait_for(is_over).await;
         let outcome = outcome.unwrap_or(Err(AccessError::NotLeader));
         if outcome == Err(AccessError::NotLeader) {

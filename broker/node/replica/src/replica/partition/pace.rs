@@ -13,8 +13,9 @@ const SLOW: Duration = Duration::from_millis(1);
 
 /// Predicts whether one kind of work will be slow: a disk stalls, or batches take long to decompress.
 ///
-/// Fast work runs where it is called: handing it to another thread would cost more than the work. After slow work, the next
-/// call first lets the runtime move the thread's other tasks to another thread, until one is fast again.
+/// Fast work runs on the calling thread, because handing it to another thread would cost more than the work. After a
+/// slow call, each call first lets the runtime move the thread's other tasks to another thread, until a call is fast
+/// again.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     is_slow: AtomicBool,

@@ -1,4 +1,4 @@
-//! Reading from a partition: a plan on what the appender published, without the append lock; and what a failed read means.
+//! Plans reads from the published state of a log, without the append lock, and handles failed reads.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::env;
 use crate::readers::Unresponsive;
 use crate::store_access::CachedChunk;
 
-/// Whose records a reader sees.
+/// Which records a consumer may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Isolation {
     /// Everything below the high watermark.
@@ -25,52 +25,49 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// What a fetch wants of one partition.
+/// The parameters of a fetch for one partition.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchSpec {
     /// -1 skips the check.
     pub current_leader_epoch: LeaderEpoch,
-    /// First offset wanted.
     pub fetch_offset: Offset,
     /// Epoch of the reader's last record, -1 unknown.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Most bytes wanted; a negative number counts as 0.
+    /// Maximum bytes to return; a negative number counts as 0.
     pub max_bytes: i32,
-    /// Whose records.
     pub isolation: Isolation,
-    /// Whether one whole batch comes even if it is larger than `max_bytes`.
+    /// Whether to return one whole batch even if it is larger than `max_bytes`.
     pub min_one_batch: bool,
-    /// The time.
     pub now: Timestamp,
 }
 
 /// What a fetch found in one partition.
 #[derive(Debug)]
 pub struct Fetched {
-    /// Exclusive end of what is on all in-sync replicas.
+    /// Exclusive end of the records that all in-sync replicas have.
     pub high_watermark: Offset,
-    /// Exclusive end of what is decided.
+    /// Exclusive end of the records that no open transaction holds back.
     pub last_stable_offset: Offset,
-    /// First offset that is not deleted. The reader keeps its copy of lost records from there on.
+    /// The first offset that is not deleted. If this log has lost records after it, the reader keeps its own copy of
+    /// them.
     pub log_start_offset: Offset,
-    /// For readers of committed data: the aborted transactions among the records.
+    /// For `read_committed` consumers: the aborted transactions among the records.
     pub aborted: Option<Vec<AbortedTransaction>>,
-    /// Whether this broker follows another one.
+    /// Whether this broker is a follower of the partition.
     pub is_followed: bool,
     /// For followers: the log has no batch from the fetch offset up to this one. 0 without such a gap.
     pub gap_end: Offset,
-    /// What the reader gets.
     pub found: Found,
 }
 
 /// What a partition has for a reader.
 #[derive(Debug)]
 pub enum Found {
-    /// No batch lies between the fetch offset and the reader's bound, or the first one does not fit.
+    /// There is no batch between the fetch offset and the reader's bound, or the first batch exceeds the limit.
     Nothing,
     /// Batches in a segment of this broker, or in its cache of the tier.
     Local(Box<LocalRange>),
-    /// The batches are on their way from the tier. The partition wakes its waiters when they have arrived.
+    /// The batches are being downloaded from the tier. The partition wakes its waiters when they have arrived.
     Downloading,
     /// The reader's log differs from this one after this offset (KIP-595).
     Diverging(EpochEndOffset),
@@ -81,11 +78,11 @@ pub enum Found {
 /// The plan of a read. Its bytes are neither read nor checked yet.
 #[derive(Debug)]
 pub struct LocalRange {
-    /// Batches, of which the first is whole and the last may be cut.
+    /// The batches. The first is complete, and the last may be incomplete.
     pub range: FileRange,
-    /// What these bytes must be.
+    /// How to verify these bytes.
     pub check: Check,
-    /// Whether it ends at the log's end and all of it was appended moments ago: it is in the page cache.
+    /// Whether the range ends at the log end and all of it was just appended, so that it is in the page cache.
     pub just_written: bool,
     /// The truncations of the log before the range was planned.
     pub cuts: Cuts,
@@ -94,14 +91,14 @@ pub struct LocalRange {
 /// How the bytes of a [`LocalRange`] are checked.
 #[derive(Debug)]
 pub enum Check {
-    /// They lie in a segment.
+    /// The bytes are in a local segment.
     Log(RangeCheck),
-    /// They lie in this chunk of the tier.
+    /// The bytes are in this chunk of the tier.
     Tier(Arc<CachedChunk>),
 }
 
 impl Check {
-    /// Names their file in a message.
+    /// The path of the file, for messages.
     pub fn path(&self) -> PathBuf {
         match self {
             Self::Log(check) => without_waiting(|| check.path()),
@@ -129,7 +126,7 @@ impl Fetched {
         }
     }
 
-    /// Exclusive end of what a consumer may read.
+    /// Exclusive end of the records that a consumer may read.
     pub fn bound(&self, isolation: Isolation) -> Offset {
         match isolation {
             Isolation::ReadUncommitted => self.high_watermark,
@@ -144,7 +141,7 @@ impl Found {
         if let Self::Local(local) = self { local.range.len } else { 0 }
     }
 
-    /// Whether the reader must hear of it at once, without any records.
+    /// Whether the reader needs a response at once, even without records.
     pub fn is_news(&self) -> bool {
         matches!(self, Self::Diverging(_) | Self::OtherReplica(_))
     }
@@ -169,19 +166,19 @@ impl Partition {
         self.read_for_consumer(&published, spec).await
     }
 
-    /// An answer without records.
+    /// A result without records.
     pub(super) fn nothing_fetched(&self, published: &Published) -> Fetched {
         Fetched::nothing(published, &self.reader.bounds(published.high_watermark, -1))
     }
 
-    /// What a plan for at most `max_bytes` has found. It was made after `cuts`.
+    /// Converts a plan for at most `max_bytes`. `cuts` was read before the plan was made.
     pub(super) fn found(plan: ReadPlan, cuts: Cuts, max_bytes: usize, now: Timestamp) -> Found {
         let (Some(range), Some(check)) = (plan.range, plan.check) else { return Found::Nothing };
         let just_written = range.len < max_bytes && check.is_just_written(now);
         Found::Local(Box::new(LocalRange { range, check: Check::Log(check), just_written, cuts }))
     }
 
-    /// Plans a read of what is committed, as far as this replica knows.
+    /// Plans a read of the records that this replica knows to be committed.
     pub(super) async fn read_for_consumer(
         &self,
         published: &Published,
@@ -205,7 +202,7 @@ impl Partition {
         let cuts = self.reader.cuts();
         let bounds = self.reader.bounds(published.high_watermark, epoch);
 
-        // Out of range, a consumer would skip records that may come back.
+        // After OFFSET_OUT_OF_RANGE, a consumer would skip lost records that a repair may restore.
         if (bounds.deleted_end..bounds.log_start_offset).contains(&start) {
             return Err(AccessError::OffsetNotAvailable.into());
         }
@@ -218,7 +215,7 @@ impl Partition {
 
         let upper_bound = fetched.bound(spec.isolation);
         let max_bytes = spec.max_bytes.max(0) as usize;
-        // Where the reader is at the end or the answer is full, only the offset is checked.
+        // If the reader is at the end or the response is full, only the offset is checked.
         let is_response_full = max_bytes == 0 && !min_one_batch;
         if start <= bounds.log_end_offset && (start >= upper_bound || is_response_full) {
             fetched.aborted = (spec.isolation == Isolation::ReadCommitted).then(Vec::new);
@@ -239,14 +236,14 @@ impl Partition {
         Ok(fetched)
     }
 
-    /// Reads from the log's files. What a device refuses takes the log dir offline, as Kafka's `LogDirFailureChannel` does,
-    /// and bytes that are not those that were written the partition alone.
+    /// Reads from the log's files. A device error takes the log dir offline, as Kafka's `LogDirFailureChannel` does.
+    /// Corruption takes only this partition offline.
     pub fn read<T>(&self, read: impl FnOnce(&LogReader) -> Result<T, ReadError>) -> Result<T, PartitionError> {
         let cuts = self.reader.cuts();
         read(&self.reader).map_err(|error| self.on_read_error(error, cuts))
     }
 
-    /// The same on one of the log dir's threads for reads. Cancel-safe.
+    /// As [`Partition::read`], on one of the log dir's read threads. Cancel-safe.
     pub(crate) async fn read_on_thread<T: Send + 'static>(
         &self,
         read: impl FnOnce(&LogReader) -> Result<T, ReadError> + Send + 'static,
@@ -256,7 +253,8 @@ impl Partition {
         self.progress().read(move || read(&reader)).await?.map_err(|error| self.on_read_error(error, cuts))
     }
 
-    /// The same for a long search. It keeps the task busy, so the searches of one request run one after the other.
+    /// As [`Partition::read`], for a long search. It blocks the task, so the searches of one request run one after the
+    /// other.
     pub async fn search<T>(
         &self,
         search: impl FnOnce(&LogReader) -> Result<T, ReadError>,
@@ -265,7 +263,7 @@ impl Partition {
         env::blocking(|| self.read(search))
     }
 
-    /// The same for a consumer's seek. It needs another thread only if it needs the device. Cancel-safe.
+    /// As [`Partition::read`], for a consumer's seek. It uses another thread only if it needs the device. Cancel-safe.
     pub(crate) async fn look_up<T: Send + 'static>(
         &self,
         seek: impl Fn(&LogReader) -> Result<T, ReadError> + Send + 'static,
@@ -276,8 +274,8 @@ impl Partition {
         Box::pin(self.read_on_thread(seek)).await
     }
 
-    /// The same for replication, which may hold the append lock. If the seek needs the device, it runs again where the runtime can
-    /// replace the thread. Acknowledgements wait for it, so it counts as a write does when the log dir is judged.
+    /// As [`Partition::read`], for replication, which may hold the append lock. If the seek needs the device, it is
+    /// repeated as blocking work. Acknowledgements wait for it, so the hang detection counts it as a write.
     pub(super) fn seek<T>(&self, seek: impl Fn(&LogReader) -> Result<T, ReadError>) -> Result<T, PartitionError> {
         self.seek_in_memory(&seek).unwrap_or_else(|| {
             if self.progress().hangs() {
@@ -305,7 +303,8 @@ impl Partition {
         without_waiting(|| self.reader.bytes_between(from, to)).map_or(i64::from(i32::MAX), |bytes| bytes as i64)
     }
 
-    /// A read that was planned at `cuts` has failed. If a truncation took its bytes, the reader is sent to look for the leader.
+    /// Handles the error of a read that was planned at `cuts`. If a truncation has removed its bytes, the reader gets
+    /// `NotLeader`.
     pub fn on_read_error(&self, error: ReadError, cuts: Cuts) -> PartitionError {
         match error {
             ReadError::OffsetOutOfRange(_) => AccessError::OffsetOutOfRange.into(),
@@ -317,9 +316,9 @@ impl Partition {
         }
     }
 
-    /// The device refused to read.
+    /// Handles an I/O error of a read.
     pub fn on_read_failure(&self, error: DiskError) -> PartitionError {
-        // Files go with their topic or by retention, and without descriptors nothing is wrong with the disk.
+        // Topic deletion and retention remove files, and a lack of file descriptors is not a disk failure.
         let is_gone = error.source.kind() == std::io::ErrorKind::NotFound;
         if !self.is_retired() && !is_gone && !error.is_full() && !self.fail_former_log_dir(&error) {
             self.fail_log_dir(&error);

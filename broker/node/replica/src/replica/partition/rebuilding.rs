@@ -1,4 +1,4 @@
-//! How a partition finds that its log needs a repair, and how a rebuilt log takes the place of its own.
+//! Detects that a partition's log needs a repair, and replaces the log with a rebuilt one.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -22,7 +22,8 @@ impl Drop for Paused<'_> {
 }
 
 impl Partition {
-    /// Keeps the integrity table at the log's own evidence of lost oldest segments. A log cannot lose them while it is open.
+    /// Updates the integrity table with the oldest segments that the log knows to be lost. A log cannot lose them while
+    /// it is open.
     pub(super) fn note_lost_head(&self) {
         let lost_head = self.reader.lost_from().map_or(0..0, |from| from..self.reader.log_start_offset());
         self.repair_state.has_lost_head.store(!lost_head.is_empty(), Ordering::Relaxed);
@@ -45,7 +46,7 @@ impl Partition {
 
     /// Whether the leader's response, which demands a truncation to `offset`, shows that the log has diverged.
     pub(super) fn diverges_at(&self, log: &Log, mut offset: Offset, response: FetchOutcome) -> bool {
-        // A Kafka or an earlier release may lack a compacted epoch without any loss.
+        // A Kafka broker or an earlier release may lack a compacted epoch without any loss.
         let image = self.host.newest_image();
         if let FetchOutcome::Diverging(epoch) = response
             && !image.features.keeps_compacted_epochs()
@@ -132,11 +133,12 @@ impl Partition {
         Some(start).filter(|offset| *offset > 0)
     }
 
-    /// Lets a synced copy take the place of the log. It has all that the replica has acknowledged up to `leader_epoch`, and its source
-    /// has this high watermark. Returns the path of the old log, where `reason` is noted.
+    /// Replaces the log with a synced copy. The copy has all records that the replica has acknowledged up to
+    /// `leader_epoch`, and `high_watermark` is that of its source. Returns the path of the old log, where `reason` is
+    /// stored.
     ///
     /// # Errors
-    /// `NotLeader` if the leader epoch or the log dir has changed; those of the disk.
+    /// `NotLeader` if the leader epoch or the log dir has changed; disk errors.
     pub(crate) async fn replace_log(
         &self,
         copy: Rebuild,

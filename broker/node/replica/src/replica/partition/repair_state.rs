@@ -1,4 +1,4 @@
-//! What a partition remembers for its repair in one run of the broker.
+//! A partition's in-memory state for repairs.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
@@ -11,11 +11,12 @@ pub(crate) struct RepairState {
     /// The leader epoch in which a reassignment has created the log; -1 for any other log.
     added_in: AtomicI32,
     pub(super) divergence: Mutex<DivergenceCheck>,
-    /// Whether the integrity table has lost oldest segments for it.
+    /// Whether the integrity table records that the log has lost its oldest segments.
     pub(super) has_lost_head: AtomicBool,
     /// A rebuild is copying the last records, so the replica must not acknowledge more.
     pub(super) is_paused: AtomicBool,
-    /// During an exchange, the checkpointed log start must fit the copy too.
+    /// The log start of the rebuilt copy while it replaces the log. The checkpointed log start must be valid for the
+    /// copy too.
     pub(super) start_of_copy: AtomicI64,
 }
 

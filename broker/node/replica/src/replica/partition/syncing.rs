@@ -1,4 +1,4 @@
-//! Syncing a partition: who asks for it, and what follows when its bytes are on stable storage, or never will be.
+//! Syncs and truncates a partition's log, and handles the result of a sync.
 //!
 //! A worker of the committer runs the sync. It holds the append lock before and after the IO, but not during it.
 
@@ -21,7 +21,7 @@ use super::Partition;
 use crate::replica::host::Host;
 use crate::replica::log_dirs::committer::{Commit, Need};
 
-/// How long a sync waits for a descriptor before it asks again.
+/// How long a sync waits before it retries when no file descriptor is available.
 const DESCRIPTOR_WAIT: Duration = Duration::from_millis(100);
 
 /// Maintenance visits the partitions every second only if one of them has a `flush.ms`.
@@ -44,7 +44,8 @@ impl Partition {
         }
     }
 
-    /// Removes the segments that retention has given up. It holds the append lock for the renames, but not for the syncs. Blocks.
+    /// Removes the segments that retention has expired. It holds the append lock for the renames, but not for the
+    /// syncs. Blocks.
     pub(crate) fn remove_expired(&self, mut expiry: Expiry) -> Result<ScheduledDeletion, StorageError> {
         loop {
             let write = self.progress().begin_write();
@@ -62,14 +63,15 @@ impl Partition {
         self.is_marked_synced.load(Ordering::Relaxed)
     }
 
-    /// The next sync writes the mark. An idle partition would have none.
+    /// Requests a sync if the synced marker is needed. A sync writes the marker, and an idle partition would never
+    /// sync.
     pub(super) fn request_synced_mark(&self, log: &Log) {
         if self.needs_synced_mark(log) {
             self.request_commit(Need::Sync);
         }
     }
 
-    /// An earlier release would not remove the mark, so it needs the feature level.
+    /// An earlier release would not remove the marker, so it is written only at the required feature level.
     fn needs_synced_mark(&self, log: &Log) -> bool {
         if !log.lacks_synced_mark() {
             return false;
@@ -89,8 +91,9 @@ impl Partition {
 
     /// Truncates the log to `offset`, or to the start of the batch that holds it.
     ///
-    /// `write_checkpoints` is called whenever a checkpointed offset has gone back. For [`Partition::recovery_point`] that is before
-    /// the truncation, and an error stops it: the next start refuses a log that is shorter than its checkpoint says.
+    /// `write_checkpoints` is called whenever a checkpointed offset decreases. For [`Partition::recovery_point`] the
+    /// call comes before the truncation, and an error stops the truncation: the next startup refuses a log that is
+    /// shorter than its checkpoint says.
     pub fn truncate_to(
         &self,
         offset: Offset,
@@ -223,7 +226,7 @@ impl Partition {
         cut(log)?;
         self.request_synced_mark(log);
 
-        // After a crash, the old checkpoints would hide the records that come next, or take them for compacted.
+        // After a crash, the old checkpoints would hide the records that come next, or treat them as compacted.
         let after = log.position();
         if after.log_start_offset < before.log_start_offset || after.cleaned < before.cleaned {
             write_checkpoints()?;
@@ -231,7 +234,8 @@ impl Partition {
         Ok(())
     }
 
-    /// `flush.ms`: what has waited that long for a sync gets one, without any acknowledgement waiting for it.
+    /// Requests a sync if the log has unsynced records and its last sync is `flush.ms` ago. No acknowledgement waits
+    /// for this sync.
     pub fn sync_if_older_than_flush_ms(&self, now: Timestamp) {
         if self.config.load().flush_ms == i64::MAX {
             return;

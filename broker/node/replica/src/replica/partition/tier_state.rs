@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 use milena_protocol::{LeaderEpoch, Offset};
 use tokio::sync::Notify;
 
-/// Why the tier keeps an elected replica from leading, and how far the store has shown its objects.
+/// Whether the tier prevents an elected replica from leading, and up to which offset the store's objects are verified.
 #[derive(Debug)]
 pub struct TierState {
     awaits_tier: AtomicBool,
     gives_way_in: AtomicI32,
     /// Local retention may remove the records below this offset.
     verified_end: AtomicI64,
-    /// Local retention waits to remove those below this one.
+    /// Local retention waits to remove the records below this offset.
     wanted_end: AtomicI64,
     is_wanted: Notify,
 }
@@ -38,7 +38,8 @@ impl TierState {
         self.awaits_tier.swap(awaits_tier, Ordering::Relaxed)
     }
 
-    /// Local retention would remove the records below `wanted_end`. Returns how far it may.
+    /// Requests a check of the objects below `wanted_end`, which local retention wants to remove. Returns the offset
+    /// below which it may remove records now.
     pub(super) fn request_verification(&self, wanted_end: Option<Offset>) -> Offset {
         let verified_end = self.verified_end.load(Ordering::Acquire);
         self.wanted_end.store(wanted_end.unwrap_or(0), Ordering::Release);
@@ -48,7 +49,7 @@ impl TierState {
         verified_end
     }
 
-    /// Whether the store has shown the objects below this offset.
+    /// Whether the objects below this offset are verified to be in the store.
     pub(super) fn is_verified(&self, end: Offset) -> bool {
         end <= self.verified_end.load(Ordering::Acquire)
     }
@@ -58,7 +59,8 @@ impl TierState {
         !self.is_verified(self.wanted_end.load(Ordering::Acquire))
     }
 
-    /// Waits until local retention waits for the store, and returns the offset up to which it does. Cancel-safe.
+    /// Waits until local retention needs a check of the store, and returns the offset up to which it needs one.
+    /// Cancel-safe.
     pub(crate) async fn wanted_end(&self) -> Offset {
         loop {
             let wanted_end = self.wanted_end.load(Ordering::Acquire);
@@ -69,7 +71,7 @@ impl TierState {
         }
     }
 
-    /// The store has all objects from the oldest local segment up to this offset.
+    /// Records that the store has all objects from the oldest local segment up to this offset.
     pub(crate) fn set_verified_end(&self, verified_end: Offset) {
         self.verified_end.store(verified_end, Ordering::Release);
     }
@@ -78,7 +80,7 @@ impl TierState {
         self.gives_way_in.store(leader_epoch, Ordering::Relaxed);
     }
 
-    /// Whether this broker has asked for another leader in this leader epoch.
+    /// Whether this broker has requested another leader in this leader epoch.
     pub(in crate::replica) fn gives_way(&self, leader_epoch: LeaderEpoch) -> bool {
         self.gives_way_in.load(Ordering::Relaxed) == leader_epoch
     }

@@ -5,8 +5,8 @@
 //!      [ only in the store )[ in both places     )[ only on the disks )
 //! ```
 //!
-//! The metadata has the tier. The log is the local part alone, and replication knows only that: followers follow their leader's
-//! local start. No replica drops a record at or above `tier.end()`.
+//! The metadata describes the tier. The log is only the local part, and replication knows only that part: followers
+//! follow their leader's local start. No replica drops a record at or above `tier.end()`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -36,7 +36,7 @@ impl Partition {
         image.tiers.get(self.topic_id, self.topic_partition.partition)
     }
 
-    /// The first offset of the whole log, as clients see it. Lost records count until they are given up.
+    /// The first offset of the whole log, as clients see it. Missing records count until they are declared lost.
     pub fn log_start_offset(&self) -> Offset {
         self.tier().map_or_else(|| self.reader.deleted_end(), |tier| tier.start)
     }
@@ -68,7 +68,8 @@ impl Partition {
         })
     }
 
-    /// Completes the outcome of a local read. The tier is looked at afterwards, so it has what retention took meanwhile.
+    /// Completes the result of a local read from the tier. The tier is read afterwards, so it includes the records that
+    /// local retention has removed meanwhile.
     pub(super) fn with_tier(
         &self,
         local: Result<Fetched, PartitionError>,
@@ -94,7 +95,7 @@ impl Partition {
         if max_bytes == 0 && !spec.min_one_batch {
             return Ok(fetched);
         }
-        // Everything in the tier is committed and decided, so no bound applies.
+        // All records in the tier are committed and in no open transaction, so no bound applies.
         match self
             .remote()?
             .plan((self.place(), &tier, local_start), offset, max_bytes, spec.min_one_batch, || self.wake())
@@ -115,7 +116,8 @@ impl Partition {
     /// The first record of the whole log with `timestamp` or a later one, if it lies below `bound`.
     ///
     /// # Errors
-    /// Those of the store and the disk; `OffsetNotAvailable` if records have left the disk during the search, or the record may be lost.
+    /// Store and disk errors; `OffsetNotAvailable` if records were removed from the disk during the search, or the
+    /// record may be lost.
     pub async fn offset_for_timestamp(
         &self,
         timestamp: Timestamp,
@@ -137,7 +139,7 @@ impl Partition {
     /// The first record with the largest timestamp of the whole log.
     ///
     /// # Errors
-    /// Those of the store and the disk.
+    /// Store and disk errors.
     pub async fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, PartitionError> {
         let local = self.search(LogReader::max_timestamp_offset).await?;
         let local_start = self.reader.log_start_offset();
@@ -164,10 +166,11 @@ impl Partition {
         }
     }
 
-    /// Raises the local start over segments that are tiered and have expired, once the store has shown their objects. Call it
+    /// Raises the local start past segments that are tiered and have expired, once their objects are verified. Call it
     /// under the append lock.
     ///
-    /// Followers follow their leader's start. One that ends below the tier may not get that far, on a full disk for example.
+    /// Followers normally take their start from the leader. But a follower on a full disk whose log ends below the
+    /// tier's end may never get that far, so it applies retention itself.
     pub(crate) fn apply_local_retention(&self, log: &mut Log, now: Timestamp) -> Result<(), StorageError> {
         let (Some(tier), Ok(remote)) = (self.tier(), self.remote()) else { return Ok(()) };
         let is_full = self.directory().health.is_full();
@@ -197,8 +200,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether the segments below the local start must stay until the store has shown their objects. A follower takes its start
-    /// from its leader, which may never have had these records, and so has not asked for them.
+    /// Whether the segments below the local start must stay until their objects are verified. A follower takes its
+    /// start from its leader, which may never have had these records, and so has not checked their objects.
     pub(crate) fn awaits_objects(&self) -> bool {
         let (first, start) = (self.reader.first_base_offset(), self.reader.log_start_offset());
         let has_last_copies = first < start
@@ -212,11 +215,11 @@ impl Partition {
             && self.tier_state.request_verification(Some(start)) < start
     }
 
-    /// Where a follower begins instead, and with which producers, if `action` would empty its log and restart it after
-    /// tiered records.
+    /// If `action` would empty a follower's log and restart it after tiered records, returns the offset and the
+    /// producer snapshot to restart with.
     ///
     /// # Errors
-    /// `OffsetNotAvailable` until the metadata and the download are there; those of the store.
+    /// `OffsetNotAvailable` until the metadata and the download have arrived; store errors.
     pub(super) fn restart_instead_of(&self, action: FollowerAction) -> Result<Option<(Offset, Bytes)>, PartitionError> {
         let offset = match action {
             FollowerAction::StartAt(offset) => offset,
@@ -274,7 +277,7 @@ impl Partition {
     /// Replaces a log that conflicts with the tier by an empty one at its end, and leads. Cancel-safe.
     ///
     /// # Errors
-    /// Those of the store and the disk; `NotLeader` if the metadata has changed meanwhile.
+    /// Store and disk errors; `NotLeader` if the metadata has changed meanwhile.
     pub async fn restart_to_lead(
         &self,
         now: Timestamp,

@@ -1,12 +1,12 @@
 //! Serves a follower's Fetch: all records up to the log end of the partitions that this broker leads.
 //!
-//! A request reports the follower's log end offsets, which may raise high watermarks and add the follower to the ISR. The
-//! response waits until one of the follower's partitions has something to send, the deadline passes, or the follower sends
-//! its next request. `replication/follower/messages.rs` describes what Milena adds to Kafka's Fetch.
+//! A request reports the follower's log end offsets, which may raise high watermarks and add the follower to the ISR.
+//! The response waits until one of the follower's partitions has something to send, the deadline passes, or the
+//! follower sends its next request. `replication/follower/messages.rs` describes what Milena adds to Kafka's Fetch.
 //!
-//! A Kafka follower treats every partition response as the response to its newest fetch, and appends across gaps. An outdated
-//! response would leave a gap in its log, so each of its fetches first ends the earlier wait.
-//! Source: `ReplicaManager.fetchMessages` with a `FetchParams` of a follower.
+//! A Kafka follower treats every partition response as the response to its newest fetch, and appends across gaps. An
+//! outdated response would leave a gap in its log, so each of its fetches first ends the earlier wait. Source:
+//! `ReplicaManager.fetchMessages` with a `FetchParams` of a follower.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,7 +51,8 @@ pub struct PendingFetch {
     code_of: CodeOf,
     /// The response so far.
     entries: Vec<Entry>,
-    /// The fetches of a Kafka follower's first request in a session. Kafka expects a partition response for each of them.
+    /// The fetches of a Kafka follower's first request in a session. Kafka expects a partition response for each of
+    /// them.
     initial_fetches: Vec<(Key, FollowerFetch)>,
 }
 
@@ -114,7 +115,8 @@ impl PendingFetch {
         }
     }
 
-    /// Waits for each partition's append lock, because Kafka would treat a late response as the response to a newer fetch.
+    /// Waits for each partition's append lock, because Kafka would treat a late response as the response to a newer
+    /// fetch.
     async fn accept_from_kafka(&mut self, node: &ReplicaNode, request: &FetchRequest, due: Vec<(Key, Named)>) {
         for key in forgotten(request).chain(due.iter().map(|(key, _)| *key)) {
             self.session.take(&key);
@@ -132,8 +134,8 @@ impl PendingFetch {
         }
     }
 
-    /// Adds an entry if the partition rejects the position. `reported` is the high watermark in the follower's request, and `known`
-    /// is the high watermark that the leader need not send again.
+    /// Adds an entry if the partition rejects the position. `reported` is the high watermark in the follower's request,
+    /// and `known` is the high watermark that the leader need not send again.
     async fn accept_kafka_position(&mut self, waiting: Waiting, reported: Offset, known: Offset) {
         let fetch = waiting.fetch;
         let rejection = match waiting.partition.on_follower_fetch(&fetch, reported).await {
@@ -168,7 +170,8 @@ impl PendingFetch {
         Ok(Waiting { partition, fetch, max_bytes, has_readers, stream: stream.id() })
     }
 
-    /// Reads the partitions that are ready, until the response has an entry, a newer request arrives, or the deadline passes.
+    /// Reads the partitions that are ready, until the response has an entry, a newer request arrives, or the deadline
+    /// passes.
     async fn wait_for_records(&mut self, node: &ReplicaNode, deadlines: Deadlines) -> Vec<StreamEntry> {
         // The first batch is sent whatever the limit is (KIP-74).
         let mut bytes_left = self.max_bytes.max(1) as usize;
@@ -182,12 +185,14 @@ impl PendingFetch {
                 && let Some(waiting) = self.session.next_ready()
             {
                 if is_throttled(node, &waiting) {
-                    // Put it back at once: the follower may send the partition again, and only its newest fetch may get a response.
+                    // Put it back at once: the follower may send the partition again, and only its newest fetch may get
+                    // a response.
                     self.session.put_back(waiting, Instant::now());
                     continue;
                 }
 
-                // Each partition gets at least one batch. Otherwise a large batch would never be sent after a busy partition.
+                // Each partition gets at least one batch. Otherwise a large batch would never be sent after a busy
+                // partition.
                 let entry = self.read(node, &waiting, bytes_left, true).await;
                 bytes_left = bytes_left.saturating_sub(entry.response.record_bytes());
                 if let Some(stream) = waiting.stream {
@@ -253,7 +258,8 @@ impl PendingFetch {
         let Waiting { partition, fetch, max_bytes, .. } = waiting;
         let max_bytes = bytes_left.min((*max_bytes).max(0) as usize);
         let mut fetched = match partition.read_for_follower(fetch, max_bytes, min_one_batch, node.now()) {
-            // A read without records does not check the range. Kafka stops fetching if the log start is beyond its own log end.
+            // A read without records does not check the range. Kafka stops fetching if the log start is beyond its own
+            // log end.
             Ok(fetched) if fetch.fetch_offset < fetched.log_start_offset && node.image().is_joined() => {
                 return Entry::failed(partition, fetch, &AccessError::OffsetOutOfRange.into(), self.code_of);
             }
@@ -363,7 +369,8 @@ fn fetch_of(follower: &Replica, requested: &FetchPartition) -> FollowerFetch {
     }
 }
 
-/// Whether the replication quota delays this fetch. It never delays an in-sync follower, because producers wait for that follower.
+/// Whether the replication quota delays this fetch. It never delays an in-sync follower, because producers wait for
+/// that follower.
 fn is_throttled(node: &ReplicaNode, Waiting { partition, fetch, .. }: &Waiting) -> bool {
     node.replication_quotas.leader.is_exceeded(&partition.topic_partition, node.clock.monotonic())
         && !node.replicas.is_in_sync(partition, fetch.replica_id)

@@ -1,5 +1,5 @@
-//! The in-sync replicas of the partitions that this broker leads: AlterPartition, and the time after which a follower is too
-//! far behind. Source: `AlterPartitionManager`, `ReplicaManager.maybeShrinkIsr`.
+//! Maintains the ISR of the partitions that this broker leads: sends AlterPartition, and checks for lagging followers.
+//! Source: `AlterPartitionManager`, `ReplicaManager.maybeShrinkIsr`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use tokio::time::{Instant, sleep};
 use crate::node::ReplicaNode;
 use crate::replica::partition::Partition;
 
-/// How long the controller may take, at first and at most. It may stand still, or be slow: the time doubles until it answers.
+/// The first and the maximum request timeout. The controller may be paused or slow, so the timeout doubles until it
+/// responds.
 const TIMEOUT_MIN: Duration = Duration::from_secs(4);
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// The pause before a change is requested again.
@@ -25,7 +26,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 type Change = (Arc<Partition>, AlterPartition);
 
-/// Sends what leaders ask for, one request after the other. Never ends.
+/// Sends the leaders' ISR changes, one request at a time. Never returns.
 pub(in crate::replication) async fn send_changes(node: Arc<ReplicaNode>) -> Infallible {
     let mut reports = JoinSet::new();
     let (mut number, mut timeout) = (0, TIMEOUT_MIN);
@@ -36,14 +37,15 @@ pub(in crate::replication) async fn send_changes(node: Arc<ReplicaNode>) -> Infa
         };
         number += 1;
         if node.image().is_joined() {
-            // Kafka would accept a late copy of a request after it has refused the next one. Its own brokers wait as long.
+            // Kafka's controller would accept a late copy of a request after it has rejected the next one. Kafka's
+            // brokers use this timeout too.
             timeout = TIMEOUT_MAX;
         }
         let outcomes = send_request(&node, number, &changes, timeout).await;
         let has_response = !outcomes.contains(&AlterPartitionOutcome::Unknown);
         timeout = if has_response { TIMEOUT_MIN } else { TIMEOUT_MAX.min(timeout * 2) };
         for ((partition, change), outcome) in changes.into_iter().zip(outcomes) {
-            // Each on its own: one may wait for a disk that does not answer.
+            // Use one task for each partition, because a partition may wait for a hung disk.
             reports.spawn(async move {
                 partition.on_alter_partition(&change, &outcome).await;
                 if outcome == AlterPartitionOutcome::Unknown {
@@ -55,7 +57,7 @@ pub(in crate::replication) async fn send_changes(node: Arc<ReplicaNode>) -> Infa
     }
 }
 
-/// What became of each change.
+/// Sends one AlterPartition request, and returns the outcome of each change.
 async fn send_request(
     node: &ReplicaNode,
     number: u64,
@@ -87,7 +89,7 @@ async fn send_request(
     changes.iter().map(|_| responses.next().map_or(AlterPartitionOutcome::Unknown, outcome)).collect()
 }
 
-/// One for each partition, so that the answers come in the order of the changes.
+/// Each partition gets its own topic entry, so that the responses are in the order of the changes.
 fn topic((partition, change): &Change) -> TopicData {
     let member = |replica: &InSyncReplica| {
         BrokerState::default().with_broker_id(BrokerId(replica.broker_id)).with_broker_epoch(replica.broker_epoch)
@@ -117,8 +119,8 @@ fn outcome(response: &PartitionResponse) -> AlterPartitionOutcome {
     }
 }
 
-/// Has every led partition look at its followers, often enough for `replica.lag.time.max.ms`, and when a broker comes or
-/// goes. Never ends.
+/// Checks the followers of all partitions that this broker leads: twice in each `replica.lag.time.max.ms`, and whenever
+/// a broker changes. Never returns.
 pub(in crate::replication) async fn check_followers(node: Arc<ReplicaNode>) -> Infallible {
     let mut late = JoinSet::new();
     loop {

@@ -27,7 +27,7 @@ enum Fetcher {
 }
 
 impl Fetcher {
-    /// Whether a new session that this fetcher asks for takes the place of the one of `other`, on the same broker.
+    /// Whether a new session of this fetcher replaces the session of `other`, a fetcher of the same broker.
     fn replaces(self, other: Self) -> bool {
         match (self, other) {
             (Self::Milena(lane), Self::Milena(before)) => lane == before || lane.count != before.count,
@@ -46,11 +46,12 @@ pub struct FollowerSessions {
 }
 
 impl FollowerSessions {
-    /// The session that a request of this follower belongs to. A new one takes the place of the one before in its lane, and
-    /// of all from a time when the follower had another number of lanes. A Kafka names the session that it gives up.
+    /// Finds or creates the session of a follower's request. A new session replaces the previous one in its lane, and
+    /// all sessions from a time when the follower had another number of lanes. A Kafka follower sends the id of the
+    /// session that it closes.
     ///
     /// # Errors
-    /// `FetchSessionIdNotFound`, `InvalidFetchSessionEpoch`: the follower begins anew.
+    /// `FetchSessionIdNotFound`, `InvalidFetchSessionEpoch`: the follower must open a new session.
     pub fn begin(
         &self,
         (follower, is_kafka): (&Replica, bool),
@@ -89,12 +90,12 @@ impl FollowerSessions {
         Ok(Arc::clone(session))
     }
 
-    /// Whether consumers may read from every follower: not while an older release takes part.
+    /// Whether consumers may read from every follower. This is false while a follower runs an older release.
     pub fn all_serve_consumers(&self) -> bool {
         self.state.lock().1.values().all(|session| session.serves_consumers)
     }
 
-    /// No follower waits any longer: this broker stops.
+    /// Ends all sessions and their waits at shutdown.
     pub fn end(&self) {
         for session in std::mem::take(&mut self.state.lock().1).values() {
             session.end();

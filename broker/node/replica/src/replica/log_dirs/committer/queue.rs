@@ -10,14 +10,15 @@ pub(super) const WORKERS_MAX: usize = 16;
 pub enum Need {
     /// One piece of [`milena_storage::Log::write_back_handle`].
     WriteBack,
-    /// A sync of everything, for which nobody waits.
+    /// A full sync that no request waits for.
     Sync,
     /// A sync for which an acknowledgement or a fetch waits.
     Awaited,
 }
 
 impl Need {
-    /// The jobs of this kind that may run at once. The background never takes all workers, and each write-back fills the device's queue.
+    /// Maximum concurrent jobs of this kind. Background jobs never take all workers, and each write-back fills the
+    /// device's queue.
     const fn running_max(self) -> usize {
         match self {
             Self::WriteBack => 4,
@@ -30,10 +31,10 @@ impl Need {
 #[derive(Debug)]
 struct Entry<T> {
     log: T,
-    /// What it has asked for since its last job began.
+    /// The work that the log has requested since its last job began.
     wanted: Option<Need>,
     running: Option<Need>,
-    /// The number of its place in a lane, and later that of its job. An entry in a lane with another number is outdated.
+    /// Identifies the log's entry in a lane, and later its job. A lane entry with another ticket is outdated.
     ticket: u64,
 }
 
@@ -112,7 +113,7 @@ impl<T: Clone> Queue<T> {
         Some((key, entry.log.clone(), entry.running?))
     }
 
-    /// Ends a job. A log that has asked again meanwhile goes to the end of its lane.
+    /// Ends a job. A log with a new request goes to the end of its lane.
     pub(super) fn finish(&mut self, key: usize) {
         self.running.retain(|other| *other != key);
         match self.entries.get_mut(&key) {
@@ -124,14 +125,15 @@ impl<T: Clone> Queue<T> {
         }
     }
 
-    /// False if the oldest job that somebody waits for is the same as at the last call. A long lane alone is no sign of a hanging disk.
+    /// False if the oldest awaited job is the same as at the last call. A long lane alone does not show that the disk
+    /// hangs.
     pub(super) fn has_progressed(&mut self) -> bool {
         let mut running = self.running.iter().map(|key| &self.entries[key]);
         let oldest = running.find(|entry| entry.running.max(entry.wanted) == Some(Need::Awaited)).map(|it| it.ticket);
         std::mem::replace(&mut self.oldest_seen, oldest) != oldest || oldest.is_none()
     }
 
-    /// Empties the queue, and returns the logs that have asked for a sync.
+    /// Empties the queue, and returns the logs that have requested a sync.
     pub(super) fn drain(&mut self) -> Vec<T> {
         let mut entries: Vec<_> = std::mem::replace(self, Self::new()).entries.into_values().collect();
         entries.retain(|entry| entry.running.max(entry.wanted) > Some(Need::WriteBack));
