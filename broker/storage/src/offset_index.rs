@@ -4,6 +4,9 @@
 //! strictly. An entry is written when more than `index.interval.bytes` were appended since the last one; a segment's
 //! first batch never has one. A file that Kafka left preallocated ends in zeros, which are not entries. Reading never
 //! fails: it stops at the first entry that does not grow. Source: `OffsetIndex`.
+//!
+//! Before KAFKA-806, a Kafka follower wrote one entry for an append of several batches: the position of the first batch,
+//! and the last offset of the last. So an entry's offset may belong to a later batch than the one at its position.
 
 /// Bytes of an entry.
 pub const ENTRY_BYTES: usize = 8;

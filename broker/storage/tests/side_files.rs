@@ -1,12 +1,14 @@
 //! Files beside the log that are gone, cut or hold something else: they are made anew from the log or ignored, never trusted against it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
+use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::disk::Crash;
-use milena_storage::{AppendOrigin, Disk, LogConfig, SimDisk};
+use milena_storage::offset_index::OffsetIndexEntry;
+use milena_storage::{AppendOrigin, Disk, LogConfig, Reason, SimDisk};
 
 use crate::support::*;
 
@@ -135,6 +137,31 @@ fn every_file(suffix: &str, corruptions: &[Corruption]) {
     }
 }
 
+/// The files with this suffix, in the order of their segments.
+fn paths(disk: &SimDisk, suffix: &str) -> Vec<PathBuf> {
+    disk.files().into_keys().filter(|path| path.to_string_lossy().ends_with(suffix)).collect()
+}
+
+/// Replaces an `.index` by one entry, with the position of batch number `batch` of its segment.
+fn set_only_entry(disk: &SimDisk, index: &Path, relative_offset: u32, batch: usize) {
+    let batches = headers(&disk.bytes(&index.with_extension("log")).unwrap());
+    let position: usize = batches[..batch].iter().map(BatchHeader::size_in_bytes).sum();
+    disk.set_bytes(index, &OffsetIndexEntry { relative_offset, position: position.try_into().unwrap() }.encode());
+}
+
+/// A closed log in which each segment has one index entry for its batches 1 to 3, as Kafka wrote it before KAFKA-806.
+fn indexed_by_an_old_follower() -> SimDisk {
+    let disk = written(true);
+    for index in paths(&disk, ".index") {
+        set_only_entry(&disk, &index, 3, 1);
+    }
+    disk
+}
+
+fn after_clean_shutdown(disk: &SimDisk) -> Opener {
+    Opener { config: config(), clean_shutdown: true, recovery_point: BATCHES.into(), ..Opener::sim(disk) }
+}
+
 #[test]
 fn the_log_is_whole_without_any_damage() {
     for is_clean in [true, false] {
@@ -146,6 +173,52 @@ fn the_log_is_whole_without_any_damage() {
 #[test]
 fn offset_indexes_are_only_hints() {
     every_file(".index", &ALL);
+}
+
+/// Before KAFKA-806, a follower indexed an append of several batches with the position of the first and the last offset of
+/// the last. A truncation that left such an entry at the end of the index took the log offline.
+#[test]
+fn truncates_before_inside_and_after_an_index_entry_for_several_batches() {
+    for offset in (0..=5).rev() {
+        let disk = indexed_by_an_old_follower();
+        let mut log = after_clean_shutdown(&disk).open();
+        log.prepare_truncation(offset).unwrap();
+        log.truncate_to(offset, NOW, Reason::Replication).unwrap();
+        assert_eq!((log.log_end_offset(), log.is_offline()), (offset, false));
+        assert_eq!(append(&mut log, &["next"]).first_offset, offset);
+    }
+}
+
+/// Such an entry also ended the search for holes, without an error.
+#[test]
+fn finds_a_hole_after_an_index_entry_for_several_batches() {
+    let disk = indexed_by_an_old_follower();
+    for suffix in [".log", ".index", ".timeindex"] {
+        disk.remove_file(&paths(&disk, suffix)[1]).unwrap();
+    }
+    let mut opener = after_clean_shutdown(&disk);
+    opener.config.cleanup_policy.compact = true;
+    assert!(opener.try_open().unwrap().1.has_unlisted_holes);
+}
+
+#[test]
+fn reads_a_log_with_index_entries_for_several_batches() {
+    for is_clean in [true, false] {
+        check(&indexed_by_an_old_follower(), is_clean, &format!("clean stop: {is_clean}"));
+    }
+}
+
+#[test]
+fn rebuilds_the_last_index_if_no_batch_from_its_last_entry_on_ends_at_that_offset() {
+    // The offset of an earlier batch, and an offset beyond the log end.
+    for relative_offset in [1, 30] {
+        let disk = written(true);
+        let index = paths(&disk, ".index").pop().unwrap();
+        let intact = disk.bytes(&index).unwrap();
+        set_only_entry(&disk, &index, relative_offset, 2);
+        assert_eq!(after_clean_shutdown(&disk).open().log_end_offset(), i64::from(BATCHES));
+        assert_eq!(disk.bytes(&index).unwrap(), intact, "offset {relative_offset}");
+    }
 }
 
 /// The last entry of a time index was believed: one that was emptied, swapped or older hid whole segments from a search by

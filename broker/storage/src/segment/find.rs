@@ -72,6 +72,8 @@ impl Segment {
 
     /// The end of the segment, exclusive, found by walking from the last index entry on.
     ///
+    /// One of these batches must end at the entry's offset. It need not be the first: see [`offset_index`].
+    ///
     /// # Errors
     /// `Corrupt` if index and .log do not fit together or the .log does not end with a whole batch.
     pub(crate) fn end_offset_from_index(&self) -> Result<Offset, ReadError> {
@@ -83,22 +85,24 @@ impl Segment {
         let file = self.log_file()?;
         let mut scan = HeaderScan::new(&*file, start, self.size());
         let mut end = None;
+        let mut unmatched_offset = last.map(|entry| self.base_offset + i64::from(entry.relative_offset));
         let corrupt =
             |position, reason: &str| CorruptFile { path: self.path(LOG), position, reason: reason.to_owned() };
         while let Some((position, header)) = scan.next().map_err(|error| error.at(&self.path(LOG)))? {
-            let is_first_batch = end.is_none();
-            if is_first_batch
-                && let Some(entry) = last
-                && self.base_offset + i64::from(entry.relative_offset) != header.last_offset()
-            {
-                return Err(corrupt(position, "the batch does not match its index entry").into());
-            }
             if header.base_offset < end.unwrap_or(self.base_offset) {
                 return Err(corrupt(position, "the batch repeats an earlier offset").into());
             }
+            if unmatched_offset == Some(header.last_offset()) {
+                unmatched_offset = None;
+            }
             end = Some(header.next_offset());
         }
-        end.ok_or_else(|| corrupt(start, "there is no batch at the position of the last index entry").into())
+
+        let end = end.ok_or_else(|| corrupt(start, "there is no batch at the position of the last index entry"))?;
+        if unmatched_offset.is_some() {
+            return Err(corrupt(start, "the batch does not match its index entry").into());
+        }
+        Ok(end)
     }
 
     /// The end of the segment after it was cut at `offset`: after its last batch.
