@@ -99,8 +99,8 @@ pub struct Sent {
     pub has_news: bool,
 }
 
-/// The client and the options of a fetch. A plan is valid only for the same viewer, and any connection may continue a
-/// session.
+/// The client and the options of a fetch. Any connection may continue a session, but a plan is valid only for the same
+/// viewer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Viewer {
     pub principal: Principal,
@@ -346,7 +346,7 @@ impl Slots {
         (quiet.collect(), self.planned_at.map(|(metadata_offset, _)| metadata_offset))
     }
 
-    /// Returns whether the response includes a due slot, and remembers its offsets as sent.
+    /// Returns whether this due slot goes into the response, and remembers its offsets as sent.
     ///
     /// In a session, a partition with records moves to the tail, so that a small `max.bytes` reaches all partitions in turn.
     pub fn send(&mut self, index: usize, sent: Sent) -> bool {

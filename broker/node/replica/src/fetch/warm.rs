@@ -132,7 +132,8 @@ fn verified(len: usize, check: RangeCheck) -> Result<FileRange, ColdReadError> {
         BUFFER.set(reading.buffer);
     }
 
-    // A partial batch at the end is not sent, because the next fetch would read and check it again.
+    // A partial batch at the end is left to the next fetch, which would read and check it again. It is sent only if the
+    // range has no whole batch.
     let whole = (end - range.position) as usize;
     Ok(FileRange { len: if whole > 0 { whole } else { len }, ..range })
 }

@@ -73,7 +73,7 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
         frees_space = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => break,
             () = tokio::time::sleep(STEP) => false,
-            // A producer retries at once after a full disk. One extra round per step is enough.
+            // Every append that finds the disk full sends this signal. One extra round per step is enough.
             () = node.replicas.directories().space_needed(), if !frees_space => true,
         };
         let now_ms = node.clock.monotonic().as_millis() as i64;

@@ -296,8 +296,8 @@ impl Directories {
     /// Chooses the log dir for a new partition, and counts the partition there. Returns `None` if all log dirs are
     /// offline or in `tried`.
     ///
-    /// The preferred log dir comes first, and then the one with the fewest partitions. Among those, a cordoned log dir
-    /// is chosen only if there is no other: the controller assigned the partition before it knew of the cordon.
+    /// The preferred log dir comes first. Without one, the log dir with the fewest partitions is chosen, and a cordoned
+    /// one only if there is no other: the controller assigned the partition before it knew of the cordon.
     pub fn choose(&self, partition: &TopicPartition, tried: &[usize]) -> Option<usize> {
         let mut preferred_log_dirs = self.preferred_log_dirs.lock();
         let is_candidate = |index: &usize| !tried.contains(index) && !self.all[*index].health.is_offline();

@@ -39,9 +39,9 @@ impl Replicas {
 
     /// Removes partitions and their logs.
     ///
-    /// A log that may be newer than `image` is kept as `-stray`. So is the log of a mirrored partition, which only a
-    /// recovery deletes: its source may lack any of the records. The log of a reassigned partition is kept until
-    /// another broker proves that it has the records.
+    /// A log that may be newer than `image` is kept as `-stray`. So is the log of a mirrored topic that was deleted:
+    /// only a recovery deletes such a topic, and its source may lack any of the records. The log of a reassigned
+    /// partition is kept until another broker proves that it has the records.
     pub(super) async fn remove(
         self: &Arc<Self>,
         image: &MetadataImage,

@@ -31,8 +31,8 @@ impl FetchWaiter {
         self.missing_bytes.load(Ordering::Acquire)
     }
 
-    /// Records that a read still needs `missing_bytes`. `count` is the count before that read, so bytes that have
-    /// arrived since are included.
+    /// Records that a read still needs `missing_bytes`. `count` is the count before that read, so the bytes that have
+    /// arrived since are subtracted.
     pub fn expect(&self, count: i64, missing_bytes: i64) {
         let more = missing_bytes - count;
         if self.missing_bytes.fetch_add(more, Ordering::AcqRel) + more <= 0 {

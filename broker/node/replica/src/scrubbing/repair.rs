@@ -425,8 +425,8 @@ impl Scrubber {
         PIECE_BYTES.min(self.node.settings().log_repair_max_bytes_per_second as usize)
     }
 
-    /// Waits as long as `log.repair.max.bytes.per.second` requires for `bytes`, unless the partition is below
-    /// `min.insync.replicas`, so that producers wait for it.
+    /// Waits as long as `log.repair.max.bytes.per.second` requires for `bytes`. There is no wait while the partition is
+    /// below `min.insync.replicas`, because producers then wait for the repair.
     async fn throttle(&self, place: Place, mut bytes: usize) -> Result<(), RepairError> {
         // In short steps, so that a higher rate or a reassignment ends the wait.
         while bytes > 0 && !self.node.replicas.is_below_min_in_sync(place) {

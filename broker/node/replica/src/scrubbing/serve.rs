@@ -209,8 +209,8 @@ impl Scrubber {
 
     async fn piece(&self, place: Place, wanted: Wanted) -> Result<Piece, String> {
         let Readable { reader, high_watermark, .. } = self.readable(place).await?;
-        // The records below the leader's log start are deleted. A follower's log may start later only because it has
-        // lost records.
+        // The records below the leader's log start are deleted. A follower's log start does not prove that, because the
+        // follower may have lost records.
         let start = reader.deleted_end();
         if wanted.offsets.start < start && self.hosted(place).is_ok_and(|partition| partition.leader_epoch().is_some())
         {

@@ -2,8 +2,8 @@
 //! metadata.
 //!
 //! No log is deleted here, because the metadata may be older than the disk. A log that the metadata does not assign to
-//! this broker is renamed to `-stray`, as `LogManager.loadLog` does. `duplicates` decides if a partition has several
-//! directories.
+//! this broker is renamed to `-stray`, as `LogManager.loadLog` does. If a partition has several directories,
+//! `duplicates` chooses one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

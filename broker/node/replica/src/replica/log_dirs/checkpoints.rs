@@ -104,7 +104,7 @@ impl Directories {
         }
         if let Some(Err(error)) = &written {
             if error.is_full() {
-                // The old checkpoint stays valid, and the next round tries again.
+                // The old checkpoint stays in place, and the next round tries again.
                 tracing::warn!(
                     target: "kafka.log.LogManager",
                     "Cannot write a checkpoint because the disk is full. The broker will retry: {error}"

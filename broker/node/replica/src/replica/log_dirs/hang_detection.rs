@@ -1,4 +1,5 @@
-//! Detects hung log dirs: a write blocks without an error, or a sync or seek that an acknowledgement waits for does.
+//! Detects hung log dirs. A log dir hangs if one of these operations blocks without an error: a write, or a sync or
+//! seek that an acknowledgement waits for.
 //!
 //! A hung log dir is not offline. Its replicas leave the ISR wherever other replicas remain (`placement`), it takes no
 //! new partitions, and metadata changes do not wait for it (`catching_up`). All this ends when the disk responds again.

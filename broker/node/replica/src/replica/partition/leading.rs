@@ -140,9 +140,9 @@ impl Partition {
         Ok(Fetched { gap_end, found: Self::found(plan, cuts, max_bytes, now), ..nothing() })
     }
 
-    /// Removes lagging followers from the ISR, and adds followers that have caught up. If the append lock is busy, a
-    /// task in `late` does this, because the follower of an idle partition sends no further fetch that could trigger
-    /// it.
+    /// Proposes to remove lagging followers from the ISR, or to add followers that have caught up. Call it
+    /// periodically, and when a broker changes. If the append lock is busy, a task in `late` does this, because the
+    /// follower of an idle partition sends no further fetch that could trigger it.
     pub async fn check_followers(self: &Arc<Self>, late: &mut JoinSet<()>) {
         self.follower_changed.notify_waiters();
         if self.progress().hangs() {
@@ -155,8 +155,8 @@ impl Partition {
         }
     }
 
-    /// As [`Partition::check_followers`], but waits for the append lock without a timeout, because an ISR change is
-    /// pending. Cancel-safe.
+    /// As [`Partition::check_followers`], but waits for the append lock without a timeout, so that no ISR change is
+    /// skipped. Cancel-safe.
     pub async fn update_in_sync_replicas(&self) {
         let mut log = self.lock().await;
         self.decide(&mut log, PartitionCore::on_tick);

@@ -234,8 +234,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Requests a sync if the log has unsynced records and its last sync is `flush.ms` ago. No acknowledgement waits
-    /// for this sync.
+    /// Requests a sync if the log has unsynced records and its last sync was at least `flush.ms` ago. No
+    /// acknowledgement waits for this sync.
     pub fn sync_if_older_than_flush_ms(&self, now: Timestamp) {
         if self.config.load().flush_ms == i64::MAX {
             return;

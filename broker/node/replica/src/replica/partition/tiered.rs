@@ -68,8 +68,8 @@ impl Partition {
         })
     }
 
-    /// Completes the result of a local read from the tier. The tier is read afterwards, so it includes the records that
-    /// local retention has removed meanwhile.
+    /// Uses the tier to complete the result of a local read. The tier is looked up after that read, so it includes the
+    /// records that local retention has removed meanwhile.
     pub(super) fn with_tier(
         &self,
         local: Result<Fetched, PartitionError>,

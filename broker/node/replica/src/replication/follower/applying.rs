@@ -141,7 +141,7 @@ impl ResponseToApply {
                 }
                 NextFetch::AfterBackoff
             }
-            // The partition waits for a download from remote storage.
+            // The partition must wait, for example for a download from remote storage or for newer metadata.
             Err(AppendFailure::Partition(PartitionError::Refused(AccessError::OffsetNotAvailable))) => {
                 NextFetch::AfterBackoff
             }

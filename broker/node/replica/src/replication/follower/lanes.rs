@@ -8,7 +8,8 @@ use milena_system::memory_of_this_process;
 
 /// Maximum fetchers for one leader if `num.replica.fetchers` is not set.
 const DEFAULT_MAX: u64 = 8;
-/// One Fetch response for each default fetcher takes, in total, at most the memory divided by this.
+/// The default number of fetchers is limited so that one Fetch response for each of them fits into the memory divided
+/// by this.
 const MEMORY_PART: u64 = 16;
 
 /// The cores and the memory that this process may use.

@@ -1,8 +1,8 @@
 //! Rebuilds a compacted log: the replica copies the whole log of one source into a new directory, and then swaps the
 //! directories.
 //!
-//! The source verifies each batch, and pauses its cleaner. A truncation or repair of its log ends the copy, and the
-//! next attempt starts from the beginning.
+//! The source verifies each batch, and pauses its cleaner. The copy fails if the source's log is truncated or repaired,
+//! or if retention deletes records that are not copied yet. The next attempt starts from the beginning.
 
 use std::path::PathBuf;
 use std::sync::Arc;
