@@ -151,12 +151,11 @@ mod tests {
     #[test]
     fn a_broker_goes_on_until_its_last_log_dir_or_the_one_it_needs() {
         let online = Online::new(3);
-        let [one, other, fatal_message] =
-            [None, None, Some("it")].map(|why| Health::new(&online, why.map(str::to_owned)));
+        let [one, other, needed] = [None, None, Some("it")].map(|why| Health::new(&online, why.map(str::to_owned)));
         assert!(one.fail());
         assert!(!one.fail(), "it fails once");
         assert_eq!(lost(&online), None);
-        fatal_message.fail();
+        needed.fail();
         assert_eq!(lost(&online).as_deref(), Some("it"));
         other.fail();
         assert_eq!(lost(&online).as_deref(), Some("all log dirs have failed"));
