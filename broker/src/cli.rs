@@ -1,8 +1,8 @@
 //! The command line: `milena [server.properties] [--override key=value]…` as `kafka-server-start.sh` takes it,
 //! `milena stop` as `kafka-server-stop.sh`, `milena storage …` as `kafka-storage.sh`, and so on for Kafka's other tools.
 //!
-//! What goes wrong is one line on stderr and exit code 1. Options may be abbreviated and written with one dash, as
-//! Kafka's tools allow.
+//! An error is printed as one line on stderr, with exit code 1. Options may be abbreviated and written with one dash,
+//! as Kafka's tools allow.
 
 mod addresses;
 mod advice;
@@ -156,7 +156,7 @@ fn property(text: &str) -> Result<(String, String), String> {
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
 
-/// Does what the arguments ask for and returns the exit code of the process.
+/// Runs the command in the arguments, and returns the exit code of the process.
 pub fn run(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
@@ -239,18 +239,18 @@ pub fn run(
     }
 }
 
-/// Where a broker runs.
+/// How a broker process was started.
 #[derive(Debug, PartialEq, Eq)]
 enum RunMode {
-    /// Under the command that was typed.
+    /// Directly by the user's command.
     Foreground,
-    /// On its own, started by `--daemon`.
+    /// Detached, by `--daemon`.
     Background,
-    /// Under `milena cluster` or `milena dev`.
+    /// By `milena cluster` or `milena dev`.
     Launched(Launched),
 }
 
-/// The option in any length that is allowed, where it cannot be a value.
+/// Whether the argument is `--daemon` or an abbreviation of it. Such an argument cannot be the value of another option.
 fn is_daemon(argument: &OsString) -> bool {
     argument.to_str().is_some_and(|text| text.len() > 2 && "--daemon".starts_with(text))
 }
@@ -292,7 +292,7 @@ fn is_command_of_dev(arguments: &[OsString]) -> bool {
     arguments.get(1).is_some_and(|command| command == "dev") && arguments.iter().any(|word| word == "--")
 }
 
-/// The one line that says what went wrong.
+/// Prints an error as one line, and returns the exit code for a failure.
 fn fail(message: &str) -> ExitCode {
     let line = message.split('\n').map(str::trim).collect::<Vec<_>>().join(" ");
     // EACCES does not say which user was refused.
@@ -303,12 +303,12 @@ fn fail(message: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// A line on standard error.
+/// Prints a line on standard error.
 fn warn(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// A line of a tool's answer.
+/// Prints a line on standard output.
 fn say(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }

@@ -1,4 +1,4 @@
-//! The `milena` binary: `cli` reads the command line and does what it says.
+//! The `milena` binary. `cli` parses and runs the command line.
 
 fn main() -> std::process::ExitCode {
     milena_sasl::kerberos::export_config_path();

@@ -1,7 +1,7 @@
 //! The ports for operators: metrics, health checks and the console. The schema registry's port is opened and closed with them.
 //!
-//! The ports belong to the process, not to the [`Broker`](milena_server::Broker), so health checks are also answered while the
-//! broker starts and stops.
+//! The ports belong to the process, not to the [`Broker`](milena_server::Broker), so health checks are also served
+//! while the broker starts and stops.
 
 mod collect;
 mod console;

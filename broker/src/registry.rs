@@ -1,7 +1,7 @@
 //! The schema registry of this node: Confluent's REST API on a port and a thread of its own.
 //!
-//! A request passes `gate`, which applies `policy` and `logins`. `store` then answers it from its copy of the topic, with the ACLs of `rights`.
-//! `milena_registry` decides, and `milena_server::registry` reads and appends.
+//! A request passes `gate`, which applies `policy` and `logins`. `store` then responds from its copy of the topic, with
+//! the ACLs of `rights`. `milena_registry` decides, and `milena_server::registry` reads and appends.
 
 mod gate;
 mod load;

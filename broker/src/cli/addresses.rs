@@ -1,4 +1,4 @@
-//! The last lines of a start: the addresses for clients and for a browser.
+//! The last log lines of startup: the addresses for clients and for a browser.
 //!
 //! They follow the lines that other programs wait for ([`lifecycle::started`](milena_server::logging::lifecycle::started)).
 //! A dedicated controller has neither address, and logs nothing here.

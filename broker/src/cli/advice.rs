@@ -1,4 +1,4 @@
-//! Answers to command lines that miss what a broker takes, as people type them at first.
+//! Advice for common mistakes in the command line that starts a broker.
 
 use std::{collections::BTreeSet, ffi::OsString, path::Path};
 
@@ -11,7 +11,7 @@ use milena_tools::TOOLS;
 
 use super::{Cli, property};
 
-/// One line for an argument that a start does not take; `None` where clap's own answer is as good.
+/// Returns one line of advice for an invalid argument, or `None` if clap's own message is as good.
 pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
     let cli = Cli::command();
     let is_command = |word: &str| word == "help" || cli.find_subcommand(word).is_some();
@@ -24,7 +24,7 @@ pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> 
         return on_missing_file(first);
     }
 
-    // A second file is for clap a command that stands in the wrong place.
+    // Clap reports a second file as a misplaced subcommand.
     let unexpected = match error.kind() {
         ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
         ErrorKind::ArgumentConflict => error.get(ContextKind::InvalidSubcommand),
@@ -37,7 +37,7 @@ pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> 
     unexpected_argument(unexpected, &arguments)
 }
 
-/// One line for a file that does not exist and has no name of a file.
+/// Returns one line of advice for a missing file whose name does not look like a file name.
 pub(super) fn on_missing_file(name: &str) -> Option<String> {
     let similar = similar(name);
     if property(name).is_ok() {

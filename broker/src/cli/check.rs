@@ -1,4 +1,4 @@
-//! `milena check`: what a start would make of a configuration. It binds no port and writes no file.
+//! `milena check`: shows how startup would interpret a configuration. It binds no port and writes no file.
 
 use std::{fmt, process::ExitCode, sync::mpsc};
 
@@ -13,11 +13,11 @@ use tracing_subscriber::{
 use super::{fail, say};
 use crate::monitoring::{Defaults, Ports};
 
-/// Values up to this length have their origins in one column.
+/// Lines are padded to this width, so that their origins form a column.
 const WIDTH: usize = 60;
 
-/// Prints every key that is set with its origin, the addresses to bind, and the warnings.
-/// A refusal is the start's: one line and exit code 1.
+/// Prints every key that is set with its origin, the addresses to bind, and the warnings. An invalid configuration
+/// fails as it does at startup: with one line and exit code 1.
 pub(super) fn run(sources: &Sources, earlier_warnings: &[String]) -> ExitCode {
     let loaded = load(sources);
     for (line, origin) in explain(sources, loaded.as_ref().ok().map(|loaded| &loaded.config)) {

@@ -27,7 +27,7 @@ pub(super) struct Arguments {
     schema_registry: bool,
 }
 
-/// Starts the brokers, says where they are, and stops them when this command is stopped.
+/// Starts the brokers, prints their addresses, and stops them when this command is stopped.
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     local::block_on(serve(arguments)).unwrap_or_else(|error| match error.kind() {
         io::ErrorKind::ResourceBusy => fail(&error.to_string()),

@@ -1,11 +1,12 @@
-//! `-daemon`, as `kafka-server-start.sh` takes it: the broker goes on in the background.
+//! `-daemon`, as in `kafka-server-start.sh`: the broker continues in the background.
 //!
-//! The same command runs again with `--background` instead, in a process group of its own, so that neither Ctrl-C nor
-//! the end of the shell reaches it. What it prints is added to `kafkaServer.out` in `$LOG_DIR`, or in `logs`. Its
-//! standard input is the writing end of a pipe: one byte says that clients are served, the pipe's end that the broker has
-//! ended. So this command knows whether the start failed, where Kafka's script returns at once. It does not wait for a
-//! long recovery: an init script with a time limit would kill the broker. While it waits, it repeats on standard error the log
-//! line that tells why.
+//! The command runs itself again with `--background`, in a new process group, so that neither Ctrl-C nor the end of the
+//! shell reaches the broker. The broker's output is appended to `kafkaServer.out` in `$LOG_DIR`, or in `logs`.
+//!
+//! The broker's standard input is the write end of a pipe. One byte means that the broker serves clients, and the end
+//! of the pipe means that it has exited. So this command knows whether startup has failed, while Kafka's script returns
+//! at once. It does not wait for a long recovery, because an init script with a time limit would kill the broker. While
+//! it waits, it copies the log line that explains the delay to standard error.
 
 use std::{
     ffi::OsString,
@@ -53,7 +54,7 @@ pub(super) fn start(arguments: &[OsString], environment: &[(String, String)]) ->
 enum Started {
     Serves(u32),
     NotYet(u32),
-    /// The last line that it printed.
+    /// The broker has exited. The text is the last line that it printed.
     Failed(String),
 }
 
@@ -65,7 +66,7 @@ fn spawn(arguments: &[OsString], output: &PathBuf) -> io::Result<Started> {
     let printed_before = stdout.metadata()?.len();
     let stderr = stdout.try_clone()?;
     let (ready, ready_writer) = io::pipe()?;
-    // The command keeps its end of the pipe open, so it must be gone before this process reads.
+    // `Command` keeps the write end of the pipe open, so it must be dropped before this process reads.
     let mut broker = Command::new(std::env::current_exe()?)
         .arg("--background")
         .args(arguments)
@@ -100,14 +101,15 @@ fn spawn(arguments: &[OsString], output: &PathBuf) -> io::Result<Started> {
     Ok(Started::NotYet(broker.id()))
 }
 
-/// Why a start does not go on: the last log line if it is a warning, or else the last that begins with "Waiting".
+/// Returns why startup is waiting: the last log line if it is a warning, or else the last line that begins with
+/// "Waiting".
 fn wait_reason(printed: &str) -> Option<&str> {
     let mut lines = printed.lines().rev().filter_map(|line| Some(line.split_once("] ")?.1.rsplit_once(" (")?.0));
     let warning = lines.clone().next()?.strip_prefix("WARN ");
     warning.or_else(|| lines.find(|line| line.starts_with("INFO Waiting "))?.strip_prefix("INFO "))
 }
 
-/// What the pipe from the broker has told.
+/// The result of waiting on the pipe from the broker.
 #[derive(Debug, PartialEq, Eq)]
 enum PipeEvent {
     Serves,
@@ -130,7 +132,7 @@ fn printed(output: &Path, from: u64) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&printed).into_owned())
 }
 
-/// Writes a line to the waiting command, which may be gone. An empty one says that clients are served.
+/// Writes a line to the waiting command, which may have exited. An empty line means that the broker serves clients.
 pub(super) fn report(line: &str) {
     if let Ok(pipe) = io::stdin().as_fd().try_clone_to_owned() {
         let _ = File::from(pipe).write_all(format!("{}\n", line.replace('\n', " ")).as_bytes());

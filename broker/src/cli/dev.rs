@@ -58,7 +58,8 @@ async fn serve(arguments: &Arguments) -> io::Result<ExitCode> {
     run_beside(cluster, program, words, signals, interrupts).await
 }
 
-/// Runs the command, and returns its exit code. A signal goes on to the command, which has its cluster until it ends.
+/// Runs the command, and returns its exit code. Signals are forwarded to the command, and the cluster runs until the
+/// command exits.
 async fn run_beside(
     mut cluster: Cluster,
     program: &OsString,

@@ -1,7 +1,8 @@
-//! `milena docker`: what the start scripts of five Kafka images make of their variables and mounts (docs/containers.md).
+//! `milena docker`: interprets variables and mounts as the start scripts of five Kafka images do (docs/containers.md).
 //!
-//! Nothing says which image a container was written for. So every rule acts only on the variables of its own image, and
-//! only sets keys that the user has not set. The outcome is more `KAFKA_*` variables: no file has to be writable.
+//! A container's configuration does not say which image it was written for. So every rule acts only on the variables of
+//! its own image, and only sets keys that the user has not set. The rules add `KAFKA_*` variables, so no file has to be
+//! writable.
 
 mod bitnami;
 mod forms;
@@ -171,7 +172,8 @@ fn storage(setup: &Setup, words: &[String]) -> Result<ExitStatus, String> {
             .envs(setup.variable("KAFKA_OPTS").map(|options| ("KAFKA_OPTS", options)))
             .stdin(Stdio::piped())
             .spawn()?;
-        // A command that ends before it reads, such as one with a wrong option, has said why.
+        // Ignore a write error. A command that exits before it reads, for example on a wrong option, has printed the
+        // reason.
         let _ = storage.stdin.take().expect("it is piped").write_all(file.as_bytes());
         storage.wait()
     };

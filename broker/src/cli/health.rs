@@ -59,7 +59,7 @@ pub(super) fn listen(variables: &[(String, String)]) -> Option<UnixListener> {
     UnixListener::bind(path).inspect_err(warn).ok()
 }
 
-/// Answers until it is dropped.
+/// Responds to health checks until the future is dropped.
 pub(super) async fn serve(listener: UnixListener, node: &Node) {
     loop {
         let Ok((mut client, _)) = listener.accept().await else {

@@ -18,9 +18,9 @@ use clap::Subcommand;
 use super::fail;
 pub(super) use start::file_of_pod;
 
-/// The id of the first broker without a vote.
+/// The id of the first broker that is not a controller.
 const FIRST_BROKER_ID: i32 = 100;
-/// Pause between two looks at the cluster.
+/// Pause between two checks of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]

@@ -130,7 +130,7 @@ impl Cluster {
         Ok(&self.nodes[index])
     }
 
-    /// Waits until a node ends by itself, or by a signal from elsewhere. Cancel-safe.
+    /// Waits until a node exits by itself, or is killed by another process. Cancel-safe.
     pub(super) async fn next_end(&mut self) -> (&Node, ExitStatus) {
         loop {
             if let (index, Event::Ended(status)) = self.next_event().await {
@@ -166,7 +166,7 @@ impl Cluster {
         io::Error::other(format!("node {id} {what}: {last}{log_hint}"))
     }
 
-    /// Returns the index of a node, and its news. Cancel-safe.
+    /// Waits for the next event of any node, and returns it with the node's index. Cancel-safe.
     async fn next_event(&mut self) -> (usize, Event) {
         let (event, index, _) = select_all(self.nodes.iter_mut().map(|node| Box::pin(node.next_event()))).await;
         (index, event)
@@ -197,7 +197,7 @@ impl Node {
         self.process.as_ref().map(|process| process.child.id())
     }
 
-    /// The process reports when it knows so many brokers, and has the topics.
+    /// Starts the process. It reports readiness when it sees this number of `brokers`, and the topics exist.
     fn spawn(&mut self, brokers: u16, topics: &[String], variables: &[(OsString, OsString)]) -> io::Result<()> {
         let (ours, its) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;

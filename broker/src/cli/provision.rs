@@ -1,4 +1,5 @@
-//! What the variables of images ask a broker to create once it runs: topics and SCRAM users. What exists is left as it is.
+//! Creates the topics and SCRAM users that the variables of images request, once the broker runs. Existing ones are not
+//! changed.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use milena_metadata::{Call, Sender};
 use milena_server::node::Node;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often to look whether enough brokers have started.
+/// How often to check whether enough brokers have started.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// No `Debug`: it holds a password.
@@ -134,7 +135,8 @@ pub(super) fn replicas_of(node: &Node, topic: &CreatableTopic) -> usize {
     factor.max(0) as usize
 }
 
-/// Returns whether the topic exists now; if not, it is worth another try. The error is the controller's refusal.
+/// Returns whether the topic exists now. If it does not, the caller should retry. The error is the controller's reason
+/// for a refusal.
 pub(super) async fn try_to_create(node: &Node, topic: &CreatableTopic) -> Result<bool, String> {
     if node.image().topics.by_name(&topic.name).is_some() {
         return Ok(true);

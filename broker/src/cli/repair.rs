@@ -1,4 +1,4 @@
-//! `milena repair`: removes the damaged batches from a partition of a stopped broker (`milena_storage::repair`).
+//! `milena repair`: removes the corrupt batches from a partition of a stopped broker (`milena_storage::repair`).
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;

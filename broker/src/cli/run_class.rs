@@ -15,7 +15,7 @@ pub(super) const NAME: &str = "run-class";
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
 
-/// Classes that are no command line tools of `milena-tools`, with their scripts.
+/// Classes that are not tools of `milena-tools`, with their scripts.
 const OTHER_CLASSES: [(&str, &str); 3] = [
     ("kafka.Kafka", "kafka-server-start"),
     ("kafka.tools.StorageTool", "kafka-storage"),

@@ -24,10 +24,11 @@ use super::{
     signals::{Signals, survive_as_jvm},
 };
 
-/// A start that ends this soon after a signal may serve clients already: then the broker stops in order.
+/// How long to wait for startup after a signal. A broker that finishes startup within this time may already serve
+/// clients, so it shuts down cleanly.
 const ALMOST_STARTED: Duration = Duration::from_millis(200);
 
-/// What a start has beside its configuration. Most of it comes from the variables of an image.
+/// The inputs of startup other than the configuration. Most of them come from the variables of an image.
 #[derive(Default)]
 pub(super) struct Extras {
     pub(super) warnings: Vec<String>,
@@ -60,7 +61,7 @@ pub(super) fn run(sources: &Sources, mode: &RunMode, extras: Extras) -> ExitCode
     descriptors::raise_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     milena_system::limit_arenas(cores);
-    // One thread is always kept from writing: it serves while a disk hangs.
+    // One thread never writes to a disk, so that it can serve requests while a disk hangs.
     let threads = cores + 1;
     provide_decompression_buffers(threads, memory_of_this_process());
     let runtime = match milena_replica::runtime::start(threads) {
@@ -68,7 +69,7 @@ pub(super) fn run(sources: &Sources, mode: &RunMode, extras: Extras) -> ExitCode
         Err(error) => return fail(&format!("cannot start threads: {error}")),
     };
     let served = runtime.block_on(serve(config, mode, &sources.environment, &extras));
-    // What still runs is a recovery that a signal has made pointless; the next start begins it anew.
+    // Only a recovery that a signal has interrupted can still be running. The next startup repeats it.
     runtime.shutdown_background();
     served.unwrap_or_else(|message| fail(&message))
 }
@@ -90,8 +91,8 @@ async fn serve(
     lifecycle::starting(node_id, roles);
     let mut monitoring = Monitoring::open(Ports::read(&config, variables, extras.ports)?, &config)?;
 
-    // Recovery blocks its thread, and signals must be heard meanwhile: they end the process at once, since nothing has
-    // been acknowledged yet.
+    // Recovery blocks its thread, and signals must be handled meanwhile. They end the process at once, since nothing
+    // has been acknowledged yet.
     let mut starting = tokio::spawn(Broker::start(config));
     let mut early = None;
     let started = tokio::select! {
@@ -139,7 +140,8 @@ async fn serve(
     Ok(code)
 }
 
-/// Creates what the variables ask for, says that the node has started, and answers health checks from then on.
+/// Creates the users and topics that the variables request, reports that the node has started, and then serves health
+/// checks.
 async fn announce(
     broker: &Broker,
     monitoring: &Monitoring,
@@ -178,7 +180,7 @@ async fn announce(
     pending().await
 }
 
-/// Adds to a port that is in use how to choose another one.
+/// Formats the error. If a port is in use, adds advice on how to choose another one.
 fn explained(error: StartError) -> String {
     match &error {
         StartError::Listener(ListenerError::Bind { address, source }) if source.kind() == ErrorKind::AddrInUse => {

@@ -1,7 +1,8 @@
 //! The signals that end a broker, those that it survives, and those that it was started to ignore.
 //!
-//! `nohup` starts a program with SIGHUP ignored, and a shell script starts what stands before `&` with SIGINT ignored. A
-//! JVM leaves such a signal ignored, and so does this broker. Whoever installs a handler must have looked before.
+//! `nohup` starts a program with SIGHUP ignored, and a shell script starts a background command with SIGINT ignored. A
+//! JVM leaves such a signal ignored, and so does this broker. So check whether a signal is ignored before you install
+//! its handler.
 
 use std::{future::pending, io};
 
@@ -26,7 +27,8 @@ pub(super) struct Signals {
     terminate: Option<Signal>,
     interrupt: Option<Signal>,
     hangup: Option<Signal>,
-    /// Only held: a file that reaches `ulimit -f` is an error of that write, as a full disk is, and no end of the process.
+    /// Never read. With this handler, a write that exceeds `ulimit -f` fails as on a full disk, and does not end the
+    /// process.
     _file_size: Signal,
 }
 
@@ -46,12 +48,13 @@ impl Signals {
         (!is_ignored(Number::INT.as_raw())).then(Interrupts::watch).transpose()
     }
 
-    /// What `--daemon` starts outlives its terminal, as under `nohup`: the handler stays, and nothing follows from it.
+    /// Ignores SIGHUP, as `nohup` does, so that a broker started with `--daemon` outlives its terminal. The handler
+    /// stays installed, but has no effect.
     pub(super) fn outlive_the_terminal(&mut self) {
         self.hangup = None;
     }
 
-    /// Waits for the next of them.
+    /// Waits for the next signal that ends the process.
     pub(super) async fn next(&mut self) -> Ended {
         tokio::select! {
             () = heard(self.terminate.as_mut()) => Ended { signal: Number::TERM, name: "SIGTERM", exit_code: 143 },

@@ -1,7 +1,8 @@
 //! `milena stop`: ends brokers with SIGTERM, as `kafka-server-stop.sh` does, and waits for them.
 //!
-//! A broker is a process of this very program that prints to a `kafkaServer.out` or was called `kafka-server-start`. With
-//! `$LOG_DIR` only those count that print there. Nothing else gets a signal.
+//! A broker is a process of this executable that prints to a `kafkaServer.out`, or that was started as
+//! `kafka-server-start`. If `$LOG_DIR` is set, only brokers that print to that directory count. No other process gets a
+//! signal.
 
 use std::{
     ffi::OsString,
@@ -99,13 +100,13 @@ fn configured(process: &Process, keys: &[&str], default: &str) -> Option<String>
     Some(keys.iter().find_map(|key| set.get(*key)).map_or(default, |value| value.trim()).to_owned())
 }
 
-/// The name of a file, without what the kernel adds when it was replaced or removed.
+/// The name of a file, without the suffix that the kernel adds after the file was replaced or removed.
 fn file_name(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str()?;
     Some(name.strip_suffix(" (deleted)").unwrap_or(name).to_owned())
 }
 
-/// Its output may have been renamed by a log rotation.
+/// Whether a process is a broker in the background. A log rotation may have renamed its output file.
 fn is_background_broker(program: &str, exe: &Path, stdout: &Path, log_dir: Option<&Path>) -> bool {
     file_name(exe).as_deref() == Some(program)
         && file_name(stdout).is_some_and(|name| name.starts_with(daemon::OUTPUT))

@@ -1,4 +1,5 @@
-//! `milena storage`: what `kafka-storage.sh` of 4.4.0 accepts, in its words, with its exit codes; and `adopt`, `release`, `recover` and `aside`.
+//! `milena storage`: the commands of `kafka-storage.sh` 4.4.0, with its messages and exit codes. It adds `adopt`,
+//! `release`, `recover` and `aside`.
 //!
 //! Formatting writes `meta.properties`, the feature levels and the users of `--add-scram`. The first leader of the new
 //! cluster makes the metadata log from them.
@@ -96,7 +97,7 @@ pub(super) struct FormatArguments {
     initial_controllers: Option<String>,
 }
 
-/// Runs one of them.
+/// Runs a subcommand.
 pub(super) fn run(command: &Command) -> ExitCode {
     let done = match command {
         Command::Info { config } => return info(config),
@@ -269,7 +270,7 @@ fn format(arguments: &FormatArguments) -> Result<(), String> {
 
 fn version_mapping(release_version: Option<&str>) -> Result<(), String> {
     let version = release_version.map_or(Ok(LATEST), MetadataVersion::parse)?;
-    // Kafka repeats the release as it was asked for.
+    // Kafka prints the release version as the user wrote it.
     say(&format!("metadata.version={} ({})", version.level, release_version.unwrap_or(version.name)));
     for (name, needed) in FEATURES {
         say(&format!("{name}={}", version.default_level(needed)));

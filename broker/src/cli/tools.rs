@@ -86,7 +86,7 @@ pub(super) fn run(tool: &str, arguments: &[String]) -> ExitCode {
     milena_tools::run(tool, arguments, PROPERTY_RULES)
 }
 
-/// Exports records that lie aside.
+/// Exports quarantined records.
 pub(super) fn export(export: &milena_tools::Export) -> ExitCode {
     milena_tools::export(export, PROPERTY_RULES)
 }

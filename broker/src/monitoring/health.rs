@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Watched;
 
-/// How long a runtime or the active controller may take to answer.
+/// How long a runtime or the active controller may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the other voters have to show that they are alive.
 const VOTER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -69,7 +69,7 @@ pub(super) async fn is_safe_to_stop(watched: &Watched) -> Result<(), String> {
 pub(super) struct Voters {
     pub(super) leader: i32,
     pub(super) count: usize,
-    /// The voters that keep up with the metadata log, and have answered the leader since the check began.
+    /// The voters that keep up with the metadata log, and have responded to the leader since the check began.
     pub(super) alive: Vec<i32>,
 }
 

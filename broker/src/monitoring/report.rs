@@ -1,5 +1,5 @@
-//! What a pod tells the hooks of the Helm chart at `/report`. They need no certificate and no password for it, so it
-//! holds only node ids and counts.
+//! The report that a pod serves at `/report` for the hooks of the Helm chart. It needs no certificate and no password,
+//! so it holds only node ids and counts.
 //!
 //! The hooks of one release read the reports of other releases: keep the fields, and make new ones optional.
 

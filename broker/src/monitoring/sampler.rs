@@ -20,7 +20,7 @@ use super::Watched;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum samples in the history, which then covers 15 minutes.
 const SAMPLES_MAX: usize = 180;
-/// Samples between two counts of what lies aside. A count lists the whole log dir.
+/// Samples between two counts of the quarantined records. A count lists the whole log dir.
 const QUARANTINE_COUNT_ROUNDS: u64 = 6;
 
 /// The values that the sampler measures itself.
@@ -44,7 +44,7 @@ pub(super) async fn run(node: Arc<Node>, watched: Arc<Watched>, has_metrics_port
     let mut round = 0_u64;
     while !watched.is_stopping() {
         for (log_dir, directory) in node.replicas.directories().iter().enumerate() {
-            // The operator may have removed something.
+            // The operator may have removed quarantined records.
             let counts_quarantined = directory.has_new_quarantined()
                 || (directory.quarantined().0 > 0 && round.is_multiple_of(QUARANTINE_COUNT_ROUNDS));
             // Wait for the previous query, so that a hanging disk blocks only one thread.

@@ -115,8 +115,8 @@ impl Port {
 
         let is_zipped = request.header("accept-encoding").is_some_and(|accepted| accepted.contains("gzip"));
         let (response, chunks) = Response::streamed(TEXT_FORMAT);
-        // Write on a separate thread, so that health checks are still answered. An error means that the scraper has
-        // left.
+        // Write on a separate thread, so that health checks are still served. An error means that the scraper has
+        // disconnected.
         tokio::task::spawn_blocking(move || {
             let mut body = BufWriter::with_capacity(CHUNK_BYTES, Body(chunks));
             let mut write = |out: &mut dyn Write| {

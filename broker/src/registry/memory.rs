@@ -1,13 +1,14 @@
-//! Divides the registry's memory, and bounds that of the requests that wait for the topic and the answers that wait for their clients.
+//! Divides the registry's memory. It also limits the memory of requests that wait for the topic, and of responses that
+//! wait for their clients.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-/// A request or an answer of this size always has room.
+/// A request or a response up to this size needs no reservation.
 const SMALL_BYTES: usize = 16 << 10;
-/// Room for the largest request, and for the answer with the largest schema.
+/// Enough for the largest request, and for the response with the largest schema.
 const PART_BYTES_MIN: usize = 6 << 20;
 
 /// The parts of the registry's memory, in bytes.
@@ -17,7 +18,7 @@ pub(super) struct Budget {
     pub(super) image: usize,
     /// For the bodies of open requests. Their parsed forms may take as much again.
     pub(super) bodies: usize,
-    /// For the answers that are not sent yet.
+    /// For the responses that are not sent yet.
     pub(super) responses: usize,
 }
 
@@ -52,12 +53,12 @@ impl RegistryMemory {
         Self { requests: Semaphore::new(budget.bodies), responses: Arc::new(Semaphore::new(budget.responses)) }
     }
 
-    /// Counts a parsed body until the result is dropped. `None` if there is no room.
+    /// Reserves memory for a parsed body until the result is dropped. `None` if the budget is exhausted.
     pub(super) fn for_request(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
         self.requests.try_acquire_many(beyond_small(bytes)?).ok()
     }
 
-    /// Counts an answer until it is sent. `None` if there is no room.
+    /// Reserves memory for a response until it is sent. `None` if the budget is exhausted.
     pub(super) fn for_response(&self, mut body: String) -> Option<Bytes> {
         let permit = Arc::clone(&self.responses).try_acquire_many_owned(beyond_small(body.len())?).ok()?;
         body.shrink_to_fit();

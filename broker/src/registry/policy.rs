@@ -28,7 +28,7 @@ pub(super) enum Entry {
         may_write: bool,
         is_local: bool,
     },
-    /// It logs in as a user of this Kafka listener.
+    /// The client logs in as a user of this Kafka listener.
     Login {
         listener: String,
     },
@@ -79,13 +79,13 @@ impl Entry {
     }
 }
 
-/// The content type of the answer to a request.
+/// The content type of the response to a request.
 pub(super) fn content_type(request: &Request) -> &'static str {
     let accepted = request.header("accept").unwrap_or_default();
     CONTENT_TYPES[..3].iter().copied().find(|known| accepted.contains(*known)).unwrap_or(CONTENT_TYPES[0])
 }
 
-/// Whether a request asks only for the schema of an id or a GUID. Such an answer does not change.
+/// Whether a request asks only for the schema of an id or a GUID. The response to such a request never changes.
 pub(super) fn is_lookup_by_id(method: &str, path: &str) -> bool {
     let segments: Vec<&str> = path.trim_matches('/').splitn(5, '/').collect();
     method == "GET" && matches!(segments[..], ["schemas", "ids" | "guids", _] | ["schemas", "ids", _, "schema"])

@@ -1,7 +1,8 @@
-//! The waits between a request and its answer, and the task that follows the topic.
+//! Serves requests from the registry's copy of its topic, and keeps that copy current.
 //!
-//! Only a known id is answered at once. Every other answer follows a read to the end of the topic that began after the request
-//! arrived. A change is decided at that end, appended if the log still ends there, and otherwise decided again.
+//! Only the lookup of a known id gets an immediate response. Every other response follows a read to the end of the
+//! topic that began after the request arrived. A change is decided at that end, appended if the log still ends there,
+//! and otherwise decided again.
 //!
 //! All of this runs on the registry's thread. Only the requests to the topic's leader run on the broker's runtime.
 
@@ -35,7 +36,7 @@ const CONTEXT_TIMEOUT: Duration = Duration::from_millis(500);
 const WAITING_MAX: usize = super::CONNECTIONS_MAX * 3 / 4;
 /// Maximum pause between two attempts of a request.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// How long the leader keeps this broker's place among the writers, in addition to the time for a new decision.
+/// How long the leader keeps this broker in its queue of writers, in addition to the time for a new decision.
 const TURN_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often the topic is read without a request.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
@@ -68,7 +69,7 @@ pub(super) struct Store {
     waiting: Semaphore,
 }
 
-/// The result of one attempt to answer.
+/// The result of one attempt to serve a request.
 enum Attempt {
     Done(Response),
     /// The request changes something, and has not waited for the earlier changes of this node.
@@ -95,7 +96,7 @@ impl Store {
         }
     }
 
-    /// Answers a lookup by id if the id is known, even if the topic cannot be read.
+    /// Serves a lookup by id if the id is known, even if the topic cannot be read.
     pub(super) async fn known(&self, call: &Call<'_>, names_subject: bool) -> Option<Response> {
         let look_up = || {
             let is_loaded = self.state.borrow().is_loaded;
@@ -112,7 +113,7 @@ impl Store {
         look_up()
     }
 
-    /// Answers from the end of the topic. Cancel-safe, but a change may still take effect.
+    /// Responds after a read to the end of the topic. Cancel-safe, but a change may still take effect.
     pub(super) async fn respond(&self, call: &Call<'_>) -> Response {
         let Ok(_permit) = self.waiting.try_acquire() else { return unavailable("too many requests are waiting") };
         let limit = if call.request.is_write() { WRITE_TIMEOUT } else { READ_TIMEOUT };
@@ -122,7 +123,7 @@ impl Store {
         settled.unwrap_or_else(|_| unavailable(&obstacle))
     }
 
-    /// Tries until there is an answer. `obstacle` has the reason for the last attempt's failure.
+    /// Retries until there is a response. `obstacle` has the reason for the last attempt's failure.
     async fn retry_until_done(&self, call: &Call<'_>, obstacle: &mut String) -> Response {
         let mut turn = if call.request.is_write() { self.writing.try_lock().ok() } else { None };
         let (mut pause, mut is_in_doubt) = (Duration::from_millis(1), false);
@@ -213,7 +214,8 @@ impl Store {
         Ok(appended)
     }
 
-    /// Writes the reservations of the ids that the topic has lost, so that they outlive this process. A failure leaves them owed.
+    /// Writes the reservations of the ids that the topic has lost, so that they outlive this process. After a failure,
+    /// the next call writes them.
     async fn save_lost_ids(&self) -> Result<(), Failure> {
         let (position, records) = {
             let state = self.state.borrow();

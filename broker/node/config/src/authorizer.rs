@@ -16,7 +16,7 @@ const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 const WITH_ZOOKEEPER: [&str; 2] =
     ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
 
-/// The authorizer that the keys ask for, if any.
+/// Returns the configured authorizer, if any.
 pub(super) fn read(
     set: &BTreeMap<String, String>,
     warnings: &mut Vec<String>,

@@ -1,16 +1,16 @@
 //! The keys that Kafka defines for a broker: type, default, validator, whether they may change at runtime, and what they mean.
 //!
-//! The facts are in `broker_keys.txt`, taken from Kafka 4.4.0's own definition; this file reads them once.
-//! Absent: what a key means here, which `key_classes` says.
+//! The definitions are in `broker_keys.txt`, taken from Kafka 4.4.0. This module parses them once. `key_classes` says
+//! whether a key has an effect in Milena.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use milena_metadata::config_def::{ConfigDef, ConfigType, Validator};
 
-/// Whether a key may be altered while the broker runs, and for whom.
+/// Whether a key can be altered while the broker runs, and in which scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UpdateMode {
-    /// Only at start.
+    /// The key is read only at startup.
     ReadOnly,
     /// For one broker, or for all of them where the key carries no listener prefix.
     PerBroker,
@@ -25,7 +25,7 @@ pub struct BrokerKey {
     pub definition: ConfigDef,
     /// Whether it is dynamic.
     pub update_mode: UpdateMode,
-    /// Understood, but described only where it is set.
+    /// Whether the key is internal. It is accepted, but DescribeConfigs lists it only if it is set.
     pub internal: bool,
 }
 
@@ -96,8 +96,8 @@ pub fn broker_key(name: &str) -> Option<&'static BrokerKey> {
     KEYS.get(name)
 }
 
-/// The key that a name is about: `listener.name.<listener>.<key>`, for some keys of SASL
-/// `listener.name.<listener>.<mechanism>.<key>`, else the name itself.
+/// Returns `<key>` for `listener.name.<listener>.<key>`, and for some SASL keys also for
+/// `listener.name.<listener>.<mechanism>.<key>`. Any other name is returned unchanged.
 pub(super) fn base_name(name: &str) -> &str {
     let Some((_, base)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
         return name;
@@ -117,7 +117,8 @@ const PER_MECHANISM: [&str; 5] = [
     "sasl.login.class",
 ];
 
-/// The quota rates of replication: dynamic keys of a broker that no file may set.
+/// The definition of a replication throttle rate. These are dynamic broker configs that a configuration file cannot
+/// set.
 pub(super) fn replication_rate(name: &str) -> Option<ConfigDef> {
     [
         "leader.replication.throttled.rate",

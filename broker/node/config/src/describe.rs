@@ -1,7 +1,7 @@
-//! DescribeConfigs for a broker: every key with its value, where it comes from and what would apply without it.
+//! DescribeConfigs for a broker: every key with its value, its source and its synonyms.
 //!
-//! `ConfigHelper.createBrokerConfigEntry` and `DynamicBrokerConfig.brokerConfigSynonyms` of 4.4.0.
-//! Absent: topics (`milena_metadata::topic_config`), filtering by the names that were asked for.
+//! Source: `ConfigHelper.createBrokerConfigEntry` and `DynamicBrokerConfig.brokerConfigSynonyms` of 4.4.0. Absent:
+//! topics (`milena_metadata::topic_config`), and filtering by the requested names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use super::session;
 /// A layer that has a value for a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The key that gave the value: the described one, or one that stands in for it.
+    /// The key that has the value: the described key, or one of its synonyms.
     pub name: String,
     /// Its value; `None` if it is sensitive.
     pub value: Option<String>,
@@ -21,26 +21,25 @@ pub struct ConfigSynonym {
     pub source: ConfigSource,
 }
 
-/// One key as DescribeConfigs answers it.
+/// One key in a DescribeConfigs response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// The key.
     pub name: String,
-    /// The value in force; `None` if there is none or it is sensitive.
+    /// The effective value; `None` if there is none or it is sensitive.
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: ConfigSource,
-    /// Not dynamic.
+    /// Whether the key cannot be altered while the broker runs.
     pub read_only: bool,
     /// A password, or a key that Kafka does not define.
     pub sensitive: bool,
     /// The type; `None` for a key that Kafka does not define.
     pub kind: Option<ConfigType>,
-    /// The layers that have a value, the strongest first.
+    /// The layers that have a value, in the order of their precedence.
     pub synonyms: Vec<ConfigSynonym>,
 }
 
-/// Keys that stand in for one another, in the order in which `DynamicBrokerConfig.brokerConfigSynonyms` asks them.
+/// The synonyms of a key, in the order of `DynamicBrokerConfig.brokerConfigSynonyms`.
 pub(super) fn synonym_names(name: &str) -> Vec<&str> {
     match name {
         "log.roll.ms" | "log.roll.hours" => vec!["log.roll.ms", "log.roll.hours"],
@@ -56,7 +55,7 @@ pub(super) fn synonym_names(name: &str) -> Vec<&str> {
     }
 }
 
-/// All described keys of the broker `node_id`, ordered by name: those that Kafka defines, and whatever else was set.
+/// Describes the keys of the broker `node_id`, ordered by name: those that Kafka defines, and all others that are set.
 pub fn describe_broker(
     image: &MetadataImage,
     node_id: i32,
@@ -70,7 +69,7 @@ pub fn describe_broker(
     names.into_iter().map(|name| layers.describe(name)).collect()
 }
 
-/// What is set for all brokers (resource name ""), ordered by name.
+/// Describes the dynamic defaults of all brokers (resource name ""), ordered by name.
 pub fn describe_default_broker(image: &MetadataImage) -> Vec<ConfigEntry> {
     let source = ConfigSource::DynamicDefaultBrokerConfig;
     let configs = image.configs.default_broker();
@@ -92,8 +91,8 @@ pub fn describe_default_broker(image: &MetadataImage) -> Vec<ConfigEntry> {
         .collect()
 }
 
-/// What a name is about: `listener.name.<listener>.<key>` and `listener.name.<listener>.<mechanism>.<key>` are about
-/// `<key>`; the replication rates are defined as dynamic keys only.
+/// Returns the definition of a key. `listener.name.<listener>.<key>` and `listener.name.<listener>.<mechanism>.<key>`
+/// use the definition of `<key>`. The replication rates are defined only as dynamic keys.
 fn definition(name: &str) -> Option<ConfigDef> {
     if let Some(rate) = replication_rate(name) {
         return Some(rate);
@@ -110,7 +109,7 @@ fn is_sensitive(definition: Option<&ConfigDef>) -> bool {
     definition.is_none_or(|definition| definition.kind.is_sensitive())
 }
 
-/// A text as its type is shown; one that does not parse stays as it is. A password is never shown.
+/// Formats a value according to its type. A value that does not parse stays as it is. A password is never shown.
 fn shown(definition: &ConfigDef, text: &str) -> Option<String> {
     if definition.kind.is_sensitive() {
         return None;
@@ -141,7 +140,7 @@ impl Layers<'_> {
         }
     }
 
-    /// The value in force. A dynamic value takes the static ones of its synonyms out of force (`overrideProps`).
+    /// The effective value. A dynamic value disables the static values of its synonyms (`overrideProps`).
     fn value(&self, name: &str) -> Option<String> {
         let dynamic = |name: &str| self.own.get(name).or_else(|| self.default.get(name));
         if let Some(value) = dynamic(name) {
@@ -184,7 +183,7 @@ impl Layers<'_> {
                 }
             }
         }
-        // Kafka drops what stands before the key's own name, and with it all when the key itself has no value.
+        // Kafka drops the synonyms before the key's own name. So it drops all of them if the key itself has no value.
         synonyms.into_iter().skip_while(|synonym| synonym.name != name).collect()
     }
 }

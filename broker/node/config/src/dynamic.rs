@@ -19,8 +19,8 @@ use super::{
     values::{Values, parse, split_list},
 };
 
-/// The settings in force: what the node started with, under the cluster's dynamic defaults, under the broker's own
-/// dynamic configs. A load is one atomic read.
+/// The effective settings. The broker's own dynamic configs override the cluster's dynamic defaults, which override the
+/// static configuration. Reading them is one atomic load.
 #[derive(Debug)]
 pub struct LiveConfig {
     node_id: i32,
@@ -44,18 +44,18 @@ impl LiveConfig {
         }
     }
 
-    /// The settings of this moment; do not keep the guard across an await.
+    /// Returns the current settings. Do not keep the guard across an await.
     pub fn settings(&self) -> Guard<Arc<BrokerSettings>> {
         self.settings.load()
     }
 
-    /// Tells when the settings may have changed.
+    /// Returns a receiver that is notified when the settings may have changed.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
 
-    /// Takes over what an image says; call it when a delta touched a broker's configs. A value that cannot be read is
-    /// left out, and the others take effect.
+    /// Applies the dynamic configs in `image`. Call it when a delta has changed a broker's configs. A value that cannot
+    /// be parsed is ignored, and the other values take effect.
     pub fn on_image(&self, image: &MetadataImage) {
         let (default, own) = (image.configs.default_broker(), image.configs.broker(self.node_id));
         for (key, value) in default.iter().chain(own) {
@@ -98,7 +98,7 @@ impl ServerConfig {
         self.tls.begin_with(&[resolved(&all), resolved(&without_keystores)])
     }
 
-    /// Why [`ServerConfig::begin_with`] would not use all of these dynamic configs.
+    /// Checks that [`ServerConfig::begin_with`] could use all of these dynamic configs.
     pub fn check_dynamic_tls(&self, own: &ConfigMap) -> Result<(), String> {
         let set = overlay(&self.static_config, &ConfigMap::default(), &readable(own));
         let resolved = self.providers.resolve_dynamic(&set, &self.static_config).map_err(|error| error.to_string())?;
@@ -114,13 +114,14 @@ fn read_alone(key: &str, value: &str) -> Result<BrokerSettings, ConfigError> {
     read(&BTreeMap::from([(key.to_owned(), value.to_owned())]))
 }
 
-/// The stored configs that take effect: those whose values can be read.
+/// The stored configs that take effect: those whose values can be parsed.
 fn readable(configs: &ConfigMap) -> ConfigMap {
     let configs = configs.iter().filter(|(key, value)| read_alone(key, value).is_ok());
     configs.map(|(key, value)| (Arc::clone(key), Arc::clone(value))).collect()
 }
 
-/// Static keys under the dynamic ones that may be dynamic; those take the synonyms of a key out of force as well.
+/// Applies the dynamic configs on top of the static ones. Read-only keys are skipped. A dynamic key also removes its
+/// synonyms from the lower layers.
 fn overlay(static_config: &BTreeMap<String, String>, default: &ConfigMap, own: &ConfigMap) -> BTreeMap<String, String> {
     let mut set = static_config.clone();
     let is_dynamic = |key: &str| broker_key(key).is_some_and(|key| key.update_mode != UpdateMode::ReadOnly);
@@ -140,38 +141,36 @@ fn overlay(static_config: &BTreeMap<String, String>, default: &ConfigMap, own: &
     set
 }
 
-/// What IncrementalAlterConfigs does with a key.
+/// The operation that IncrementalAlterConfigs applies to a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AlterOperation {
-    /// Gives it this value.
+    /// Sets the key to the value.
     Set,
-    /// Removes it.
+    /// Removes the key.
     Delete,
     /// Adds items to a list.
     Append,
-    /// Takes items out of a list.
+    /// Removes items from a list.
     Subtract,
 }
 
-/// One key of an IncrementalAlterConfigs request. A `Set` without a value has been refused before.
+/// One key of an IncrementalAlterConfigs request. The caller has already refused a `Set` without a value.
 #[derive(Debug, Clone, Copy)]
 pub struct Alteration<'a> {
-    /// The key.
     pub name: &'a str,
-    /// What to do.
     pub operation: AlterOperation,
     /// The value, or the items.
     pub value: Option<&'a str>,
 }
 
-/// Whose configs are altered.
+/// The scope of the altered configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BrokerScope {
-    /// This broker's: the resource name is its id.
+    /// This broker's configs: the resource name is its id.
     ThisBroker,
     /// The default of all brokers: the resource name is empty.
     ClusterDefault,
-    /// Those of the node with this id, or the default of all brokers, in a request to the controllers' listener.
+    /// In a request to the controller listener: the configs of the node with this id, or the default of all brokers.
     AtController(Option<i32>),
 }
 
@@ -201,8 +200,8 @@ pub enum InvalidAlteration {
     InvalidConfig(String),
 }
 
-/// Whether this broker may take these alterations: what `ConfigAdminManager.preprocess` and
-/// `DynamicBrokerConfig.validate` check before the controller sees them.
+/// Validates alterations before they are sent to the controller, as `ConfigAdminManager.preprocess` and
+/// `DynamicBrokerConfig.validate` do.
 ///
 /// On the controllers' listener the checks that need the running broker are left out. Kafka's controllers check no
 /// value at all, and its brokers ignore a bad one. Milena refuses it.
@@ -252,7 +251,7 @@ pub fn validate_broker_alter(
     validate(config, image, scope, &resulting, alterations.iter().map(|alteration| alteration.name))
 }
 
-/// Whether this broker may take these configs in place of all that its scope has: AlterConfigs.
+/// Validates the configs of AlterConfigs, which replace all configs of their scope.
 ///
 /// # Errors
 /// As [`validate_broker_alter`].
@@ -268,7 +267,7 @@ pub fn validate_broker_replace(
 
 const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
-/// What may be altered per listener only (`DYNAMIC_SECURITY_CONFIGS`).
+/// The keys that can be altered only with a listener prefix (`DYNAMIC_SECURITY_CONFIGS`).
 const PER_LISTENER_ONLY: [&str; 10] = [
     "ssl.keystore.type",
     "ssl.key.password",
@@ -298,7 +297,7 @@ const THREAD_COUNTS: [&str; 9] = [
     "remote.log.manager.follower.thread.pool.size",
 ];
 
-/// `order` is the request's, so that a message names the keys as they were sent.
+/// `order` has the keys in the order of the request, so that an error message lists them as they were sent.
 fn validate<'a>(
     config: &ServerConfig,
     image: &MetadataImage,
@@ -349,7 +348,7 @@ fn validate<'a>(
     let (default, own) = if node_id.is_some() { (&stored_default, resulting) } else { (resulting, &stored_own) };
     let before = overlay(&config.static_config, &stored_default, &stored_own);
     let mut after = overlay(&config.static_config, default, own);
-    // A cordon may have outlived its log dir.
+    // A cordoned log dir may have been removed from `log.dirs` since.
     if !names.contains(&CORDONED_LOG_DIRS) {
         after.remove(CORDONED_LOG_DIRS);
     }
@@ -362,14 +361,14 @@ fn validate<'a>(
          restart it",
         &|name| ["listeners", "listener.security.protocol.map"].contains(&name),
     )?;
-    // This node's file stands in for the broker's, but its log dirs are different ones.
+    // This node's configuration is used in place of the broker's, but the broker has other log dirs.
     after.remove(CORDONED_LOG_DIRS);
     let (old, new) = check_rules(&before, &after)?;
     check_listener_limits(&before, &after)?;
     check_local_retention(&old, &new)
 }
 
-/// A controller does not know the paths of a broker's log dirs, so it only takes entries out of the list.
+/// A controller does not know the paths of a broker's log dirs, so it allows only the removal of entries from the list.
 fn check_cordons_nothing(stored: &ConfigMap, resulting: &ConfigMap) -> Result<(), InvalidAlteration> {
     let [before, after] =
         [stored, resulting].map(|configs| split_list(configs.get(CORDONED_LOG_DIRS).map_or("", |value| &**value)));
@@ -410,8 +409,7 @@ fn check_type(name: &str, value: &str) -> Result<(), InvalidAlteration> {
     Ok(())
 }
 
-/// The configuration that would be in force must be one that a broker could have started with. Returns the values
-/// before and after the change.
+/// Checks that a broker could start with the resulting configuration. Returns the values before and after the change.
 fn check_rules(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
@@ -423,7 +421,7 @@ fn check_rules(
         Ok((Values::parse(before)?, values))
     };
     let (old, new) = parsed().map_err(|error| invalid_request(&error))?;
-    // A file may hold them, with a warning; a change must not add one.
+    // A configuration file may have such violations, with a warning. A change must not add one.
     let known = rules::tolerated_violations(&old);
     if let Some(reason) = rules::tolerated_violations(&new).into_iter().find(|reason| !known.contains(reason)) {
         return Err(InvalidAlteration::InvalidRequest(reason));
@@ -512,8 +510,8 @@ fn check_local_retention(old: &Values, new: &Values) -> Result<(), InvalidAltera
     Ok(())
 }
 
-/// `ListenerConnectionQuota.validateReconfiguration`: a listener's limit may be zero in a file only, where it comes from
-/// its own key or from the broker's.
+/// `ListenerConnectionQuota.validateReconfiguration`: only the configuration file may set a listener's limit to zero,
+/// whether through the listener's own key or the broker's.
 fn check_listener_limits(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
@@ -528,7 +526,7 @@ fn check_listener_limits(
     }
 }
 
-/// A dynamic change of the listeners is taken as long as it asks for those that are bound.
+/// Accepts a dynamic change of the listeners only if it describes the listeners that are already bound.
 fn check_listeners(
     config: &ServerConfig,
     values: &Values,
@@ -552,7 +550,7 @@ fn check_listeners(
     }
 }
 
-/// Kafka's words for a reconfiguration that a part of the broker refuses.
+/// Kafka's error for a reconfiguration that a component of the broker refuses.
 fn reconfiguration(text: &str) -> InvalidAlteration {
     InvalidAlteration::InvalidRequest(format!(
         "Invalid value org.apache.kafka.common.config.ConfigException: {text} for configuration Invalid dynamic \

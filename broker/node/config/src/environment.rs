@@ -1,12 +1,13 @@
 //! `KAFKA_*` variables as keys, the way the official image maps them (`KafkaDockerWrapper.getServerConfigsFromEnv`).
 //!
-//! `KAFKA_` goes, the rest is lower-cased, then in this order `_` becomes `.`, `...` becomes `-`, `..` becomes `_`.
-//! Left out are the variables that the image leaves out, and a few more that never were keys: what `kafka-run-class.sh`
-//! reads, and what Kubernetes sets in every pod beside a service named `kafka` (`KAFKA_PORT=tcp://…`).
+//! The prefix `KAFKA_` is removed, and the rest is lower-cased. Then, in this order, `_` becomes `.`, `...` becomes
+//! `-`, and `..` becomes `_`. The variables that the image ignores are ignored here too. So are those that
+//! `kafka-run-class.sh` reads, and those that Kubernetes sets in every pod for a service named `kafka`
+//! (`KAFKA_PORT=tcp://…`).
 //!
-//! `KAFKA_CFG_*` is the form of bitnami's image, and wins over the other.
+//! `KAFKA_CFG_*` is the form of bitnami's image, and takes precedence over `KAFKA_*`.
 
-/// Variables of Kafka's scripts and images that are no keys.
+/// Variables of Kafka's scripts and images that are not config keys.
 const NO_KEYS: [&str; 21] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
@@ -31,7 +32,7 @@ const NO_KEYS: [&str; 21] = [
     "KAFKA_CREATE_TOPICS_SEPARATOR",
 ];
 
-/// How the variables of bitnami's image begin that are no keys.
+/// Prefixes of the variables of bitnami's image that are not config keys.
 const NO_KEYS_OF_BITNAMI: [&str; 15] = [
     "KAFKA_CERTIFICATE_PASSWORD",
     "KAFKA_CFG_TLS_TYPE",
@@ -60,7 +61,7 @@ pub fn key(name: &str, value: &str) -> Option<String> {
     let rest = name.strip_prefix("KAFKA_CFG_").or(name.strip_prefix("KAFKA_")).filter(|rest| !rest.is_empty())?;
     let of_a_kubernetes_service =
         rest.starts_with("SERVICE_") || rest.starts_with("PORT") && value.starts_with("tcp://") || {
-            // KAFKA_PORT_9092_TCP_ADDR and its kin carry no URL.
+            // KAFKA_PORT_9092_TCP_ADDR and similar variables have no URL as their value.
             rest.strip_prefix("PORT_").is_some_and(|rest| rest.contains("_TCP"))
         };
     let is_no_key = NO_KEYS.contains(&name) || NO_KEYS_OF_BITNAMI.iter().any(|start| name.starts_with(start));

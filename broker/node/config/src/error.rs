@@ -1,48 +1,45 @@
-//! Why a configuration was refused; each is one line for a person.
+//! The errors of a configuration. Each message is one line for the operator.
 
 use std::path::PathBuf;
 
 use super::properties::PropertiesError;
 
-/// Why no [`ServerConfig`](super::ServerConfig) could be made. The text is one line, Kafka's own where Kafka refuses
-/// the same thing.
+/// Why a [`ServerConfig`](super::ServerConfig) cannot be built. The message is one line, and is Kafka's own where Kafka
+/// refuses the same thing.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The properties file cannot be read.
     #[error("cannot read the configuration file {path}: {source}")]
     Unreadable {
-        /// The file as it was named.
+        /// The path as the user gave it.
         path: PathBuf,
-        /// What the system said.
         source: std::io::Error,
     },
-    /// The properties file is not a properties file.
+    /// The file does not have the properties format.
     #[error("cannot read the configuration file {path}: {source}")]
     Malformed {
-        /// The file as it was named.
+        /// The path as the user gave it.
         path: PathBuf,
-        /// Where and why.
         source: PropertiesError,
     },
     /// A line of the properties file may mean two things.
     #[error("line {line} of {path} is ambiguous: {reason}")]
     Unclear {
-        /// The file as it was named.
+        /// The path as the user gave it.
         path: PathBuf,
         /// The natural line, counted from 1.
         line: usize,
         /// The two meanings, and how to choose one.
         reason: &'static str,
     },
-    /// The file has keys, and none that a broker knows: starting would mean defaults that nobody chose.
+    /// The file has keys, but no broker key. The broker would start with defaults that the user has not chosen.
     #[error("{path} contains no broker configuration (line {line} sets {key}): {remedy}")]
     NoBrokerKeys {
-        /// The file as it was named.
+        /// The path as the user gave it.
         path: PathBuf,
         /// The first line that sets a key.
         line: usize,
         key: String,
-        /// What to do about it.
         remedy: &'static str,
     },
     /// The file has no keys, and nothing else sets one.
@@ -51,21 +48,21 @@ pub enum ConfigError {
          config/server.properties into it, or start without a file to listen on localhost only"
     )]
     EmptyFile(PathBuf),
-    /// Another error, with the places of the keys that it names.
+    /// Another error, with the locations of the keys that it names.
     #[error("{error} ({locations})")]
     Located {
-        /// What is wrong.
         error: Box<ConfigError>,
         /// Where the keys are set.
         locations: String,
     },
-    /// A value that Kafka refuses too, in Kafka's words.
+    /// A value that Kafka also refuses, with Kafka's message.
     #[error("{0}")]
     Invalid(String),
-    /// A rule between keys that Kafka checks with `require`; where clients see it, Kafka says "requirement failed: " first.
+    /// A rule between keys that Kafka checks with `require`. In a response to a client, Kafka adds the prefix
+    /// "requirement failed: ".
     #[error("{0}")]
     Requirement(String),
-    /// A value that Kafka takes and this broker cannot honour safely.
+    /// A value that Kafka accepts, and that this broker cannot honour safely.
     #[error("{key}={value} is not supported: {reason}")]
     NotSupported {
         /// The configuration key.

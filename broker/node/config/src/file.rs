@@ -1,10 +1,9 @@
-//! `server.properties` as people save it.
+//! Reads `server.properties`, and tolerates common mistakes.
 //!
-//! Kafka reads the file with `java.util.Properties`, and so does this module where Kafka finds a key that it knows. What
-//! an editor, a shell or a spreadsheet added is understood where only one meaning is possible, each time with a
-//! warning that names the line and the cure: a byte-order mark, UTF-16, `export node.id=1`, `Node.Id`, a blank after
-//! the backslash of a continued line. A line that may mean two things is refused, and so is a file without any key of
-//! a broker.
+//! Kafka reads the file with `java.util.Properties`. This module reads every key that Kafka knows in the same way. It
+//! also accepts artefacts of an editor, a shell or a spreadsheet if they have only one possible meaning: a byte-order
+//! mark, UTF-16, `export node.id=1`, `Node.Id`, or a blank after the backslash of a continued line. Each causes a
+//! warning with the line and the remedy. An ambiguous line is refused, and so is a file without any broker key.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +20,7 @@ use super::{
     properties::{self, Entry},
 };
 
-/// The keys of a file and where they stand.
+/// The keys of a file, with their values and line numbers.
 #[derive(Debug, Default)]
 pub(super) struct ConfigFile {
     pub(super) path: PathBuf,
@@ -31,7 +30,7 @@ pub(super) struct ConfigFile {
     pub(super) warnings: Vec<String>,
 }
 
-/// Reads a file that may be empty, but not one that has keys and none of a broker.
+/// Reads a file. It may be empty, but if it has keys, at least one must be a broker key.
 pub(super) fn read(path: &Path) -> Result<ConfigFile, ConfigError> {
     let bytes = std::fs::read(path).map_err(|source| ConfigError::Unreadable { path: path.to_path_buf(), source })?;
     parse_file(path, &bytes)
@@ -40,7 +39,7 @@ pub(super) fn read(path: &Path) -> Result<ConfigFile, ConfigError> {
 /// Reads the properties of a client or a mirror. Also returns a warning if Java would read them differently.
 ///
 /// # Errors
-/// The bytes are no properties file.
+/// The bytes do not have the properties format.
 pub fn read_client_properties(
     bytes: &[u8],
 ) -> Result<(BTreeMap<String, String>, Option<String>), properties::PropertiesError> {
@@ -91,7 +90,8 @@ fn parse_file(path: &Path, bytes: &[u8]) -> Result<ConfigFile, ConfigError> {
 }
 
 impl ConfigFile {
-    /// The last of two equal keys wins, as in Java. Of lists people expect that they are added up.
+    /// If a key is repeated, the last value wins, as in Java. A repeated list causes a warning, because users expect
+    /// the values to be merged.
     fn set(&mut self, entry: Entry) {
         let is_list = broker_key(&entry.key).is_some_and(|key| key.definition.kind == ConfigType::List);
         if let (true, Some(line), Some(value)) = (is_list, self.lines.get(&entry.key), self.values.get(&entry.key))
@@ -109,7 +109,7 @@ impl ConfigFile {
         self.values.insert(entry.key, entry.value);
     }
 
-    /// Takes an unknown key for the known one that it clearly means, unless that one is set as well.
+    /// Treats an unknown key as the known key that it clearly means, unless the known key is also set.
     fn set_if_clear(&mut self, entry: Entry) {
         let path = self.path.display();
         let (key, value, how) = match exported(&entry) {
@@ -131,7 +131,7 @@ impl ConfigFile {
     }
 }
 
-/// `export key=value` and `set key=value`: the properties format takes the first word for the key.
+/// Recognises `export key=value` and `set key=value`. The properties format reads their first word as the key.
 fn exported(entry: &Entry) -> Option<(String, String)> {
     if !["export", "set"].contains(&entry.key.to_ascii_lowercase().as_str()) {
         return None;
@@ -154,9 +154,9 @@ fn remedy_for_foreign_file(entries: &[Entry]) -> &'static str {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Encoding {
-    /// No mark, so as Kafka reads it.
+    /// No byte-order mark. Kafka reads every file in this encoding.
     Latin1,
-    /// As Kafka reads it, after a UTF-8 byte-order mark.
+    /// Latin-1 after a UTF-8 byte-order mark.
     Marked,
     Utf16,
 }
@@ -176,7 +176,7 @@ impl Encoding {
 
 fn decode(bytes: &[u8]) -> (Vec<u16>, Encoding) {
     let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        // A byte too many comes from a shell's `>>` and is of no use to anybody.
+        // An odd last byte comes from a shell's `>>`, and is dropped.
         bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect()
     };
     match bytes {
@@ -222,9 +222,9 @@ fn continue_lines(text: &[u16]) -> Result<(Vec<u16>, Vec<usize>), usize> {
 enum Role {
     /// A key that is known, a comment, or nothing.
     Entry,
-    /// It is indented, or has no `=`.
+    /// The line is indented, or has no `=`.
     Continuation,
-    /// It may be somebody's own key.
+    /// The line may set a custom key.
     Unclear,
 }
 

@@ -1,7 +1,7 @@
 //! The controllers that begin a dynamic quorum (KIP-853): `1@kafka1:9093:JEXY6aqzQY-32P5TStzaFg,2@kafka2:9093:…`.
 //!
-//! `milena storage format` keeps them in `meta.properties` of the metadata log dir, where Kafka writes a first snapshot. They
-//! count until the metadata log has an entry. Source: `DynamicVoters`.
+//! `milena storage format` stores them in `meta.properties` of the metadata log dir, while Kafka writes a first
+//! snapshot. They apply until the metadata log has an entry. Source: `DynamicVoters`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,10 +12,9 @@ use uuid::Uuid;
 /// The key in `meta.properties`. Its value is empty on a node that joins a quorum.
 pub const INITIAL_CONTROLLERS: &str = "initial.controllers";
 
-/// One of them.
+/// One initial voter of a dynamic quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialController {
-    /// Its `node.id`.
     pub node_id: i32,
     /// The host of its controller listener.
     pub host: String,
@@ -36,7 +35,7 @@ impl fmt::Display for InitialController {
     }
 }
 
-/// Reads a list of them, ordered by id.
+/// Parses a list of initial controllers, and sorts it by node id.
 ///
 /// # Errors
 /// Kafka's message.

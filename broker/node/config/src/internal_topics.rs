@@ -23,7 +23,7 @@ impl FittedKeys {
         Self(keys.filter(|key| !is_set(key)).collect())
     }
 
-    /// Whether the configuration alone decides.
+    /// Whether no key depends on the number of brokers.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

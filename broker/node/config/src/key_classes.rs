@@ -1,7 +1,8 @@
-//! Which keys this broker honours, which it accepts without effect and why, and which it must not start with.
+//! Classifies the keys: those that this broker honours, those that it accepts without effect (with the reason), and
+//! those that prevent startup.
 //!
-//! Kafka's plug-ins are Java classes: a file that names one gets a refusal. What promises security is refused until it
-//! is served. A key that is set to its default is honoured by doing nothing, and gets no warning.
+//! Kafka's plug-ins are Java classes, so a file that names one is refused. A security setting is refused unless it is
+//! implemented. A key that is set to its default causes no warning.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authen
 
 const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
 
-/// Java classes that a file may name; the values listed are the ones that mean what happens anyway.
+/// The keys that name a Java class, each with the classes whose behaviour is built in.
 const PLUG_INS: [(&str, &[&str]); 12] = [
     (
         "group.share.persister.class.name",
@@ -149,7 +150,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
     ),
 ];
 
-/// Keys that an earlier warning has spoken about (`legacy`), or that are honoured though Kafka's table lacks them.
+/// Keys for which `legacy` has already warned, or that are honoured although Kafka's table lacks them.
 const HANDLED_ELSEWHERE: [&str; 16] = [
     legacy::TIMESTAMP_DIFFERENCE,
     "adoption.from.zookeeper",
@@ -194,7 +195,7 @@ pub(super) const OF_REGISTRY: [&str; 6] = [
     "schema.registry.anonymous.access",
 ];
 
-/// How the classes of Strimzi's Metrics Reporter begin.
+/// The package prefix of Strimzi's Metrics Reporter.
 pub const STRIMZIS_REPORTER: &str = "io.strimzi.kafka.metrics.";
 
 /// Keys that are honoured though a prefix above covers them.
@@ -207,7 +208,7 @@ const HONOURED: [&str; 6] = [
     "controller.quorum.fetch.timeout.ms",
 ];
 
-/// Refuses what must not start; returns one warning for each reason, with the keys it is about.
+/// Refuses keys that prevent startup. Returns one warning for each reason, with the keys that it concerns.
 pub(super) fn check(
     set: &BTreeMap<String, String>,
     shipped: &BTreeMap<String, String>,
@@ -276,7 +277,8 @@ fn has_lost_underscore(key: &str, values: &Values) -> bool {
     names.map(|name| format!("listener.name.{}.", name.trim().replace('_', "."))).any(|start| key.starts_with(&start))
 }
 
-/// What a key means, and why it has no effect if it has none; `None` for a key that Kafka does not define.
+/// Returns the documentation of a key, with the reason if it has no effect. `None` for a key that Kafka does not
+/// define.
 pub fn documentation(name: &str) -> Option<String> {
     let text = broker_key(name)?.definition.documentation;
     // The effect of these keys depends on the class that they name, and their own text says how.
@@ -337,7 +339,7 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
     Ok(())
 }
 
-/// Whether this broker has something to say about a key: it is Kafka's, or Kafka once had it.
+/// Whether a key is known: Kafka has or once had it, or it is one of Milena's own.
 pub fn is_known(name: &str) -> bool {
     let name = sasl_key(name).or(tls::of_single_listener(name)).unwrap_or(name);
     broker_key(name).is_some()

@@ -1,9 +1,9 @@
-//! Names of keys as people type them: which one is meant, and which one is nearest.
+//! Finds the intended key for a misspelt name.
 
 use super::{broker_keys::broker_keys, key_classes};
 
-/// The known key that this name clearly means although it is spelled otherwise: in other case, in quotes, or beside
-/// characters that editors do not show. `None` for a name that is known as it stands, and for one that is unknown.
+/// Returns the known key that this name clearly means: the name differs only in case, in quotes, or in characters that
+/// editors do not show. `None` if the name is already known, or matches no key.
 pub(super) fn meant(name: &str) -> Option<String> {
     let bare = name.trim_matches(|char: char| !char.is_ascii() || char == '"' || char == '\'');
     let plain = bare.to_ascii_lowercase();
@@ -26,7 +26,7 @@ pub fn of_option(option: &str) -> Option<String> {
     if key_classes::is_known(&name) { Some(name) } else { nearest(&name).map(str::to_owned) }
 }
 
-/// How many letters must be inserted, removed or replaced to make one name of the other.
+/// The edit distance: how many letters must be inserted, removed or replaced to turn one name into the other.
 pub fn distance(one: &str, other: &str) -> usize {
     let mut row: Vec<usize> = (0..=other.len()).collect();
     for (index, letter) in one.bytes().enumerate() {

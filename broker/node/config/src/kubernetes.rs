@@ -1,7 +1,7 @@
 //! The Secrets and ConfigMaps of Kubernetes as values of a configuration.
 //!
-//! Source of the syntax: Strimzi's `KubernetesSecretConfigProvider` and `KubernetesConfigMapConfigProvider`. Unlike there,
-//! a key that matches nothing is an error, and not an empty value.
+//! Source of the syntax: Strimzi's `KubernetesSecretConfigProvider` and `KubernetesConfigMapConfigProvider`. Unlike in
+//! Strimzi, a key that matches nothing is an error, and not an empty value.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 

@@ -1,4 +1,4 @@
-//! Keys of the ZooKeeper era and keys that Kafka removed: translated where a file of that time still can be honoured.
+//! Translates keys of the ZooKeeper era and keys that Kafka has removed, where an old file can still be honoured.
 //!
 //! A file without `process.roles` starts as broker and controller. `zookeeper` reads the keys about the ensemble.
 
@@ -8,7 +8,7 @@ use super::{ConfigError, shipped::Unset};
 
 pub(super) const TIMESTAMP_DIFFERENCE: &str = "log.message.timestamp.difference.max.ms";
 
-/// Rewrites the set into today's keys; returns one warning for each thing that a person should know.
+/// Replaces old keys in `set` with the current ones, and returns the warnings for the operator.
 pub(super) fn translate(set: &mut BTreeMap<String, String>, unset: Unset) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
     node_id(set, &mut warnings)?;

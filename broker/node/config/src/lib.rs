@@ -1,11 +1,12 @@
-//! What this node was told: the properties file, the environment, the command line, and what was altered since.
+//! A node's configuration: the properties file, the environment, the command line, and the dynamic configs.
 //!
-//! [`load()`] reads the layers (shipped values or a file, then `KAFKA_*`, then `--override`) into a [`ServerConfig`]:
-//! typed, checked by Kafka's rules and in Kafka's words. [`BrokerSettings`] holds the values that requests read;
-//! [`LiveConfig`] lays the dynamic configs of the metadata image over them and swaps the result.
-//! [`describe_broker`] and [`validate_broker_alter`] are what DescribeConfigs and AlterConfigs say about a broker.
+//! [`load()`] reads the layers (shipped values or a file, then `KAFKA_*`, then `--override`) into a typed
+//! [`ServerConfig`], and checks them with Kafka's rules and messages. [`BrokerSettings`] holds the values that requests
+//! read. [`LiveConfig`] applies the dynamic configs of the metadata image on top of them. [`describe_broker`] and
+//! [`validate_broker_alter`] implement DescribeConfigs and AlterConfigs for a broker.
 //!
-//! A key that Kafka knows is honoured, named in one warning, or refused; nothing that promises security starts open.
+//! A key that Kafka knows is honoured, named in one warning, or refused. The broker never starts unprotected if the
+//! configuration asks for security.
 //!
 //! Absent: reading the wall clock, log directories, and sockets except the requests of `kubernetes` at a start.
 

@@ -1,8 +1,8 @@
-//! Listeners: where the broker binds, what it advertises, by which protocol; and Kafka's rules for them.
+//! The listeners: their bound addresses, advertised addresses and security protocols, and Kafka's rules for them.
 //!
-//! `KafkaConfig.validateValues` and `AbstractKafkaConfig.listenerListToEndPoints` of 4.4.0. One thing differs. A
-//! listener that `advertised.listeners` does not name and whose host is empty advertises the address that the client
-//! reached ([`Advertised::AsReached`]) where Kafka answers with the machine's canonical name.
+//! Source: `KafkaConfig.validateValues` and `AbstractKafkaConfig.listenerListToEndPoints` of 4.4.0. There is one
+//! difference. If a listener has an empty host and is not in `advertised.listeners`, Milena advertises the address that
+//! the client has reached ([`Advertised::AsReached`]). Kafka advertises the machine's canonical name.
 
 use std::{collections::BTreeMap, fmt, net::IpAddr};
 
@@ -70,7 +70,7 @@ impl fmt::Display for SecurityProtocol {
     }
 }
 
-/// A host and port as clients are told them.
+/// An advertised host and port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     /// A name or an address, without brackets.
@@ -90,12 +90,12 @@ pub enum Bind {
     Host(String),
 }
 
-/// What Metadata says about a listener.
+/// The address of a listener in Metadata responses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Advertised {
     /// The address that this client's connection reached, with the bound port.
     AsReached,
-    /// This one; port 0 stands for the bound port.
+    /// A fixed address. Port 0 stands for the bound port.
     Endpoint(Endpoint),
 }
 
@@ -104,17 +104,17 @@ pub enum Advertised {
 pub struct Listener {
     /// The name in upper case, as Kafka normalises it.
     pub name: String,
-    /// What `listener.security.protocol.map` makes of the name.
+    /// The protocol that `listener.security.protocol.map` assigns to the name.
     pub protocol: SecurityProtocol,
     /// Where to bind.
     pub bind: Bind,
     /// The port; 0 asks the system for one.
     pub port: u16,
-    /// What clients of this listener are told.
+    /// The address that is advertised to clients of this listener.
     pub advertised: Advertised,
 }
 
-/// What the listener keys make together.
+/// The result of all keys about listeners.
 #[derive(Debug)]
 pub(super) struct Network {
     pub(super) listeners: Vec<Listener>,
@@ -139,8 +139,9 @@ pub fn of_listener(set: &BTreeMap<String, String>, listener: &str) -> BTreeMap<S
     seen
 }
 
-/// Sets a missing `controller.listener.names` if one of several listeners is clearly the controller's: it is called so,
-/// or the quorum has its port and it is not advertised. Clients must not reach it.
+/// Sets a missing `controller.listener.names` if one of several listeners is clearly the controller's: it is named
+/// `CONTROLLER`, or it has a port of the quorum and is not advertised. Clients must not reach that listener. Returns
+/// the warning.
 pub(super) fn infer_controller_listener(set: &mut BTreeMap<String, String>) -> Option<String> {
     let list = |key: &str| split_list(set.get(key).map_or("", String::as_str));
     if set.contains_key("controller.listener.names") {
@@ -236,8 +237,8 @@ pub(super) fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_unspecified())
 }
 
-/// `listener.security.protocol.map`; a controller listener means PLAINTEXT while nobody set the map and no listener
-/// is named SSL or SASL.
+/// Parses `listener.security.protocol.map`. A controller listener defaults to PLAINTEXT if the map is not set and no
+/// listener is named after an SSL or SASL protocol.
 fn security_protocols(
     values: &Values,
     set: &BTreeMap<String, String>,
@@ -344,8 +345,8 @@ fn check_ports(list: &[String], endpoints: &[NamedEndpoint]) -> Result<(), Confi
     Ok(())
 }
 
-/// A controller's listener names must be listeners. Kafka also demands that there are some; a node that is its own
-/// controller needs none.
+/// On a controller, each of `controller.listener.names` must be in `listeners`. Kafka also requires at least one name,
+/// but a node with both roles needs none.
 fn check_controller_names(
     roles: ProcessRoles,
     controller_names: &[String],
@@ -416,7 +417,7 @@ fn check_advertised(
     Ok(())
 }
 
-/// `name://host:port`, the host perhaps in brackets, perhaps empty.
+/// Parses `name://host:port`. The host may be in brackets, or empty.
 pub(super) fn parse_listener(text: &str) -> Option<(String, Endpoint)> {
     let (name, address) = text.split_once("://")?;
     let endpoint = parse_address(address)?;

@@ -1,4 +1,4 @@
-//! Values that mean something to a shell, to Windows or to an editor, and nothing to Kafka: it takes them as they stand.
+//! Warns of values that have a special meaning for a shell, Windows or an editor, but that Kafka takes literally.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,8 @@ use super::{
 
 const DIRECTORIES: [&str; 3] = ["log.dir", "log.dirs", "metadata.log.dir"];
 
-/// One warning for each key of which a person may expect another meaning; for directories it shows the path.
+/// Returns one warning for each key whose value the user probably meant differently. For directories, the warning shows
+/// the resulting path.
 pub(super) fn warnings(set: &BTreeMap<String, String>, origins: &Origins) -> Vec<String> {
     let mut warnings = Vec::new();
     for (key, value) in set {
@@ -41,7 +42,7 @@ pub(super) fn warnings(set: &BTreeMap<String, String>, origins: &Origins) -> Vec
     warnings
 }
 
-/// What to write instead of a directory that is probably not meant as it stands.
+/// Returns the remedy for a directory that is probably not meant literally.
 fn remedy(dir: &str) -> Option<String> {
     if let Some(text) = misread(dir) {
         return Some(escapes(&text));
@@ -83,7 +84,7 @@ fn misread(value: &str) -> Option<String> {
     String::from_utf8(bytes).ok().filter(|text| !text.is_ascii())
 }
 
-/// The directory as a person finds it, characters that a terminal would not show as their escapes.
+/// Returns the absolute path, with control characters escaped.
 pub(super) fn absolute(dir: &Path) -> String {
     let path = std::path::absolute(dir).unwrap_or_else(|_| PathBuf::from(dir));
     let mut shown = String::new();

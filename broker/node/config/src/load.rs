@@ -27,13 +27,13 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// Whether they set no key.
+    /// Whether the sources set no key.
     pub fn is_empty(&self) -> bool {
         self.file.is_none() && self.overrides.is_empty() && environment::keys(&self.environment).next().is_none()
     }
 
-    /// Whether there is no file, no override, and no variable for a key that a broker has. An application's
-    /// `KAFKA_BOOTSTRAP_SERVERS` is none.
+    /// Whether there is no file, no override, and no variable for a broker key. An application's
+    /// `KAFKA_BOOTSTRAP_SERVERS` is not such a variable.
     pub fn configure_nothing(&self) -> bool {
         let is_of_broker = |key: &str| key_classes::is_known(key) || key_names::meant(key).is_some();
         let mut variables = environment::keys(&self.environment);
@@ -41,18 +41,18 @@ impl Sources {
     }
 }
 
-/// A configuration and what a person should know about it.
+/// A loaded configuration, with the messages for the operator.
 #[derive(Debug, Clone)]
 pub struct Loaded {
     /// The configuration.
     pub config: ServerConfig,
     /// One line each, to be logged at WARN.
     pub warnings: Vec<String>,
-    /// What every start says about its configuration: one line each, to be logged at INFO.
+    /// Information about the configuration that every startup logs at INFO, one line each.
     pub notes: Vec<String>,
 }
 
-/// The sources laid over each other, unchecked.
+/// The merged sources, not validated yet.
 struct Layers {
     set: BTreeMap<String, String>,
     origins: Origins,
@@ -104,10 +104,10 @@ pub fn explain(sources: &Sources, config: Option<&ServerConfig>) -> Vec<(String,
     explained.collect()
 }
 
-/// Lays the sources over each other and checks the result.
+/// Merges the sources, and validates the result.
 ///
 /// # Errors
-/// A file that cannot be read or is not clear, or the first thing that Kafka or this broker refuses.
+/// The file is unreadable or ambiguous, or Kafka or this broker refuses a value. Only the first error is returned.
 pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     load_and(sources, read_tls)
 }
@@ -142,7 +142,7 @@ fn load_and(sources: &Sources, finish: fn(Loaded) -> Result<Loaded, ConfigError>
     Ok(Loaded { config, warnings, notes })
 }
 
-/// Where the data is, whatever the paths were relative to.
+/// A log line with the absolute paths of the data directories.
 fn directories(config: &ServerConfig) -> String {
     let log_dirs: Vec<String> = config.log_dirs.iter().map(|dir| literal::absolute(dir)).collect();
     let metadata = literal::absolute(&config.metadata_log_dir);
@@ -155,7 +155,7 @@ pub(super) fn check(set: BTreeMap<String, String>, unset: Unset) -> Result<Loade
     check_set(set, unset, &BTreeMap::new(), JvmOptions::default()).and_then(read_tls)
 }
 
-/// As [`check`], without TLS; nobody is warned about a key that still has the value in `shipped`.
+/// Like [`check`], without TLS. A key that still has its value from `shipped` causes no warning.
 fn check_set(
     mut set: BTreeMap<String, String>,
     unset: Unset,
@@ -169,7 +169,7 @@ fn check_set(
     if !is_node_id_set {
         set.insert("node.id".to_owned(), "1".to_owned());
     }
-    // The synonym comes later, so that a refusal names the key that was set.
+    // Add the synonym only after parsing, so that an error names the key that was set.
     set.remove("broker.id");
     let values = Values::parse(&set)?;
     set.insert("broker.id".to_owned(), set["node.id"].clone());
@@ -246,7 +246,8 @@ fn roles(values: &Values) -> ProcessRoles {
     ProcessRoles { broker: has("broker"), controller: has("controller") }
 }
 
-/// What DescribeConfigs calls static: everything that was set, and the loopback listeners of a start without a file.
+/// The static configs for DescribeConfigs: all keys that were set, and the loopback listeners of a startup without a
+/// file.
 fn shown(mut set: BTreeMap<String, String>, unset: Unset) -> BTreeMap<String, String> {
     if unset == Unset::LoopbackListeners && !set.contains_key("listeners") {
         set.insert("listeners".to_owned(), "PLAINTEXT://localhost:9092".to_owned());

@@ -1,4 +1,4 @@
-//! What acts on the logs of a topic: the broker's values, and over them the topic's own.
+//! The log config of a topic: the broker's values, overridden by the topic's own.
 
 use milena_metadata::{
     config_def::Value,
@@ -9,7 +9,7 @@ use milena_storage::{CleanupPolicy, CompressionType, LogConfig, MirrorPhase, Tim
 
 use super::values::Values;
 
-/// What acts on the logs of topics without configs of their own.
+/// The log config of topics without configs of their own.
 pub(super) fn of_broker(values: &Values) -> LogConfig {
     let flush_ms = values.optional_long("log.flush.interval.ms");
     LogConfig {
@@ -68,8 +68,8 @@ pub(super) fn retention_ms(values: &Values) -> i64 {
     milliseconds.max(-1)
 }
 
-/// What acts on the logs of a topic with these configs of its own, where `broker` acts on all others. A stored value that does
-/// not parse (written before the key had its present type) gives way to the broker's.
+/// Applies a topic's own configs on top of the `broker` defaults. A stored value that does not parse, because it was
+/// written before the key had its present type, falls back to the broker's value.
 pub fn log_config(topic: &ConfigMap, broker: &LogConfig) -> LogConfig {
     let mut config = broker.clone();
     // A removed key may set the two limits.
@@ -87,7 +87,7 @@ pub fn log_config(topic: &ConfigMap, broker: &LogConfig) -> LogConfig {
     config
 }
 
-/// Sets what a key of a topic says. Keys about replication do not act on logs.
+/// Applies one topic config. Keys about replication do not affect the log config.
 fn set(config: &mut LogConfig, name: &str, value: &Value) {
     let long = value.as_i64().unwrap_or_default();
     let int = long as i32;

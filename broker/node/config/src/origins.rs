@@ -1,4 +1,4 @@
-//! Where each value of a configuration was set, for messages that send a person to the right place.
+//! Records where each value of a configuration was set, so that messages can name the line or the variable.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::{
     file::ConfigFile,
 };
 
-/// The place that gave a key its value.
+/// Where a key was set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Origin {
     Line { number: usize, file: String },
@@ -18,7 +18,7 @@ enum Origin {
     Override,
 }
 
-/// The keys that were set, with their places. Shipped values have none.
+/// The keys that were set, with their origins. Shipped values have no origin.
 #[derive(Debug, Default)]
 pub(super) struct Origins(BTreeMap<String, Origin>);
 
@@ -37,7 +37,7 @@ impl Origins {
         self.0.insert(key.to_owned(), Origin::Override);
     }
 
-    /// The place of a key, as printed after the key: ` in line 3 of server.properties`.
+    /// The location of a key, as printed after the key: ` in line 3 of server.properties`.
     pub(super) fn location(&self, key: &str) -> String {
         match self.0.get(key) {
             Some(Origin::Line { number, file }) => format!(" in line {number} of {file}"),
@@ -47,7 +47,8 @@ impl Origins {
         }
     }
 
-    /// The error with the places of the keys that it names. An override was typed just now and needs none.
+    /// Adds the locations of the keys that the error names. An override needs no location, because the user has just
+    /// typed it.
     pub(super) fn locate(&self, error: ConfigError, set: &BTreeMap<String, String>) -> ConfigError {
         let message = error.to_string();
         let is_part = |char: char| char.is_ascii_alphanumeric() || ".-_".contains(char);
@@ -102,7 +103,7 @@ const PUBLIC: [&str; 14] = [
     "zookeeper.ssl.client.enable",
 ];
 
-/// The value, unless it is a password or belongs to a key of which nobody knows what it holds.
+/// Returns the value, or a placeholder for a password or an unknown key, which may hold a secret.
 pub(super) fn public_value<'a>(key: &str, value: &'a str) -> &'a str {
     if is_public(key) { value } else { "[hidden]" }
 }
@@ -116,7 +117,7 @@ pub(super) fn is_public(key: &str) -> bool {
     }
 }
 
-/// What people write into values and Kafka takes literally, as the cure.
+/// Returns the remedy if the value has a comment or quotes, which Kafka takes literally.
 pub(super) fn remedy_for_literal(value: &str) -> Option<&'static str> {
     let value = value.trim();
     if value.contains(" #") || value.contains("\t#") {

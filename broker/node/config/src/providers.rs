@@ -1,8 +1,8 @@
 //! `config.providers` (KIP-421): values from another file, a variable or Kubernetes, such as secrets.
 //!
-//! A request can use only the providers of the node's file, and only for the secrets of TLS, which no answer or error shows
-//! (CVE-2024-31141). It cannot use the providers for Kubernetes. Source: `ConfigTransformer`, and the three providers that
-//! come with Kafka.
+//! A request can use only the providers in the node's file, and only for TLS secrets, which no response or error shows
+//! (CVE-2024-31141). It cannot use the providers for Kubernetes. Source: `ConfigTransformer`, and the three providers
+//! that come with Kafka.
 //!
 //! A mirror sends its secrets to an address that a request has chosen. So it can use only a provider that has `allow.mirrors` and a
 //! limit: the providers of a node's own secrets often have wide limits, as those of Strimzi do.
@@ -88,7 +88,7 @@ pub fn is_reference(value: &str) -> bool {
     whole_reference(value).is_some()
 }
 
-/// The name of the provider, and the place.
+/// Splits a value that is one reference into the provider's name and the target.
 fn whole_reference(value: &str) -> Option<(&str, &str)> {
     value.trim().strip_prefix("${")?.strip_suffix('}')?.split_once(':')
 }
@@ -97,7 +97,8 @@ impl Providers {
     /// The secret to which a value of a mirror refers; `None` unless the whole value is a reference.
     ///
     /// # Errors
-    /// Mirrors may not read that place, or it is empty. A password may look like a reference, so an unknown name is not repeated.
+    /// Mirrors may not read the target, or it has no value. The error does not repeat an unknown provider name, because
+    /// a password may look like a reference.
     pub fn resolve_for_mirror(&self, value: &str) -> Result<Option<String>, String> {
         let Some((name, target)) = whole_reference(value) else { return Ok(None) };
         let Some(provider) = self.0.get(name).filter(|provider| provider.allows_mirrors) else {
@@ -126,7 +127,7 @@ impl Providers {
         ))
     }
 
-    /// The keys in force, with the references replaced in the `ssl.*` keys that differ from the node's file.
+    /// Returns `set` with the references resolved in those `ssl.*` keys that differ from the node's file.
     pub(super) fn resolve_dynamic(&self, set: &Keys, static_config: &Keys) -> Result<Keys, ConfigError> {
         let mut set = set.clone();
         for (key, value) in &mut set {
@@ -232,7 +233,7 @@ impl Provider {
         }
     }
 
-    /// Checks a place that a request has named. It refuses devices and pipes, because reading them may never end.
+    /// Checks a target that a request has named. It refuses devices and pipes, because reading them may never end.
     fn check_allows(&self, target: &Target<'_>) -> Result<(), String> {
         let path = match (target, &self.allowed_variables) {
             (Target::Variable(_), None) => return Ok(()),
@@ -262,7 +263,8 @@ impl Provider {
 }
 
 impl Target<'_> {
-    /// Fails if the value is missing. Kafka keeps the reference as text, which makes a password that anybody can guess.
+    /// Fails if the value is missing. Kafka keeps the reference as text instead, which results in a password that is
+    /// easy to guess.
     fn read(&self, objects: &mut Objects) -> Result<String, String> {
         let (found, name) = match self {
             Self::Variable(name) => (std::env::var(name).ok(), name),

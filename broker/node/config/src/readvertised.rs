@@ -1,8 +1,8 @@
 //! `advertised.listeners` as a dynamic config of one broker.
 //!
-//! Kafka 4 refuses that, and Kafka with ZooKeeper took it: Testcontainers sets the key so once it knows the published
-//! port. It is taken where the configuration names ZooKeeper, and changes what clients are told. Brokers go on reaching
-//! each other at the addresses that they registered.
+//! Kafka 4 refuses this dynamic config, but Kafka with ZooKeeper accepted it, and Testcontainers sets it once it knows
+//! the published port. Milena accepts it if the configuration names ZooKeeper. It changes only the addresses for
+//! clients. Brokers keep using the addresses that they have registered.
 
 use milena_metadata::MetadataImage;
 
@@ -10,7 +10,7 @@ use super::{Endpoint, ServerConfig, listeners::parse_listener, values::split_lis
 
 pub(super) const KEY: &str = "advertised.listeners";
 
-/// Whether this broker takes the value: it must name only listeners that the broker has, each with a host and a port.
+/// Whether this broker accepts the value. It must name only listeners that the broker has, each with a host and a port.
 pub(super) fn is_taken(config: &ServerConfig, value: &str) -> bool {
     let is_usable = |(name, endpoint): (String, Endpoint)| {
         config.listeners.iter().any(|listener| listener.name == name) && !endpoint.host.is_empty() && endpoint.port != 0

@@ -53,7 +53,7 @@ const KEYS: [&str; 25] = [
 pub struct RemoteConfig {
     /// The store.
     pub location: Location,
-    /// The beginning of all names in it.
+    /// The prefix of all object names in the store.
     pub key_prefix: String,
     /// The directory of the read cache, unless that is a log dir.
     pub cache_dir: Option<PathBuf>,

@@ -1,4 +1,4 @@
-//! What `process.roles` asks of other keys: `KafkaConfig.validateValues` of 4.4.0, in its words.
+//! The rules that `process.roles` imposes on other keys: `KafkaConfig.validateValues` of 4.4.0, with its messages.
 //!
 //! Absent: what a broker must advertise (`listeners`).
 
@@ -41,11 +41,11 @@ pub(super) fn check(
     check_voters(roles, values, set)
 }
 
-/// A controller is one of the voters, and a broker alone is none.
+/// A controller must be one of the voters, and a broker without the controller role must not.
 fn check_voters(roles: ProcessRoles, values: &Values, set: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     let voters = values.list("controller.quorum.voters");
     if voters.is_empty() {
-        // A broker alone has to find the controllers.
+        // A broker without the controller role needs the addresses of the controllers.
         return if roles.controller || set.contains_key("controller.quorum.bootstrap.servers") {
             Ok(())
         } else {

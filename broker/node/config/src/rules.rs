@@ -1,6 +1,8 @@
-//! Rules that hold between keys: `KafkaConfig.validateValues` and the group coordinator's, of 4.4.0 and in its words.
+//! The rules between keys, with Kafka's messages: those of `KafkaConfig.validateValues` and of the group coordinator in
+//! 4.4.0.
 //!
-//! [`check`] refuses what would harm. [`tolerated_violations`] are values that Kafka refuses and that harm nobody here.
+//! [`check`] refuses harmful values. [`tolerated_violations`] lists values that Kafka refuses, but that are harmless in
+//! Milena.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +10,7 @@ use milena_coordinator::group::consumer::assignor::Assignor;
 
 use super::{ConfigError, log_config, values::Values};
 
-/// Checks what no single key can tell.
+/// Checks the rules that involve several keys.
 pub(super) fn check(values: &Values, set: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     let require = |holds: bool, text: &str| if holds { Ok(()) } else { Err(ConfigError::Requirement(text.to_owned())) };
     if values.int("node.id") < 0 {
@@ -78,9 +80,9 @@ fn cordoned_log_dirs(values: &Values) -> Result<(), ConfigError> {
     )))
 }
 
-/// `GroupCoordinatorConfig` and `ShareGroupConfig`: Kafka's reasons to refuse the settings of a kind of groups. A group's
-/// value lies between its bounds. Members that send heartbeats no more often than their session lasts would be fenced
-/// again and again.
+/// Returns Kafka's reasons to refuse the settings of one group type (`GroupCoordinatorConfig` and `ShareGroupConfig`).
+/// Each value must be within its bounds. The heartbeat interval must be shorter than the session timeout, or members
+/// would be fenced again and again.
 fn contradictions(values: &Values, kind: &str) -> Vec<String> {
     let mut reasons = Vec::new();
     for name in ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"] {

@@ -41,7 +41,7 @@ pub fn login(config: &ServerConfig, listener: &str, mechanism_key: &str) -> Resu
         .map_err(|error| about(listener, &error))
 }
 
-/// Checks that the broker could start again with these keys in force.
+/// Checks that the broker could restart with these keys.
 pub(super) fn validate(config: &ServerConfig, set: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     let next = ServerConfig { dynamic_sasl: at_next_start(set), ..config.clone() };
     for listener in config.listeners.iter().filter(|listener| listener.protocol.uses_sasl()) {
@@ -79,7 +79,8 @@ fn jaas_file(config: &ServerConfig) -> Result<Option<JaasFile>, ConfigError> {
     let Some(path) = milena_sasl::jaas::path_in(&config.jvm) else { return Ok(None) };
     let unreadable = |error: &dyn std::fmt::Display| ConfigError(format!("cannot read the JAAS file {path}: {error}"));
     let text = match std::fs::read(path) {
-        // Kafka's images demand the option even if keys hold all JAAS text, and Kafka then does not open the file.
+        // Kafka's images require the option even if keys hold the whole JAAS configuration. Kafka then does not open
+        // the file.
         Err(error) if config.static_config.keys().any(|key| key.ends_with(".sasl.jaas.config")) => {
             tracing::warn!("{}", unreadable(&error));
             return Ok(None);

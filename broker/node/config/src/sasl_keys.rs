@@ -1,6 +1,6 @@
 //! Which of the keys about SASL have an effect. `milena-sasl` reads them.
 
-/// The beginnings of keys without effect, by the reason that is given.
+/// Prefixes of the keys without effect, grouped by the reason that the warning gives.
 const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
     (
         "the system's Kerberos library renews tickets from the keytab",
@@ -14,7 +14,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
     ("Milena logs in to an identity provider only with a client secret", &["sasl.oauthbearer.assertion."]),
 ];
 
-/// The key about SASL that a name stands for, after the prefixes of a listener and a mechanism.
+/// Returns the SASL key in a name, without the prefixes for a listener and a mechanism.
 pub(super) fn sasl_key(name: &str) -> Option<&str> {
     let name = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(name, |(_, key)| key);
     let mechanisms = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi."];

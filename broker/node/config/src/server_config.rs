@@ -1,4 +1,4 @@
-//! [`ServerConfig`]: what a node is from its start to its end.
+//! [`ServerConfig`]: the configuration that stays fixed while a node runs.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use super::{BrokerSettings, Endpoint, Listener, RemoteConfig, SecurityProtocol, 
 pub struct ProcessRoles {
     /// Serves clients and stores partitions.
     pub broker: bool,
-    /// Votes and decides about metadata.
+    /// Votes in the quorum, and manages the metadata.
     pub controller: bool,
 }
 
@@ -34,15 +34,15 @@ pub struct QuorumConfig {
     pub voters: Vec<Voter>,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Endpoint>,
-    /// Where new nodes meet if the file names ZooKeeper and no controllers.
+    /// The ZooKeeper through which new nodes find each other, if the file names ZooKeeper and no controllers.
     pub zookeeper: Option<ZooKeeperConfig>,
     /// `controller.quorum.auto.join.enable`.
     pub joins_by_itself: bool,
     /// `broker.heartbeat.interval.ms`; 500 ms if that is not set.
     pub heartbeat_interval: Duration,
-    /// `broker.session.timeout.ms`; if that is not set, 9 s or what the heartbeats need.
+    /// `broker.session.timeout.ms`. The default is 9 s, or more if the heartbeat interval is long.
     pub session_timeout: Duration,
-    /// Whether the file sets `broker.session.timeout.ms`. Only that time then ends a session.
+    /// Whether the file sets `broker.session.timeout.ms`. If so, only that timeout ends a session.
     pub is_session_timeout_set: bool,
     /// `controller.quorum.election.timeout.ms`.
     pub election_timeout: Duration,
@@ -52,7 +52,7 @@ pub struct QuorumConfig {
     pub registration_timeout: Duration,
     /// `metadata.log.max.record.bytes.between.snapshots`.
     pub snapshot_bytes: u64,
-    /// `metadata.log.max.snapshot.interval.ms`; zero stands for ever.
+    /// `metadata.log.max.snapshot.interval.ms`; zero means no limit.
     pub snapshot_interval: Duration,
 }
 
@@ -155,8 +155,8 @@ impl ServerConfig {
         self.controller_listeners.first().map(|listener| (listener.name.as_str(), listener.protocol)).or(named)
     }
 
-    /// The configuration that these keys alone make, without the shipped values, the environment or warnings: what
-    /// Kafka would make of a file with these lines.
+    /// Builds a configuration from these keys alone, as Kafka would from a file with these lines. It uses neither the
+    /// shipped values nor the environment, and drops the warnings.
     ///
     /// # Errors
     /// As [`load`](super::load()).

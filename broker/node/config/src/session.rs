@@ -1,15 +1,15 @@
-//! The two defaults that differ from Kafka's: a broker's heartbeats, and its session.
+//! The two defaults that differ from Kafka's: a broker's heartbeat interval, and its session timeout.
 
 use std::collections::BTreeMap;
 
 pub(super) const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
 pub(super) const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
 
-/// Shorter than Kafka's 2 s: heartbeats also say that a broker wants to be fenced, or to lead again.
+/// Shorter than Kafka's 2 s, because heartbeats also carry a broker's request to be fenced or unfenced.
 const HEARTBEAT_INTERVAL_MS: i64 = 500;
 /// Kafka's default.
 const SESSION_TIMEOUT_MS: i64 = 9_000;
-/// What a session has beyond two intervals, for the way of a heartbeat.
+/// The time that a session lasts beyond two heartbeat intervals, to allow for the latency of a heartbeat.
 const MARGIN_MS: i64 = 1_000;
 
 /// The default of one of the two keys, in milliseconds; `None` for any other key. A session outlasts one lost heartbeat.

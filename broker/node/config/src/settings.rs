@@ -1,7 +1,7 @@
 //! [`BrokerSettings`]: typed values of the keys that the running broker reads.
 //!
-//! Each setting stands once, with its type and its key. A key that nothing reads has no setting, and `key_classes` tells why it
-//! has no effect.
+//! Each setting is declared once, with its type and its key. A key that no code reads has no setting, and `key_classes`
+//! explains why it has no effect.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use super::{
     values::{Values, parse, split_list},
 };
 
-/// Makes [`BrokerSettings`] and its reader of one list. `$set` has the keys of single listeners, too.
+/// Generates [`BrokerSettings`] and its constructor from one list. `$set` also has the keys of single listeners.
 macro_rules! settings {
     (($values:ident, $set:ident) $($(#[$doc:meta])* $field:ident: $type:ty = $read:expr,)*) => {
         /// Typed values, named as their keys; units are the keys' own. Some change while the broker runs: read them through
@@ -56,7 +56,7 @@ settings! {
     transaction_partition_verification_enable: bool = values.boolean("transaction.partition.verification.enable"),
     add_partitions_to_txn_retry_backoff_ms: i32 = values.int("add.partitions.to.txn.retry.backoff.ms"),
     add_partitions_to_txn_retry_backoff_max_ms: i32 = values.int("add.partitions.to.txn.retry.backoff.max.ms"),
-    /// The keys of the delivery to share groups.
+    /// The settings for delivering records to share groups.
     share: ShareSettings = share(values),
 
     // scrubbing
@@ -79,11 +79,11 @@ settings! {
     follower_fetch_last_tiered_offset_enable: bool = values.boolean("follower.fetch.last.tiered.offset.enable"),
 
     // connections
-    /// -1 leaves the system's.
+    /// -1 uses the system's default.
     socket_send_buffer_bytes: i32 = values.int("socket.send.buffer.bytes"),
     /// Whether the system sizes the send buffer of a connection from a follower (decision 9).
     is_send_buffer_unset: bool = values.int("socket.send.buffer.bytes") == KAFKAS_BUFFER_BYTES,
-    /// -1 leaves the system's, and so does Kafka's default (decision 9).
+    /// -1 uses the system's default. Kafka's default value is treated as -1 (decision 9).
     socket_receive_buffer_bytes: i32 = match values.int("socket.receive.buffer.bytes") {
         KAFKAS_BUFFER_BYTES => -1,
         chosen => chosen,
@@ -95,7 +95,7 @@ settings! {
     connections_max_idle_ms: i64 = values.long("connections.max.idle.ms"),
     max_connections: i32 = values.int("max.connections"),
     max_connections_per_ip: i32 = values.int("max.connections.per.ip"),
-    /// Host name or address to limit.
+    /// The limit for each host name or address.
     max_connections_per_ip_overrides: BTreeMap<String, i32> =
         overrides(values.text("max.connections.per.ip.overrides"))?,
     max_connection_creation_rate: i32 = values.int("max.connection.creation.rate"),
@@ -106,11 +106,11 @@ settings! {
     telemetry_max_bytes: i32 = values.int("telemetry.max.bytes"),
     replication_quota_window_num: i32 = values.int("replication.quota.window.num"),
     replication_quota_window_size_seconds: i32 = values.int("replication.quota.window.size.seconds"),
-    /// -1 is no limit if it was set, and a part of the memory if it was not.
+    /// An explicit -1 means no limit. If the key is not set, the limit is a part of the process's memory.
     queued_max_request_bytes: i64 = values.long("queued.max.request.bytes"),
 
     // logs
-    /// What acts on the logs of topics without configs of their own.
+    /// The log config of topics without configs of their own.
     log: LogConfig = log_config::of_broker(values),
     /// Log dirs that get no new partitions; `*` stands for all.
     cordoned_log_dirs: Vec<String> = values.list("cordoned.log.dirs").to_vec(),
@@ -128,15 +128,15 @@ settings! {
     replica_fetch_wait_max_ms: i32 = values.int("replica.fetch.wait.max.ms"),
     replica_fetch_backoff_ms: i32 = values.int("replica.fetch.backoff.ms"),
     replica_socket_timeout_ms: i32 = values.int("replica.socket.timeout.ms"),
-    /// `None` leaves the system's (decision 9).
+    /// `None` uses the system's default (decision 9).
     replica_socket_receive_buffer_bytes: Option<u32> = u32::try_from(values.int("replica.socket.receive.buffer.bytes"))
         .ok()
         .filter(|bytes| ![0, KAFKAS_REPLICA_BUFFER_BYTES].contains(bytes)),
-    /// `None` if the key is not set: the number then follows the cores.
+    /// `None` if the key is not set. The number then depends on the number of cores.
     num_replica_fetchers: Option<u8> = set
         .contains_key("num.replica.fetchers")
         .then(|| values.int("num.replica.fetchers").clamp(1, u8::MAX.into()) as u8),
-    /// As many as there are log dirs if it is not set.
+    /// `None` if the key is not set. There is then one thread for each log dir.
     num_replica_alter_log_dirs_threads: Option<i64> = values.optional_long("num.replica.alter.log.dirs.threads"),
     num_recovery_threads_per_data_dir: i32 = values.int("num.recovery.threads.per.data.dir"),
     log_cleaner_enable: bool = values.boolean("log.cleaner.enable"),
@@ -168,7 +168,7 @@ settings! {
         .list("group.coordinator.rebalance.protocols")
         .iter()
         .any(|protocol| protocol.eq_ignore_ascii_case("consumer")),
-    /// Whether it names `streams` (KIP-1071).
+    /// Whether `group.coordinator.rebalance.protocols` names `streams` (KIP-1071).
     is_streams_protocol_enabled: bool = values
         .list("group.coordinator.rebalance.protocols")
         .iter()
@@ -192,7 +192,7 @@ pub(super) const RACK_AWARE_REPLICA_SELECTOR: &str = "org.apache.kafka.common.re
 /// Kafka's class for `group.share.persister.class.name` that uses the share coordinator.
 pub(super) const DEFAULT_PERSISTER: &str = "org.apache.kafka.server.share.persister.DefaultStatePersister";
 
-/// What a single listener may have; `None` is what the broker may have.
+/// The connection limits of one listener. `None` means that the broker's limit applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ListenerLimits {
     /// `max.connections`.
@@ -201,7 +201,8 @@ pub struct ListenerLimits {
     pub max_connection_creation_rate: Option<i32>,
 }
 
-/// Its shipped file repeats the default, so nobody has chosen this one.
+/// Kafka's default for the socket buffers. Its shipped file repeats this value, so the value does not count as the
+/// user's choice.
 const KAFKAS_BUFFER_BYTES: i32 = 102_400;
 /// The default of `replica.socket.receive.buffer.bytes`, which many files repeat.
 const KAFKAS_REPLICA_BUFFER_BYTES: u32 = 65_536;

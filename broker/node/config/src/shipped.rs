@@ -1,11 +1,11 @@
 //! The values of Kafka's shipped `config/server.properties`, for a start without a file.
 //!
-//! What concerns listeners is not here: without a file they stay on loopback (`listeners`). The data goes to
+//! The listener keys are not included: without a file, the listeners bind to loopback (`listeners`). The data goes to
 //! `./milena-data` instead of `/tmp`.
 
 use std::collections::BTreeMap;
 
-/// What a key means that nobody set.
+/// The defaults for keys that are not set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unset {
     /// Kafka's default.

@@ -16,7 +16,8 @@ const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 pub const REMEDY: &str = "Copy the dynamic value into the configuration file, and adapt advertised.listeners to it. To \
      change the listeners afterwards, first delete the dynamic config with kafka-configs.sh";
 
-/// Names a listener of the file that Kafka would not open, or not in that way.
+/// Describes a listener in the configuration file that Kafka would not open, or would open with another address or
+/// protocol.
 pub fn opened(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
     let stored = image.configs.broker(config.node_id);
     for key in [LISTENERS, PROTOCOL_MAP] {
@@ -32,7 +33,7 @@ pub fn opened(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
     None
 }
 
-/// Names a listener that only the dynamic configs have. Its clients are cut off.
+/// Describes a listener that only the dynamic configs have. Milena does not open it, so its clients cannot connect.
 pub fn closed(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
     let stored = split_list(image.configs.broker(config.node_id).get(LISTENERS)?);
     let is_open = |name: &str| config.listeners.iter().chain(&config.controller_listeners).any(|it| it.name == name);

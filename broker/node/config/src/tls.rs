@@ -13,7 +13,7 @@ type Keys = BTreeMap<String, String>;
 
 const RULES: &str = "ssl.principal.mapping.rules";
 
-/// By the name of the listener. Clones share their stores.
+/// The TLS settings by listener name. Clones share their stores.
 #[derive(Debug, Clone, Default)]
 pub struct TlsListeners(BTreeMap<String, TlsListener>);
 
@@ -133,8 +133,9 @@ impl TlsListeners {
         })
     }
 
-    /// Applies the keys that were in force before this start, or else the same keys with the keystores of the file:
-    /// dynamic configs can be corrected only after the node has reached the quorum.
+    /// Applies the keys that were in effect before this startup. If their keystores are unusable, it falls back to the
+    /// keystores in the configuration file, because dynamic configs can be corrected only after the node has reached
+    /// the quorum.
     pub(super) fn begin_with(&self, sets: &[Result<Keys, String>; 2]) -> Result<(), String> {
         for (name, listener) in &self.0 {
             // Each result has the settings, and the error if other nodes would refuse their certificate.
@@ -175,7 +176,7 @@ impl TlsListeners {
         })
     }
 
-    /// Takes over the keys in force.
+    /// Applies the effective keys to each listener.
     pub(super) fn reconfigure(&self, set: &Keys) {
         for (name, listener) in &self.0 {
             match listener.settings(name, set) {
@@ -187,8 +188,9 @@ impl TlsListeners {
         }
     }
 
-    /// Checks the keys that would be in force after a change. Brokers change one after the other, so on their listener the
-    /// old and the new stores must accept each other. An old certificate that has expired does not block its renewal.
+    /// Checks the keys that would be in effect after a change. Brokers change one after the other, so on the
+    /// inter-broker listener the old and the new stores must accept each other. An old certificate that has expired
+    /// does not block its renewal.
     pub(super) fn validate(&self, set: &Keys, inter_broker_listener: &str) -> Result<(), Error> {
         for (name, listener @ TlsListener { tls, .. }) in &self.0 {
             let (before, after) = (tls.settings(), listener.settings(name, set)?);

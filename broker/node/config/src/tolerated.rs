@@ -1,4 +1,5 @@
-//! What Kafka refuses or passes over in silence, and this broker starts with: each costs one warning that names the cure.
+//! Mistakes that Kafka refuses or silently ignores, and that this broker tolerates. Each causes one warning with the
+//! remedy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,8 @@ use milena_metadata::later_keys;
 
 use super::{ConfigError, broker_keys::broker_keys, key_classes, key_names, listeners, origins::Origins, values};
 
-/// Rewrites the set as it is meant; `file` names the file that it begins with, which Kafka expects to be complete.
+/// Corrects the mistakes in `set`, and returns the warnings. `file` is the name of the configuration file, if there is
+/// one. Kafka expects such a file to be complete.
 pub(super) fn tolerate(
     set: &mut BTreeMap<String, String>,
     origins: &Origins,
@@ -25,8 +27,8 @@ pub(super) fn tolerate(
     Ok(warnings)
 }
 
-/// Unknown keys that resemble a known one are taken out. A file without `listeners` opens a port on all interfaces, so a
-/// misspelt one is refused there.
+/// Removes unknown keys that resemble a known one. A file without `listeners` opens a port on all interfaces, so a
+/// misspelt `listeners` in a file is refused.
 fn misspelt_keys(
     set: &mut BTreeMap<String, String>,
     origins: &Origins,
@@ -87,7 +89,7 @@ fn empty_value_warning(key: &ConfigDef, set: &BTreeMap<String, String>, origins:
     }
 }
 
-/// The keys that Kafka 4 demands. A file that names ZooKeeper needs none of them.
+/// Warns of missing keys that Kafka 4 requires. A file that names ZooKeeper needs none of them.
 fn missing_keys(set: &BTreeMap<String, String>, file: &str) -> Option<String> {
     let is_set = |key: &&str| set.get(*key).is_some_and(|value| !value.trim().is_empty());
     let lacks = |keys: &[&str]| !keys.iter().any(is_set);

@@ -1,6 +1,6 @@
-//! Text to typed values, checked by a key's type and validator, in the words of Kafka's `ConfigDef`.
+//! Parses text into typed values, and validates them with the messages of Kafka's `ConfigDef`.
 //!
-//! One thing is kinder than in Kafka: empty items of a list are dropped (some tools write a trailing comma).
+//! Unlike in Kafka, empty items of a list are dropped, because some tools write a trailing comma.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::{ConfigError, broker_keys::broker_keys};
 pub(super) struct Values(BTreeMap<&'static str, Option<Value>>);
 
 impl Values {
-    /// Parses and validates what was set; keys that Kafka does not define are passed over.
+    /// Parses and validates the keys that were set. Keys that Kafka does not define are skipped.
     pub(super) fn parse(set: &BTreeMap<String, String>) -> Result<Self, ConfigError> {
         let mut values = BTreeMap::new();
         for key in broker_keys() {
@@ -36,7 +36,7 @@ impl Values {
         self.get(name).and_then(Value::as_i64)
     }
 
-    /// A number of any width; its type has bounded it.
+    /// Returns an integer of any type. Parsing has checked its range.
     pub(super) fn long(&self, name: &str) -> i64 {
         self.optional_long(name).unwrap_or_else(|| panic!("{name} is not a number with a default"))
     }

@@ -8,7 +8,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(18);
 /// A file with one of these keys describes its quorum itself.
 const QUORUM_KEYS: [&str; 3] = ["process.roles", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
 
-/// A file that sets one of these keys above 1 belongs to a cluster of at least so many brokers.
+/// A file that sets one of these keys to N > 1 belongs to a cluster of at least N brokers.
 const REPLICA_KEYS: [&str; 5] = [
     "default.replication.factor",
     "offsets.topic.replication.factor",
@@ -17,15 +17,15 @@ const REPLICA_KEYS: [&str; 5] = [
     "transaction.state.log.min.isr",
 ];
 
-/// Where new nodes meet.
+/// The ZooKeeper ensemble through which new nodes find each other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ZooKeeperConfig {
-    /// `zookeeper.connect`, unchecked: a formatted node starts whatever it says.
+    /// `zookeeper.connect`. It is not validated, because a formatted node starts whatever the value is.
     pub connect: String,
     /// `zookeeper.connection.timeout.ms`, else the session timeout: how long a new node waits for the ensemble.
     pub connection_timeout: Duration,
-    /// `zookeeper.session.timeout.ms`: how long a killed Apache Kafka with this file stays registered, and how long a new
-    /// node with company waits at an empty ZooKeeper.
+    /// `zookeeper.session.timeout.ms`: how long a killed Apache Kafka with this file stays registered. It is also how
+    /// long a new node that expects other nodes waits at an empty ZooKeeper.
     pub session_timeout: Duration,
     /// `zookeeper.ssl.client.enable`.
     pub needs_tls: bool,
@@ -33,17 +33,17 @@ pub struct ZooKeeperConfig {
     pub size_hint: Option<ClusterSizeHint>,
 }
 
-/// The sign in a file that its node has others beside it.
+/// Evidence in a configuration file that the cluster has several brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSizeHint {
     /// The minimum number of brokers; at least 2.
     pub brokers: usize,
-    /// The line of the file that implies them.
+    /// The line of the file that implies this number.
     pub line: String,
 }
 
 impl ZooKeeperConfig {
-    /// `None` unless the keys leave it to ZooKeeper to bring the nodes together.
+    /// Returns `None` unless the nodes need ZooKeeper to find each other.
     pub(super) fn read(set: &BTreeMap<String, String>, warnings: &mut Vec<String>) -> Option<Self> {
         let value = |key: &str| set.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
         let connect = value("zookeeper.connect")?.to_owned();

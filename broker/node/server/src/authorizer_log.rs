@@ -1,4 +1,4 @@
-//! The log of the authorizer's decisions, in Kafka's words: denials at INFO, grants at DEBUG.
+//! Logs the authorizer's decisions with Kafka's messages: denials at INFO, grants at DEBUG.
 //!
 //! A client without any permission can cause denials, so their number and their length are limited.
 

@@ -10,7 +10,7 @@ use milena_metadata::decide::{AutoCreateTopics, is_internal};
 use milena_replica::replica::Replicas;
 use tokio::time::{Instant, timeout_at};
 
-/// For how long after its startup a broker waits for the others, which usually start at the same time.
+/// How long after its startup a broker waits for the other brokers, which usually start at the same time.
 const REGISTRATION_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct AutoCreation {

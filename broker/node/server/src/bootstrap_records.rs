@@ -9,10 +9,10 @@ use milena_adoption::kraft;
 use milena_metadata::record::{Record, decode_all, encode_all};
 use milena_storage::disk::{Disk, OsDisk};
 
-/// Their file in the metadata log dir. Kafka's `bootstrap.checkpoint` has another format.
+/// The file with the records, in the metadata log dir. Kafka's `bootstrap.checkpoint` has another format.
 pub(crate) const FILE: &str = "bootstrap.records";
 
-/// The records. Without such a file, the users that Kafka's own tool has formatted.
+/// Reads the records. If the file does not exist, returns the SCRAM users that Kafka's format tool has written.
 pub(crate) fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Record>> {
     let path = metadata_log_dir.join(FILE);
     let unreadable =
@@ -24,8 +24,9 @@ pub(crate) fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<R
     }
 }
 
-/// Turns the snapshot that Kafka 4.4's tool formats without voters into the file of earlier releases, which Kafka 4.4 also reads.
-/// Returns whether it did. Such a node has nothing to adopt, and may join any cluster.
+/// Converts the snapshot that Kafka 4.4's tool writes when it formats without voters into `bootstrap.checkpoint`, which
+/// earlier releases write and Kafka 4.4 also reads. Returns whether there was such a snapshot. Such a node has nothing
+/// to adopt, and may join any cluster.
 pub(crate) fn unpack_snapshot(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<bool> {
     let Some(snapshot) = kraft::lone_bootstrap_snapshot(disk, metadata_log_dir) else { return Ok(false) };
     disk.rename(&snapshot, &metadata_log_dir.join(kraft::BOOTSTRAP))?;
@@ -48,8 +49,8 @@ fn users_of_kafka(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Re
     Ok(records.filter(|record| matches!(record, Record::UserScramCredential(_))).collect())
 }
 
-/// Keeps the records for the first start, in place of those of an earlier format. `meta.properties` is written
-/// afterwards, which syncs the directory.
+/// Stores the records for the first startup, and replaces those of an earlier format command. The caller writes
+/// `meta.properties` afterwards, which syncs the directory.
 pub fn write(metadata_log_dir: &Path, records: &[Record]) -> io::Result<()> {
     OsDisk.create_dir_durably(metadata_log_dir)?;
     let path = metadata_log_dir.join(FILE);

@@ -21,16 +21,16 @@ use uuid::Uuid;
 const INSTANCES: usize = 16_384;
 const ALL_METRICS: &str = "*";
 
-/// The subscriptions, and the clients that asked for them. A change of the subscriptions replaces the whole value, so
-/// every client may ask again at once.
+/// The subscriptions, and the clients that have requested them. A change of the subscriptions replaces the whole value,
+/// so every client may request them again at once.
 #[derive(Debug)]
 pub(crate) struct ClientMetrics {
     subscriptions: Vec<Subscription>,
-    /// As in Kafka, an instance begins anew on a new connection.
+    /// As in Kafka, a new connection resets the state of an instance.
     instances: Mutex<RecentlyUsed<(Uuid, SocketAddr), Instance>>,
 }
 
-/// What subscriptions select a client by.
+/// The attributes by which subscriptions match a client.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MetricsClient<'a> {
     pub(crate) instance_id: Uuid,
@@ -40,7 +40,7 @@ pub(crate) struct MetricsClient<'a> {
     pub(crate) peer: SocketAddr,
 }
 
-/// The sum of all subscriptions that match one client.
+/// The union of all subscriptions that match one client.
 #[derive(Debug)]
 pub(crate) struct Requested<'a> {
     /// The same on every broker, so a client may push to any of them.
@@ -51,18 +51,18 @@ pub(crate) struct Requested<'a> {
 
 #[derive(Debug, Default)]
 struct Instance {
-    /// The earliest times of its next requests.
+    /// The earliest times for the instance's next GetTelemetrySubscriptions and PushTelemetry requests.
     next_get: Duration,
     next_push: Duration,
     is_terminating: bool,
-    /// Its last push had an error after which clients ask for their subscription again.
+    /// Whether the last push failed with an error after which clients request their subscription again.
     may_get_early: bool,
 }
 
 impl ClientMetrics {
     pub(crate) fn new(configs: &ConfigsImage) -> Self {
         let all = configs.iter().filter(|(resource, _)| resource.resource_type == ConfigResourceType::ClientMetrics);
-        // The controller has validated them.
+        // The controller has validated the subscriptions.
         let subscriptions = all.filter_map(|(_, configs)| Subscription::parse(configs).ok()).collect();
         Self { subscriptions, instances: Mutex::new(RecentlyUsed::new(INSTANCES)) }
     }
@@ -71,7 +71,7 @@ impl ClientMetrics {
         !self.subscriptions.is_empty()
     }
 
-    /// Tells a client what to push. It may ask once in each interval.
+    /// Returns the metrics that a client should push. A client may request them once in each interval.
     pub(crate) fn get(&self, client: MetricsClient<'_>, now: Duration) -> Result<Requested<'_>, ResponseError> {
         let requested = self.requested_of(client);
         let mut instances = self.instances.lock();

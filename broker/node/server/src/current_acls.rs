@@ -1,7 +1,8 @@
-//! Keeps a controller from authorizing by outdated ACLs after its start.
+//! Prevents a controller from authorizing requests with outdated ACLs after its startup.
 //!
-//! A broker catches up with the metadata before it accepts connections. A node that is only a controller answers earlier, so
-//! that a quorum without a leader can be examined. As in Kafka, it admits only super users until it has caught up.
+//! A broker catches up with the metadata before it accepts connections. A dedicated controller serves requests earlier,
+//! so that an operator can examine a quorum without a leader. As in Kafka, it admits only super users until it has
+//! caught up.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Sets `is_done` when the node has all metadata that was committed before its start.
 pub(crate) async fn catch_up(node: Arc<ReplicaNode>, is_done: Arc<AtomicBool>, mut stopped: watch::Receiver<bool>) {
-    // Any operation will do that changes nothing: its answer waits for the active controller's offset.
+    // Any read-only operation works here: `submit` waits until this node has reached the active controller's offset.
     let request = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
     let caught_up = async {
         while node.submit((0, request.clone()), ATTEMPT_TIMEOUT).await.is_err() {

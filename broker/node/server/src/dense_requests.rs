@@ -1,18 +1,20 @@
-//! Bounds the memory of requests whose rows are so short that they take many times their size when they are decoded.
+//! Limits the memory of dense requests. Their entries are so short that the decoded request is many times larger than
+//! its frame.
 
 use std::time::Duration;
 
 use kafka_protocol::messages::ApiKey;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// What all such requests may take together, decoded. Their handlers take several times as much. A larger one is served alone.
+/// Maximum decoded size of all dense requests in progress. Their handlers use several times as much. A larger request
+/// is served alone.
 const SERVED_BYTES_MAX: usize = 8 << 20;
-/// The frames that may wait for their turn.
+/// Maximum total size of the frames that wait for memory.
 const WAITING_BYTES_MAX: usize = 32 << 20;
-/// How long a request waits for the others.
+/// How long a request waits for memory.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A permit for each byte.
+/// The memory for dense requests. Each permit of the semaphores stands for one byte.
 #[derive(Debug)]
 pub(crate) struct DenseRequests {
     served: Semaphore,
@@ -26,14 +28,14 @@ impl Default for DenseRequests {
 }
 
 impl DenseRequests {
-    /// Waits for the memory of a request, or says why it gets none. Cancel-safe.
+    /// Reserves the memory for a request, or returns the reason to reject it. Cancel-safe.
     pub(crate) async fn admit(
         &self,
         key: i16,
         frame_bytes: usize,
         decoded_bytes: usize,
     ) -> Result<SemaphorePermit<'_>, &'static str> {
-        // No client sends these with such rows.
+        // No client sends dense requests of these types.
         if matches!(ApiKey::try_from(key), Ok(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)) {
             return Err("the broker allows none for this request type, because a client could hold that memory \
                 indefinitely");
@@ -56,7 +58,7 @@ impl DenseRequests {
 mod tests {
     use super::*;
 
-    /// Three long polls kept all permits, and no large CreateAcls or Metadata was answered.
+    /// Three long polls kept all permits, and no large CreateAcls or Metadata request was served.
     #[tokio::test(start_paused = true)]
     async fn no_request_waits_without_end() {
         let (dense, metadata) = (DenseRequests::default(), ApiKey::Metadata as i16);

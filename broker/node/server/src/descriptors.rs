@@ -1,18 +1,18 @@
-//! What the process may open, and how files and connections share it.
+//! Divides the process's limit of open files between log files and connections.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Where there is no limit: more than anybody needs.
+/// The limit that is assumed if the real one is higher, or if there is none.
 const LIMIT_MAX: u64 = 1 << 20;
-/// The most that is kept for neither: the metadata log, listeners, files that are being read or written.
+/// Maximum descriptors reserved for other uses: the metadata log, listeners, and files that are being read or written.
 const RESERVE_MAX: u64 = 1_024;
 /// macOS has no hard limit, but may refuse a soft limit above this.
 const MACOS_OPEN_MAX: u64 = 10_240;
 
-/// How many descriptors there are for what.
+/// The number of file descriptors for each use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DescriptorBudget {
-    /// Files of logs that stay open between two uses.
+    /// Log files that stay open between two uses.
     pub(crate) files: usize,
     pub(crate) connections: usize,
 }
@@ -27,12 +27,13 @@ pub fn raise_limit() {
     }
 }
 
-/// The shares under the limit in force.
+/// Returns the budget for the current limit of open files.
 pub(crate) fn budget() -> DescriptorBudget {
     divide(milena_system::open_files_max().min(LIMIT_MAX))
 }
 
-/// A third for files, which can be opened again; an eighth in reserve; the rest for connections, which cannot wait.
+/// A third goes to files, which can be reopened. Up to an eighth is reserved. The rest goes to connections, which
+/// cannot wait.
 fn divide(limit: u64) -> DescriptorBudget {
     let files = limit / 3;
     let reserve = (limit / 8).min(RESERVE_MAX);

@@ -1,7 +1,7 @@
 //! Keeps Apache Kafka from starting on this node's directories (docs/moving.md).
 //!
-//! Kafka would take its own metadata for the truth, and remove the partitions that it does not know. The guard is in
-//! `meta.properties` of each directory.
+//! Kafka would trust its own outdated metadata, and delete the partitions that it does not know. The guard is a marker
+//! in `meta.properties` of each directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,8 @@ use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
 use parking_lot::Mutex;
 
-/// In the metadata log dir: the metadata that a release gave to Kafka. Beside a guard it means that the release is unfinished.
+/// The file in the metadata log dir with the metadata that a release has handed to Kafka. If the guard is also present,
+/// the release is unfinished.
 pub(crate) const RELEASED: &str = "milena-released";
 
 /// The metadata log dir of a running node.
@@ -21,7 +22,7 @@ pub(crate) const RELEASED: &str = "milena-released";
 pub(crate) struct MetadataLogDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    /// Locks it, if it is none of the log dirs.
+    /// Holds the lock of the directory, if it is not one of the log dirs.
     separate: Mutex<Option<LogDir>>,
 }
 
@@ -30,12 +31,13 @@ impl MetadataLogDir {
         Self { disk: Arc::clone(disk), path: path.to_owned(), separate: Mutex::new(separate) }
     }
 
-    /// A new node of several hears the id only after it has formatted its directories.
+    /// Stores the cluster id. A new node in a cluster of several nodes learns it only after it has formatted its
+    /// directories.
     pub(crate) fn learn_cluster_id(&self, id: &str) -> io::Result<()> {
         self.change_separate(|meta| _ = meta.cluster_id.get_or_insert_with(|| id.to_owned()))
     }
 
-    /// Guards this directory and the log dirs. After a failure the next start tries again.
+    /// Writes the guard to this directory and to the log dirs. After a failure, the next startup tries again.
     pub(crate) fn guard(&self, node: &ReplicaNode) {
         if let Err(error) = self.try_to_guard(node) {
             tracing::warn!(

@@ -1,7 +1,8 @@
 //! A copy of this node's dynamic configs for TLS and SASL, beside the metadata log.
 //!
-//! A node must reach the quorum before it has the metadata, and the certificate that its file names may have expired since
-//! `kafka-configs.sh` replaced it. So a start begins with this copy. Kafka's brokers read their last snapshot instead.
+//! A node must reach the quorum before it has the metadata, and the certificate in its configuration file may have
+//! expired since `kafka-configs.sh` replaced it. So startup begins with this copy. Kafka's brokers read their last
+//! snapshot instead.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +22,7 @@ const LOGGER: &str = "kafka.server.DynamicBrokerConfig";
 
 type Keys = BTreeMap<String, String>;
 
-/// Puts the copy in force.
+/// Applies the copy to `config`.
 ///
 /// # Errors
 /// The copy cannot be read or used. `server.properties` is no fallback: its truststore may still trust a removed certificate authority.
@@ -29,18 +30,18 @@ pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) -> io::Result<()
     apply_file(disk, config, &path(config))
 }
 
-/// The same for the copy of a broker that was joined, and whose configuration no longer says so.
+/// Like [`apply`], for a broker that was joined and no longer sets `adoption.join`.
 pub(crate) fn apply_joined(disk: &dyn Disk, config: &mut ServerConfig) -> io::Result<()> {
     apply_file(disk, config, &config.metadata_log_dir.join(JOINED_FILE))
 }
 
-/// Puts the copy of a broker that was joined into the directory of its first metadata log.
+/// Copies the file of a formerly joined broker into `dir`, the directory of its first metadata log.
 pub(crate) fn carry_over(disk: &dyn Disk, config: &ServerConfig, dir: &Path) -> io::Result<()> {
     let kept = read(disk, &config.metadata_log_dir.join(JOINED_FILE))?;
     if kept.is_empty() { Ok(()) } else { write(disk, &dir.join(FILE), &kept) }
 }
 
-/// Whether this node has any such config.
+/// Whether this node uses TLS or SASL, and has dynamic configs for them.
 pub(crate) fn is_used(config: &ServerConfig, image: &MetadataImage) -> bool {
     is_secured(config) && !kept(config, image).is_empty()
 }
@@ -65,7 +66,7 @@ fn apply_file(disk: &dyn Disk, config: &mut ServerConfig, path: &Path) -> io::Re
     Ok(())
 }
 
-/// Puts the configs in `image` in force, on a node that has no copy yet.
+/// Applies the configs in `image`, on a node that has no copy yet.
 pub(crate) fn begin_with(config: &mut ServerConfig, image: &MetadataImage) -> io::Result<()> {
     let kept = kept(config, image);
     if is_secured(config) && !kept.is_empty() {
@@ -82,7 +83,7 @@ fn kept(config: &ServerConfig, image: &MetadataImage) -> Keys {
     kept.map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
-/// Makes the copy equal to the metadata, and warns of configs that do not act as an operator may expect.
+/// Updates the copy from the metadata, and warns of dynamic configs that have no effect or need a restart.
 pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataImage) {
     hide_mirrors(disk, config, image);
     let path = path(config);
@@ -119,14 +120,16 @@ pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataIma
     }
 }
 
-/// The config of a mirror may hold the source's passwords, also on a node without TLS and SASL.
+/// Restricts access to the metadata log if there are mirrors. A mirror's config may hold the source cluster's
+/// passwords, even on a node without TLS and SASL.
 pub(crate) fn hide_mirrors(disk: &dyn Disk, config: &ServerConfig, image: &MetadataImage) {
     if !image.mirrors.is_empty() {
         hide_metadata(disk, config);
     }
 }
 
-/// The group keeps its permissions: some platforms change the user at each start.
+/// Removes the permissions of other users. The group keeps its permissions, because some platforms change the user at
+/// each start.
 fn hide_metadata(disk: &dyn Disk, config: &ServerConfig) {
     _ = restrict(disk, &config.metadata_log_dir.join(METADATA_DIRECTORY), Open::Read, Mode::RWXO);
 }

@@ -1,7 +1,8 @@
-//! A node: its start and stop, its listeners, and the handlers of Kafka's requests.
+//! A node: its startup and shutdown, its listeners, and the handlers of Kafka's requests.
 //!
-//! [`Broker::start`] builds the parts in order, and [`Broker::shutdown`] stops them. [`server`] reads frames from connections, and
-//! [`handlers`] answer them. The partitions are in `milena_replica`, and the metadata is in `milena_controller`.
+//! [`Broker::start`] builds the components in order, and [`Broker::shutdown`] stops them. [`server`] reads requests
+//! from connections, and [`handlers`] respond to them. The partitions are in `milena_replica`, and the metadata is in
+//! `milena_controller`.
 
 mod authorizer_log;
 mod auto_creation;
@@ -57,7 +58,6 @@ pub struct Broker {
     stop_metadata_task: watch::Sender<bool>,
     server: JoinHandle<()>,
     metadata_task: JoinHandle<()>,
-    /// What the node does beside answering.
     background_tasks: JoinSet<()>,
     addresses: Vec<std::net::SocketAddr>,
     /// Keeps a separate metadata log dir locked.
@@ -65,20 +65,22 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Binds, locks and if need be formats the log dirs, joins the metadata quorum, opens the logs and serves.
+    /// Binds the ports, locks the log dirs and formats new ones, joins the metadata quorum, opens the logs, and begins
+    /// to serve.
     ///
-    /// Must run within a multi-threaded tokio runtime. On an error nothing of the data has been changed beyond what a
-    /// next start would do anyway.
+    /// Must run within a multi-threaded tokio runtime. A failed startup changes no data beyond what the next startup
+    /// would change anyway.
     pub async fn start(config: ServerConfig) -> Result<Self, StartError> {
         Self::start_on(config, Arc::new(OsDisk)).await
     }
 
-    /// The same on another disk: one that fails when a test wants it to.
+    /// Like [`Broker::start`], on another disk, such as one into which a test injects failures.
     pub async fn start_on(config: ServerConfig, disk: Arc<dyn Disk>) -> Result<Self, StartError> {
         Self::start_in(config, disk, env::system()).await
     }
 
-    /// The same with other clocks and threads: those of a simulated node, whose runtime has one thread.
+    /// Like [`Broker::start_on`], with other clocks and threads: those of a simulated node, whose runtime has one
+    /// thread.
     pub fn start_in(
         config: ServerConfig,
         disk: Arc<dyn Disk>,
@@ -88,17 +90,18 @@ impl Broker {
         Box::pin(startup::start(config, disk, env))
     }
 
-    /// The addresses that are listened on.
+    /// The addresses on which the broker listens.
     pub fn addresses(&self) -> &[std::net::SocketAddr] {
         &self.addresses
     }
 
-    /// The parts, for a caller that dispatches frames without a socket.
+    /// The node's components, for a caller that dispatches requests without a socket.
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
-    /// Waits for something that a broker cannot go on after: its controller failed, or its last log dir. Cancel-safe.
+    /// Waits for a fatal error, and returns its text: the node's controller or its last log dir has failed.
+    /// Cancel-safe.
     pub async fn failed(&self) -> String {
         tokio::select! {
             error = self.node.controller.failed() => error.to_string(),
@@ -106,7 +109,8 @@ impl Broker {
         }
     }
 
-    /// Stops accepting, lets requests under way end, closes every log and marks the log dirs as cleanly shut down.
+    /// Stops accepting connections, waits for in-flight requests, closes every log, and marks the log dirs as cleanly
+    /// shut down.
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_in_order())
     }
@@ -119,7 +123,7 @@ impl Broker {
         }
         self.stop.send_replace(true);
         self.node.followers.end();
-        // A parked answer may outlive its client's patience; the logs are closed in order all the same.
+        // A delayed response may take longer than its client waits. The logs are closed cleanly even then.
         let mut server = self.server;
         if tokio::time::timeout(startup::DRAIN_TIMEOUT, &mut server).await.is_err() {
             tracing::warn!(
@@ -131,7 +135,8 @@ impl Broker {
         while self.background_tasks.join_next().await.is_some() {}
         self.stop_metadata_task.send_replace(true);
         let _ = self.metadata_task.await;
-        // Nobody asks this broker any more. The active controller would wait for it with every change while the logs are closed.
+        // This broker serves no more requests. Without this call, the active controller would wait for it at every
+        // metadata change while the logs are being closed.
         self.node.controller.put_in_force(i64::MAX);
         let (node, now) = (Arc::clone(&self.node), self.node.now());
         let closed = env::spawn_blocking(move || node.replicas.close(node.broker_epoch, now));

@@ -1,6 +1,7 @@
-//! This broker among others: heartbeats to the active controller while it runs, and an orderly leave.
+//! Heartbeats to the active controller, and the controlled shutdown.
 //!
-//! A lone broker needs neither: its controller lives and dies with it. Source: `BrokerLifecycleManager`.
+//! A single-node cluster needs neither, because its controller starts and stops with its broker. Source:
+//! `BrokerLifecycleManager`.
 
 mod desired_state;
 mod pauses;
@@ -22,21 +23,23 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use crate::logging::lifecycle;
 use desired_state::{DesiredState, DiskFullness, MetadataLag};
 
-/// How long a stop waits for an answer of the controller, and how long in all for it to take over what this broker led.
+/// How long a controlled shutdown waits for one response from the controller.
 const LEAVE_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for the whole controlled shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Between two questions whether this broker may go.
+/// Pause between two requests for a controlled shutdown.
 const LEAVE_RETRY_BACKOFF: Duration = Duration::from_millis(10);
-/// How long a broker still answers after it has handed everything over. An answer sends a client to the next leader at once;
-/// after a closed connection the client backs off first.
+/// How long a broker keeps serving after it has handed over its partitions. An error response sends a client to the new
+/// leader at once, while a closed connection makes the client back off first.
 const LINGER: Duration = Duration::from_millis(200);
 
-/// The controller's answer to a heartbeat.
+/// The controller's response to a heartbeat.
 struct HeartbeatResult {
-    /// How far the controller's metadata reached.
+    /// The controller's metadata offset when it responded.
     offset: i64,
     should_shut_down: bool,
-    /// Until when the session certainly lasts, by the steady clock; `None` if the broker has none or gives it up.
+    /// The monotonic time until which the session certainly lasts. `None` if the broker is fenced, or has asked to be
+    /// fenced or to shut down.
     lease_end: Option<Duration>,
 }
 
@@ -56,8 +59,8 @@ pub(crate) async fn keep_alive(node: Arc<ReplicaNode>, mut stop: watch::Receiver
     mandate.renew(None);
 }
 
-/// Each heartbeat waits a whole session for its answer, as a healthy quorum may be slow. It may also have gone to a controller
-/// that stands still, so another one follows after a third of that time.
+/// Each heartbeat waits a whole session timeout for its response, because a healthy quorum may be slow. The heartbeat
+/// may also have gone to a stalled controller, so the next one is sent after a third of that time.
 async fn send_heartbeats(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
     let interval = node.quorum.heartbeat_interval;
     let session_timeout = node.quorum.session_timeout;
@@ -91,7 +94,7 @@ async fn send_heartbeats(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infall
                 lag.on_controller_offset(result.offset, Instant::now());
                 leases.push(extend_lease(node, result));
             }
-            // As Kafka's it goes on, and returns to the cluster when it is restarted.
+            // As in Kafka, the broker keeps running, and rejoins the cluster when it is restarted.
             Err(ResponseError::StaleBrokerEpoch) if is_replaced => {}
             Err(ResponseError::StaleBrokerEpoch) => {
                 is_replaced = true;
@@ -117,7 +120,8 @@ fn update_wants_fence(
     now: Instant,
 ) {
     let is_full = fullness.is_full(node.replicas.directories().refused(), now);
-    // A large change takes long to act on. With a log dir that hangs it may take for ever.
+    // A large change takes long to apply, so the received metadata counts. While a log dir hangs, the applied metadata
+    // counts, because applying may never finish.
     let image = if node.replicas.host().any_hangs() { node.image() } else { node.controller.image() };
     let is_cut_off = lag.measure(image.offset, now) > node.quorum.session_timeout;
 
@@ -132,7 +136,7 @@ fn update_wants_fence(
     }
 }
 
-/// Extends the lease as soon as this broker acts on the metadata that the controller had at its answer.
+/// Extends the lease as soon as this broker has applied the metadata that the controller had when it responded.
 async fn extend_lease(node: &ReplicaNode, result: HeartbeatResult) {
     if let Some(end) = result.lease_end
         && timeout(node.certain_session(), node.replicas.applied(result.offset)).await.is_ok()
@@ -143,7 +147,7 @@ async fn extend_lease(node: &ReplicaNode, result: HeartbeatResult) {
 
 fn desired_state(node: &ReplicaNode, wants_fence: &AtomicBool) -> DesiredState {
     if node.replicas.host().is_leaving.load(Ordering::SeqCst) {
-        // Any other wish would unfence the broker again.
+        // Any other state would unfence the broker again.
         DesiredState::Leave
     } else if wants_fence.load(Ordering::Relaxed) {
         DesiredState::Fenced
@@ -152,7 +156,7 @@ fn desired_state(node: &ReplicaNode, wants_fence: &AtomicBool) -> DesiredState {
     }
 }
 
-/// Waits until this broker acts on everything that happened while it stood still.
+/// Waits until this broker has applied all metadata changes that happened while its process was paused.
 async fn catch_up(node: &ReplicaNode, wants_fence: &AtomicBool, pause: Duration) {
     if !node.controller.has_company() {
         return;
@@ -171,13 +175,14 @@ async fn catch_up(node: &ReplicaNode, wants_fence: &AtomicBool, pause: Duration)
     }
 }
 
-/// Has the controller give this broker's partitions to others before it stops.
+/// Performs a controlled shutdown: asks the controller to move the leadership of this broker's partitions to other
+/// brokers.
 pub(crate) async fn leave(node: &ReplicaNode) {
     if !node.controller.has_company() {
         return;
     }
 
-    // This ends the lease, and has the same ordering: readers must see it before another broker can lead.
+    // This flag ends the lease, and uses the same memory ordering. Readers must see it before another broker can lead.
     node.replicas.host().is_leaving.store(true, Ordering::SeqCst);
 
     let deadline = Instant::now() + LEAVE_TIMEOUT;
@@ -197,10 +202,10 @@ pub(crate) async fn leave(node: &ReplicaNode) {
 /// Sends heartbeats that request a controlled shutdown, until one of them succeeds.
 async fn request_leave(node: &ReplicaNode) -> HeartbeatResult {
     loop {
-        // The controller answers when the next leaders act on the change.
+        // The controller responds when the new leaders have applied the change.
         let handover = node.replicas.host().handovers.begin();
         if let Ok(result) = heartbeat(node, DesiredState::Leave, LEAVE_REQUEST_TIMEOUT).await {
-            // Clients are sent to the next leaders only if this broker knows them.
+            // This broker can redirect clients to the new leaders only if it knows them.
             _ = timeout(LINGER, node.replicas.applied(result.offset)).await;
             return result;
         }
@@ -221,14 +226,15 @@ async fn heartbeat(
         .with_want_fence(state == DesiredState::Fenced)
         .with_want_shut_down(state == DesiredState::Leave);
     let sent = node.replicas.host().mandate.now();
-    // Not `Node::submit`: a broker that is slow to get new metadata lives all the same, and must hear that it is fenced.
+    // `ReplicaNode::submit` would wait for the metadata. A broker that receives metadata slowly is still alive, and
+    // must learn that it is fenced.
     let submitted = node.controller.call((1, request), Instant::now() + request_timeout).await;
     let Submitted { response, offset } = submitted.map_err(|error| code_of(&error))?;
     if let Some(error) = ResponseError::try_from_code(response.error_code) {
         return Err(error);
     }
 
-    // A broker that leaves gives up each partition when it can name the next leader.
+    // During a controlled shutdown, the broker gives up a partition only when it knows the new leader.
     if state != DesiredState::Leave {
         node.replicas.on_heartbeat_response(response.is_fenced.then_some(offset));
     }

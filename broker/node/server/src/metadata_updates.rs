@@ -19,11 +19,12 @@ use crate::logging::{leaders, lifecycle};
 use crate::node::Node;
 use crate::replaced_metadata;
 
-/// How often to retry partitions whose log could not be created because the disk was full or blocked, or has been healed.
+/// How often to retry partitions whose log could not be created because the disk was full or blocked, or whose log has
+/// been repaired.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until `stop` is true or the controller has ended. First the dynamic configuration takes effect, then the
-/// partitions follow; `Replicas::apply` publishes the new image to the handlers last.
+/// Runs until `stop` is true or the controller has stopped. For each change, the dynamic configs take effect first, and
+/// then the partitions are updated. `Replicas::apply` publishes the new image to the handlers last.
 pub(crate) async fn apply_all(
     node: Arc<Node>,
     disk: Arc<dyn Disk>,
@@ -115,7 +116,8 @@ fn changes_configs_of(delta: &MetadataDelta, resource_type: ConfigResourceType) 
     delta.configs.iter().any(|resource| resource.resource_type == resource_type)
 }
 
-/// Kafka's controller accepts configs with which a joined broker would not have started.
+/// Logs new settings that a joined broker cannot apply. Kafka's controller accepts them, but they prevent this broker's
+/// next startup.
 fn log_new_join_blockers(before: &MetadataImage, after: &MetadataImage) {
     let known = join::check(before).refusals;
     let found = join::check(after).refusals;
@@ -128,7 +130,7 @@ fn log_new_join_blockers(before: &MetadataImage, after: &MetadataImage) {
     }
 }
 
-/// Uses Kafka's words, because test fixtures wait for them.
+/// Uses Kafka's message, because test fixtures wait for it.
 fn log_new_credentials(before: &ScramImage, after: &ScramImage) {
     for (user, mechanism) in after.added_since(before) {
         tracing::info!(

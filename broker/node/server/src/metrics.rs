@@ -1,4 +1,4 @@
-//! What the parts of a node count while they work. `monitoring` reads it, and so does DescribeActivity.
+//! The counters of a node. `monitoring` and DescribeActivity read them.
 //!
 //! A request costs relaxed additions and two clock readings. Only an error or a refusal takes a lock.
 
@@ -31,7 +31,7 @@ pub struct Counters {
     pub isr_shrinks: Meter,
     pub isr_expands: Meter,
     pub unclean_elections: Meter,
-    /// The memory of requests and answers, once the listeners serve.
+    /// The memory of requests and responses. It is set when the listeners begin to serve.
     pub memory: OnceLock<Arc<Memory>>,
     /// The last samples, the oldest first.
     pub history: Mutex<VecDeque<Sample>>,
@@ -53,7 +53,7 @@ impl Counters {
         })
     }
 
-    /// Counts unclean elections, and changes of the in-sync replicas of what `node_id` leads.
+    /// Counts unclean elections, and ISR changes of the partitions that `node_id` leads.
     pub(crate) fn on_metadata(&self, node_id: i32, delta: &MetadataDelta) {
         for change in delta.topics.changed.values() {
             for index in &change.partitions {

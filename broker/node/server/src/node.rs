@@ -1,4 +1,4 @@
-//! The broker's parts as its handlers see them.
+//! The broker's components, as its handlers see them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -43,11 +43,11 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum threads that validate broker configs at once.
 pub(crate) const CONFIG_VALIDATIONS_MAX: usize = 32;
 
-/// Everything a request may need; one for the life of the process.
+/// Everything that a request may need. There is one for the life of the process.
 pub struct Node {
-    /// The parts that background tasks get. A `Node` dereferences to them.
+    /// The components that background tasks use. A `Node` dereferences to them.
     pub base: Arc<ReplicaNode>,
-    /// The configuration at the start.
+    /// The configuration at startup.
     pub config: ServerConfig,
     /// The listeners that use SASL.
     pub sasl: Sasl,
@@ -63,7 +63,7 @@ pub struct Node {
     pub shares: Arc<Shares>,
     /// The internal topics of streams groups that are being created.
     pub(crate) streams_topics: Mutex<StreamsTopics>,
-    /// What followers wait for.
+    /// The fetch sessions of followers.
     pub followers: FollowerSessions,
     /// Tells whether this broker still leads a partition.
     pub(crate) successors: Successors,
@@ -71,27 +71,27 @@ pub struct Node {
     pub(crate) has_current_acls: Arc<AtomicBool>,
     /// The log of denied and allowed operations.
     pub(crate) authorizer_log: AuthorizerLog,
-    /// What users, client ids and addresses have used of their quotas.
+    /// The quota usage of users, client ids and IP addresses.
     pub(crate) quotas: ClientQuotas,
     /// Subscriptions to the metrics of clients.
     pub(crate) client_metrics: ArcSwap<ClientMetrics>,
-    /// Conversions for consumers that know no batches.
+    /// Down-conversions for consumers that cannot read record batches.
     pub fetch_conversions: Conversions,
-    /// The memory of requests with very short rows.
+    /// The memory for requests with many very short entries.
     pub(crate) dense_requests: DenseRequests,
     /// Limits the threads that validate broker configs, which reads keystores and other files.
     pub(crate) config_validations: tokio::sync::Semaphore,
-    /// What requests and connections count.
+    /// The metrics of requests and connections.
     pub counters: Arc<Counters>,
     /// The other brokers.
     pub brokers: Arc<Brokers>,
-    /// Compares and heals replicas.
+    /// Compares and repairs replicas.
     pub scrubber: Arc<Scrubber>,
     /// The mirrors that run here.
     pub(crate) mirrors: MirrorLinks,
     /// The brokers that wait to append to the schema registry's topic, if this broker leads it.
     pub(crate) registry_turns: Mutex<Turns>,
-    /// What the schema registry of this broker reports. `None` without a registry.
+    /// The status of this broker's schema registry. `None` without a registry.
     pub schema_registry: Mutex<Option<SchemaRegistry>>,
     /// The second in which a failed automatic topic creation was last logged.
     pub last_creation_warning: AtomicI64,
@@ -128,7 +128,7 @@ impl Node {
         is_enabled.then_some(()).ok_or(ResponseError::UnsupportedVersion)
     }
 
-    /// What lies below a topic's own configuration.
+    /// The broker configs that apply where a topic has no value of its own.
     pub fn layers<'a>(&'a self, image: &'a MetadataImage) -> Layers<'a> {
         Layers {
             dynamic_broker: image.configs.broker(self.id),
@@ -137,7 +137,7 @@ impl Node {
         }
     }
 
-    /// What acts on a topic's logs.
+    /// The effective log config of a topic.
     pub fn log_config(&self, image: &MetadataImage, topic: &str) -> LogConfig {
         milena_config::log_config(image.configs.topic(topic), &self.settings().log)
     }
@@ -173,7 +173,7 @@ impl Node {
         certificates
     }
 
-    /// Clients ask thousands of times a second for a topic that cannot be: one line a second is enough.
+    /// Logs at most one line a second, because clients may request an invalid topic thousands of times a second.
     fn warn_of_failed_creation(&self, topic: &AutoCreatedTopic) {
         let now = self.clock.monotonic().as_secs() as i64;
         if self.last_creation_warning.swap(now, Ordering::Relaxed) < now {
@@ -194,8 +194,11 @@ impl Node {
         }
     }
 
-    /// Creates topics that `sender` asked for; internal ones with their own configuration. They count against the quota of `payer`.
-    /// The topic of the schema registry is created apart, and has no row in the result. Nor has a name that a mirror copies.
+    /// Creates the topics that `sender` has requested. Internal topics get their own configuration. The topics count
+    /// against the quota of `payer`.
+    ///
+    /// The schema registry's topic is created separately, and has no entry in the result. A name that a mirror copies
+    /// has no entry either.
     pub async fn create_topics_automatically(
         &self,
         mut names: Vec<String>,

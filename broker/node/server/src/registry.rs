@@ -1,4 +1,4 @@
-//! The topic of the schema registry, as the registry of any broker uses it.
+//! Reads and appends to the schema registry's topic, for the registry of any broker.
 //!
 //! A registry [`read`]s to the end, decides, and [`append`]s on the condition that the log still ends there. Each call goes to the
 //! leader of partition 0, so this broker needs no replica. Call them on the broker's runtime. All are cancel-safe, except that
@@ -42,7 +42,7 @@ const APPEND_TIMEOUT: Duration = leader::COMMIT_TIMEOUT.saturating_add(TIMEOUT);
 pub enum Read {
     /// The topic does not exist.
     NoTopic,
-    /// The log no longer has what was read before: the topic was recreated, or has lost records.
+    /// The log no longer has the records that were read before: the topic was recreated, or has lost records.
     Diverged,
     /// The next committed batches, which may be none.
     Batches(Batches),
@@ -57,7 +57,7 @@ pub enum Appended {
     Conflict,
     /// The records may or may not be committed, for this reason.
     Unknown(String),
-    /// Nothing was appended, because the topic does not take a batch of this size. The text has the cure.
+    /// Nothing was appended, because the batch exceeds the topic's size limit. The text includes the remedy.
     TooLarge(String),
 }
 
@@ -70,11 +70,12 @@ pub struct Caller {
     pub host: IpAddr,
 }
 
-/// Reads the batches after `from`, or the first ones. An answer that is at the end has all that was committed before this call.
+/// Reads the batches after `from`, or from the start of the log. A result that is at the end includes everything that
+/// was committed before this call.
 pub async fn read(node: &Node, from: Option<Position>) -> Result<Read, Failure> {
     let name = node.config.schema_topic();
     if node.image().topics.by_name(name).is_none() {
-        // Another broker may just have created it. The answer to any operation waits for the controller's newest metadata.
+        // Another broker may just have created the topic. Any request to the controller waits for its newest metadata.
         let nothing = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
         let submitted = Box::pin(node.submit((0, nothing), TIMEOUT)).await;
         submitted
@@ -94,8 +95,8 @@ pub async fn read(node: &Node, from: Option<Position>) -> Result<Read, Failure> 
     }
 }
 
-/// Appends keys and values as one batch with `acks=all`, if the log ends `at` this position. After a conflict the leader keeps
-/// this broker's place among the writers for `turn_timeout`.
+/// Appends keys and values as one batch with `acks=all`, if the log ends `at` this position. After a conflict, the
+/// leader keeps this broker in its queue of writers for `turn_timeout`.
 ///
 /// # Errors
 /// Nothing was appended.
@@ -164,7 +165,8 @@ pub fn unfitness(node: &Node) -> Option<String> {
     })
 }
 
-/// Which other writer the topic has: a mirror, or a registry in `schema.registry.group.id`. `None` if it has none.
+/// Describes another writer of the topic: a mirror, or a registry in `schema.registry.group.id`. `None` if there is
+/// none.
 pub async fn other_writer(node: &Node) -> Result<Option<String>, Failure> {
     let (image, name, group) = (node.image(), node.config.schema_topic(), node.config.schema_group());
     if image.topics.by_name(name).is_some_and(|topic| image.mirrors.refuses_writes(topic.id, 0).is_some()) {
@@ -197,7 +199,7 @@ pub async fn other_writer(node: &Node) -> Result<Option<String>, Failure> {
 }
 
 impl Caller {
-    /// Decides about a resource that a request names, and logs the decision.
+    /// Authorizes an operation on a resource that a request names, and logs the decision.
     pub fn may(&self, node: &Node, operation: AclOperation, resource_type: ResourceType, name: &str) -> bool {
         let Some(authorizer) = &node.config.authorizer else { return true };
         let (image, action) = (node.image(), self.action(operation, resource_type));
@@ -206,7 +208,7 @@ impl Caller {
         rule.allows()
     }
 
-    /// Decides without a log line, to filter a list.
+    /// Authorizes without logging. It is used to filter a list.
     pub fn may_describe(&self, node: &Node, image: &MetadataImage, topic: &str) -> bool {
         let action = self.action(AclOperation::Describe, ResourceType::Topic);
         node.config.authorizer.as_ref().is_none_or(|authorizer| authorizer.decide(image, action, topic).allows())
@@ -223,7 +225,8 @@ fn leader_of(node: &Node) -> Result<i32, Failure> {
     leader.ok_or_else(|| Failure::retriable(format!("the partition {name}-0 has no leader")))
 }
 
-/// Asks the broker that `find` returns. Gives up when `find` returns another broker, because a broker that hangs never answers.
+/// Calls the broker that `find` returns. Gives up when `find` returns another broker, because a broker that hangs never
+/// responds.
 async fn call(
     node: &Node,
     find: impl Fn() -> Result<i32, Failure> + Send + Sync,

@@ -41,7 +41,7 @@ pub(crate) fn is_compact(policy: Option<&str>) -> bool {
     policy.is_some_and(|policy| policy.trim() == COMPACT)
 }
 
-/// Whether a client may create the topic like this.
+/// Whether a client may create the topic with these settings.
 pub(crate) fn is_fit(topic: &CreatableTopic) -> bool {
     let mut policies = topic.configs.iter().filter(|config| config.name.as_str() == POLICY);
     topic.num_partitions <= 1

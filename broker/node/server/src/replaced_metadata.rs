@@ -1,7 +1,8 @@
-//! A broker whose metadata is replaced by that of restored or recovered controllers, which may be older than its logs.
+//! Protects a broker's records when its metadata is replaced by that of restored or recovered controllers. That
+//! metadata may be older than the broker's logs.
 //!
-//! Older metadata must not remove records. So the broker registers as after a crash, and the best log leads, not the one that
-//! was in sync at the backup.
+//! Older metadata must not remove records. So the broker registers as it does after a crash, and the replica with the
+//! best log becomes the leader, not the replica that was in sync at the time of the backup.
 //!
 //! After a restore, `milena storage recover` pauses retention and compaction in the metadata, for the whole cluster. Metadata
 //! without that pause may be outdated, too: the operator may have skipped the command. The broker then pauses each topic whose
@@ -17,11 +18,12 @@ use milena_metadata::image::{ConfigMap, MetadataImage, REMOTE_STORAGE_ENABLE, RE
 use milena_protocol::kafka_uuid;
 use milena_storage::disk::Disk;
 
-/// The topics of the metadata that was replaced. It is removed when the broker has registered and has the new metadata.
+/// The file with the topics of the replaced metadata. It is removed when the broker has registered and has the new
+/// metadata.
 const REPLACED: &str = "milena-metadata.replaced";
-/// The settings that have changed with the metadata. A topic is paused while it has one of them.
+/// The file with the settings that the replacement has changed. A topic is paused while it has one of these values.
 const PAUSED: &str = "milena-retention.paused";
-/// Parts of the names of all keys of topics and brokers that say which records are removed.
+/// Substrings of the names of all topic and broker configs that decide which records are removed.
 const KEYS: [&str; 4] = ["retention", "cleanup.policy", "compaction.lag", REMOTE_STORAGE_ENABLE];
 
 /// The command that ends the pause of the whole cluster.
@@ -30,7 +32,8 @@ pub const RESUME_COMMAND: &str = "milena configs --bootstrap-server HOST:PORT --
 
 type Topics = BTreeMap<String, String>;
 
-/// Notes what a broker knows before its metadata is replaced. An earlier note that is still there has the newer knowledge.
+/// Saves the topics' settings before the metadata is replaced. An existing file is kept, because it describes newer
+/// metadata.
 pub(crate) fn note(disk: &dyn Disk, dir: &Path, image: &MetadataImage) -> io::Result<()> {
     if is_noted(disk, dir)? {
         return Ok(());
@@ -44,7 +47,8 @@ pub(crate) fn is_noted(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     disk.exists(&dir.join(REPLACED))
 }
 
-/// Removes the note. Call it when the paused topics and the doubted logs are on the disk.
+/// Removes the file that [`note`] has written. Call it when the lists of paused topics and of doubted logs are on the
+/// disk.
 pub(crate) fn forget(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.remove_file(&dir.join(REPLACED))?;
     disk.sync_dir(dir)
@@ -77,7 +81,8 @@ pub(crate) fn log_pause(before: &MetadataImage, after: &MetadataImage) {
 pub(crate) struct Paused(Topics);
 
 impl Paused {
-    /// Compares a note with `image`, which has this start's registration, and adds the topics that earlier starts have paused.
+    /// Compares the saved settings with `image`, which includes this startup's registration. Also loads the topics that
+    /// earlier startups have paused.
     pub(crate) fn open(disk: &dyn Disk, dir: &Path, image: &MetadataImage) -> io::Result<Self> {
         let (file, note) = (dir.join(PAUSED), dir.join(REPLACED));
         let before = read(disk, &file)?;
@@ -111,7 +116,8 @@ impl Paused {
         if is_more {
             write(disk, &file, &paused)?;
         } else if paused != before {
-            // A paused topic may have filled the disk. A line that stays can only pause it again.
+            // Ignore a failure, because a paused topic may have filled the disk. A stale line can only pause its topic
+            // again.
             _ = write(disk, &file, &paused);
         }
         for topic in paused.keys() {
@@ -133,7 +139,8 @@ impl Paused {
     }
 }
 
-/// The topic's id and each setting that differs, with its present value; `None` if none does. A setting that has gone has no value.
+/// Returns the topic's id and each changed setting with its new value, or `None` if no setting has changed. A removed
+/// setting has an empty value.
 fn changes(former: &str, now: &str) -> Option<String> {
     let ((former_id, former), (id, now)) = (parse(former), parse(now));
     let keys: BTreeSet<&str> = former.keys().chain(now.keys()).copied().collect();
@@ -158,12 +165,13 @@ fn has_any(image: &MetadataImage, topic: &str, changed: &str) -> bool {
 fn parse(settings: &str) -> (&str, BTreeMap<&str, &str>) {
     let mut words = settings.split(' ');
     let id = words.next().unwrap_or_default();
-    // The cluster's pause is no setting of a topic: its end must not begin another pause.
+    // The cluster's pause is not a setting of the topic. Otherwise the end of that pause would pause the topic.
     let pairs = words.filter_map(|pair| pair.split_once('=')).filter(|(key, _)| !key.ends_with(RETENTION_PAUSED));
     (id, pairs.collect())
 }
 
-/// The id of a topic, and what the metadata says about the removal of its records. Each key names whose setting it is.
+/// Returns the id of a topic, and the configs that decide which of its records are removed. Each key has a prefix for
+/// its layer: the topic, the default of all brokers, or one broker.
 fn settings(image: &MetadataImage, topic: &str) -> Option<String> {
     let brokers = image.brokers.iter().map(|broker| (format!("broker-{}", broker.id), image.configs.broker(broker.id)));
     let layers = [("topic".into(), image.configs.topic(topic)), ("default".into(), image.configs.default_broker())];

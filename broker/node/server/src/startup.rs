@@ -1,7 +1,7 @@
-//! Starting: the parts in order, each with what the ones before made.
+//! Starts a node: builds its components in the order of their dependencies.
 //!
-//! Ports are bound first, so that a port in use leaves every directory untouched; connections are accepted last, when
-//! this broker leads what the metadata says.
+//! Ports are bound first, so that a port in use leaves every directory untouched. Connections are accepted last, when
+//! this broker leads the partitions that the metadata assigns to it.
 
 mod addresses;
 pub mod adoption;
@@ -80,9 +80,9 @@ use crate::{Broker, descriptors, kept_security, metadata_updates, mirroring};
 
 /// The broker epoch of a node that is only a controller.
 const NO_BROKER: i64 = -1;
-/// How long requests under way may take to end at a shutdown.
+/// How long a shutdown waits for in-flight requests.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the start waits for syncs that a crash left to do.
+/// How long startup waits for the syncs that are needed after a crash.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of sealed segments' indexes that stay in memory.
 const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
@@ -195,12 +195,12 @@ struct Opened {
     kafka: Option<Controller>,
 }
 
-/// What a node has once it belongs to its cluster.
+/// The state of a node that has joined its cluster.
 struct Joined {
     controller: Controller,
     cluster_id: String,
     broker_epoch: i64,
-    /// They begin at the broker's registration, or later.
+    /// The metadata changes. They begin at the broker's registration, or later.
     changes: Changes,
 }
 
@@ -253,7 +253,8 @@ impl Opened {
         }
 
         let mut changes = controller.changes();
-        // The controller may be elsewhere: logs are opened with the metadata as it was at the registration, or newer.
+        // The active controller may be on another node. Logs are opened only with metadata that includes the
+        // registration.
         while changes.start().offset < broker_epoch {
             let change = unless_refused(&controller, changes.next()).await?;
             change.ok_or_else(|| StartError::Registration("this node's controller has stopped".to_owned()))?;
@@ -264,7 +265,7 @@ impl Opened {
         Ok(Joined { controller, cluster_id, broker_epoch, changes })
     }
 
-    /// Opens the logs, and makes the parts that handlers use.
+    /// Opens the logs, and builds the components that handlers use.
     fn into_node(self, joined: &Joined, sasl: Sasl, to_brokers: Connector) -> Result<Arc<Node>, StartError> {
         let Self { config, disk, directories, env, store, .. } = self;
         let controller = joined.controller.clone();
@@ -283,7 +284,8 @@ impl Opened {
         addresses::warn_of_acls(&config, &image);
         live.on_image(&image);
         kept_security::update(&*disk, &config, &image);
-        // Not earlier: the metadata may name newer stores than the file.
+        // This check needs the dynamic configs, which may name newer keystores and truststores than the configuration
+        // file.
         if is_broker && (config.is_one_of_several() || image.brokers.iter().any(|broker| broker.id != config.node_id)) {
             security::check_reaches_brokers(&config, &sasl)?;
         }
@@ -384,7 +386,7 @@ impl Opened {
     }
 }
 
-/// Starts what a node does beside answering. A broker leads its partitions when this returns.
+/// Starts the node's background tasks. When this returns, a broker leads its partitions.
 async fn start_background_tasks(
     node: &Arc<Node>,
     disk: Arc<dyn Disk>,
@@ -402,7 +404,7 @@ async fn start_background_tasks(
             stopped.clone(),
         ));
         background_tasks.spawn(keep_alive(Arc::clone(&node.base), stopped.clone()));
-        // A sync that takes longer than this must not keep the other partitions from their clients.
+        // A slow sync must not delay the clients of the other partitions for longer than this.
         let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;
         let image = node.image();
         let has_topic = |topic: &str| image.topics.by_name(topic).is_some();
@@ -435,7 +437,7 @@ fn bind(config: &ServerConfig) -> Result<Vec<BoundListener>, StartError> {
     bound.collect()
 }
 
-/// What the controller must know.
+/// Builds the configuration of this node's controller.
 fn describe_quorum(
     config: &ServerConfig,
     cluster_id: Option<String>,
@@ -470,10 +472,11 @@ fn describe_quorum(
     Ok(controller)
 }
 
-/// Groups and transactions wait for ever if their topics cannot be created, and their clients do not say why.
+/// Warns if there are too few brokers for the internal topics. Groups and transactions then wait for ever, and their
+/// clients do not report why.
 fn warn_of_missing_brokers(config: &ServerConfig, brokers: usize, has_topic: impl Fn(&str) -> bool) {
     if config.is_one_of_several() {
-        // The others may be starting as well.
+        // The other brokers may still be starting.
         return;
     }
     let settings = &config.settings;

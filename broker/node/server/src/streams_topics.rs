@@ -14,19 +14,19 @@ const MESSAGE_BYTES_MAX: usize = 2_000;
 /// Times are those of the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct StreamsTopics {
-    /// The topics that the controller is asked for.
+    /// The topics whose creation is in flight.
     creating: BTreeSet<Arc<str>>,
-    /// Each topic's message, and until when the topic is not tried again.
+    /// For each topic: the error message, and the time until which its creation is not retried.
     failures: BTreeMap<Arc<str>, (String, Duration)>,
 }
 
 impl StreamsTopics {
-    /// Whether the caller is to create the topic. Then it must call [`StreamsTopics::end`].
+    /// Returns whether the caller should create the topic. If so, the caller must call [`StreamsTopics::end`].
     pub(crate) fn begin(&mut self, topic: &Arc<str>, now: Duration) -> bool {
         self.failure(topic, now).is_none() && self.creating.insert(Arc::clone(topic))
     }
 
-    /// The controller has answered. A failure counts `until` that time.
+    /// Records the controller's response. A failure is remembered `until` that time.
     pub(crate) fn end(&mut self, topic: &str, failure: Option<&str>, until: Duration) {
         self.creating.remove(topic);
         let Some(message) = failure else { return };

@@ -1,8 +1,10 @@
-//! Finds out whether another broker may have taken over a partition, before this one answers from what it knows.
+//! Checks whether another broker may have become the leader of a partition, before this broker serves a read from its
+//! own state.
 //!
-//! A write needs no such check, because the replicas of a former leader do not confirm it. While the broker has its lease, a read
-//! needs none either. Without the lease, it asks the in-sync replicas: a successor would be one of them.
-//! `docs/decisions/0015-former-leaders.md` says what that leaves open. `unconfirmed.leader.reads.enable` turns the check off.
+//! A write needs no such check, because the followers of a former leader do not acknowledge it. While the broker has
+//! its lease, a read needs no check either. Without the lease, the broker queries the in-sync replicas, because a new
+//! leader would be one of them. `docs/decisions/0015-former-leaders.md` describes the remaining risks.
+//! `unconfirmed.leader.reads.enable` turns the check off.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,14 +29,14 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// How long a replica may take to answer. A distant one may first need a connection, TLS and a login.
+/// How long a replica may take to respond. A distant replica may first need a connection, a TLS handshake and a login.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum requests in flight to one broker, each on its own connection.
 const IN_FLIGHT_MAX: usize = 4;
 const VERSION: i16 = 4;
 /// Time between warnings about refused reads.
 const WARN_EVERY: Duration = Duration::from_mins(1);
-/// How long the doctor hears of a refused read, unless the lease returns.
+/// How long a rejected read is reported to the doctor, unless the lease returns.
 const REPORT_FOR: Duration = Duration::from_mins(5);
 
 /// A partition, and the epoch in which this broker leads it.
@@ -73,11 +75,11 @@ impl Successors {
         !self.replicas.host().mandate.has_lease() && self.warned_at.lock().is_some_and(|at| at.elapsed() < REPORT_FOR)
     }
 
-    /// Those of the partitions that this broker seems to lead, but that may have had another leader before this call.
-    /// `partitions` is called only without the lease. Cancel-safe.
+    /// Returns the partitions that this broker believes it leads, but that may have had another leader before this
+    /// call. `partitions` is called only if the broker has no lease. Cancel-safe.
     pub(crate) async fn doubtful(&self, partitions: impl FnOnce() -> BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
         let host = self.replicas.host();
-        // A broker that leaves has asked for successors itself.
+        // During a controlled shutdown, the broker itself has requested new leaders.
         let is_leaving = host.is_leaving.load(Ordering::SeqCst);
         let has_lease = host.mandate.has_lease() && !is_leaving;
         if has_lease || !self.controller.has_company() {
@@ -90,7 +92,7 @@ impl Successors {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let checking = Box::pin(async {
             let doubtful = self.query_replicas(partitions()).await;
-            // A broker that has just started gets its first lease any moment.
+            // A broker that has just started will probably get its first lease soon.
             if !doubtful.is_empty() && !host.mandate.has_had_lease() {
                 sleep_until(deadline).await;
             }
@@ -143,11 +145,11 @@ impl Successors {
         doubtful
     }
 
-    /// The partitions of which a follower knows a later leader epoch, or says nothing in time.
+    /// Returns the partitions for which a follower knows a later leader epoch, or does not respond in time.
     async fn unconfirmed(&self, follower: i32, terms: &[Term]) -> Vec<PartitionId> {
         let response =
             timeout(REQUEST_TIMEOUT, self.call(follower, terms)).await.ok().and_then(Result::ok).unwrap_or_default();
-        // It compares the epochs first. Only then does it say that it does not lead.
+        // The follower compares the epochs first. It returns NOT_LEADER_OR_FOLLOWER only after that.
         let confirmations = [NotLeaderOrFollower.code(), UnknownLeaderEpoch.code()];
         let mut partition_responses = response.topics.iter().flat_map(|topic| &topic.partitions);
         let unconfirmed = terms
@@ -156,7 +158,7 @@ impl Successors {
         unconfirmed.map(|(partition, _)| id_of(partition)).collect()
     }
 
-    /// The rows of the answer are in the order of `terms`.
+    /// The partition responses are in the order of `terms`.
     async fn call(&self, follower: i32, terms: &[Term]) -> io::Result<OffsetForLeaderEpochResponse> {
         let turns =
             Arc::clone(self.turns.lock().entry(follower).or_insert_with(|| Semaphore::new(IN_FLIGHT_MAX).into()));

@@ -10,7 +10,7 @@ use milena_storage::LogConfig;
 
 use crate::replaced_metadata::Paused;
 
-/// The settings of this moment: a topic's own values go before the broker's.
+/// The current settings. A topic's own values override the broker's.
 #[derive(Debug)]
 pub(crate) struct LiveTopicSettings(pub(crate) Arc<LiveConfig>, pub(crate) Paused);
 

@@ -27,12 +27,12 @@ const GRACE: Duration = Duration::from_secs(10);
 /// How often a background job tries to read its terminal.
 const READ_AGAIN: Duration = Duration::from_millis(200);
 
-/// Who reads the responses.
+/// The format of the responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {
-    /// A fixture. The end of its input means that it has ended.
+    /// For a fixture. The end of standard input means that the fixture has exited.
     Json,
-    /// A person. The command may run in the background, without any input.
+    /// For a person. The command may run in the background, without any input.
     Text,
 }
 
@@ -58,7 +58,8 @@ fn describe_node(node: &Node) -> Value {
     })
 }
 
-/// Starts the cluster, and carries out the commands of standard input. Returns at its end, for a fixture.
+/// Starts the cluster, and executes the commands from standard input. With [`Style::Json`], it returns at the end of
+/// the input.
 pub(super) async fn serve(
     start: impl Future<Output = io::Result<Cluster>>,
     layout: &Layout,

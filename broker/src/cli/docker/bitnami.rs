@@ -16,7 +16,7 @@ const JAAS_OPTION: &str = "-Djava.security.auth.login.config";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
-/// The variables with names and with passwords, and the name if there is none.
+/// The variable with the user names, the variable with the passwords, and the default user name.
 type Account = (&'static str, &'static str, &'static str);
 const CLIENTS: Account = ("KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS", "user");
 const BROKER: Account = ("KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD", "user");
@@ -133,7 +133,7 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
     for listener in secured {
         let is_named = |key: &str| setup.list(key).iter().any(|name| name.eq_ignore_ascii_case(&listener));
         let enabled = of_listener(&listener, "sasl.enabled.mechanisms");
-        // The user as which this node logs in there, and the other users.
+        // The user with which this node logs in on this listener, and the other users.
         let (own, clients) = if is_named("controller.listener.names") {
             let mechanism = setup.key("sasl.mechanism.controller.protocol").unwrap_or("PLAIN").to_owned();
             setup.set_default("sasl.mechanism.controller.protocol", &mechanism);
@@ -162,8 +162,8 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
     Ok(())
 }
 
-/// If no listener has the name for brokers, they log in as the first of `KAFKA_CLIENT_USERS`. If the inter-broker user is
-/// also a client, it gets that client's password instead of the default.
+/// If no inter-broker listener is named, brokers log in as the first of `KAFKA_CLIENT_USERS`. If the inter-broker user
+/// is also a client, it gets that client's password instead of the default.
 fn complete_broker_login(setup: &mut Setup, secured: &[String]) -> Result<(), String> {
     if setup.variable(CLIENTS.1).is_none() {
         return Ok(());
@@ -203,7 +203,8 @@ fn choose_jaas_file(setup: &mut Setup) -> Result<bool, String> {
         return Ok(true);
     }
     match named {
-        // That image writes the text of each listener, so Kafka never opens the file. A forgotten mount gives no default password.
+        // Bitnami's image writes a JAAS config for each listener, so Kafka never opens the file. The passwords must be
+        // set, so that a forgotten mount does not enable the default password.
         Some(file) if setup.variable(CLIENTS.1).is_some() && setup.find(&file)?.is_none() => {
             setup.extras.warnings.push(format!(
                 "KAFKA_OPTS refers to {file}, which does not exist. The users in {} are used instead",

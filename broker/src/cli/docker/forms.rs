@@ -1,4 +1,4 @@
-//! The forms of a variable, and what the original images make of each.
+//! The two forms of a variable, and how the original images treat each.
 //!
 //! bitnami's image reads `KAFKA_CFG_X`, a few `KAFKA_X`, and no variable at all beside its file. The others read only `KAFKA_X`.
 //! Milena reads both. So it refuses a variable that had no effect before and would now let clients in or remove records.
@@ -10,7 +10,7 @@ use super::{log_dirs, setup::Setup};
 
 const CFG: &str = "KAFKA_CFG_";
 
-/// Older names of bitnami's, and the variables that they replace.
+/// Deprecated variables of bitnami's image, each with its current name.
 const OLDER_NAMES: [(&str, &str); 6] = [
     ("KAFKA_BROKER_USER", "KAFKA_CLIENT_USERS"),
     ("KAFKA_BROKER_PASSWORD", "KAFKA_CLIENT_PASSWORDS"),
@@ -93,7 +93,7 @@ pub(super) fn unescape(setup: &mut Setup) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses a delicate key if the original image would have given it another value.
+/// Refuses a critical key if the original image would have given it another value.
 pub(super) fn check(setup: &Setup) -> Result<(), String> {
     let keys =
         setup.variables.iter().filter_map(|(name, value)| Some((name, environment::key(name, value)?, value.trim())));

@@ -1,4 +1,5 @@
-//! The listeners of a container that names none. Its loopback device reaches nobody, so it binds to all interfaces.
+//! Default listeners for a container. They bind to all interfaces, because a container's loopback device is not
+//! reachable from outside.
 
 use super::setup::Setup;
 

@@ -1,6 +1,8 @@
-//! Where a container keeps its data. Each image has a place of its own, and the user's volume tells which one is meant.
+//! Chooses a container's log dirs. Each image has its own default directory, and the user's volume shows which one is
+//! meant.
 //!
-//! A node never begins empty beside the data that Kafka left in one of these places. If there is a doubt, it does not start.
+//! A node never starts empty while one of these directories has Kafka's data. If the choice is ambiguous, the node does
+//! not start.
 
 use std::{collections::BTreeSet, fs, io::ErrorKind, path::Path};
 
@@ -28,7 +30,8 @@ pub(super) const REMEDY: &str = "Set KAFKA_LOG_DIRS to the data directory of thi
 /// The cluster id that Apache's image falls back to.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-/// Data is never abandoned, and only a variable puts new data where it ends with the container.
+/// Chooses the log dir. Existing data is never abandoned. New data goes to a directory that is lost with the container
+/// only if a variable names that directory.
 pub(super) fn choose(setup: &mut Setup) -> Result<(), String> {
     if setup.variable("KAFKA_LOG_DIRS").is_some() || configured(setup).iter().any(|dir| is_formatted(setup, dir)) {
         return Ok(());
@@ -83,7 +86,7 @@ fn configured(setup: &Setup) -> Vec<&str> {
     setup.list(if setup.key("log.dirs").is_some() { "log.dirs" } else { "log.dir" })
 }
 
-/// The formatted ones of the log dirs and the metadata log dir.
+/// Returns those of the log dirs and the metadata log dir that are formatted.
 fn formatted(setup: &Setup) -> Vec<Formatted> {
     let dirs: BTreeSet<&str> = configured(setup).into_iter().chain(setup.key("metadata.log.dir")).collect();
     dirs.into_iter().filter_map(|dir| Formatted::read(setup, dir)).collect()
@@ -94,7 +97,7 @@ fn is_formatted(setup: &Setup, dir: &str) -> bool {
     Formatted::read(setup, dir).is_some()
 }
 
-/// The log dir of a node that began on Milena. `None` stands for the configured ones.
+/// The log dir of a node that was created by Milena. `None` means the configured log dirs.
 fn usual(setup: &Setup) -> Option<String> {
     if is_formatted(setup, DEFAULT) {
         return Some(DEFAULT.to_owned());
@@ -133,12 +136,13 @@ fn keeps_only_tmp(setup: &Setup, mounts: &[(String, String)]) -> bool {
     has_tmp && !has_default && !setup.is_for_bitnami() && setup.key("zookeeper.connect").is_none()
 }
 
-/// The log dirs of the images, beside those in `/kafka`.
+/// The default log dirs of the images, except those in `/kafka`.
 pub(super) fn known_dirs() -> BTreeSet<&'static str> {
     VOLUMES.iter().map(|(_, dir)| *dir).chain([DEFAULT]).collect()
 }
 
-/// The one place of an image that has data. With `is_configured`, the user has named new log dirs, and data elsewhere is refused.
+/// Returns the only default directory that has data. With `is_configured`, the user has named new log dirs, and data
+/// elsewhere is refused.
 fn search(setup: &Setup, is_configured: bool) -> Result<Option<String>, String> {
     let mut found: Vec<Formatted> = known_dirs().into_iter().filter_map(|dir| Formatted::read(setup, dir)).collect();
     found.extend(of_wurstmeister(setup)?);

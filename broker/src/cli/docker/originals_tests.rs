@@ -1,6 +1,6 @@
 //! Compares the outcome with what the entry scripts of the original images made of the same variables and files.
 //!
-//! `tests/data/images` has their recorded answers, and the list of our deviations.
+//! `tests/data/images` has their recorded results, and the list of our deviations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -23,7 +23,7 @@ pub(super) fn stores(setup: &mut Setup) -> Result<(), String> {
     }
     for (name, key) in PASSWORDS {
         if let Some(file) = take(setup, name, key) {
-            // The name is left out: people write the password itself there.
+            // The error omits the file name, because some users put the password itself in this variable.
             let password =
                 setup.read(&file).map_err(|_| format!("{name} must be the name of a readable file in {SECRETS}"))?;
             setup.set(key, &password);

@@ -60,7 +60,8 @@ impl Setup {
         Ok(setup)
     }
 
-    /// The node would otherwise start with the open defaults.
+    /// Refuses configuration files in locations that Milena does not read. The node would otherwise start with the
+    /// unsecured defaults.
     fn refuse_unread_locations(&self) -> Result<(), String> {
         let refusal =
             |location: &str, instead: &str| Err(format!("Milena does not read {location}. Mount it as {instead}"));
@@ -77,7 +78,7 @@ impl Setup {
         Ok(())
     }
 
-    /// What the broker starts with.
+    /// The configuration sources with which the broker starts.
     pub(super) fn sources(&self) -> Sources {
         Sources {
             file: self.file.clone(),

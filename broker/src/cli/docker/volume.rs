@@ -1,4 +1,4 @@
-//! What a directory of a container holds, and whether the container's user may take it over from Apache Kafka.
+//! Inspects a directory of a container, and checks whether the container's user may take it over from Apache Kafka.
 
 use std::{
     fs,
@@ -28,7 +28,7 @@ pub(super) struct Formatted {
 pub(super) enum Kind {
     /// Kafka wrote it, and Milena has not adopted it.
     OfKafka,
-    /// It has the guard.
+    /// It has the guard that prevents Kafka from starting.
     Guarded,
     /// Milena formatted it, or it has only partitions.
     Other,
@@ -39,7 +39,7 @@ impl Formatted {
         let path = setup.path(dir);
         let meta = match fs::read(path.join("meta.properties")) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return None,
-            // The start reports a file that is damaged.
+            // Startup reports a corrupt file.
             read => read.map(|bytes| properties::parse(&bytes).unwrap_or_default()),
         };
         let is_denied = meta.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
@@ -59,7 +59,7 @@ impl Formatted {
     }
 }
 
-/// The container's user, as files see it.
+/// The container's user, and its access to files.
 pub(super) struct User {
     pub(super) id: u32,
     pub(super) is_denied: fn(&Path) -> bool,
@@ -75,7 +75,7 @@ impl User {
 
     /// Refuses a log dir that this user cannot write. Returns a warning if it can, but the files are another user's.
     pub(super) fn check(&self, dir: &Path) -> Result<Option<String>, String> {
-        // The root of a volume often belongs to root. The file tells who ran Kafka.
+        // The root of a volume often belongs to root. The owner of `meta.properties` is the user that ran Kafka.
         let nearest = dir.join("meta.properties").ancestors().find_map(|path| fs::metadata(path).ok());
         let Some((owner, group)) = nearest.map(|file| (file.uid(), file.gid())) else { return Ok(None) };
         let (id, shown) = (self.id, dir.display());

@@ -49,7 +49,7 @@ pub(super) fn run_commands(setup: &mut Setup) -> Result<(), String> {
     Ok(())
 }
 
-/// Makes listeners of `KAFKA_PORT`, `KAFKA_ADVERTISED_HOST_NAME` and their like.
+/// Builds the listeners from `KAFKA_PORT`, `KAFKA_ADVERTISED_HOST_NAME` and similar variables.
 pub(super) fn host_and_port(setup: &mut Setup) {
     if has_listeners(setup) || HOST_AND_PORT.iter().all(|key| setup.key_of_variables(key).is_none()) {
         return;
@@ -97,7 +97,7 @@ fn inspect(setup: &Setup) -> io::Result<serde_json::Value> {
     let source = mounts.iter().find(|(_, point)| point == "/etc/hostname");
     let id = source.and_then(|(source, _)| source.rsplit('/').find(|part| part.len() == 64));
     let id = id.or(setup.variable("HOSTNAME")).unwrap_or_default();
-    // An answer of HTTP/1.0 has no chunks, and ends with the connection.
+    // An HTTP/1.0 response is not chunked, and ends when the connection closes.
     docker.write_all(format!("GET /containers/{id}/json HTTP/1.0\r\nHost: docker\r\n\r\n").as_bytes())?;
     let mut response = String::new();
     docker.take(DOCKER_RESPONSE_BYTES_MAX).read_to_string(&mut response)?;

@@ -23,7 +23,7 @@ use crate::{
 
 /// The annotation of StatefulSets and pods that holds their fixed values, as a JSON object of strings.
 const FIXED: &str = "milena/fixed";
-/// How long to wait for an answer of the API server, and for a quorum.
+/// How long to retry until the API server responds, or until there is a quorum.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]

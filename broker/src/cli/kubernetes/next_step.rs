@@ -1,7 +1,7 @@
 //! Decides the next step of a rolling restart. Pure.
 //!
 //! 1. One pod is replaced at a time, and its successor must serve before the next. So a bad image stops after one pod.
-//! 2. Pods in trouble come first. No healthy pod stops while another one is in trouble.
+//! 2. Unhealthy pods come first. No healthy pod stops while another one is unhealthy.
 //! 3. A running node stops only if no controller reports that the quorum or a partition needs it.
 //! 4. The active controller comes last.
 //!

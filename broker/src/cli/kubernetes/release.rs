@@ -49,7 +49,7 @@ pub(super) enum State {
     Leaving,
     /// The container does not run, for this reason.
     Down(String),
-    /// The node has not answered, for this reason. It may still serve.
+    /// The node has not responded, for this reason. It may still serve clients.
     Silent(String),
     Starting,
     /// The node has started, and is not ready for this reason.
@@ -137,7 +137,8 @@ fn pod(name: &str, id: i32, object: &Value, revision: Option<&Value>) -> Pod {
     }
 }
 
-/// Asks all running nodes at once and sets their states. Returns what the controllers among them say of the cluster.
+/// Fetches the reports of all running nodes concurrently, and sets their states. Returns the controllers' views of the
+/// cluster.
 pub(super) fn fetch_reports(pods: &mut [Pod]) -> Vec<Cluster> {
     let config = Agent::config_builder().proxy(None).max_redirects(0).timeout_global(Some(REPORT_TIMEOUT));
     let agent = &config.build().new_agent();

@@ -1,4 +1,4 @@
-//! `milena kubernetes start`: completes the chart's keys with what only the pod knows, and starts the node.
+//! `milena kubernetes start`: adds the values that only the pod knows to the chart's keys, and starts the node.
 //!
 //! The keys come as JSON in a variable. They are thus part of the pod's revision: a container that restarts keeps its
 //! configuration, where a ConfigMap would give it that of an upgrade that may have failed.

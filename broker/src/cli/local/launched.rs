@@ -1,4 +1,4 @@
-//! The side of a node that a launcher has started.
+//! The node's side of the protocol with its launcher.
 //!
 //! Its standard input is a socket. The node writes one line to it: an empty one when it is ready, or else why it will never be.
 //! The launcher writes nothing. When its end closes, the node exits at once.
@@ -24,7 +24,7 @@ pub(in crate::cli) struct Launched {
     topics: Vec<String>,
 }
 
-/// Ends this process when the launcher has gone, however that has ended.
+/// Makes this process exit when the launcher exits, for whatever reason.
 pub(in crate::cli) fn watch_launcher() -> io::Result<()> {
     // A paused node would not read the socket.
     milena_system::end_with_parent();

@@ -29,7 +29,7 @@ const PORTS: [(Port, &str); 5] = [
     (Port::Registry, "schema.registry.listener="),
 ];
 
-/// What a cluster is to be like.
+/// The options of a local cluster.
 #[derive(Debug)]
 pub(in crate::cli) struct Layout {
     pub(in crate::cli) nodes: u16,
@@ -38,7 +38,7 @@ pub(in crate::cli) struct Layout {
     /// The port of the first broker. The others get the next ones.
     pub(in crate::cli) port: Option<u16>,
     pub(in crate::cli) has_registry: bool,
-    /// Whether a directory may get more nodes than it has. They become no voters.
+    /// Whether an existing cluster may get more nodes. The new nodes do not become voters.
     pub(in crate::cli) may_grow: bool,
     /// Further keys of every node. Later ones win.
     pub(in crate::cli) overrides: Vec<(String, String)>,
@@ -88,7 +88,7 @@ impl Layout {
     }
 
     fn reserve_ports(&self, dir: &Path) -> io::Result<Vec<Vec<Reservation>>> {
-        // Given ports come first and free ones last, so that no port is taken for another purpose.
+        // Reserve the requested ports first and free ports last, so that a free port cannot take a requested one.
         let mut reserved: BTreeMap<(u16, usize), Reservation> = BTreeMap::new();
         for (kind, before_host) in PORTS {
             for id in 1..=self.nodes {

@@ -1,4 +1,4 @@
-//! `milena storage adopt` and `milena storage release`: the move from Apache Kafka, and the way back.
+//! `milena storage adopt` and `milena storage release`: the migration from Apache Kafka, and the rollback.
 
 use std::{path::PathBuf, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! `milena storage aside`: lists, prints, exports and removes what lies aside in the log dirs. The broker may run meanwhile.
+//! `milena storage aside`: lists, prints, exports and removes the quarantined records in the log dirs. The broker may
+//! be running.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -18,7 +18,7 @@ pub(super) enum QuorumStart {
 }
 
 impl QuorumStart {
-    /// Checks the options beside the configuration.
+    /// Checks the options against the configuration.
     pub(super) fn new(arguments: &FormatArguments, config: &ServerConfig) -> Result<Self, String> {
         if !config.quorum.voters.is_empty() {
             if arguments.standalone || arguments.initial_controllers.is_some() {
@@ -29,7 +29,7 @@ impl QuorumStart {
                         .to_owned(),
                 );
             }
-            // The file may name the controllers by the other key later.
+            // The file may use `controller.quorum.bootstrap.servers` instead later.
             return Ok(if arguments.no_initial_controllers { Self::Joining } else { Self::Unspecified });
         }
         let is_controller = config.process_roles.controller;
@@ -54,7 +54,7 @@ impl QuorumStart {
         Ok(Self::Unspecified)
     }
 
-    /// What Kafka calls the metadata log dir.
+    /// The name of the metadata log dir in Kafka's output.
     pub(super) fn directory(&self, node_id: i32) -> &'static str {
         match self {
             Self::Unspecified | Self::Joining => "metadata directory",
@@ -69,7 +69,7 @@ impl QuorumStart {
         controllers.iter().find(|controller| controller.node_id == node_id).map(|controller| controller.directory_id)
     }
 
-    /// What the first start must know. A node without this begins alone.
+    /// The value of `initial.controllers` for the first startup. Without a value, the node creates a quorum alone.
     pub(super) fn initial_controllers(&self) -> Option<String> {
         match self {
             Self::Unspecified | Self::Standalone => None,

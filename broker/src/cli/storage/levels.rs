@@ -35,7 +35,7 @@ impl Levels {
                  level {ELR_METADATA_VERSION}"
             ));
         }
-        // The options about the quorum decide it.
+        // The quorum options determine `kraft.version`.
         features.remove(KRAFT_VERSION);
         Ok(Self { version, features })
     }

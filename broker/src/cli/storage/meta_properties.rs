@@ -15,7 +15,7 @@ use milena_storage::disk::{Disk as _, OsDisk};
 
 const FILE: &str = "meta.properties";
 
-/// Its keys and values.
+/// The keys and values of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MetaProperties(BTreeMap<String, String>);
 
@@ -30,7 +30,7 @@ impl MetaProperties {
         Self(pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect())
     }
 
-    /// Notes how the quorum begins.
+    /// Sets `initial.controllers`.
     pub(super) fn begin_with(&mut self, controllers: String) {
         self.0.insert(INITIAL_CONTROLLERS.to_owned(), controllers);
     }
@@ -90,7 +90,7 @@ fn escaped(value: &str) -> String {
     escaped
 }
 
-/// The keys that Kafka knows.
+/// Shows only the keys that Kafka knows.
 impl fmt::Display for MetaProperties {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let known = self.0.iter().filter(|(key, _)| *key != INITIAL_CONTROLLERS && !key.starts_with("milena.quorum."));

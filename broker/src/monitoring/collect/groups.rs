@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::Out;
 use crate::monitoring::ports::{Detail, Partitions};
 
-/// Time limit for the answer of a shard or a leader. Prometheus waits ten seconds for the whole scrape.
+/// Time limit for the response of a coordinator shard or a leader. Prometheus waits ten seconds for the whole scrape.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum series for all groups, because clients can create any number of groups. Groups beyond it get no series.
 pub(super) const SERIES_MAX: usize = 100_000;
@@ -123,8 +123,8 @@ fn partitions(group: &GroupSummary) -> usize {
     group.offsets.len() + group.share_partitions.len()
 }
 
-/// For each partition that a share group has begun to read: the start offset plus the finished records above it.
-/// `None` if a share coordinator does not answer.
+/// For each partition that a share group has begun to read: the start offset plus the finished records above it. `None`
+/// if a share coordinator does not respond.
 async fn share_offsets(
     node: &Node,
     image: &MetadataImage,

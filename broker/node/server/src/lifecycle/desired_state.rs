@@ -1,25 +1,26 @@
-//! What a broker asks for in its heartbeats. Pure.
+//! The state that a broker requests in its heartbeats. This module does no IO.
 //!
-//! A broker whose disk is full, or that gets no metadata, asks to be fenced while the others have all that it has. They lead its
-//! partitions, and `acks=all` does not wait for it. It goes on following them. Kafka's broker would end with a full disk.
+//! A broker whose disk is full, or that receives no metadata, asks to be fenced, unless it is the last in-sync replica
+//! of a partition. Other brokers then lead its partitions, and `acks=all` does not wait for it. It keeps replicating
+//! from them. Kafka's broker would exit on a full disk.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a disk counts as full after an append has found no room.
+/// How long a disk counts as full after an append has failed for lack of space.
 const DISK_FULL_DURATION: Duration = Duration::from_secs(10);
 
-/// What this broker wants to be.
+/// The state that this broker requests from the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DesiredState {
     Serve,
-    /// To lead nothing and to be in no ISR.
+    /// The broker leads no partition and is in no ISR.
     Fenced,
     Leave,
 }
 
-/// Whether a disk is full, as far as appends tell.
+/// Detects a full disk from failed appends.
 #[derive(Debug, Default)]
 pub(super) struct DiskFullness {
     refused: u64,
@@ -27,7 +28,7 @@ pub(super) struct DiskFullness {
 }
 
 impl DiskFullness {
-    /// `refused`: how many appends have found no room so far.
+    /// `refused` is the total number of appends that have failed for lack of space.
     pub(super) fn is_full(&mut self, refused: u64, now: Instant) -> bool {
         if refused != self.refused {
             (self.refused, self.until) = (refused, Some(now + DISK_FULL_DURATION));
@@ -36,20 +37,20 @@ impl DiskFullness {
     }
 }
 
-/// How long metadata has been missing that the controller is known to have.
+/// Measures how long this broker has lacked metadata that the controller is known to have.
 #[derive(Debug, Default)]
 pub(super) struct MetadataLag {
-    /// An offset of the controller, and when it was heard.
+    /// A metadata offset of the controller, and the time when this broker learned of it.
     awaited: Option<(i64, Instant)>,
 }
 
 impl MetadataLag {
-    /// The controller has the metadata up to `offset`.
+    /// Records that the controller has the metadata up to `offset`.
     pub(super) fn on_controller_offset(&mut self, offset: i64, now: Instant) {
         self.awaited.get_or_insert((offset, now));
     }
 
-    /// This broker has the metadata up to `offset`.
+    /// Returns the lag, given that this broker has the metadata up to `offset`.
     pub(super) fn measure(&mut self, offset: i64, now: Instant) -> Duration {
         self.awaited = self.awaited.filter(|(awaited, _)| offset < *awaited);
         self.awaited.map_or(Duration::ZERO, |(_, since)| now - since)

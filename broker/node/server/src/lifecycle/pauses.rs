@@ -1,5 +1,6 @@
-//! Notices that this process has stood still. Others may lead its partitions by now, so appends wait until it has asked the
-//! controller and acts on the metadata that the controller had then. If no controller answers, it goes on as it was.
+//! Detects that this process was paused. Other brokers may lead its partitions by now, so appends wait until this
+//! broker has contacted the controller and applied the metadata that the controller had then. If no controller
+//! responds, the broker continues with its old metadata.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -10,12 +11,13 @@ use futures_util::future::{Fuse, FusedFuture};
 use milena_replica::replica::host::Mandate;
 use tokio::time::{sleep, timeout};
 
-/// How long appends wait for the controller. An election fits into it, and it fits into a producer's `request.timeout.ms`.
+/// How long appends wait for the controller. It is longer than an election, and shorter than a producer's
+/// `request.timeout.ms`.
 pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Looks at the clock during the shortest pause that counts.
+/// How many times the clock is checked within `pause_max`.
 const CHECKS_PER_PAUSE: u32 = 4;
 
-/// Renews the mandate for `pause_max` again and again. After a longer pause it runs `catch_up` first.
+/// Keeps renewing the mandate for `pause_max`. After a longer pause, it runs `catch_up` before the next renewal.
 pub(super) async fn watch<F: Future>(
     mandate: &Mandate,
     pause_max: Duration,
@@ -27,7 +29,7 @@ pub(super) async fn watch<F: Future>(
         let now = mandate.now();
         let pause = now.saturating_sub(std::mem::replace(&mut last_check, now));
         if pause > pause_max {
-            // An answer from before the pause says nothing about the time after it.
+            // Start again, because a response from before the pause says nothing about the time after it.
             catching_up.set(timeout(CATCH_UP_TIMEOUT, catch_up(pause)).fuse());
         }
         if catching_up.is_terminated() {
@@ -67,7 +69,7 @@ mod tests {
         }
     }
 
-    /// A broker that has run for a minute, and whose controller takes so long to answer.
+    /// A broker that has run for a minute, and whose controller takes `response_time` to respond.
     async fn running(response_time: Duration) -> Arc<Mandate> {
         let mandate = Arc::new(Mandate::new(Arc::new(RuntimeClock(Instant::now()))));
         let watched = Arc::clone(&mandate);

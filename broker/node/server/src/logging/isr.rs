@@ -1,18 +1,18 @@
-//! A leader's lines about its in-sync replicas, with the phrases of Kafka's `Partition`.
+//! Logs a leader's ISR changes, with the messages of Kafka's `Partition`.
 
 use std::time::Duration;
 
 use milena_metadata::line_limit::LineLimit;
 use milena_metadata::{MetadataDelta, PartitionRegistration};
 
-/// Logs the changes of the ISRs that one broker leads, whether it has asked for them or the controller has made them.
+/// Logs the ISR changes of the partitions that one broker leads, whether the broker or the controller initiated them.
 #[derive(Debug, Default)]
 pub(crate) struct IsrLog {
     shrinks: LineLimit,
     expansions: LineLimit,
 }
 
-/// A topic, an index, and the states before and after.
+/// A topic, a partition index, and the partition's state before and after the change.
 type Change<'a> = (&'a str, i32, &'a PartitionRegistration, &'a PartitionRegistration);
 
 impl IsrLog {

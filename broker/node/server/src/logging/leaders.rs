@@ -1,4 +1,4 @@
-//! The lines that explain a client's NOT_LEADER_OR_FOLLOWER.
+//! Logs leadership changes, which explain why a client gets NOT_LEADER_OR_FOLLOWER.
 
 use milena_metadata::image::TopicsDelta;
 

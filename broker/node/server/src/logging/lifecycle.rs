@@ -1,4 +1,4 @@
-//! The lines of a start and a stop that people and tools wait for, in Kafka's words and under Kafka's loggers.
+//! The log lines of startup and shutdown that people and tools wait for. They use Kafka's messages and Kafka's loggers.
 //!
 //! The order of a start: [`registered_signal_handlers`], [`starting`], [`registered`], [`caught_up`], [`unfenced`],
 //! [`started`]. Testcontainers waits for "Transitioning from RECOVERY to RUNNING" or "Kafka Server started", older
@@ -12,12 +12,12 @@ use tracing::{error, info, warn};
 /// The version whose behaviour is served.
 pub const KAFKA_VERSION: &str = "4.4.0";
 
-/// Signals are caught from here on.
+/// Logs that the signal handlers are installed.
 pub fn registered_signal_handlers() {
     info!(target: "org.apache.kafka.common.utils.LoggingSignalHandler", "Registered signal handlers for TERM, INT, HUP");
 }
 
-/// The parts are about to be built.
+/// Logs the beginning of startup.
 pub fn starting(node_id: i32, roles: ProcessRoles) {
     if roles.controller {
         info!(target: "kafka.server.ControllerServer", "[ControllerServer id={node_id}] Starting controller");
@@ -28,7 +28,7 @@ pub fn starting(node_id: i32, roles: ProcessRoles) {
     }
 }
 
-/// The controller has accepted this broker.
+/// Logs that the controller has accepted this broker's registration.
 pub fn registered(node_id: i32, broker_epoch: i64) {
     info!(
         target: "kafka.server.BrokerLifecycleManager",
@@ -36,7 +36,7 @@ pub fn registered(node_id: i32, broker_epoch: i64) {
     );
 }
 
-/// The registration has to wait.
+/// Warns that the registration must wait until the session of another broker with this id expires.
 pub fn waits_for_session(node_id: i32) {
     warn!(
         target: "kafka.server.BrokerLifecycleManager",
@@ -46,7 +46,7 @@ pub fn waits_for_session(node_id: i32) {
     );
 }
 
-/// The controller does not know this broker any more.
+/// Logs that the controller no longer has this broker's registration.
 pub fn replaced(node_id: i32, broker_epoch: i64) {
     error!(
         target: "kafka.server.BrokerLifecycleManager",
@@ -56,7 +56,7 @@ pub fn replaced(node_id: i32, broker_epoch: i64) {
     );
 }
 
-/// The image has reached the registration; the logs are opened.
+/// Logs that the metadata has reached this broker's registration. The logs are opened next.
 pub fn caught_up(node_id: i32) {
     info!(
         target: "kafka.server.BrokerLifecycleManager",
@@ -64,7 +64,7 @@ pub fn caught_up(node_id: i32) {
     );
 }
 
-/// The broker may lead partitions.
+/// Logs that the broker is unfenced, and may lead partitions.
 pub fn unfenced(node_id: i32) {
     info!(
         target: "kafka.server.BrokerLifecycleManager",
@@ -72,7 +72,7 @@ pub fn unfenced(node_id: i32) {
     );
 }
 
-/// Clients that create a topic without a replication factor of its own are refused while there are too few brokers.
+/// Warns if there are too few brokers to create a topic with the default replication factor.
 pub fn warn_of_default_replication_factor(factor: i16, brokers: usize) {
     if usize::try_from(factor).is_ok_and(|factor| factor > brokers) {
         warn!(
@@ -126,7 +126,7 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_s
     }
 }
 
-/// A dynamic `advertised.listeners` has taken effect.
+/// Logs that a dynamic `advertised.listeners` has taken effect.
 pub fn readvertised(listeners: &str) {
     info!(
         target: "kafka.server.DynamicBrokerConfig",
@@ -135,7 +135,7 @@ pub fn readvertised(listeners: &str) {
     );
 }
 
-/// A signal ends the process; shutting down begins.
+/// Logs that a signal has begun the shutdown.
 pub fn terminating(node_id: i32, roles: ProcessRoles, signal: &str) {
     super::RAFT_ERRORS.lock().is_stopping = true;
     info!(
@@ -147,7 +147,7 @@ pub fn terminating(node_id: i32, roles: ProcessRoles, signal: &str) {
     }
 }
 
-/// Everything is closed.
+/// Logs that the shutdown is complete.
 pub fn shut_down(node_id: i32, roles: ProcessRoles) {
     if roles.broker {
         info!(target: "kafka.server.BrokerServer", "[BrokerServer id={node_id}] Transition from SHUTTING_DOWN to SHUTDOWN");

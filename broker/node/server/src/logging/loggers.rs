@@ -14,7 +14,7 @@ use super::{LEVELS, Levels, parse_level};
 const ROOT: &str = "root";
 const VALID_LEVELS: &str = "DEBUG, ERROR, FATAL, INFO, TRACE, WARN";
 
-/// Loggers that exist whether or not somebody has set their level.
+/// Loggers that exist even if their level was never set.
 const KNOWN: [&str; 15] = [
     "kafka",
     "kafka.authorizer.logger",
@@ -33,7 +33,7 @@ const KNOWN: [&str; 15] = [
     "state.change.logger",
 ];
 
-/// Every logger with its level.
+/// Returns every logger with its level.
 pub fn describe_loggers() -> Vec<ConfigEntry> {
     let levels = LEVELS.load();
     let entry = |name: &str, level: LevelFilter| ConfigEntry {
@@ -59,7 +59,8 @@ fn names(levels: &Levels) -> BTreeSet<String> {
 /// Sets and resets levels, all or none of them.
 ///
 /// # Errors
-/// INVALID_CONFIG for a level or a logger that does not exist, INVALID_REQUEST for what loggers do not take.
+/// INVALID_CONFIG for a level or a logger that does not exist. INVALID_REQUEST for APPEND, SUBTRACT, or a DELETE of the
+/// root logger.
 pub fn alter_loggers(alterations: &[Alteration<'_>], validate_only: bool) -> Result<(), InvalidAlteration> {
     let mut levels = Levels::clone(&LEVELS.load());
     for Alteration { name, operation, value } in alterations {
@@ -99,7 +100,7 @@ pub fn alter_loggers(alterations: &[Alteration<'_>], validate_only: bool) -> Res
     }
     if !validate_only {
         LEVELS.store(Arc::new(levels));
-        // What a call site may say was decided when it first spoke.
+        // `tracing` caches for each call site whether it is enabled.
         tracing::callsite::rebuild_interest_cache();
     }
     Ok(())

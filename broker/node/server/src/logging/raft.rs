@@ -1,8 +1,8 @@
 //! The ERROR events of openraft.
 //!
-//! openraft logs ERROR for a peer that does not answer, and for each channel that closes at a stop. Neither is a fault
-//! of this node. If Raft itself fails, the controller logs that at ERROR. So these events become warnings, one a minute
-//! from each call site, and DEBUG lines once the node stops.
+//! openraft logs ERROR for a peer that does not respond, and for each channel that closes at shutdown. Neither is a
+//! fault of this node. If Raft itself fails, the controller logs that at ERROR. So these events become warnings, one a
+//! minute from each call site, and DEBUG lines once the node shuts down.
 
 use std::{
     collections::HashMap,
@@ -11,7 +11,7 @@ use std::{
 
 use tracing::{Level, Metadata, callsite::Identifier};
 
-/// The logger above all targets of openraft.
+/// The parent logger of all of openraft's targets.
 pub(super) const LOGGER: &str = "openraft";
 /// Minimum time between two warnings of one call site.
 const REPEAT_AFTER: Duration = Duration::from_mins(1);

@@ -1,4 +1,4 @@
-//! Who is connected, and who was refused.
+//! Tracks the open connections, and the clients that were refused.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 pub(super) const TEXT_BYTES_MAX: usize = 256;
 const REFUSALS_MAX: usize = 256;
 
-/// The errors that a client's owner must cure. They count as refusals.
+/// The errors that a retry does not fix: the client's owner must act. They count as refusals.
 const REFUSAL_ERRORS: [ResponseError; 18] = [
     ResponseError::CorruptMessage,
     ResponseError::FencedInstanceId,
@@ -50,7 +50,7 @@ pub const REFUSAL_KINDS: [(RefusalKind, &str); 5] = [
 /// The clients of a node.
 #[derive(Debug, Default)]
 pub struct Clients {
-    /// By the address of their memory.
+    /// Keyed by the pointer of each `Arc`.
     open: Mutex<BTreeMap<usize, Arc<Connected>>>,
     /// The newest first.
     refusals: Mutex<VecDeque<RefusedClient>>,
@@ -67,9 +67,9 @@ pub struct Connected {
     principal: Mutex<Option<Principal>>,
     client_id: OnceLock<Box<str>>,
     software: OnceLock<[Box<str>; 2]>,
-    /// The group that it has last joined.
+    /// The group that the client has joined last.
     group: Mutex<String>,
-    /// When it has last committed offsets, and their digest.
+    /// The time of the client's last offset commit, and a digest of those offsets.
     pub(super) last_commit: Mutex<Option<(Timestamp, u64)>>,
     pub requests: Meter,
     pub bytes_in: Meter,
@@ -97,7 +97,8 @@ impl Clients {
         self.open.lock().values().cloned().collect()
     }
 
-    /// Remembers a refusal. One that the same client has met before is counted there, so that a retry loop displaces no other.
+    /// Records a refusal. A repeated refusal of the same client only increases a count, so that a retry loop does not
+    /// displace other entries.
     pub(crate) fn refuse(
         &self,
         now: Timestamp,
@@ -114,7 +115,7 @@ impl Clients {
         );
     }
 
-    /// Remembers the error of a request, if a retry does not cure it. `about` gives the subject and the detail.
+    /// Records the error of a request, if a retry does not fix it. `about` returns the subject and the detail.
     pub(crate) fn on_error(
         &self,
         now: Timestamp,
@@ -173,7 +174,7 @@ impl Connected {
         self.software.get_or_init(|| [name, version].map(|text| shortened(text).into()));
     }
 
-    /// A longer id is forgotten: a part of it could name another group.
+    /// An id above [`TEXT_BYTES_MAX`] is not stored, because its truncated form could name another group.
     pub(crate) fn set_group(&self, group: &str) {
         let kept = if group.len() <= TEXT_BYTES_MAX { group } else { "" };
         kept.clone_into(&mut self.group.lock());

@@ -1,4 +1,4 @@
-//! The recent past of groups, by which the doctor tells a slow consumer from one that stands still.
+//! The recent history of groups. The doctor uses it to distinguish a slow consumer from a stalled one.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::clients::{Connected, TEXT_BYTES_MAX};
 
 const GROUPS_MAX: usize = 1_000;
 const MINUTE_MS: i64 = 60_000;
-/// After this time without an event, a group may give its place to another, and its expulsions count from zero.
+/// After this time without an event, a group may be evicted from the table, and its count of expulsions restarts.
 const QUIET_MS: i64 = 15 * MINUTE_MS;
 
 /// The groups that this broker has coordinated.
@@ -24,7 +24,7 @@ struct Table {
 }
 
 impl Groups {
-    /// A client commits. `digest` stands for its offsets.
+    /// Records an offset commit. `digest` is a hash of the committed offsets.
     pub(crate) fn on_commit(&self, now: Timestamp, connection: &Connected, group: &str, digest: u64) {
         let previous = connection.last_commit.lock().replace((now, digest));
         if previous.is_none_or(|(_, before)| before != digest) {
@@ -33,7 +33,7 @@ impl Groups {
         }
     }
 
-    /// A member has lost its place, because it did not poll or send heartbeats in time.
+    /// Records that a member was removed from its group, because it did not poll or send heartbeats in time.
     pub(crate) fn on_expulsion(&self, now: Timestamp, connection: &Connected, group: &str) {
         self.change(now, group, |past| {
             past.expulsions = if now - past.expelled_ms < QUIET_MS { past.expulsions + 1 } else { 1 };

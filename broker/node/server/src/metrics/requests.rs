@@ -1,4 +1,4 @@
-//! Answered requests by API: how many, with which errors, and how long they took.
+//! Completed requests by API: their number, their errors and their durations.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -14,11 +14,12 @@ const KEYS: usize = 128;
 /// More than the highest version of any API.
 const VERSIONS: usize = 20;
 
-/// The last two entries are the parts of Fetch. An API takes memory from its first request on.
+/// Indexed by API key. The last two entries are for consumer and follower fetches. An entry is allocated at the API's
+/// first request.
 #[derive(Debug)]
 pub struct Requests([OnceLock<Box<CompletedRequests>>; KEYS + 2]);
 
-/// The answered requests of one API.
+/// The completed requests of one API.
 #[derive(Debug, Default)]
 pub struct CompletedRequests {
     pub versions: [Meter; VERSIONS],
@@ -37,7 +38,7 @@ impl Default for Requests {
 }
 
 impl Requests {
-    /// Counts an answered request. A key that Kafka does not have is ignored.
+    /// Counts a completed request. An API key that Kafka does not have is ignored.
     pub(crate) fn add(&self, key: i16, version: i16, is_replication: bool, errors: &[(i16, u32)], took: Duration) {
         let Some(completed) = self.0[..KEYS].get(key as usize) else { return };
         let completed = completed.get_or_init(Box::default);
@@ -54,7 +55,7 @@ impl Requests {
         }
     }
 
-    /// The APIs that were asked, under Kafka's names for their metrics.
+    /// Returns the APIs that have had a request, under Kafka's names for their metrics.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &CompletedRequests)> {
         self.0.iter().enumerate().filter_map(|(key, completed)| {
             let name = if key < KEYS { api::find(key as i16)?.name } else { PARTS_OF_FETCH[key - KEYS] };

@@ -9,7 +9,7 @@ use milena_metadata::quota::{EntityName, QuotaKind, QuotaValue};
 use milena_net::hosts::addresses_of;
 use parking_lot::Mutex;
 
-/// Connections a second that addresses may open.
+/// The number of connections that each address may open per second.
 #[derive(Debug, Default)]
 pub(super) struct AddressLimits {
     default: Option<f64>,
@@ -17,7 +17,8 @@ pub(super) struct AddressLimits {
 }
 
 impl AddressLimits {
-    /// The limits of `image`. A task adds those of host names, so that a slow name server does not hold up the metadata.
+    /// Reads the limits in `image`. A background task adds the limits of host names, so that a slow name server does
+    /// not delay metadata updates.
     pub(super) fn of(image: &ClientQuotasImage) -> Arc<Self> {
         let (mut limits, mut hosts) = (Self::default(), Vec::new());
         for (entity, quotas) in image.iter() {
@@ -60,7 +61,7 @@ async fn add_hosts(limits: Weak<AddressLimits>, hosts: Vec<(Arc<str>, f64)>) {
     }
 }
 
-/// The addresses that the name of an entity stands for; none if it cannot be resolved.
+/// Resolves the name of a quota entity. Returns no address if that fails.
 pub(crate) async fn resolve(name: &str) -> Vec<IpAddr> {
     match literal(name) {
         Some(address) => vec![address],

@@ -1,4 +1,5 @@
-//! Client quotas on this broker: what each account has used, and how long its clients must wait. `now` is the steady clock.
+//! Client quotas on this broker: the usage of each quota entity, and the throttle time of its clients. `now` is
+//! monotonic time.
 //!
 //! Source: `ClientQuotaManager`, `ClientRequestQuotaManager`, `ConnectionQuotas`. The active controller enforces
 //! `controller_mutation_rate`. While no quota is set, a request costs one atomic load here.
@@ -21,7 +22,7 @@ use addresses::AddressLimits;
 pub(crate) use addresses::resolve;
 use rate::{Rate, Windows};
 
-/// Number of rates that are kept for clients, and again for addresses.
+/// Maximum rates that are kept for clients. The same limit applies separately to addresses.
 const ACCOUNTS: usize = 10_000;
 
 /// The rates of all accounts that have a quota.
@@ -31,7 +32,7 @@ pub(crate) struct ClientQuotas {
     limits_requests: AtomicBool,
     clients: Mutex<RecentlyUsed<(QuotaKind, QuotaEntity), Rate>>,
     address_limits: ArcSwap<AddressLimits>,
-    /// Apart from `clients`, so that peers that have not authenticated cannot displace the accounts of users.
+    /// Separate from `clients`, so that unauthenticated peers cannot displace the accounts of users.
     addresses: Mutex<RecentlyUsed<IpAddr, Rate>>,
 }
 
@@ -64,12 +65,13 @@ impl ClientQuotas {
         self.with_rate(QuotaKind::Produce, quota.account, |rate| rate.add(now, bytes as f64, quota.limit))
     }
 
-    /// Returns the throttle time of an answer to Fetch. The bytes count only if it is zero: a throttled answer is sent empty.
+    /// Returns the throttle time of a Fetch response. The bytes count only if that time is zero, because a throttled
+    /// response is sent empty.
     pub(crate) fn fetched(&self, quota: Quota, bytes: usize, now: Duration) -> Duration {
         self.with_rate(QuotaKind::Fetch, quota.account, |rate| rate.add_if_within(now, bytes as f64, quota.limit))
     }
 
-    /// The most bytes that one answer to Fetch can have without being throttled.
+    /// The maximum size of a Fetch response that is not throttled.
     pub(crate) fn fetch_bytes_max(&self, quota: &Quota) -> i32 {
         (quota.limit * self.windows.size.as_secs_f64() * (self.windows.number - 1) as f64) as i32
     }

@@ -1,7 +1,7 @@
-//! The values of SchemaLog, a request between brokers that Kafka does not have.
+//! The messages of SchemaLog, an API between brokers that Kafka does not have.
 //!
-//! The request, and the answer after its error code, have the same form: the length of a JSON text in four bytes, that text, and
-//! record batches.
+//! The request, and the response after its error code, have the same form: the length of a JSON text in four bytes,
+//! that text, and record batches.
 
 use bytes::{Buf as _, BufMut as _};
 use milena_protocol::{LeaderEpoch, Offset, ProducerId};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// Maximum size of the JSON text of a request.
 pub(super) const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
-/// The end of what a registry has read.
+/// The position up to which a registry has read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
     pub(super) topic_id: u128,
@@ -46,7 +46,7 @@ pub(super) enum SchemaLogRequest {
         #[serde(rename = "patience_ms")]
         turn_timeout_ms: u64,
     },
-    /// Asks the coordinator of a classic group, whatever its protocol type is.
+    /// Requests the number of members from the coordinator of a classic group, whatever its protocol type is.
     Members {
         group: String,
     },
@@ -79,7 +79,7 @@ pub(super) struct Span {
 }
 
 impl Failure {
-    /// A failure that may end by itself.
+    /// A temporary failure.
     pub fn retriable(message: impl Into<String>) -> Self {
         Self { message: message.into(), is_retriable: true }
     }
@@ -90,7 +90,7 @@ impl Failure {
 }
 
 impl SchemaLogResponse {
-    /// The failure in an answer that is not the expected one.
+    /// Converts an unexpected response into a failure.
     pub(super) fn into_failure(self) -> Failure {
         if let Self::Failed(failure) = self {
             failure

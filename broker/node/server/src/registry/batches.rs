@@ -13,7 +13,7 @@ use super::api::{Position, Span};
 /// Maximum size of the decompressed records of one batch.
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
-/// Takes the key and the value of a record.
+/// A callback for the key and the value of a record.
 type Apply<'a> = dyn FnMut(&[u8], Option<&[u8]>) + 'a;
 
 /// The batches of one read.
@@ -23,7 +23,7 @@ pub struct Batches {
     pub(super) bytes: Bytes,
 }
 
-/// What [`Batches::replay`] has noticed.
+/// The problems that [`Batches::replay`] has found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replayed {
     /// The number of offsets without a record. Compaction may have removed a tombstone there.

@@ -1,4 +1,4 @@
-//! Answers SchemaLog as the leader of the registry's partition, or as the coordinator of a group.
+//! Handles SchemaLog as the leader of the registry's partition, or as the coordinator of a group.
 //!
 //! This broker need not run a registry. It serves only the topic in its own `schema.registry.topic`, so that CLUSTER_ACTION does
 //! not allow writes to other topics.
@@ -33,7 +33,7 @@ const VISIBLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum bytes of one read, unless its first batch is larger.
 const READ_BYTES_MAX: i32 = 1 << 20;
 
-/// Answers the body of a request. The caller has checked CLUSTER_ACTION.
+/// Handles the body of a request, and returns the body of the response. The caller has checked CLUSTER_ACTION.
 pub(crate) async fn serve(node: &Node, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
     let is_small = api::split(body).is_some_and(|(json, _)| json.len() <= api::REQUEST_BYTES_MAX);
     let (schema_request, batch) = is_small.then(|| api::decode(body)).flatten().ok_or(ResponseError::InvalidRequest)?;

@@ -1,22 +1,22 @@
 //! The order in which the registries of several brokers append to their topic.
 //!
-//! An append fails if another one came first. Without an order, the registry on the leader would win nearly every race. The order
-//! only gives fairness: the condition of the append keeps the schemas correct.
+//! An append fails if another append came first. Without a queue, the registry on the leader would win nearly every
+//! race. The queue only provides fairness: the conditional append keeps the schemas correct.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Maximum brokers that wait.
 const WAITING_MAX: usize = 1000;
-/// Maximum time for which a silent broker keeps its place.
+/// Maximum time that a broker stays in the queue without a new request.
 const TURN_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
-/// The brokers that want to append, oldest first, each with the time at which it loses its place.
+/// The queue of brokers that want to append, oldest first. Each entry has the time at which it expires.
 #[derive(Debug, Default)]
 pub(crate) struct Turns(VecDeque<(i32, Duration)>);
 
 impl Turns {
-    /// Gives a broker a place, or renews its place for `timeout`. Returns whether it is the first.
+    /// Adds a broker to the queue, or renews its entry for `timeout`. Returns whether the broker is first in the queue.
     pub(crate) fn request_turn(&mut self, broker: i32, now: Duration, timeout: Duration) -> bool {
         self.0.retain(|(id, until)| *id == broker || now < *until);
         let entry = (broker, now + timeout.min(TURN_TIMEOUT_MAX));

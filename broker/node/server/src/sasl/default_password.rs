@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::Sasl;
 
-/// What the image takes when no variable names a password.
+/// The password that the image uses when no variable sets one.
 pub const DEFAULT_PASSWORD: &str = "bitnami";
 const DEFAULT_USERS: [&str; 2] = ["user", "controller_user"];
 /// How many other SCRAM users are tried. Each takes some milliseconds.

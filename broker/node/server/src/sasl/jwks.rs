@@ -39,7 +39,7 @@ fn refresh(jwks: &Weak<Jwks>) {
     while let Some(jwks) = jwks.upgrade() {
         thread::sleep(TICK);
         age += TICK;
-        // Anybody can name an unknown key, so that must not cause many requests to the provider.
+        // Any client can name an unknown key, so that must not cause many requests to the provider.
         let is_wanted = failure.is_some() || !jwks.has_fetched(jwks.wanted_fetch());
         let is_due = age >= jwks.refresh || age >= jwks.backoff_max && is_wanted;
         if is_due || jwks.endpoint.path().is_some() {

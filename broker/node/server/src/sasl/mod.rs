@@ -1,6 +1,7 @@
-//! The SASL of this node's listeners while it runs.
+//! The SASL servers of this node's listeners.
 //!
-//! `milena-sasl` decides, and `config::sasl` reads the keys. This module fetches the keys of identity providers.
+//! `milena-sasl` authenticates, and `milena_config::sasl` reads the configuration. This module fetches the signing keys
+//! of identity providers.
 
 mod default_password;
 mod jwks;

@@ -1,4 +1,4 @@
-//! Finds super users whose name a user of an identity provider could take. Pure.
+//! Finds super users whose name a user could choose at an identity provider. This module does no IO.
 
 use milena_metadata::authorizer::Authorizer;
 

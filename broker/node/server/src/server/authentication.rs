@@ -1,4 +1,4 @@
-//! SASL on one connection: moves the frames of an exchange, and knows when the session ends.
+//! SASL on one connection: sends and receives the frames of an exchange, and tracks when the session expires.
 //!
 //! Before a peer has authenticated, ApiVersions is the only handler that it reaches. It has [`DEADLINE`] for the exchange,
 //! and its frames are limited by `sasl.server.max.receive.size` (CVE-2022-34917).
@@ -20,8 +20,8 @@ use crate::node::Node;
 
 /// The longest time that Kafka's clients allow for setting up a connection.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// How long a peer may take to close after an error. kafka-python drops an answer that it reads together with the end of
-/// the stream.
+/// How long a peer may take to close the connection after an error. kafka-python drops a response that it reads
+/// together with the end of the stream.
 const LINGER: Duration = Duration::from_secs(1);
 /// Minimum time between two re-authentications, as in `KafkaChannel`.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ pub(super) struct ExpiringSession {
 }
 
 impl ExpiringSession {
-    /// `None` for a session without an end.
+    /// Returns `None` for a session that never expires.
     pub(super) fn new(session: Session, previous: Option<&Self>) -> Option<Self> {
         session.lifetime?;
         Some(Self { session, began: Instant::now(), is_renewed: previous.is_some() })
@@ -61,7 +61,8 @@ pub(super) struct Authentication<'a> {
 }
 
 impl Authentication<'_> {
-    /// Runs one exchange. A `renewal` is the session so far and the SaslHandshake that was read already.
+    /// Runs one exchange. For a re-authentication, `renewal` has the current session and the SaslHandshake request that
+    /// was already read.
     pub(super) async fn run(mut self, renewal: Option<(Session, Frame)>) -> Result<Session, CloseReason> {
         let late = |_| Err(CloseReason::Unauthenticated(format!("authentication took more than {DEADLINE:?}")));
         tokio::time::timeout(DEADLINE, self.exchange(renewal)).await.unwrap_or_else(late)

@@ -1,7 +1,8 @@
-//! One connection: read a frame, dispatch it, write answers in the order of the requests.
+//! Serves one connection: reads requests, dispatches them, and writes the responses in the order of the requests.
 //!
-//! The next frame is dispatched once the one before stands in its logs, without waiting for its acknowledgement:
-//! answers that still wait stand in a queue. Kafka mutes the channel instead and loses a round trip per request.
+//! The next request is dispatched as soon as the previous one has been appended to its logs, without waiting for its
+//! acknowledgement. Pending responses wait in a queue. Kafka mutes the channel instead, and loses a round trip per
+//! request.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -23,16 +24,16 @@ use crate::handlers;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
 
-/// What a request that is being dispatched may still take once the broker stops.
+/// How long a request that is being dispatched may still run after the shutdown has begun.
 const STOP_GRACE: Duration = Duration::from_millis(500);
 
-/// Why a connection ends.
+/// Why a connection is closed.
 pub(super) enum CloseReason {
-    /// The peer left, or we stop.
+    /// The peer has disconnected or was idle, or the broker is shutting down.
     Normal,
     /// The peer announced a frame of a size that is not allowed.
     InvalidFrameSize(FrameError),
-    /// A request that Kafka answers by closing the connection.
+    /// The peer sent a request on which Kafka closes the connection. The text is the reason.
     Rejected(String),
     /// The peer failed to authenticate.
     Unauthenticated(String),
@@ -47,7 +48,8 @@ pub(super) async fn run(
     Accepted { frames, sender, activity, account, ended, .. }: Accepted,
     stop: watch::Receiver<bool>,
 ) {
-    // As in Kafka a request that waits longer than this goes with its connection: its client may be long gone.
+    // As in Kafka, the connection is closed even if a request is still waiting, because its client may have left long
+    // ago.
     let max_idle =
         u64::try_from(node.config.settings.connections_max_idle_ms).map_or(Duration::MAX, Duration::from_millis);
     let counters = Arc::clone(&node.counters);
@@ -75,7 +77,8 @@ pub(super) async fn run(
         }
     });
     let reason = tokio::select! {
-        // First, so that a connection that has become quiet is looked at once more and gives its buffer back.
+        // Polled first, so that a connection that has become idle is polled once more afterwards, and releases its
+        // buffer.
         biased;
         reason = closed => reason,
         Err(reason) = connection.serve() => reason,
@@ -88,7 +91,7 @@ struct Connection {
     info: ConnectionInfo,
     expiring_session: Option<ExpiringSession>,
     frames: FrameReader,
-    /// The next frame, if it came while we watched for the end of the stream.
+    /// The next frame, if it arrived while [`peer_closed`] was waiting for the end of the stream.
     read_ahead: Option<Box<Frame>>,
     responses: ResponseQueue,
     stop: Stop,
@@ -97,7 +100,7 @@ struct Connection {
 
 /// What happens next on a connection.
 enum Event {
-    /// The oldest waiting answer is ready.
+    /// The oldest queued response is ready.
     ResponseReady(ReadyResponse),
     /// A frame, or the end of the stream.
     Received(Result<Option<Frame>, FrameError>),
@@ -153,7 +156,7 @@ impl Connection {
         }
     }
 
-    /// Authenticates the peer if the listener uses SASL. With a `handshake` the peer renews its session.
+    /// Authenticates the peer if the listener uses SASL. `handshake` is the first request of a re-authentication.
     async fn authenticate(&mut self, handshake: Option<Frame>) -> Result<(), CloseReason> {
         let Self { node, info, expiring_session, frames, responses, stop, .. } = self;
         let Some(server) = node.sasl.server(&info.listener) else { return Ok(()) };
@@ -173,7 +176,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads no request during a throttle time. Answers that become ready are still written.
+    /// Reads no request during a throttle time. Responses that become ready are still written.
     async fn mute(&mut self, time: Duration) -> Result<(), CloseReason> {
         self.responses.write_while(pin!(tokio::time::timeout(time, self.stop.begun()))).await.map(drop)
     }
@@ -191,8 +194,8 @@ impl Connection {
         }
     }
 
-    /// Dispatches one frame and meanwhile writes answers that become ready. The frame's memory is given back when the
-    /// request stands in its logs, whoever reads its answer.
+    /// Dispatches one request, and meanwhile writes the responses that become ready. The frame's memory is released as
+    /// soon as the handler returns, even if the peer does not read the response.
     async fn dispatch(&mut self, Frame { bytes, held }: Frame) -> Result<QueuedResponse, CloseReason> {
         let node = &self.node;
         let info = &self.info;
@@ -205,7 +208,7 @@ impl Connection {
         let dispatched = pin!(async {
             let handled = async {
                 match weight(&bytes) {
-                    // It is slow only if the disk is, which is not the client's doing.
+                    // An append is slow only if the disk is slow, so the connection must not count as stalled.
                     Weight::Append => held.iter().for_each(Held::mark_processing),
                     Weight::Light => {}
                     Weight::LargeResponse => account.wait_for_response_memory().await,
@@ -214,7 +217,8 @@ impl Connection {
             };
             let reply = tokio::select! {
                 biased;
-                // Counted from now on: an answer before it may wait for a peer that does not read.
+                // Reserve the response's memory now, because an earlier response may wait for a peer that does not
+                // read.
                 reply = handled => Ok(QueuedResponse::new(&account, request, reply)),
                 () = stop_grace_elapsed(stop) => Err(CloseReason::Normal),
                 Some(()) = OptionFuture::from(peer_closed) => Err(CloseReason::Normal),
@@ -231,18 +235,19 @@ pub(super) async fn pause(time: Duration, mut stop: watch::Receiver<bool>) {
     let _ = tokio::time::timeout(time, stop.wait_for(|stop| *stop)).await;
 }
 
-/// Ends when the peer closes the connection without another request. Such a request is kept in `read_ahead`.
+/// Completes when the peer closes the connection without sending another request. If a request arrives, it is kept in
+/// `read_ahead`.
 async fn peer_closed(frames: &mut FrameReader, max_frame: i32, read_ahead: &mut Option<Box<Frame>>) {
     match frames.next(max_frame).await {
         Ok(None) | Err(FrameError::Io(_)) => return,
         Ok(Some(frame)) => *read_ahead = Some(Box::new(frame)),
-        // The next read reports it again.
+        // The next read returns this error again.
         Err(FrameError::Size { .. }) => {}
     }
     std::future::pending::<()>().await;
 }
 
-/// Ends some time after the broker began to stop: a long poll must not hold it up.
+/// Completes [`STOP_GRACE`] after the shutdown has begun, so that a long poll does not delay the shutdown.
 async fn stop_grace_elapsed(stop: &mut Stop) {
     stop.begun().await;
     tokio::time::sleep(STOP_GRACE).await;

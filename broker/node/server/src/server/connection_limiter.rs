@@ -1,7 +1,7 @@
-//! Accepting: does what `quotas` decide, for all listeners of this broker.
+//! Accepts connections on all listeners of this broker, and applies the limits that `quotas` decides.
 //!
-//! Descriptors are shared with the logs: connections get a part of what the process may open, so that a flood of them
-//! cannot take those that segments need. At that many connections acceptors wait as they do at `max.connections`.
+//! Connections get only a part of the process's file descriptors, so that a flood of connections cannot take those that
+//! segments need. At that limit, acceptors wait as they do at `max.connections`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -30,10 +30,11 @@ use crate::metrics::clients::Connected;
 use crate::node::Node;
 use crate::quotas::rate::Windows;
 
-/// After `accept` failed: an immediate retry would only spin until somebody closes a descriptor.
+/// Pause after `accept` has failed for lack of file descriptors. An immediate retry would spin until a descriptor is
+/// closed.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The entrance that all listeners share.
+/// Applies the connection limits. All listeners share one instance.
 pub(super) struct ConnectionLimiter {
     node: Arc<Node>,
     memory: Arc<Memory>,
@@ -44,7 +45,7 @@ pub(super) struct ConnectionLimiter {
     started: Instant,
 }
 
-/// A connection that was let in; dropping it makes its slot free.
+/// The slot of an admitted connection. Dropping it frees the slot.
 struct Slot {
     limiter: Arc<ConnectionLimiter>,
     id: u64,
@@ -59,7 +60,8 @@ impl Drop for Slot {
 }
 
 impl ConnectionLimiter {
-    /// Doors of these listeners, with at most `descriptors_max` connections whatever is configured.
+    /// Creates the limiter for these listeners. It allows at most `descriptors_max` connections, whatever is
+    /// configured.
     pub(super) fn new(
         node: &Arc<Node>,
         memory: &Arc<Memory>,
@@ -68,7 +70,8 @@ impl ConnectionLimiter {
     ) -> Arc<Self> {
         let limits = limits(&node.settings(), listeners, descriptors_max, BTreeMap::new());
         let windows = Windows::of(&node.config.settings);
-        // The controllers' listener does not make the broker's only one a listener for brokers.
+        // The inter-broker listener is protected only if the broker has another listener. The controller listener does
+        // not count.
         let has_several_listeners = node.config.listeners.len() > 1;
         let inter_broker = if has_several_listeners { node.config.inter_broker_listener_name.as_str() } else { "" };
         let quotas = ConnectionQuotas::new(limits, listeners, inter_broker, windows);
@@ -83,7 +86,8 @@ impl ConnectionLimiter {
         })
     }
 
-    /// Takes over the limits in force. Once before anybody is let in: hosts that have limits of their own are resolved here.
+    /// Applies the current limits. Call it once before the first connection is accepted, because it resolves the hosts
+    /// that have their own limits.
     pub(super) async fn apply_settings(&self, listeners: &[Arc<str>]) {
         let settings = Arc::clone(&self.node.settings());
         let overrides = resolved(&settings).await;
@@ -93,7 +97,7 @@ impl ConnectionLimiter {
         self.close_excess();
     }
 
-    /// Takes over limits as they are altered. Never returns.
+    /// Applies the limits whenever the settings change. Never returns.
     pub(super) async fn follow_settings(&self, listeners: &[Arc<str>], mut changes: watch::Receiver<()>) {
         while changes.changed().await.is_ok() {
             self.apply_settings(listeners).await;
@@ -111,7 +115,7 @@ impl ConnectionLimiter {
         }
     }
 
-    /// Waits until a listener may let one more connection in. Cancel-safe.
+    /// Waits until a listener may accept one more connection. Cancel-safe.
     async fn slot(&self, listener: &str) {
         static DESCRIPTORS: LogRateLimiter = LogRateLimiter::new();
         let mut waited = false;
@@ -139,7 +143,7 @@ impl ConnectionLimiter {
         }
     }
 
-    /// The slot of a connection, unless its address has too many.
+    /// Returns a slot for a connection, unless its address has too many connections.
     fn admit(self: &Arc<Self>, accepted: &Accepted, listener: &Arc<str>, address: IpAddr) -> Result<Slot, AddressFull> {
         let id = accepted.account.id();
         self.quotas.lock().admit(id, listener, address)?;
@@ -148,7 +152,8 @@ impl ConnectionLimiter {
         Ok(Slot { limiter: Arc::clone(self), id })
     }
 
-    /// Accepts at one entrance until `stop` turns true, then lets its connections finish the requests they have taken.
+    /// Accepts connections from one source until `stop` turns true. Then waits until they have finished their in-flight
+    /// requests.
     pub(super) async fn accept(
         self: Arc<Self>,
         listener: Arc<str>,
@@ -157,7 +162,7 @@ impl ConnectionLimiter {
     ) {
         static REJECTED: LogRateLimiter = LogRateLimiter::new();
         let mut connections = JoinSet::new();
-        // Not begun anew when another connection ends: one that was accepted may wait in it.
+        // This future is kept when another connection ends, because it may hold an accepted connection.
         let mut next = std::pin::pin!(self.next(&listener, &source));
         loop {
             let (mut accepted, mut info) = tokio::select! {
@@ -207,8 +212,8 @@ impl ConnectionLimiter {
         while connections.join_next().await.is_some() {}
     }
 
-    /// The next connection for which there is a slot, when its rate allows it. Not cancel-safe: a dropped call closes the
-    /// connection that waits in it.
+    /// Accepts the next connection when a slot is free and the creation rate allows it. Not cancel-safe: dropping the
+    /// future closes a connection that it has already accepted.
     async fn next(&self, listener: &Arc<str>, source: &ConnectionSource) -> (Accepted, ConnectionInfo) {
         static FAILED: LogRateLimiter = LogRateLimiter::new();
         loop {
@@ -219,7 +224,7 @@ impl ConnectionLimiter {
                     if !delay.is_zero() {
                         tokio::time::sleep(delay).await;
                     }
-                    // Another socket of this broker may have taken the last one.
+                    // Another acceptor may have taken the last slot.
                     self.slot(listener).await;
                     let peer = incoming.peer;
                     let accepted = incoming.open(&self.memory);
@@ -249,7 +254,7 @@ impl ConnectionLimiter {
                     });
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
-                // The peer has gone before it was accepted.
+                // The peer disconnected before it was accepted.
                 Err(error) => {
                     tracing::debug!(target: "kafka.network.Acceptor", "Error while accepting connection: {error}");
                 }
@@ -258,8 +263,8 @@ impl ConnectionLimiter {
     }
 }
 
-/// What the settings say, and no more connections than there are descriptors for. A listener's own keys replace the
-/// broker's for it.
+/// Returns the configured limits, capped by the available file descriptors. A listener's own keys override the
+/// broker's.
 fn limits(
     settings: &BrokerSettings,
     listeners: &[Arc<str>],
@@ -284,7 +289,7 @@ fn limits(
     }
 }
 
-/// `max.connections.per.ip.overrides` by address. A name that cannot be resolved limits nobody.
+/// `max.connections.per.ip.overrides` by address. A name that cannot be resolved is logged and ignored.
 async fn resolved(settings: &BrokerSettings) -> BTreeMap<IpAddr, usize> {
     let hosts = settings.max_connections_per_ip_overrides.clone();
     if hosts.is_empty() {

@@ -1,4 +1,4 @@
-//! Counts what happens on one connection: each request once, when its answer is sent.
+//! Records the metrics of one connection. Each request is counted once, when its response is sent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::handlers::Outcome;
 use crate::metrics::Counters;
 use crate::metrics::clients::Connected;
 
-/// The requests that are about the group which the client has joined.
+/// The APIs whose requests concern the group that the client has joined.
 const GROUP_MEMBER_APIS: [ApiKey; 5] =
     [ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::Heartbeat, ApiKey::OffsetCommit, ApiKey::ConsumerGroupHeartbeat];
 
@@ -21,7 +21,7 @@ pub(super) struct ConnectionMetrics {
     pub(super) connected: Arc<Connected>,
 }
 
-/// A request that is not answered yet.
+/// A request whose response has not been sent yet.
 #[derive(Clone, Copy)]
 pub(super) struct Received {
     pub(super) key: i16,
@@ -46,7 +46,7 @@ impl ConnectionMetrics {
         let took = self.counters.clock.monotonic().saturating_sub(at);
         self.counters.requests.add(key, version, outcome.is_replication, &outcome.errors, took);
 
-        // The handler of Produce notes its own errors, with their topics.
+        // The Produce handler records its own errors, with their topics.
         for &(code, _) in outcome.errors.iter().filter(|_| key != ApiKey::Produce as i16) {
             let (now, connection) = (self.counters.clock.now(), &self.connected);
             let group = GROUP_MEMBER_APIS.iter().any(|api| *api as i16 == key).then(|| connection.group()).flatten();
@@ -58,7 +58,7 @@ impl ConnectionMetrics {
     }
 }
 
-/// Whether a member learns that its group has removed it.
+/// Whether this error tells a member that its group has removed it.
 fn is_expulsion(key: i16, code: i16) -> bool {
     key != ApiKey::JoinGroup as i16 && code == ResponseError::UnknownMemberId.code()
 }

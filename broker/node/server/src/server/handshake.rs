@@ -1,4 +1,4 @@
-//! The TLS handshake of a connection that was let in, and the principal that its certificate gives it.
+//! The TLS handshake of an admitted connection, and the principal from its certificate.
 
 use milena_config::TlsListener;
 use milena_net::{Accepted, TlsFailure};
@@ -9,7 +9,8 @@ use super::log;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
 
-/// Whether the connection may go on. With SASL, the certificate gives no principal.
+/// Performs the handshake, and returns whether the connection may continue. On a SASL listener, the certificate does
+/// not set the principal.
 pub(super) async fn succeeds(
     node: &Node,
     listener: &TlsListener,

@@ -1,4 +1,5 @@
-//! Log lines about connections: Kafka's loggers and words, what clients wrote escaped and cut, floods thinned out.
+//! Log lines about connections, with Kafka's loggers and messages. Text from clients is escaped and truncated, and the
+//! rate of lines is limited.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -13,13 +14,13 @@ use super::connection::CloseReason;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
 
-/// So many lines of one kind are written within [`WINDOW`]; further ones are counted.
+/// Maximum lines of one kind within [`WINDOW`]. Further lines are only counted.
 const LINES_MAX: u32 = 20;
 const WINDOW: Duration = Duration::from_secs(10);
-/// Of what a client wrote, no more is logged.
+/// Maximum characters of client text per log line.
 const REASON_CHARS_MAX: usize = 300;
 
-/// Lines of one kind.
+/// Limits the rate of one kind of log line.
 pub(super) struct LogRateLimiter(Mutex<State>);
 
 struct State {
@@ -33,7 +34,7 @@ impl LogRateLimiter {
         Self(Mutex::new(State { began: None, lines: 0, suppressed: 0 }))
     }
 
-    /// Writes a line, unless there were too many; the first one afterwards says how many are missing.
+    /// Calls `write` unless the limit is reached. Its argument is a note with the number of suppressed lines, or empty.
     pub(super) fn line(&self, write: impl FnOnce(&str)) {
         if let Some(note) = self.at(Instant::now()) {
             write(&note);
@@ -111,7 +112,7 @@ fn write_line(peer: SocketAddr, end: &CloseReason) {
     }
 }
 
-/// What speaks a protocol whose first bytes make such a length.
+/// Returns a hint if the invalid length looks like the first bytes of TLS or HTTP.
 fn protocol_hint(error: &FrameError) -> &'static str {
     let FrameError::Size { size, .. } = error else { return "" };
     match size.to_be_bytes() {

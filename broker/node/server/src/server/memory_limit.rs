@@ -1,16 +1,17 @@
-//! How much memory requests and answers may take when nobody says: a quarter of what this process may use.
+//! The memory limit for requests and responses. The default is a quarter of the memory that this process may use.
 //!
-//! `docs/decisions/0008-memory-of-requests.md` tells why `queued.max.request.bytes` is on where Kafka leaves it off.
+//! `docs/decisions/0008-memory-of-requests.md` explains why `queued.max.request.bytes` is on by default, unlike in
+//! Kafka.
 
 use milena_config::ServerConfig;
 use milena_net::MemoryLimits;
 use milena_system::memory_of_this_process;
 
 const QUEUED_MAX: &str = "queued.max.request.bytes";
-/// Of the process's memory, the part that requests under way may take.
+/// By default, in-flight requests may use the process's memory divided by this number.
 const PART: u64 = 4;
 
-/// The room that a configuration gives, on this machine.
+/// Returns the memory limits for a configuration on this machine.
 pub(super) fn from_config(config: &ServerConfig) -> MemoryLimits {
     let request_max = config.settings.socket_request_max_bytes.max(1) as usize;
     if config.static_config.contains_key(QUEUED_MAX) {
@@ -30,7 +31,7 @@ pub(super) fn from_config(config: &ServerConfig) -> MemoryLimits {
     MemoryLimits::of(queued_max, request_max)
 }
 
-/// Warns if a single request may exceed the derived limit. A limit that was set is never that low.
+/// Warns if a single request may exceed the default limit. A configured limit is never that low.
 pub(crate) fn warn_of_large_requests(config: &ServerConfig) {
     let (memory, request_max) = (memory_of_this_process(), config.settings.socket_request_max_bytes);
     if !config.static_config.contains_key(QUEUED_MAX) && request_max.max(1) as u64 > memory / PART {

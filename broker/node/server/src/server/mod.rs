@@ -1,4 +1,4 @@
-//! Accepting and serving connections: the only module that imports handlers.
+//! Accepts and serves connections. This is the only module that imports `handlers`.
 
 mod authentication;
 mod connection;
@@ -27,7 +27,7 @@ use crate::node::Node;
 use connection_limiter::ConnectionLimiter;
 pub(crate) use memory_limit::warn_of_large_requests;
 
-/// One configured listener, bound: a name and where its connections come from.
+/// A configured listener whose port is bound: its name, and the sources of its connections.
 #[derive(Debug)]
 pub struct BoundListener {
     /// The listener's name, such as `PLAINTEXT`.
@@ -39,7 +39,7 @@ pub struct BoundListener {
 #[derive(Debug)]
 enum ConnectionSource {
     Socket(Listener),
-    /// The controller listens and passes Kafka's clients on.
+    /// The controller owns the socket, and hands over the connections of Kafka clients.
     Controller(Mutex<mpsc::Receiver<HandedOver>>),
 }
 
@@ -51,13 +51,14 @@ impl ConnectionSource {
         }
     }
 
-    /// Waits for the next connection. One that the controller passes on has its TLS already. Cancel-safe.
+    /// Waits for the next connection. A connection from the controller has already completed its TLS handshake.
+    /// Cancel-safe.
     async fn accept(&self) -> io::Result<Incoming> {
         match self {
             Self::Socket(socket) => socket.accept().await,
             Self::Controller(clients) => match clients.lock().await.recv().await {
                 Some(client) => client.accept(),
-                // It has stopped.
+                // The controller has stopped.
                 None => std::future::pending().await,
             },
         }
@@ -65,7 +66,7 @@ impl ConnectionSource {
 }
 
 impl BoundListener {
-    /// Binds every address the hosts mean. A port of 0 lets the kernel choose one for all of them.
+    /// Binds every address to which the hosts resolve. With port 0, the kernel chooses one port for all of them.
     pub fn bind(
         name: &str,
         purpose: Purpose,
@@ -82,7 +83,7 @@ impl BoundListener {
         Self { name: name.into(), sources: vec![ConnectionSource::Controller(Mutex::new(clients))] }
     }
 
-    /// The addresses that are listened on; none of a controller's listener.
+    /// The bound addresses. A controller's listener returns none.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.sources.iter().filter_map(|source| match source {
             ConnectionSource::Socket(socket) => Some(socket.address()),
@@ -104,8 +105,8 @@ impl BoundListener {
     }
 }
 
-/// Accepts on every listener until `stop` turns true, then lets connections finish the requests they have taken.
-/// `connections_max` is what there are descriptors for.
+/// Accepts connections on every listener until `stop` turns true, and then waits until they have finished their
+/// in-flight requests. `connections_max` is the number of file descriptors for connections.
 ///
 /// Owned by `Broker`; every task it starts ends with it.
 pub fn serve(
@@ -114,7 +115,7 @@ pub fn serve(
     connections_max: usize,
     stop: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> {
-    // Before the task runs, so that the limit is logged before the last line of the start.
+    // Computed before the task runs, so that the limit is logged before the last line of startup.
     let memory_limits = memory_limit::from_config(&node.config);
     accept_all(node, memory_limits, listeners, connections_max, stop)
 }

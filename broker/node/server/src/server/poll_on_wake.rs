@@ -1,6 +1,8 @@
-//! Futures that a connection watches all its life, and that end at most once: the broker's stop, the idle time.
+//! Futures that a connection watches for its whole life, and that complete at most once: the broker's shutdown and the
+//! idle timeout.
 //!
-//! `select!` polls all its branches whenever one is woken. For these that takes locks which all connections share.
+//! `select!` polls all its branches whenever one is woken. Polling these futures takes locks that all connections
+//! share.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ pub(super) struct PollOnWake<T> {
     relay: Arc<Relay>,
 }
 
-/// Notes a wake, and passes it on.
+/// Records a wake-up, and forwards it to the task.
 struct Relay {
     is_woken: AtomicBool,
     task: Waker,
@@ -55,7 +57,7 @@ impl<T> Future for PollOnWake<T> {
     }
 }
 
-/// The stop of the broker, as one connection watches it.
+/// Tells one connection that the broker is shutting down.
 pub(super) struct Stop(Option<PollOnWake<()>>);
 
 impl Stop {
@@ -64,7 +66,7 @@ impl Stop {
         Self(Some(PollOnWake::new(async move { _ = stop.wait_for(|stop| *stop).await })))
     }
 
-    /// Waits until the stop has begun. Cancel-safe.
+    /// Waits until the shutdown has begun. Cancel-safe.
     pub(super) async fn begun(&mut self) {
         if let Some(begun) = &mut self.0 {
             begun.await;

@@ -1,9 +1,10 @@
-//! Which connections are let in: `kafka.network.ConnectionQuotas` of 4.4.0 without its locks, clocks and sockets.
+//! Decides which connections are admitted: `kafka.network.ConnectionQuotas` of 4.4.0 without its locks, clocks and
+//! sockets.
 //!
-//! A full broker or listener makes its acceptor wait; a full address has its connection closed at once; a rate that is
-//! exceeded delays. The listener of the brokers is protected where there are others: it may exceed the broker's limit,
-//! and then the least recently used connection of another listener is closed.
-//! The rates of single addresses are client quotas (`crate::quotas`).
+//! At the limit of the broker or of a listener, the acceptor waits. At the limit of an address, the new connection is
+//! closed at once. Above a creation rate, it is delayed. If there are several listeners, the inter-broker listener is
+//! protected: it may exceed the broker's limit, and the least recently used connection of another listener is then
+//! closed. The rates of single addresses are client quotas (`crate::quotas`).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,10 +13,10 @@ use std::time::Duration;
 
 use crate::quotas::rate::{Rate, Windows};
 
-/// The limits in force.
+/// The current connection limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Limits {
-    /// `max.connections`, and no more than there are descriptors for.
+    /// `max.connections`, capped by the available file descriptors.
     pub(super) broker: usize,
     /// `max.connection.creation.rate`
     pub(super) broker_rate: u32,
@@ -34,7 +35,7 @@ pub(super) struct ListenerLimits {
     pub(super) rate: u32,
 }
 
-/// An address has as many connections as it may have.
+/// An address has reached its connection limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct AddressFull {
     pub(super) max: usize,
@@ -58,7 +59,7 @@ pub(super) struct ConnectionQuotas {
 }
 
 impl ConnectionQuotas {
-    /// Quotas of these listeners, of which `inter_broker` is protected if it is not the only one.
+    /// Creates the quotas for these listeners. `inter_broker` is protected if it is not the only listener.
     pub(super) fn new(limits: Limits, listeners: &[Arc<str>], inter_broker: &str, windows: Windows) -> Self {
         let rate = Rate::new(windows);
         let protected = listeners.iter().find(|name| ***name == *inter_broker).filter(|_| listeners.len() > 1);
@@ -75,7 +76,6 @@ impl ConnectionQuotas {
         }
     }
 
-    /// From now on these limits.
     pub(super) fn update(&mut self, limits: Limits) {
         self.limits = limits;
     }
@@ -93,7 +93,7 @@ impl ConnectionQuotas {
         self.limits.listeners.get(listener).copied().unwrap_or(unlimited)
     }
 
-    /// Counts a connection that wants in. Returns how long it must wait.
+    /// Counts a new connection towards the creation rates. Returns how long it must wait.
     pub(super) fn record(&mut self, listener: &str, now: Duration) -> Duration {
         let of_listener = self.limits_of(listener).rate;
         let mut delay = Duration::ZERO;
@@ -106,14 +106,14 @@ impl ConnectionQuotas {
         delay
     }
 
-    /// Whether one more connection may be let in on a listener; its acceptor waits otherwise.
+    /// Whether a listener may admit one more connection. Otherwise its acceptor waits.
     pub(super) fn has_slot(&self, listener: &str) -> bool {
         let connections = self.listeners.get(listener).map_or(0, |listener| listener.connections);
         connections < self.limits_of(listener).connections
             && (self.is_protected(listener) || self.open.len() < self.limits.broker)
     }
 
-    /// Lets a connection in, under an id of its own.
+    /// Admits a connection. `id` must be unique.
     pub(super) fn admit(&mut self, id: u64, listener: &Arc<str>, address: IpAddr) -> Result<(), AddressFull> {
         let max = self.limits.per_ip_overrides.get(&address).copied().unwrap_or(self.limits.per_ip);
         let of_address = self.addresses.entry(address).or_insert(0);
@@ -131,7 +131,7 @@ impl ConnectionQuotas {
         Ok(())
     }
 
-    /// A connection has ended.
+    /// Removes a closed connection from the counts.
     pub(super) fn leave(&mut self, id: u64) {
         let Some((listener, address)) = self.open.remove(&id) else { return };
         if let Some(listener) = self.listeners.get_mut(&listener) {
@@ -145,8 +145,8 @@ impl ConnectionQuotas {
         }
     }
 
-    /// Which connections must go, since there are more than the broker's limit: those that were not used for the
-    /// longest time (`quiet`), the oldest of them first, never one of the protected listener.
+    /// Returns the connections to close because the broker's limit is exceeded. The longest idle ones (by `quiet`) come
+    /// first, and among equals the oldest. Connections of the protected listener are never chosen.
     pub(super) fn excess(&self, quiet: impl Fn(u64) -> u32) -> Vec<u64> {
         let excess = self.open.len().saturating_sub(self.limits.broker);
         if excess == 0 {
@@ -210,7 +210,7 @@ mod tests {
         assert!(!quotas.has_slot("CLIENTS"));
         assert!(quotas.has_slot("BROKERS"));
         quotas.admit(3, &brokers, ONE).unwrap();
-        // The one that has been quiet for longer makes room.
+        // The connection that has been idle for longer is closed.
         assert_eq!(quotas.excess(|id| id as u32), [2]);
         assert_eq!(quotas.excess(|_| 0), [1]);
         quotas.leave(2);

@@ -1,6 +1,7 @@
-//! The sending direction of a connection: answers wait in the order of their requests, and those that are ready leave in one write.
+//! The response queue of a connection. Responses wait in the order of their requests, and consecutive ready responses
+//! are sent in one write.
 //!
-//! A ready answer never waits for a later request, whose disk may hang.
+//! A ready response never waits for a later request, whose disk may hang.
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
@@ -16,16 +17,17 @@ use super::connection::CloseReason;
 use super::counting::{ConnectionMetrics, Received};
 use crate::handlers::{Outcome, Reply};
 
-/// Answers that may wait on one connection before its next frame is left in the socket.
+/// Maximum queued responses on one connection. At this limit, the connection reads no further request.
 const QUEUED_MAX: usize = 64;
-/// Bytes of answers that are ready and wait for one before them, before the next frame is left in the socket.
+/// Maximum bytes of ready responses that wait for an earlier one. At this limit, the connection reads no further
+/// request.
 const READY_BYTES_MAX: usize = 64 * 1024;
 
-/// An answer that waits for its turn.
+/// A response in the queue.
 pub(super) enum QueuedResponse {
-    /// It waits for replicas or a disk, too.
+    /// The response is not complete yet. For example, it waits for replicas or for a disk.
     Pending(Received, Pin<Box<dyn Future<Output = Reply> + Send>>),
-    /// It waits for those before it.
+    /// The response waits only for earlier responses.
     Ready(ReadyResponse),
 }
 
@@ -38,7 +40,7 @@ impl QueuedResponse {
     }
 }
 
-/// An answer in memory, counted as long as its client has not taken it.
+/// A complete response. Its memory is reserved until it has been sent.
 pub(super) struct ReadyResponse {
     request: Received,
     reply: Reply,
@@ -65,15 +67,15 @@ fn in_memory(chunk: &Chunk) -> usize {
     }
 }
 
-/// The sending direction, and the answers that wait for it in the order of their requests.
+/// The sending half of a connection, and its responses in the order of their requests.
 pub(super) struct ResponseQueue {
     pub(super) sender: Sender,
     pub(super) counting: ConnectionMetrics,
     pub(super) account: Arc<MemoryAccount>,
     waiting: VecDeque<QueuedResponse>,
-    /// Of those that wait, the bytes of those that are ready.
+    /// The total size of the ready responses in `waiting`.
     ready_bytes: usize,
-    /// Whether the system is to size the send buffer if the peer turns out to be a follower.
+    /// Whether the kernel should size the send buffer if the peer turns out to be a follower.
     unlocks_buffer: bool,
 }
 
@@ -92,7 +94,7 @@ impl ResponseQueue {
         self.waiting.len() < QUEUED_MAX && self.ready_bytes < READY_BYTES_MAX
     }
 
-    /// Writes an answer, or has it wait for its turn.
+    /// Writes a response if it is ready and the queue is empty. Otherwise adds it to the queue.
     pub(super) async fn add(&mut self, response: QueuedResponse) -> Result<(), CloseReason> {
         match response {
             QueuedResponse::Ready(ready) if self.waiting.is_empty() => return self.write(ready).await,
@@ -103,7 +105,8 @@ impl ResponseQueue {
         Ok(())
     }
 
-    /// Takes the oldest waiting answer when it is ready; pending for ever if there is none. Cancel-safe.
+    /// Waits until the oldest response is ready, and removes it from the queue. Never completes if the queue is empty.
+    /// Cancel-safe.
     pub(super) async fn oldest(&mut self) -> ReadyResponse {
         let later = match self.waiting.front_mut() {
             None => return std::future::pending().await,
@@ -120,10 +123,10 @@ impl ResponseQueue {
         }
     }
 
-    /// Writes answers that become ready until `dispatched` is done.
+    /// Writes responses as they become ready, until `dispatched` completes.
     ///
-    /// It goes on while an answer is being written: it may have been handed a partition's append lock, and a peer that
-    /// does not read what it asked for must not keep that from everybody else.
+    /// `dispatched` is also polled during a write. It may have been granted a partition's append lock, and a peer that
+    /// does not read its responses must not block other clients on that lock.
     pub(super) async fn write_while<T>(
         &mut self,
         mut dispatched: Pin<&mut impl Future<Output = T>>,
@@ -143,7 +146,7 @@ impl ResponseQueue {
         }
     }
 
-    /// Writes an answer, and with it those after it that are ready.
+    /// Writes a response, together with the ready responses that follow it.
     pub(super) async fn write(&mut self, first: ReadyResponse) -> Result<(), CloseReason> {
         let mut chunks = Vec::new();
         let mut written = Vec::new();
@@ -192,7 +195,8 @@ impl ResponseQueue {
         result
     }
 
-    /// Only the answer to a Produce is looked at early. Another one could begin to wait for a lock, and keep it during the write.
+    /// Polls a pending response only if it belongs to a Produce. Any other could begin to wait for a lock, and hold it
+    /// during the write.
     async fn oldest_if_ready(&mut self) -> Option<ReadyResponse> {
         match self.waiting.front()? {
             QueuedResponse::Pending(request, _) if request.key != ApiKey::Produce as i16 => None,
@@ -200,7 +204,7 @@ impl ResponseQueue {
         }
     }
 
-    /// Writes all waiting answers: what stands in the logs is still acknowledged.
+    /// Writes all queued responses, so that records which were appended are still acknowledged.
     pub(super) async fn drain(&mut self) -> Result<(), CloseReason> {
         while !self.waiting.is_empty() {
             let ready = self.oldest().await;
@@ -210,7 +214,7 @@ impl ResponseQueue {
     }
 }
 
-/// What a later answer comes to in the end.
+/// Waits for the final reply of a pending response.
 async fn resolve(later: &mut Pin<Box<dyn Future<Output = Reply> + Send>>) -> Reply {
     loop {
         match later.as_mut().await {
@@ -236,8 +240,9 @@ mod tests {
     /// More than the buffers of two sockets hold.
     const LARGE_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
-    /// A Produce waited for the append lock while an answer before it was being sent to a peer that did not read. The
-    /// lock came to it, but nobody looked: the partition stood still for every client until that peer read on.
+    /// A Produce waited for the append lock while an earlier response was being sent to a peer that did not read. The
+    /// Produce was granted the lock but was not polled, so the partition stalled for every client until that peer read
+    /// again.
     #[tokio::test]
     async fn a_peer_that_does_not_read_keeps_no_lock_from_others() {
         let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 50 };
@@ -261,7 +266,7 @@ mod tests {
             let dispatched = pin!(async { drop(dispatched.lock().await) });
             responses.write_while(dispatched).await.is_ok()
         });
-        // The answer is on its way, so what is dispatched waits for the lock already.
+        // The response is being sent, so the dispatched request already waits for the lock.
         let (mut peer, first) = tokio::task::spawn_blocking(move || {
             let mut first = [0; 1];
             peer.read_exact(&mut first).unwrap();

@@ -1,22 +1,22 @@
-//! What serving a request may cost, told from the first bytes of its frame.
+//! Classifies a request by its cost, from the first bytes of its frame.
 
 use kafka_protocol::messages::ApiKey;
 
-/// First version of Fetch whose answer is file ranges only; older ones are converted.
+/// The first version of Fetch whose response has the records as file ranges. Older versions need a conversion.
 const FIRST_UNCONVERTED_FETCH_VERSION: i16 = 4;
 
-/// What a request may cost.
+/// The cost class of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Weight {
-    /// It writes records; its answer is small.
+    /// The request writes records, and its response is small.
     Append,
-    /// Its answer takes little memory.
+    /// The response takes little memory.
     Light,
-    /// Its answer may be far larger than itself.
+    /// The response may be far larger than the request.
     LargeResponse,
 }
 
-/// The weight of a frame that holds at least an API key and a version; of any other it does not matter.
+/// Classifies a frame. The result is irrelevant for a frame that is too short for an API key and a version.
 pub(super) fn weight(frame: &[u8]) -> Weight {
     let Some(&[a, b, c, d]) = frame.first_chunk() else { return Weight::Light };
     let (key, version) = (i16::from_be_bytes([a, b]), i16::from_be_bytes([c, d]));
@@ -32,7 +32,8 @@ pub(super) fn weight(frame: &[u8]) -> Weight {
             | ApiKey::AddOffsetsToTxn
             | ApiKey::EndTxn,
         ) => Weight::Append,
-        // A marker that waited here could come after the coordinator's next attempt, and end the next transaction.
+        // A transaction marker must not wait for memory. It could be written after the coordinator's retry, and end the
+        // next transaction.
         Ok(ApiKey::ApiVersions | ApiKey::Heartbeat | ApiKey::WriteTxnMarkers | ApiKey::AddPartitionsToTxn) => {
             Weight::Light
         }
@@ -42,13 +43,14 @@ pub(super) fn weight(frame: &[u8]) -> Weight {
     }
 }
 
-/// Whether the request is answered at once with what is replicated. It must see what its connection has written before, as in Kafka,
-/// so it waits for the earlier answers.
+/// Whether the request reads the committed offsets at once. As in Kafka, it must see the earlier commits of its
+/// connection, so it waits for the earlier responses.
 pub(super) fn reads_offsets(frame: &[u8]) -> bool {
     key(frame) == Some(ApiKey::OffsetFetch)
 }
 
-/// Whether the request must end as soon as its peer has gone. A ShareFetch would otherwise lock records for nobody.
+/// Whether the request must be cancelled as soon as its peer disconnects. A ShareFetch would otherwise lock records
+/// that no consumer receives.
 pub(super) fn is_cancelled_on_disconnect(frame: &[u8]) -> bool {
     key(frame) == Some(ApiKey::ShareFetch)
 }

@@ -7,13 +7,13 @@ use milena_metadata::MetadataImage;
 use milena_metadata::acl::{Acl, of_one_ip_family};
 use milena_net::hosts::{Meaning, Purpose, meaning};
 
-/// What one port binds.
+/// The addresses that one port binds.
 #[derive(Debug)]
 pub struct Binding {
     /// Such as "The listener PLAINTEXT".
     subject: String,
     meaning: Meaning,
-    /// Whether the host is `localhost`. Its second address opens nothing to other machines.
+    /// Whether the host is `localhost`. Its second address is not reachable from other machines either.
     is_localhost: bool,
 }
 
@@ -43,7 +43,7 @@ impl Binding {
         self
     }
 
-    /// Leaves out an address of this port that another program has. Kafka would not start then.
+    /// Removes an address of this port that another program has bound. Kafka would not start in that case.
     pub(super) fn with_only(mut self, bound: &[SocketAddr]) -> Self {
         let is_bound = |address: &SocketAddr| bound.contains(address);
         let Meaning { addresses, of_kafka } = &mut self.meaning;
@@ -96,7 +96,7 @@ impl Binding {
     }
 }
 
-/// Warns of ACLs that a client avoids, or loses, if it connects over the other IP family.
+/// Warns of ACLs that do not apply to a client that connects over the other IP family.
 pub(super) fn warn_of_acls(config: &ServerConfig, image: &MetadataImage) {
     if config.authorizer.is_none() {
         return;

@@ -1,6 +1,7 @@
 //! Moves a node's directories from Apache Kafka to Milena, and back (docs/moving.md).
 //!
-//! The controller's `adoption` lets the nodes agree. This module has the files. These are in the metadata log dir:
+//! The controller's `adoption` module makes the nodes agree, and this module changes the files. The guard and these
+//! files in the metadata log dir show the state:
 //!
 //! | guard | file | state |
 //! |---|---|---|
@@ -49,23 +50,23 @@ const RELEASING: &str = "milena-releasing";
 /// Becomes `milena-metadata` when it is complete.
 const FOUNDING: &str = "milena-metadata.tmp";
 
-/// The key that names the nodes which a move does not wait for.
+/// The key that lists the nodes for which a migration does not wait.
 pub const GONE_NODES: &str = "adoption.gone.nodes";
 /// The key with which an operator accepts that there is no way back to ZooKeeper.
 const FROM_ZOOKEEPER: &str = "adoption.from.zookeeper";
 const LOG: &str = "milena.moving";
 
-/// Where a Kafka has kept the metadata of these directories.
+/// Where Kafka has stored the metadata of these directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
     Kraft,
     ZooKeeper,
 }
 
-/// The source of the metadata, if the directories are a Kafka's. A node that has Milena's metadata keeps it.
+/// Returns the source of the metadata if the directories belong to Kafka. A node that has Milena's metadata keeps it.
 fn source(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Option<Source>> {
     let has = |name: &str| disk.exists(&config.metadata_log_dir.join(name));
-    // Another log dir that cannot be read goes offline at a start, and stops a move.
+    // Errors are ignored here. An unreadable log dir goes offline at startup, and stops a migration.
     let is_elsewhere = config.log_dirs.iter().any(|dir| disk.metadata(&dir.join(METADATA_DIRECTORY)).is_ok());
     if has(METADATA_DIRECTORY)? || has(QUARANTINE_DIRECTORY)? || is_elsewhere {
         return Ok(None);
@@ -81,12 +82,14 @@ fn has_consent(config: &ServerConfig) -> bool {
     config.static_config.get(FROM_ZOOKEEPER).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// The source from which a start adopts the directories. Without consent, the check of the log dirs asks for it.
+/// The source from which startup adopts the directories. Without `adoption.from.zookeeper`, the check of the log dirs
+/// fails and names that key.
 pub(super) fn source_at_start(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Option<Source>> {
     Ok(source(config, disk)?.filter(|source| *source == Source::Kraft || has_consent(config)))
 }
 
-/// Refuses the start of a node whose release has begun, or that has an empty log from a start without Kafka's metadata.
+/// Refuses startup if a release has begun, or if an earlier startup did not find Kafka's metadata and created an empty
+/// metadata log.
 pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), Error> {
     let metadata_dir = &config.metadata_log_dir;
     let has = |name: &str| disk.exists(&metadata_dir.join(name));
@@ -127,7 +130,7 @@ fn gone_nodes(config: &ServerConfig) -> Result<BTreeSet<i32>, Error> {
     ids.filter(|id| !id.is_empty()).map(parse).collect()
 }
 
-/// The choice in a mark; `None` if there is none, or it is damaged.
+/// Reads the choice from a marker file. `None` if the file is missing or corrupt.
 fn read_mark(disk: &dyn Disk, path: &Path) -> Result<Option<Choice>, DiskError> {
     match disk.read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -143,7 +146,7 @@ fn check_node(config: &ServerConfig, dirs: &dirs::Dirs, image: &MetadataImage) -
     findings
 }
 
-/// Returns the warnings, unless something forbids the move.
+/// Returns the warnings, or an error if a finding blocks the migration.
 fn accept(findings: Findings) -> Result<Vec<String>, Error> {
     if findings.refusals.is_empty() { Ok(findings.warnings) } else { Err(refuse(findings.refusals)) }
 }

@@ -1,4 +1,4 @@
-//! The checks of a start, without starting. They may run beside the node itself: no port is bound, and no file is written.
+//! Runs the checks of startup without starting. The node may be running, because they bind no port and write no file.
 
 use std::io;
 use std::path::Path;
@@ -54,7 +54,7 @@ pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
     Ok(())
 }
 
-/// The checks of keystores, JAAS texts and the ways to other nodes.
+/// Checks the keystores, the JAAS configuration, and the settings for connections to other nodes.
 pub fn check_security(mut config: ServerConfig) -> Result<(), StartError> {
     match kept_security::apply(&ReadOnly, &mut config) {
         // The broker may run as another user.
@@ -75,7 +75,7 @@ pub fn check_security(mut config: ServerConfig) -> Result<(), StartError> {
     Ok(())
 }
 
-/// The machine's disk without changes and without locks.
+/// The machine's disk in read-only mode. It takes no locks.
 #[derive(Debug)]
 pub(super) struct ReadOnly;
 

@@ -6,7 +6,7 @@ use milena_net::listener::ListenerError;
 use milena_storage::LogDirError;
 use milena_storage::error::DiskError;
 
-/// Why a broker does not start. One clear line each.
+/// Why a broker does not start. Each message is one line.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A listener cannot be opened.
@@ -34,7 +34,7 @@ pub enum StartError {
     /// A disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// The operating system refused.
+    /// An operating system call failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// `meta.properties` belongs to another node.
@@ -42,9 +42,9 @@ pub enum StartError {
         "Stored node id {found} doesn't match previous node id {expected} in {dir}/meta.properties. If you moved your data, make sure your configured node id matches. A new node needs a new directory in log.dirs; keep this one, which may hold the last copies of records."
     )]
     NodeId {
-        /// In the file.
+        /// The id in `meta.properties`.
         found: i32,
-        /// Configured.
+        /// The configured id.
         expected: i32,
         /// The log dir.
         dir: String,
@@ -52,14 +52,14 @@ pub enum StartError {
     /// `meta.properties` belongs to another cluster.
     #[error("Invalid cluster.id in: {dir}/meta.properties. Expected {expected}, but read {found}")]
     ClusterId {
-        /// In the file.
+        /// The id in `meta.properties`.
         found: String,
-        /// Configured, or of the other log dirs.
+        /// The configured id, or the id in the other log dirs.
         expected: String,
         /// The log dir.
         dir: String,
     },
-    /// The metadata of an Apache Kafka lies where it cannot be adopted.
+    /// Apache Kafka's metadata log is in a directory from which it cannot be adopted.
     #[error(
         "{0} contains an Apache Kafka metadata log (__cluster_metadata-0); nothing was changed. To adopt it (migrate \
          from Kafka), set metadata.log.dir and the order of log.dirs as they were for Kafka. Otherwise set log.dirs \
@@ -74,27 +74,27 @@ pub enum StartError {
     Adoption {
         /// The metadata log dir.
         dir: String,
-        /// Why, with a remedy.
+        /// The reason, with a remedy.
         reason: milena_controller::adoption::Error,
     },
-    /// Dynamic configs have closed a listener of the file.
+    /// The dynamic configs remove or change a listener of the configuration file.
     #[error("{0}. {remedy}", remedy = milena_config::stored_listeners::REMEDY)]
     OtherListeners(String),
-    /// A move is unfinished, or the broker cannot join a Kafka.
+    /// A migration is unfinished, or the broker cannot join a Kafka cluster.
     #[error("{0}")]
     Moving(milena_controller::adoption::Error),
-    /// The metadata log lies in a log dir that is not the configured one: starting would make an empty cluster.
+    /// The metadata log is in another log dir than the configured one. Starting would create an empty cluster.
     #[error(
         "{found} contains this node's metadata log, but the configuration expects it in {expected} (the first of \
          log.dirs, or metadata.log.dir); nothing was changed. Check whether the order of log.dirs has changed"
     )]
     MetadataElsewhere {
-        /// The log dir that has it.
+        /// The log dir that has the metadata log.
         found: String,
-        /// The one that should.
+        /// The configured metadata log dir.
         expected: String,
     },
-    /// Partitions of a cluster whose metadata is gone: starting would make an empty cluster beside them.
+    /// The log dirs have partitions, but their metadata is missing. Starting would create an empty cluster beside them.
     #[error(
         "{dir} contains partitions (such as {example}) and a meta.properties, but no log dir contains the metadata \
          log that describes them; nothing was changed. Mount or restore the log dir with the metadata log. To start \
@@ -118,43 +118,31 @@ pub enum StartError {
     #[error(
         "{one} and {other} have the same directory.id in meta.properties: one is a copy of the other. Remove one from log.dirs"
     )]
-    DuplicateDirectoryId {
-        /// A log dir.
-        one: String,
-        /// Another.
-        other: String,
-    },
-    /// One partition lies in two log dirs.
+    DuplicateDirectoryId { one: String, other: String },
+    /// One partition exists in two log dirs.
     #[error(
         "{partition} exists in both {one} and {other}, and only one copy can be correct. Move the wrong copy out of \
          the log dirs"
     )]
-    DuplicatePartition {
-        partition: String,
-        /// A log dir.
-        one: String,
-        /// Another.
-        other: String,
-    },
-    /// A new controller of a dynamic quorum does not know how that begins.
+    DuplicatePartition { partition: String, one: String, other: String },
+    /// A new controller of a dynamic quorum is not formatted, so it does not know the initial voters.
     #[error(
         "controller.quorum.bootstrap.servers lists several controllers, but the metadata log dir is not formatted; \
          nothing was changed. Mount its disk, or first run \"milena storage format -t <cluster id> -c <this file>\" \
          with --initial-controllers, --standalone or --no-initial-controllers"
     )]
     Unformatted,
-    /// `milena storage format` wrote something else.
+    /// `initial.controllers` in `meta.properties` cannot be parsed.
     #[error("initial.controllers in {}/meta.properties cannot be read: {reason}", dir.display())]
     InitialControllers {
         /// The metadata log dir.
         dir: PathBuf,
-        /// What is wrong.
         reason: String,
     },
     /// ZooKeeper shows that this node must not start.
     #[error(transparent)]
     Meeting(#[from] milena_zookeeper::Error),
-    /// A new node of several cannot find the others. Each would begin a cluster of its own.
+    /// A new node of a cluster with several nodes cannot find the others. Each node would create its own cluster.
     #[error(
         "{source}. This new node needs ZooKeeper to find the other nodes, because {size_hint} implies a cluster of \
          several nodes. Do one of the following. (1) Start ZooKeeper, or run Milena's zookeeper-server-start.sh if \
@@ -163,31 +151,26 @@ pub enum StartError {
          add these lines to the configuration file of each node: {lines}"
     )]
     NoMeetingPoint {
-        /// Why ZooKeeper is of no use.
+        /// Why ZooKeeper cannot be used.
         source: milena_zookeeper::Error,
         /// The line of the file that implies other nodes.
         size_hint: String,
-        /// For this node's file.
+        /// The lines to add to this node's configuration file.
         lines: String,
     },
-    /// The roster may list this node, so it must not begin a cluster of its own.
+    /// The roster may list this node, so the node must not create its own cluster.
     #[error("this node began to form or join a cluster through ZooKeeper and cannot finish: {0}")]
     UnfinishedMeeting(milena_zookeeper::Error),
     /// The file with the result of the meeting cannot be read or written.
     #[error("cannot use {}: {source}", path.display())]
-    MeetingNote {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        source: std::io::Error,
-    },
+    MeetingNote { path: PathBuf, source: std::io::Error },
     /// The controller did not start.
     #[error("the controller cannot start: {0}")]
     Controller(#[from] milena_controller::StartError),
-    /// Other controllers do not talk to this node, or there are none.
+    /// The other controllers reject this node, or there are none.
     #[error("this node cannot take part in the metadata quorum: {0}")]
     Refused(String),
-    /// Another broker is alive under this one's id.
+    /// Another running broker has this node's id.
     #[error(
         "another broker with node.id={0} is running in this cluster. Stop it first, or give this broker a different \
          node.id"

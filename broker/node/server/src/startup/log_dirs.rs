@@ -1,7 +1,7 @@
-//! The log dirs at a start: all are opened and locked, then all are checked, and only then the new ones are formatted.
+//! Opens the log dirs at startup. All are locked first, then all are checked, and only then the new ones are formatted.
 //!
-//! What is refused is left as it was. The checks are those of `KafkaServer.getLogManager` and `MetaPropertiesEnsemble`;
-//! beyond them, a start that would make an empty cluster beside existing data is refused.
+//! A directory that fails a check is not changed. The checks are those of `KafkaServer.getLogManager` and
+//! `MetaPropertiesEnsemble`. In addition, startup fails if it would create an empty cluster beside existing data.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -21,21 +21,22 @@ use uuid::Uuid;
 use super::meeting::Meeting;
 use super::{StartError, adoption, quorum_id};
 
-/// In the metadata log dir of a node that has found partitions without metadata, until its broker has registered. The empty
-/// log that it creates meanwhile must not let its next start begin a new cluster.
+/// A marker file in the metadata log dir of a node that has found partitions without metadata. It exists until the
+/// broker has registered. Without it, the empty metadata log that the node creates meanwhile would let the next startup
+/// create a new cluster.
 pub(super) const METADATA_LOST_FILE: &str = "milena-metadata.lost";
 
-/// What a start finds on its disks.
+/// The directories and the identity that startup has found.
 pub(super) struct Opened {
     /// The log dirs with their ids.
     pub(super) dirs: Vec<FoundDir>,
-    /// The id of the cluster; a new node of several hears it from the others.
+    /// The id of the cluster. `None` for a new node that must learn it from the other nodes.
     pub(super) cluster_id: Option<String>,
-    /// Whether there are partitions and no metadata log: only the other nodes know what they are.
+    /// Whether the node has partitions but no metadata log. It must then get the metadata from the other nodes.
     pub(super) has_lost_metadata: bool,
     /// Set if the node finds the others through ZooKeeper.
     pub(super) meeting: Option<Meeting>,
-    /// The locked metadata log dir, if it is none of the log dirs.
+    /// The locked metadata log dir, if it is not one of the log dirs.
     pub(super) separate_metadata_dir: Option<LogDir>,
     /// `meta.properties` of the metadata log dir.
     pub(super) metadata_dir_meta: Option<MetaProperties>,
@@ -263,7 +264,8 @@ fn online(found: &[FoundDir]) -> impl Iterator<Item = &LogDir> {
     found.iter().filter_map(|found| found.dir.as_ref()).map(|(dir, _)| dir)
 }
 
-/// Checks the log dirs that exist as [`open`] does. A running broker may be moving partitions, so copies are not looked for.
+/// Checks the existing log dirs as [`open`] does. It does not look for duplicates, because a running broker may be
+/// moving partitions.
 pub(super) fn inspect(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result<(), StartError> {
     let mut dirs = Vec::new();
     let is_missing = |path: &Path| disk.metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound);
@@ -294,7 +296,8 @@ pub(super) fn inspect(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result
     Ok(())
 }
 
-/// Opens a log dir and lists its partitions, so that one unreadable file costs only this log dir, and not the start.
+/// Opens a log dir and lists its partitions, so that an unreadable file takes only this log dir offline, and does not
+/// fail the startup later.
 fn open_readable(disk: &Arc<dyn Disk>, descriptors: Arc<Descriptors>, path: &Path) -> Result<LogDir, LogDirError> {
     let dir = LogDir::open(Arc::clone(disk), descriptors, path)?;
     dir.partitions()?;
@@ -316,8 +319,9 @@ fn take_generated_id(config: &mut ServerConfig, dirs: &[LogDir]) {
     }
 }
 
-/// Three new nodes that find each other by `controller.quorum.bootstrap.servers` would each begin a cluster of its own.
-/// So would a controller without partitions whose metadata disk is not mounted, and that with the id of the running cluster.
+/// Refuses an unformatted controller if `controller.quorum.bootstrap.servers` lists several controllers. Each such node
+/// would create its own cluster. So would a controller without partitions whose metadata disk is not mounted, and it
+/// would even use the id of the running cluster.
 fn check_quorum(
     config: &ServerConfig,
     disk: &dyn Disk,
@@ -334,14 +338,15 @@ fn check_quorum(
     Ok(())
 }
 
-/// A disk that fails or a damaged file concern one log dir. Without the one of the metadata log no broker starts, and a lock
-/// that another process holds means that two were started.
+/// Whether the node can start without this log dir. A failed disk or a corrupt file affects only one log dir. But the
+/// node needs its metadata log dir, and a lock that another process holds means that two brokers were started.
 fn may_go_offline(config: &ServerConfig, path: &Path, error: &LogDirError) -> bool {
     let is_needed = config.log_dirs.len() == 1 || *path == config.metadata_log_dir;
     !is_needed && !matches!(error, LogDirError::Locked(_))
 }
 
-/// Metadata of an Apache Kafka, ours in the wrong place, or partitions without any. Returns whether these are found, on a node that can ask others.
+/// Refuses Apache Kafka's metadata, Milena's metadata in the wrong log dir, and partitions without metadata. The last
+/// case is allowed on a node that can get the metadata from other nodes, and returns true.
 fn check_metadata_location(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Result<bool, StartError> {
     if config.joins_kafka() {
         // Kafka's controllers have the metadata.
@@ -415,15 +420,15 @@ fn check_partitions_without_metadata(
     Ok(has_lost_metadata)
 }
 
-/// Whether a log dir belongs to the cluster whose metadata log lies in `metadata_dir`. If that is outside of all log dirs, [`check_identity`]
-/// finds out.
+/// Whether a log dir belongs to the cluster whose metadata log is in `metadata_dir`. If that is not one of the log
+/// dirs, this returns true, and [`check_identity`] compares the ids.
 fn is_of_the_same_cluster(dir: &LogDir, metadata_dir: &Path, dirs: &[LogDir]) -> bool {
     let cluster_id = |dir: &LogDir| dir.meta_properties().and_then(|meta| meta.cluster_id.clone());
     let metadata_dir = dirs.iter().find(|dir| dir.path() == metadata_dir);
     metadata_dir.is_none_or(|metadata_dir| cluster_id(metadata_dir) == cluster_id(dir))
 }
 
-/// Refuses copies of a log dir.
+/// Refuses two log dirs with the same directory id.
 fn check_directory_ids(dirs: &[LogDir]) -> Result<(), StartError> {
     let mut ids: BTreeMap<Uuid, String> = BTreeMap::new();
     for dir in dirs {
@@ -437,7 +442,8 @@ fn check_directory_ids(dirs: &[LogDir]) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Refuses copies of a log dir or of a partition, as Kafka does. A start of Milena lets the metadata choose between the latter.
+/// Refuses duplicates of a log dir or of a partition, as Kafka does. Milena's own startup lets the metadata choose
+/// between duplicate partitions.
 pub(super) fn check_copies(dirs: &[LogDir]) -> Result<(), StartError> {
     check_directory_ids(dirs)?;
     let mut partitions: BTreeMap<(TopicPartition, Uuid), String> = BTreeMap::new();
@@ -454,7 +460,7 @@ pub(super) fn check_copies(dirs: &[LogDir]) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Whose the log dirs are. Returns the cluster's id if it is configured or known.
+/// Checks the node id and the cluster id of each directory. Returns the cluster id if it is configured or stored.
 pub(super) fn check_identity<'a>(
     config: &ServerConfig,
     dirs: impl IntoIterator<Item = &'a LogDir>,
@@ -462,7 +468,8 @@ pub(super) fn check_identity<'a>(
     check_metas(config, dirs.into_iter().filter_map(|dir| Some((dir.path(), dir.meta_properties()?.clone()))))
 }
 
-/// The same for directories that are not locked yet. One that cannot be read is left to [`open`].
+/// Like [`check_identity`], for directories that are not locked yet. It skips an unreadable directory, which [`open`]
+/// handles later.
 pub(super) fn check_identity_of(config: &ServerConfig, disk: &dyn Disk) -> Result<Option<String>, StartError> {
     let read = |dir: &Path| MetaProperties::decode(&disk.read(&dir.join("meta.properties")).ok()?).ok();
     let dirs = config.log_dirs.iter().chain([&config.metadata_log_dir]);
@@ -490,7 +497,8 @@ fn check_metas<'a>(
     Ok(cluster_id)
 }
 
-/// Writes what `meta.properties` lacks, and what `adjust` changes. Returns the directory's id before that.
+/// Completes `meta.properties`, applies `adjust`, and writes the file if it has changed. Returns the directory id from
+/// before `adjust`.
 fn format(
     dir: &mut LogDir,
     config: &ServerConfig,
@@ -517,7 +525,7 @@ fn format(
     Ok(id)
 }
 
-/// A random id that Kafka would choose, too: never one of the reserved ones, and no leading dash in its text.
+/// Returns a random id that Kafka could also choose: it is not reserved, and its text does not begin with a dash.
 pub(super) fn random_uuid() -> Uuid {
     loop {
         let id = uuid::Builder::from_random_bytes(rand::random()).into_uuid();

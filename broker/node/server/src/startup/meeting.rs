@@ -1,4 +1,5 @@
-//! The start of a node whose file names ZooKeeper and no controllers (docs/zookeeper.md).
+//! Starts a node whose configuration names ZooKeeper and no controllers (docs/zookeeper.md). Such nodes *meet*: they
+//! find each other through a roster, a list of nodes in ZooKeeper.
 //!
 //! A new node takes four durable steps: it writes its [`Note`], formats its log dirs, enters the roster in ZooKeeper, and copies the roster
 //! into the note. Only then does its controller start. A node that is killed in between repeats the steps with the same directory id,
@@ -31,7 +32,7 @@ pub(super) use presence::Presence;
 const LOG: &str = "kafka.zookeeper.ZooKeeperClient";
 /// ZooKeeper ends a session up to one `tickTime` after its timeout. That is 2 or 3 seconds.
 const EXPIRY_DELAY: Duration = Duration::from_secs(4);
-/// How long the node of a single broker waits for a loopback port that refuses. A `zookeeper-server-start.sh` may have
+/// How long a single broker waits for a loopback port that refuses connections. `zookeeper-server-start.sh` may have
 /// been started in the background a moment ago.
 const CONNECTION_REFUSED_GRACE: Duration = Duration::from_millis(500);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
@@ -58,7 +59,7 @@ impl Meeting {
         let has_log = disk.exists(&config.metadata_log_dir.join(METADATA_DIRECTORY))?;
         let zookeeper = config.quorum.zookeeper.as_ref();
         if is_formatted || has_log {
-            // A node may have left a meeting unfinished and begun with another configuration.
+            // A node may have left a meeting unfinished, and then started with another configuration.
             let note = file.read()?.filter(|note| note.roster.is_some() || (zookeeper.is_some() && !has_log));
             if note.is_none() && zookeeper.is_some() {
                 tracing::warn!(
@@ -127,7 +128,7 @@ impl Meeting {
         };
 
         if let (None, Some(zookeeper)) = (&note.roster, &config.quorum.zookeeper) {
-            // The others may hear of the port before this node hears that it is entered.
+            // Store the port first: the other nodes may read it from the roster before this node gets the response.
             file.write(&note)?;
             let newcomer =
                 Newcomer { member: me.clone(), cluster_id, random_cluster_id: kafka_uuid::encode(random_uuid()) };
@@ -148,7 +149,7 @@ impl Meeting {
     }
 }
 
-/// Logs what a startup would warn of. It changes nothing.
+/// Logs the warnings that startup would log. It changes nothing.
 pub(super) fn check(config: &ServerConfig, disk: &Arc<dyn Disk>) {
     // Only the broker's user may be able to read the note.
     if let Ok(Some(note)) = NoteFile::new(Arc::clone(disk), &config.metadata_log_dir).read() {
@@ -211,7 +212,8 @@ async fn enter(
     }
 }
 
-/// For tools with `--zookeeper`, which mostly have no credentials.
+/// The advertised addresses, for tools with `--zookeeper`. Plaintext listeners come first, because these tools mostly
+/// have no credentials.
 fn client_addresses(config: &ServerConfig, bound: &[BoundListener]) -> Vec<Address> {
     let mut listeners: Vec<_> = config.listeners.iter().zip(bound).collect();
     listeners.sort_by_key(|(listener, _)| listener.protocol != SecurityProtocol::Plaintext);

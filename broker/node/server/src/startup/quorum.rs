@@ -13,7 +13,7 @@ use milena_storage::log_dir::MetaProperties;
 use super::StartError;
 use super::registration::host_name;
 
-/// Where `controller.quorum.voters` says that this controller listens.
+/// This controller's endpoint according to `controller.quorum.voters`.
 pub(super) fn configured(config: &ServerConfig) -> Endpoints {
     let me = config.quorum.voters.iter().find(|voter| voter.node_id == config.node_id);
     let (Some(listener), Some(me)) = (config.controller_listeners.first(), me) else { return Endpoints::default() };
@@ -63,8 +63,9 @@ fn voter(controller: InitialController, listener: &str) -> (NodeId, Endpoints) {
     (NodeId { id: node_id, directory_id }, Endpoints(vec![Endpoint { name: listener.to_owned(), host, port }]))
 }
 
-/// Where others reach a controller listener. One without an advertised address is on this host; a lone node says of it what its own
-/// `controller.quorum.bootstrap.servers` says, or `localhost`, as Kafka does.
+/// The endpoint at which other nodes reach a controller listener. A listener without an advertised address uses this
+/// machine's name. On a single node, it uses the host in `controller.quorum.bootstrap.servers`, or else `localhost`, as
+/// Kafka does.
 fn endpoint(listener: &Listener, config: &ServerConfig) -> Endpoint {
     let (host, port) = match &listener.advertised {
         Advertised::Endpoint(endpoint) => (endpoint.host.clone(), endpoint.port),

@@ -1,7 +1,8 @@
 //! A node's id in the quorum is the `directory.id` of the directory with its metadata log.
 //!
-//! Up to 0.7.0, a node with a separate `metadata.log.dir` took the id of its first log dir, unless it was formatted for changeable
-//! voters. The quorum knows such a node by that id, so its metadata log dir gets that id too. A key tells the two kinds apart.
+//! Up to 0.7.0, a node with a separate `metadata.log.dir` took the id of its first log dir, unless it was formatted for
+//! a dynamic quorum. The quorum knows such a node by that id, so its metadata log dir gets that id too. [`KEY`]
+//! distinguishes the two cases.
 
 use std::io;
 

@@ -23,12 +23,13 @@ use crate::registry_topic;
 use crate::replaced_metadata;
 use crate::server::BoundListener;
 
-/// Before the controller is asked again whether the session of this broker's last process is over.
+/// Pause between registrations while the session of this broker's previous process has not expired.
 const DUPLICATE_RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// How long a controller that has stopped may take to say why.
+/// How long to wait for a stopped controller to report its failure.
 const FAILURE_WAIT: Duration = Duration::from_secs(1);
 
-/// Waits for something that other controllers have to do first, unless they refuse this node for too long.
+/// Waits for a `step` that depends on other controllers. Fails if they refuse this node for too long, or if its disk is
+/// an older copy.
 pub(super) async fn unless_refused<T>(controller: &Controller, step: impl Future<Output = T>) -> Result<T, StartError> {
     tokio::select! {
         biased;
@@ -50,7 +51,8 @@ pub(super) async fn unless_contradicted(
     }
 }
 
-/// Stops a controller that was contradicted, and sets its log in `dir` aside: the next one receives the leader's.
+/// Stops a controller whose metadata conflicts with the active controller's, and quarantines its log in `dir`. The next
+/// controller then receives the leader's log.
 pub(super) async fn quarantine_own_metadata(
     controller: &Controller,
     disk: &dyn Disk,
@@ -72,7 +74,8 @@ pub(super) async fn quarantine_own_metadata(
     Ok(())
 }
 
-/// Registers this broker, which stays fenced: it leads nothing before its logs are open. Returns its epoch.
+/// Registers this broker, and returns its broker epoch. The broker stays fenced, so it leads no partition before its
+/// logs are open.
 ///
 /// `previous_broker_epoch` is the epoch of the last run if it ended cleanly. Without it the controller assumes a crash, and
 /// this broker's replicas are no longer in sync or eligible to lead.
@@ -95,7 +98,7 @@ pub(super) async fn register(
         match submitted {
             Ok(submitted) => match ResponseError::try_from_code(submitted.response.error_code) {
                 None => return Ok(submitted.response.broker_epoch),
-                // As in Kafka: it may be this broker before its restart, until its session is over.
+                // As in Kafka, the duplicate may be this broker's previous process, until its session expires.
                 Some(ResponseError::DuplicateBrokerRegistration) => {
                     if !is_duplicate {
                         lifecycle::waits_for_session(config.node_id);
@@ -105,7 +108,7 @@ pub(super) async fn register(
                 }
                 Some(error) => return Err(StartError::Registration(error.to_string())),
             },
-            // The controller takes this start of the broker for the same one, however often it registers.
+            // A retry is safe: the request has the same incarnation id, so the controller recognises this process.
             Err(SubmitError::NotController { .. } | SubmitError::OutcomeUnknown) if Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
@@ -174,7 +177,8 @@ async fn registration_error(controller: &Controller, error: SubmitError) -> Star
     }
 }
 
-/// Reports the state of the logs, lifts the fence, and waits until this broker leads what that gives it.
+/// Reports the state of the logs, asks to be unfenced, and waits until this broker has applied the resulting leadership
+/// changes.
 pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
     // If this node's metadata log has failed, report that failure instead of the error that it causes.
     let failed = |what: &str| {
@@ -195,13 +199,13 @@ pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
             Ok(response) if response.error_code == ResponseError::StaleBrokerEpoch.code() => {
                 return Err(StartError::DuplicateBroker(node.id));
             }
-            // This broker has the metadata that it lacked by now.
+            // Retry: `submit` has waited for the metadata that this broker lacked.
             Ok(response) if response.error_code == 0 && !response.is_caught_up => {}
             Ok(response) if response.error_code != 0 => {
                 return Err(failed(milena_protocol::errors::name(response.error_code)));
             }
             Ok(_) => {
-                // Before the first client comes. If it fails, it is tried again later.
+                // Report before the first client connects. A failed report is retried later.
                 reports::report_new_leaders(node, &Scope::ALL).await;
                 return Ok(());
             }
@@ -216,7 +220,7 @@ pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
     }
 }
 
-/// The host and the port of a listener as other nodes are told them.
+/// The advertised host and port of a listener.
 pub(super) fn advertised(listener: &milena_config::Listener, bound: &BoundListener) -> (String, u16) {
     let (host, port) = match &listener.advertised {
         Advertised::AsReached => (host_name(), 0),

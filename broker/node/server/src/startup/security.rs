@@ -1,4 +1,5 @@
-//! The security of the cluster's own traffic: how this node connects to others, and whom its controller lets in.
+//! The security of the traffic between nodes: how this node connects to other nodes, and which peers its controller
+//! admits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +42,8 @@ pub(super) fn warn_of_own_certificates(config: &ServerConfig) {
     }
 }
 
-/// Names the certificates that a node with the same truststore refuses. Others may have another one, so the start goes on.
+/// Returns a warning for each certificate that a node with the same truststore would reject. Other nodes may have
+/// another truststore, so startup continues.
 pub(super) fn certificate_warnings(config: &ServerConfig) -> Vec<String> {
     let advertised = |listener: &Listener| match &listener.advertised {
         Advertised::Endpoint(endpoint) => Some(endpoint.host.clone()),
@@ -75,7 +77,7 @@ pub(super) fn to_brokers(config: &ServerConfig) -> Result<Connector, StartError>
     }
 }
 
-/// Refuses a broker of several that could never replicate.
+/// Refuses a broker whose security settings would prevent replication with the other brokers.
 pub(super) fn check_reaches_brokers(config: &ServerConfig, sasl: &Sasl) -> Result<(), StartError> {
     let listener = &config.inter_broker_listener_name;
     if sasl.server(listener).is_some() {
@@ -84,7 +86,8 @@ pub(super) fn check_reaches_brokers(config: &ServerConfig, sasl: &Sasl) -> Resul
     Ok(config.tls.check_trusts_itself(listener)?)
 }
 
-/// Gives the controller its listeners and its way to the others. Returns where Kafka's clients of these listeners arrive.
+/// Configures the controller's listeners, and its connections to other controllers. Returns the listeners through which
+/// the controller hands over the connections of Kafka clients.
 pub(super) fn of_controller(
     controller: &mut ControllerConfig,
     config: &ServerConfig,

@@ -1,4 +1,4 @@
-//! A node that does not run, and whose metadata log `milena storage recover` replaces.
+//! A stopped node whose metadata log `milena storage recover` replaces.
 
 use std::error::Error;
 use std::io;
@@ -16,9 +16,9 @@ use milena_storage::{Descriptors, LogDir};
 use super::{StartError, adoption, describe_quorum, log_dirs, security};
 use crate::replaced_metadata;
 
-/// The node cannot start while this exists.
+/// A stopped node with locked directories. The node cannot start while this value exists.
 pub struct StoppedNode {
-    /// As a start would describe it.
+    /// The controller's configuration, as startup would build it.
     pub controller: ControllerConfig,
     disk: Arc<dyn Disk>,
     _locks: (Directories, Option<LogDir>),
@@ -42,9 +42,10 @@ impl StoppedNode {
         Ok(Recovery::open(self.controller.clone(), Arc::clone(&self.disk))?)
     }
 
-    /// Sets the metadata log aside, so that the next start takes that of the running controllers. Returns where it is now.
+    /// Quarantines the metadata log, so that the next startup fetches the log of the running controllers. Returns the
+    /// new path of the old log.
     pub fn join(&self) -> Result<PathBuf, Box<dyn Error>> {
-        // A damaged log is a reason to join, too.
+        // A corrupt log is also a reason to join, so an error is ignored.
         self.note_replacement(&self.metadata_log().map_or_else(|_| MetadataImage::empty(), |log| log.image().clone()))?;
         Ok(quarantine_metadata(&*self.disk, &self.controller.dir)?)
     }
@@ -55,7 +56,7 @@ impl StoppedNode {
         Ok(log.found(image)?)
     }
 
-    /// Tells the node's broker, if it has one, that its metadata may be older than the logs of the cluster from now on.
+    /// Records for the node's broker, if it has one, that its new metadata may be older than the cluster's logs.
     fn note_replacement(&self, known: &MetadataImage) -> io::Result<()> {
         let has_broker = self.controller.incarnation_id.is_some();
         if has_broker { replaced_metadata::note(&*self.disk, &self.controller.dir, known) } else { Ok(()) }

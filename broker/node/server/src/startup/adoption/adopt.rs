@@ -46,7 +46,7 @@ pub(in crate::startup) async fn adopt(
             "This broker has joined an Apache Kafka cluster, but adoption.join is no longer set. It serves nothing until \
              all nodes run Milena. If Kafka's controllers should keep running, set adoption.join=true and restart it"
         );
-        // Its copy of Kafka's log is outdated, and so are the keystores that it names.
+        // This broker's copy of Kafka's metadata log is outdated, and so are the keystores that the copy names.
         own = None;
         kept_security::apply_joined(&**disk, &mut config)?;
     } else if source == Source::Kraft {
@@ -57,7 +57,7 @@ pub(in crate::startup) async fn adopt(
             .ok();
         let is_dynamic = config.quorum.voters.is_empty() || own.as_ref().is_some_and(|(copy, _)| copy.is_dynamic);
         if is_dynamic && config.process_roles.controller {
-            // The node never begins a quorum alone.
+            // With this key, the node never creates a new quorum alone.
             dirs.metas[0].other.insert(INITIAL_CONTROLLERS.to_owned(), String::new());
         }
     } else {
@@ -91,7 +91,7 @@ pub(in crate::startup) async fn adopt(
 
     let mut controller = match own.as_mut().filter(|_| source == Source::ZooKeeper) {
         Some((copy, _)) => {
-            // The roster lists disks, so their ids must be durable first.
+            // The roster lists directory ids, so they must be durable first.
             dirs.take_from_kafka()?;
             let meeting = Meeting::find(&mut config, disk, false).await?.ok_or("ZooKeeper has stopped responding")?;
             let directory_id = dirs.controller(&config)?.directory_id;
@@ -140,9 +140,9 @@ struct Adoption {
 }
 
 impl Adoption {
-    /// The image of ZooKeeper as it is now. Kafka may have run on other nodes while this one waited for them.
+    /// Builds an image from the current znodes. Kafka may have run on other nodes while this node waited for them.
     fn read_znodes_again(&self, facts: &BTreeMap<i32, Facts>) -> Result<MetadataImage, Error> {
-        // This thread belongs to the runtime of the agreement.
+        // Use another thread, because this one already runs the runtime of the agreement.
         let read = || self.runtime.block_on(survey::znodes_of_stopped(&self.config, &self.dirs));
         let cluster = std::thread::scope(|scope| scope.spawn(read).join()).map_err(|_| "a thread has panicked")??;
 
@@ -234,7 +234,8 @@ impl Party for Adoption {
     }
 }
 
-/// The last step of an adoption, which a start repeats: Kafka's log moves out of the way, and the mark goes.
+/// The last step of an adoption, which startup repeats if necessary. It moves Kafka's metadata log into Milena's
+/// directory, and removes the marker files.
 pub(in crate::startup) fn finish_cleanup(config: &ServerConfig, disk: &dyn Disk) -> io::Result<()> {
     let (metadata_dir, ours) = (&config.metadata_log_dir, config.metadata_log_dir.join(METADATA_DIRECTORY));
     if !disk.exists(&metadata_dir.join(ADOPTING))? || !disk.exists(&ours)? {
@@ -245,7 +246,7 @@ pub(in crate::startup) fn finish_cleanup(config: &ServerConfig, disk: &dyn Disk)
         if !disk.exists(&metadata_dir.join(name))? {
             continue;
         }
-        // After a power cut it may have both names.
+        // After a power failure, the file may exist under both the old and the new name.
         let numbered = (1_u32..).map(|number| ours.join(format!("{name}.{number}")));
         let free = [ours.join(name)].into_iter().chain(numbered).find(|path| disk.metadata(path).is_err());
         disk.rename(&metadata_dir.join(name), &free.ok_or(io::ErrorKind::AlreadyExists)?)?;

@@ -17,13 +17,14 @@ use milena_protocol::errors;
 use crate::startup::security;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The `config_source` of a value that nobody has set.
+/// The `config_source` of a default value.
 const DEFAULT: i8 = 5;
-/// Each broker has its own values.
+/// The keys that differ from broker to broker, and are not compared.
 const PER_NODE_KEYS: &str = "node.id broker.id broker.rack process.roles listeners advertised.listeners log.dir log.dirs \
                            metadata.log.dir cordoned.log.dirs";
 
-/// A line for each key that has another value here, or a line that says why the values cannot be compared.
+/// Returns a line for each key whose value differs from Kafka's, or one line that explains why the values cannot be
+/// compared.
 pub(super) async fn from_kafka(config: &ServerConfig, image: &MetadataImage) -> Vec<String> {
     let of_kafka = || image.brokers.alive().filter(|broker| image.runs_kafka(broker.id));
     let Some(broker) = of_kafka().find(|broker| broker.id == config.node_id).or_else(|| of_kafka().next()) else {

@@ -1,4 +1,4 @@
-//! The locked directories of a moving node, and their guards.
+//! The locked directories of a migrating node, and their guards.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
@@ -20,7 +20,7 @@ use crate::kafka_guard::{self, RELEASED};
 use crate::startup::log_dirs::{check_copies, check_identity, random_uuid};
 use crate::startup::{describe_quorum, quorum_id};
 
-/// `meta.properties` of a directory that need not be locked; `None` if it is missing or damaged.
+/// Reads `meta.properties` without locking the directory. `None` if the file is missing or corrupt.
 pub(super) fn read_meta(disk: &dyn Disk, dir: &Path) -> Option<MetaProperties> {
     MetaProperties::decode(&disk.read(&dir.join("meta.properties")).ok()?).ok()
 }
@@ -151,7 +151,7 @@ impl Dirs {
         self.metas.iter().find_map(|meta| meta.cluster_id.clone())
     }
 
-    /// Describes the controller as a start would.
+    /// Builds the controller's configuration as startup would.
     pub(super) fn controller(&self, config: &ServerConfig) -> Result<ControllerConfig, Error> {
         let index = usize::from(quorum_id::is_of_first_log_dir(config, &*self.disk, Some(&self.metas[0]))?);
         let directory_id = self.metas.get(index).and_then(|meta| meta.directory_id).unwrap_or_else(random_uuid);
@@ -166,7 +166,8 @@ impl Dirs {
         (0..self.all.len()).try_for_each(|index| self.write(index, true))
     }
 
-    /// Guards directories that Kafka may have used. An earlier release has left its notes in them.
+    /// Guards directories that Kafka may have used. An earlier release to Kafka may have left Milena's state files in
+    /// them.
     pub(super) fn take_from_kafka(&mut self) -> Result<(), Error> {
         if !self.all.iter().any(|dir| dir.meta_properties().is_some_and(|meta| meta.is_guarded)) {
             self.remove_notes()?;
@@ -174,7 +175,8 @@ impl Dirs {
         self.guard()
     }
 
-    /// Removes what Milena has noted about the logs, because Kafka does not keep it up to date. Quarantined records stay.
+    /// Removes Milena's state files about the logs, because Kafka does not keep them up to date. Quarantined records
+    /// stay.
     pub(super) fn remove_notes(&self) -> Result<(), Error> {
         for dir in self.log_dirs() {
             for partition in dir.partitions()? {
@@ -188,7 +190,7 @@ impl Dirs {
         self.remove(&NOTES)
     }
 
-    /// Lifts every guard. A guarded log dir alone would only be offline for Kafka, so the metadata log dir comes last.
+    /// Removes every guard. Kafka would only treat a guarded log dir as offline, so the metadata log dir comes last.
     pub(super) fn remove_guards(&mut self) -> Result<(), Error> {
         (0..self.all.len()).rev().try_for_each(|index| self.write(index, false))
     }
@@ -196,7 +198,7 @@ impl Dirs {
     fn write(&mut self, index: usize, is_guarded: bool) -> Result<(), Error> {
         let (dir, meta) = (&mut self.all[index], MetaProperties { is_guarded, ..self.metas[index].clone() });
         if dir.meta_properties() == Some(&meta) {
-            // The process that wrote it may have ended before this sync.
+            // The process that wrote the file may have exited before it synced the directory.
             return Ok(self.disk.sync_dir(dir.path())?);
         }
         Ok(dir.write_meta_properties(meta)?)

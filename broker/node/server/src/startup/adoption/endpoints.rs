@@ -1,4 +1,4 @@
-//! The addresses that a broker registers when it takes the place of a Kafka.
+//! The addresses that a broker registers when it replaces a Kafka broker.
 
 use std::net::IpAddr;
 
@@ -37,7 +37,8 @@ fn canonical_name(
 
 /// Compares the addresses that this broker would register with those that a Kafka has registered under its id.
 ///
-/// An address that the file states gets only a warning once that Kafka has stopped: a restarted Kafka would register it too.
+/// If that Kafka broker has stopped, an address from the configuration file causes only a warning, because a restarted
+/// Kafka would register it too.
 pub(super) fn compare(config: &ServerConfig, image: &MetadataImage, is_kafka_running: bool) -> Findings {
     let mut findings = Findings::default();
     let Some(broker) = image.brokers.get(config.node_id) else { return findings };

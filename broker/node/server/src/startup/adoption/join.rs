@@ -1,4 +1,4 @@
-//! A broker joins a running Apache Kafka (docs/joining.md). `leave` has the way back.
+//! Joins a broker to a running Apache Kafka cluster (docs/joining.md). `leave` has the rollback.
 //!
 //! Its directories keep Kafka's layout, and get the guard. The metadata log dir has the empty file `milena-joined`, and Kafka's
 //! `__cluster_metadata-0`, which is empty or outdated. That directory starts the adoption once `adoption.join` is removed.
@@ -27,7 +27,7 @@ use crate::startup::check::ReadOnly;
 use crate::startup::log_dirs::check_identity_of;
 use crate::startup::{self, describe_quorum};
 
-/// In the metadata log dir. It counts only beside the guard.
+/// The marker file in the metadata log dir. It is valid only together with the guard.
 pub(super) const JOINED: &str = "milena-joined";
 
 /// Whether Milena has run on these directories as a joined broker, and has neither released nor adopted them since.
@@ -38,7 +38,8 @@ pub(in crate::startup) fn has_joined(config: &ServerConfig, disk: &dyn Disk) -> 
         && !disk.exists(&metadata_dir.join(METADATA_DIRECTORY))?)
 }
 
-/// Checks what needs no controller. Before the first start, it puts the keystores in force that Kafka's broker has used.
+/// Runs the checks that need no controller. Before the first startup, it also applies the keystores that the Kafka
+/// broker has used.
 pub(in crate::startup) fn prepare(config: &mut ServerConfig, disk: &dyn Disk) -> Result<(), Error> {
     let refusals = check_config(config, disk)?;
     if !refusals.is_empty() {
@@ -105,7 +106,8 @@ async fn observe(
     let mut controller_config = describe_quorum(config, cluster_id, Uuid::nil(), None, disk)?;
     startup::security::of_controller(&mut controller_config, config, sasl)?;
     if let Some(sasl) = &mut controller_config.connector.sasl {
-        // Milena's controllers would take a handshake for the greeting of one of their nodes, and not say who they are.
+        // Milena's controllers would mistake a handshake for the greeting of one of their own nodes, and would not
+        // identify themselves.
         sasl.opening = Opening::ApiVersions;
     }
 
@@ -114,7 +116,7 @@ async fn observe(
     Ok(controller)
 }
 
-/// Whether the directories are formatted, and so may be those of a Kafka.
+/// Whether the directories are formatted, and may therefore belong to Kafka.
 fn is_formatted(config: &ServerConfig, disk: &dyn Disk) -> bool {
     let mut dirs = config.log_dirs.iter().chain([&config.metadata_log_dir]);
     dirs.any(|dir| read_meta(disk, dir).is_some_and(|meta| meta.cluster_id.is_some()))
@@ -126,7 +128,7 @@ pub(in crate::startup) async fn enter(
     sasl: &Sasl,
     disk: &Arc<dyn Disk>,
 ) -> Result<Controller, Error> {
-    // Later starts find missing logs and log dirs as any start does, also if the disk with the mark is lost.
+    // Later startups detect missing logs and log dirs in the usual way, even if the disk with the marker file is lost.
     let is_first = !has_joined(config, &**disk)?;
     let is_guarded = config.log_dirs.iter().any(|dir| read_meta(&**disk, dir).is_some_and(|meta| meta.is_guarded));
     let is_kafkas = is_first && !is_guarded && is_formatted(config, &**disk);
@@ -162,7 +164,8 @@ enum Occasion {
 }
 
 fn check(config: &ServerConfig, dirs: Option<&Dirs>, image: &MetadataImage, occasion: Occasion) -> Findings {
-    // If Milena has run last under this id, missing logs are a loss that any start handles, and no sign of a wrong `log.dirs`.
+    // If Milena was the last to run under this id, missing logs are a loss that every startup handles. They do not
+    // indicate a wrong `log.dirs`.
     let dirs = dirs.filter(|_| image.brokers.get(config.node_id).is_none() || image.runs_kafka(config.node_id));
     let mut findings = match dirs {
         Some(dirs) => check_node(config, dirs, image),
@@ -172,7 +175,7 @@ fn check(config: &ServerConfig, dirs: Option<&Dirs>, image: &MetadataImage, occa
         },
     };
     if image.runs_kafka(config.node_id) {
-        // At a start, an active registration is that of a killed Kafka.
+        // At startup, an active registration belongs to a Kafka broker that was killed.
         let is_kafka_running = occasion == Occasion::DryRun && image.brokers.is_active(config.node_id);
         findings.extend(endpoints::compare(config, image, is_kafka_running));
     }
@@ -181,7 +184,8 @@ fn check(config: &ServerConfig, dirs: Option<&Dirs>, image: &MetadataImage, occa
     findings
 }
 
-/// Whether a replica that Kafka holds for eligible has no log. Only a registration as after a crash removes it from the ELR.
+/// Whether this broker is an eligible leader replica (ELR) of a partition whose log it lacks. Only a registration as
+/// after a crash removes it from the ELR.
 pub(in crate::startup) fn lacks_eligible_log(image: &MetadataImage, id: i32, directories: &Directories) -> bool {
     let found = (0..directories.len()).flat_map(|log_dir| directories.partitions(log_dir));
     let logs: BTreeSet<_> =
@@ -206,7 +210,7 @@ pub(super) async fn current_image(
     Ok(observe(config, &sasl, disk, purpose).await?.image())
 }
 
-/// Runs the checks of a start, and says how this broker would differ from Kafka's. It writes nothing.
+/// Runs the checks of startup, and reports how this broker would differ from Kafka's. It writes nothing.
 pub(super) async fn dry_run(mut config: ServerConfig, now: i64) -> Result<DryRunResult, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     if config.joins_kafka() {

@@ -18,9 +18,9 @@ use crate::startup::quorum_id;
 /// Which checks a release makes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Checks {
-    /// It compares the log dirs with the metadata.
+    /// Compare the log dirs with the metadata.
     All,
-    /// It reads only this node's files. Only a joined broker can be released so.
+    /// Read only this node's files. Only a joined broker can be released in this way.
     Local,
 }
 
@@ -65,7 +65,7 @@ fn check_locally(dirs: &Dirs) -> Result<Findings, Error> {
     Ok(join::check_release_locally(dirs.log_dirs(), &doubted, INTEGRITY))
 }
 
-/// As [`release`], without a change. It works beside the running broker.
+/// Runs the checks of [`release`], and changes nothing. The broker may be running.
 pub(super) async fn dry_run(mut config: ServerConfig, dirs: &Dirs, checks: Checks) -> Result<DryRunResult, Error> {
     let report = vec!["This broker's log dirs. The other nodes keep running".to_owned()];
     Ok(DryRunResult { report, findings: check(&mut config, dirs, checks).await? })
@@ -88,7 +88,8 @@ pub(super) async fn release(
     for meta in &mut dirs.metas {
         meta.other.retain(|key, _| key != quorum_id::KEY && key != INITIAL_CONTROLLERS);
     }
-    // The files go last: with the guard and without them, the directories would pass for an unfinished adoption.
+    // Remove the marker files last. With the guard and without them, the directories would look like an unfinished
+    // adoption.
     dirs.remove_guards()?;
     dirs.remove_notes()?;
     dirs.remove(&[JOINED, JOINED_FILE])?;

@@ -1,4 +1,4 @@
-//! Hands the directories of a stopped node to Apache Kafka, with all that was written under Milena.
+//! Hands the directories of a stopped node to Apache Kafka, with all data that Milena has written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -29,12 +29,14 @@ const DIRECTORY_IDS: i16 = 17;
 /// The `metadata.version` from which Kafka's log can name the voters.
 const DYNAMIC_VOTERS: i16 = 21;
 
-/// The facts of a node: the id of its metadata log dir, where its controller listens, and after a crash where its logs end.
+/// The keys of a node's facts: the id of its metadata log dir, the endpoints of its controller, and after a crash its
+/// log end offsets.
 const DIRECTORY: &str = "directory";
 const ENDPOINTS: &str = "endpoints";
 const LOG_ENDS: &str = "log ends";
 
-/// Releases this node together with the others, which run the same at the same time. `say` gets the lines for the operator.
+/// Releases this node together with the other nodes, which run the same command at the same time. `say` prints lines
+/// for the operator.
 ///
 /// # Errors
 /// Why the node is not released. The command may be repeated.
@@ -99,7 +101,7 @@ pub async fn release(
     milena_replica::env::blocking(|| mover.agree(&mut party, &env))
 }
 
-/// Runs the checks of a release that need no other node. It works beside the running node.
+/// Runs the checks of a release that need no other node. This node may be running.
 pub async fn dry_run_release(mut config: ServerConfig, env: &Env, checks: Checks) -> Result<DryRunResult, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     let dirs = Dirs::lock(&mut config, &disk)?;
@@ -133,9 +135,10 @@ pub async fn dry_run_release(mut config: ServerConfig, env: &Env, checks: Checks
     Ok(DryRunResult { report, findings })
 }
 
-/// Whether only this node is released, while Kafka's controllers run. Once an adoption has marked its choice, all nodes are.
+/// Whether only this node is released, while Kafka's controllers keep running. Once an adoption has marked its choice,
+/// all nodes must be released.
 fn is_joined(config: &ServerConfig, dirs: &Dirs) -> Result<bool, Error> {
-    // The mark without the guard is left by a release that was interrupted.
+    // An interrupted release leaves the marker file without the guard.
     Ok((config.joins_kafka() || dirs.has(super::join::JOINED)?)
         && !dirs.has(METADATA_DIRECTORY)?
         && !dirs.has(ADOPTING)?
@@ -152,7 +155,8 @@ fn require_all(checks: Checks) -> Result<(), Blocker> {
     }
 }
 
-/// Describes the controller. A node that met the others in ZooKeeper has its address from there.
+/// Builds the controller's configuration. A node that found the others through ZooKeeper gets its controller's address
+/// from that meeting.
 async fn describe(config: &mut ServerConfig, dirs: &Dirs) -> Result<ControllerConfig, Error> {
     let controller = dirs.controller(config)?;
     let has_met = dirs.has(meeting::NOTE_FILE)? && super::source(config, &*dirs.disk)? != Some(Source::ZooKeeper);
@@ -166,7 +170,7 @@ async fn describe(config: &mut ServerConfig, dirs: &Dirs) -> Result<ControllerCo
     Ok(controller)
 }
 
-/// This node's metadata. Every broker that has run Milena must take part.
+/// Reads this node's metadata. Every broker that has run Milena must take part in the release.
 fn read(
     controller: &ControllerConfig,
     disk: &Arc<dyn Disk>,
@@ -291,10 +295,11 @@ impl Party for Release {
     }
 }
 
-/// Replaces Milena's metadata by Kafka's, and lifts the guards. It may be repeated while the metadata log dir is guarded.
+/// Replaces Milena's metadata with Kafka's, and removes the guards. It may be repeated while the metadata log dir is
+/// guarded.
 fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
     dirs.sync_metadata_dir()?;
-    // Kafka ends at a directory that is no partition, and at the bootstrap records of a later release.
+    // Kafka exits if it finds a directory that is not a partition, or the bootstrap records of a later release.
     dirs.remove(&[
         METADATA_DIRECTORY,
         QUARANTINE_DIRECTORY,
@@ -318,7 +323,7 @@ fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
             endpoints: endpoints.0.iter().map(|it| (it.name.clone(), it.host.clone(), it.port)).collect(),
         });
         let voters: Option<Vec<_>> = copy.is_dynamic.then(|| voters.collect());
-        // A Kafka that was gone at the adoption may have reached a higher epoch than Milena.
+        // A Kafka node that was absent during the adoption may have reached a higher epoch than Milena.
         let (name, bytes) = release::snapshot(image, copy.epoch.saturating_add(EPOCH_LEAP), voters.as_deref());
         dirs.disk.replace(&log.join(name), &bytes)?;
         prepare_metas(dirs, copy, image);
@@ -338,14 +343,14 @@ fn prepare_metas(dirs: &mut Dirs, copy: &MetadataCopy, image: &MetadataImage) {
     }
 }
 
-/// A broker that was joined has written to its log dirs before the unfinished adoption.
+/// Checks the log dirs of a formerly joined broker, which has written to them before the unfinished adoption.
 fn check_abandoned(config: &ServerConfig, dirs: &Dirs) -> Result<Findings, Error> {
     let has_joined = super::join::has_joined(config, &*dirs.disk)?;
     let marked = read_mark(&*dirs.disk, &dirs.path(ADOPTING))?.filter(|_| has_joined);
     Ok(marked.map(|choice| join::check_release(&choice.image, config.node_id, dirs.log_dirs())).unwrap_or_default())
 }
 
-/// Gives Kafka directories back that still have its metadata.
+/// Returns directories to Kafka that still have Kafka's metadata.
 fn abandon_adoption(dirs: &mut Dirs) -> Result<(), Error> {
     if !dirs.is_guarded() {
         return Ok(());

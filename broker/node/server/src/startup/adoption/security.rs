@@ -1,11 +1,11 @@
-//! Refuses a move if Kafka and Milena would apply the dynamic configs for listeners or TLS differently.
+//! Refuses a migration if Kafka and Milena would apply the dynamic configs for listeners or TLS differently.
 
 use milena_adoption::Blocker;
 use milena_config::{ServerConfig, is_about_tls, of_listener, stored_listeners};
 use milena_metadata::MetadataImage;
 use milena_metadata::kraft::TLS_KEYS_THAT_KAFKA_IGNORES;
 
-/// What forbids an adoption.
+/// Returns the problems that block an adoption.
 pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<Blocker> {
     let listeners = stored_listeners::opened(config, image).or_else(|| stored_listeners::closed(config, image));
     let mut refusals = Vec::from_iter(listeners.map(|reason| Blocker::new(reason, stored_listeners::REMEDY)));
@@ -22,7 +22,7 @@ pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<B
     refusals
 }
 
-/// What forbids a move in either direction.
+/// Returns the problems that block a migration in either direction.
 pub(super) fn of_both_moves(config: &ServerConfig, image: &MetadataImage) -> Vec<Blocker> {
     let own = image.configs.broker(config.node_id);
     let mut refusals = Vec::new();

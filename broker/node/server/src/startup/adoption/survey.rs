@@ -1,4 +1,4 @@
-//! Reads what a Kafka has left on this node or in ZooKeeper, and checks it. Changes nothing.
+//! Reads and checks the metadata that Kafka has left on this node or in ZooKeeper. This module changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,7 +26,7 @@ use crate::startup::check::ReadOnly;
 const EXPIRY_DELAY: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Reads this node's copy of KRaft's log. The inner error says why the copy does not count.
+/// Reads this node's copy of the KRaft log. The inner error explains why the copy cannot be used.
 pub(super) fn kraft(
     config: &ServerConfig,
     dirs: &Dirs,
@@ -74,7 +74,7 @@ pub(super) fn kraft(
     Ok(Ok((copy, image)))
 }
 
-/// Reads Kafka's znodes, and checks that they are those of these directories.
+/// Reads Kafka's znodes, and checks that they belong to the cluster of these directories.
 pub(super) async fn znodes(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCluster, Error> {
     let ensemble = config.quorum.zookeeper.as_ref().ok_or("zookeeper.connect is not set")?;
     if ensemble.needs_tls {
@@ -96,7 +96,8 @@ pub(super) async fn znodes(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCl
     Ok(cluster)
 }
 
-/// As [`znodes`], once no Kafka is registered. A killed one stays until its session ends.
+/// Like [`znodes`], but waits until no Kafka broker is registered. A killed broker stays registered until its session
+/// expires.
 pub(super) async fn znodes_of_stopped(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCluster, Error> {
     let session = config.quorum.zookeeper.as_ref().map(|ensemble| ensemble.session_timeout).unwrap_or_default();
     let (deadline, mut has_logged) = (Instant::now() + session + EXPIRY_DELAY, false);
@@ -118,14 +119,15 @@ pub(super) async fn znodes_of_stopped(config: &ServerConfig, dirs: &Dirs) -> Res
     }
 }
 
-/// Keeps a node without data from founding an empty cluster, if the others are to adopt a Kafka from ZooKeeper.
+/// Prevents a node without data from creating an empty cluster while the other nodes are about to adopt a
+/// ZooKeeper-based Kafka.
 pub(in crate::startup) async fn await_adoption_by_others(config: &ServerConfig, disk: &dyn Disk) -> io::Result<()> {
     let is_new = !disk.exists(&config.metadata_log_dir.join(METADATA_DIRECTORY))?;
     let Some(ensemble) = config.quorum.zookeeper.as_ref().filter(|_| is_new && has_consent(config)) else {
         return Ok(());
     };
     let (connect, timeout) = (&ensemble.connect, ensemble.connection_timeout);
-    // The meeting reports a ZooKeeper that does not answer.
+    // If ZooKeeper does not respond, the meeting reports that later.
     while let Ok(cluster) = milena_zookeeper::read_kafka(connect, timeout).await
         && cluster.cluster_id().is_some()
         && !(cluster.living_brokers.is_empty() && milena_zookeeper::brokers(connect, timeout).await.is_ok())
@@ -159,16 +161,16 @@ pub(super) fn image_of(cluster: &KafkaCluster, facts: &BTreeMap<i32, Facts>) -> 
 /// At these levels of `metadata.version`, Milena writes a newer format of committed offsets than the Kafka that has set them.
 const LEVELS_OF_KAFKA_4_0: std::ops::RangeInclusive<i16> = 22..=25;
 
-/// What a move would do on this node.
+/// The result of a dry run of a migration on this node.
 #[derive(Debug, Default)]
 pub struct DryRunResult {
-    /// What moves, and which nodes take part.
+    /// Lines that describe what would be migrated, and which nodes take part.
     pub report: Vec<String>,
-    /// What refuses the adoption, and what only warns.
+    /// The problems that block the migration, and the warnings.
     pub findings: Findings,
 }
 
-/// Runs the checks of an adoption that need no other node. It works beside a running Kafka.
+/// Runs the checks of an adoption that need no other node. Kafka may be running.
 pub async fn dry_run_adoption(mut config: ServerConfig, now: Timestamp) -> Result<DryRunResult, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     super::check_state(&config, &*disk)?;

@@ -1,7 +1,7 @@
-//! The controller listener of a node whose file has none, and the address that the other nodes are told.
+//! The controller listener of a node whose configuration has none, and the address that the node publishes for it.
 //!
-//! The listener is a twin of the inter-broker listener on another port. It has the same interfaces, protocol and name, and by the name
-//! the same certificates and users.
+//! The listener is a copy of the inter-broker listener on another port. It has the same interfaces, protocol and name,
+//! and therefore the same certificates and users.
 
 use std::io;
 use std::net::IpAddr;
@@ -25,7 +25,7 @@ const PORTS: RangeInclusive<u16> = 61_000..=65_535;
 const BIND_ATTEMPTS: usize = 100;
 const KRAFT_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// This machine's address on the way to `host`. IPv4 comes first, because a listener may serve no IPv6.
+/// The local address that this machine uses to reach `host`. IPv4 is preferred, because a listener may not serve IPv6.
 pub(super) fn own_ip_towards(host: &str) -> io::Result<IpAddr> {
     let sources = addresses_of(host)?.into_iter().filter_map(|ip| source_address(ip).ok());
     sources.min_by_key(IpAddr::is_ipv6).ok_or_else(|| io::Error::other(format!("there is no route to {host}")))
@@ -68,7 +68,7 @@ pub(super) fn configure_controller_listener(
     Ok((Address { host, port }, reserved))
 }
 
-/// The lines that make the file of this node one of a cluster without ZooKeeper.
+/// The lines to add to this node's configuration file to form a cluster without ZooKeeper.
 pub(super) fn lines_to_add(config: &ServerConfig) -> String {
     let (listener, host) = (inter_broker_listener(config), broker_host(config));
     // Brokers on one host differ in their ports, and so must their controllers.
@@ -95,7 +95,8 @@ pub(super) fn port_security(config: &ServerConfig) -> PortSecurity {
     PortSecurity { protocol: protocol.to_string(), mechanism }
 }
 
-/// The warning for a file whose new inter-broker protocol would change that of the twin, with the lines that keep it.
+/// Returns a warning if a new inter-broker protocol would also change the protocol of the controller listener. The
+/// warning lists the lines that keep the old protocol.
 pub(super) fn changed_security(config: &ServerConfig, note: &Note) -> Option<String> {
     let has_others = note.roster.as_ref()?.others(config.node_id).next().is_some();
     let (port, old) =
@@ -126,12 +127,12 @@ pub(super) fn changed_security(config: &ServerConfig, note: &Note) -> Option<Str
     ))
 }
 
-/// The name of a controller listener for Kafka, which takes no twin.
+/// The name of a controller listener for Kafka, which does not allow the name of a broker listener for it.
 pub(in crate::startup) fn name_for_kafka<'a>(config: &ServerConfig, name: &'a str) -> &'a str {
     if config.listeners.iter().any(|listener| listener.name == name) { "CONTROLLER" } else { name }
 }
 
-/// The lines that make the file of this node one of a Kafka with KRaft. Its controller keeps its address.
+/// The lines that Kafka in KRaft mode needs in this node's configuration file. The controller keeps its address.
 pub(in crate::startup) fn lines_for_kafka<'a>(
     config: &ServerConfig,
     voters: impl Iterator<Item = &'a milena_controller::Endpoint>,
@@ -165,7 +166,8 @@ pub(in crate::startup) fn lines_for_kafka<'a>(
     ];
     let mechanism = config.static_config.get(CONTROLLER_MECHANISM).filter(|_| controller.protocol.uses_sasl());
     lines.extend(mechanism.map(|mechanism| format!("{CONTROLLER_MECHANISM}={mechanism}")));
-    // The twin has used the keys of its model. Their values may be secret.
+    // The controller listener has used the keys of the inter-broker listener. Their values may be secret, so they are
+    // not shown.
     let prefix = format!("listener.name.{}.", controller.name.to_lowercase());
     let borrowed =
         config.static_config.keys().filter_map(|key| key.strip_prefix(&prefix)).filter(|_| name != controller.name);
@@ -206,10 +208,11 @@ fn reserve_port(bind: &Bind, kept: Option<u16>) -> Result<Vec<Socket>, ListenerE
     (1..BIND_ATTEMPTS).fold(bind(kept), |bound, _| bound.or_else(|_| bind(None)))
 }
 
-/// The broker's `name` outlasts a change of address. But it may lead to the host of a container, which publishes only the broker's port.
+/// Chooses the host to publish. The broker's `name` stays valid when its address changes. But the name may resolve to a
+/// container's host, which publishes only the broker's port.
 fn published_host(listener: &Listener, name: String, own_ip: IpAddr, resolve: impl Fn(&str) -> Vec<IpAddr>) -> String {
     match &listener.bind {
-        // The certificate is made out to the name.
+        // The certificate is issued for the name.
         _ if listener.protocol.uses_tls() => name,
         Bind::Loopback => "localhost".to_owned(),
         Bind::Host(host) if !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) => host.clone(),

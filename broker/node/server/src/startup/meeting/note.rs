@@ -1,4 +1,4 @@
-//! `milena-meeting.json` in the metadata log dir: what a node needs to start again without ZooKeeper.
+//! `milena-meeting.json` in the metadata log dir: the state that a node needs to restart without ZooKeeper.
 
 use std::io;
 use std::net::IpAddr;
@@ -11,32 +11,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::startup::StartError;
 
-/// Its name.
 pub(in crate::startup) const FILE: &str = "milena-meeting.json";
 
-/// What a node keeps of its meeting.
+/// The stored result of a node's meeting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Note {
     /// This machine's address in the network of the ensemble.
     pub(super) own_ip: IpAddr,
     /// The free port that the controller took.
     pub(super) port: Option<u16>,
-    /// The security of that port at the last complete startup. Release 0.7.0 has not kept it.
+    /// The security settings of that port at the last complete startup. Release 0.7.0 did not store them.
     pub(super) security: Option<PortSecurity>,
-    /// The roster as last seen; `None` until the node knows that it is entered.
+    /// The roster as last seen. `None` until the node knows that the roster lists it.
     pub(super) roster: Option<Roster>,
-    /// Whether the node has had a metadata log. A founder that loses it must not found the cluster again.
+    /// Whether the node has had a metadata log. A founder that loses its log must not create the cluster again.
     pub(super) has_had_log: bool,
 }
 
-/// What the nodes must agree on to reach each other's controller ports.
+/// The settings on which the nodes must agree to reach each other's controller ports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PortSecurity {
     pub(super) protocol: String,
     pub(super) mechanism: Option<String>,
 }
 
-/// Where the note lies.
+/// The file that stores the note.
 pub(super) struct NoteFile {
     disk: Arc<dyn Disk>,
     dir: PathBuf,

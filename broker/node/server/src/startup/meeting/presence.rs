@@ -1,4 +1,5 @@
-//! A node that is in the roster. It publishes its address there and tells its controller where the others are, while ZooKeeper answers.
+//! Keeps a node's entry in the roster current. While ZooKeeper responds, the node publishes its address there, and
+//! gives its controller the addresses of the other nodes.
 //!
 //! The node does not depend on that: the metadata log has the addresses of the voters, too.
 
@@ -17,10 +18,10 @@ use super::note::{Note, NoteFile};
 use super::{LOG, open};
 use crate::startup::StartError;
 
-/// How often the roster is read, and how often an ensemble that is away is tried.
+/// How often to read the roster, and to reconnect to an unavailable ensemble.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long the first start waits for this node's vote. The controller goes on asking for it afterwards.
+/// How long the first startup waits for this node to become a voter. The controller keeps trying afterwards.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 const VOTE_POLL: Duration = Duration::from_millis(20);
 
@@ -31,7 +32,7 @@ pub(in crate::startup) struct Presence {
     note: Mutex<Note>,
     /// `None` once `zookeeper.connect` is removed from the file.
     zookeeper: Option<ZooKeeperConfig>,
-    /// The session in which the node was entered, until [`Self::keep`] takes it.
+    /// The session in which the node entered the roster, until [`Self::keep`] takes it.
     entered_at: Mutex<Option<MeetingPoint>>,
 }
 
@@ -59,7 +60,8 @@ impl Presence {
         controller.cluster_id.get_or_insert(roster.cluster_id);
     }
 
-    /// Ends the meeting of a node whose broker is registered. It waits for its vote: three nodes that have started can then lose one.
+    /// Ends the meeting of a node whose broker is registered. It waits until the node is a voter, so that a cluster of
+    /// three started nodes survives the loss of one.
     pub(in crate::startup) async fn conclude(
         &self,
         config: &ServerConfig,
@@ -139,12 +141,12 @@ impl Presence {
         point.prepare(Duration::ZERO).await?;
         loop {
             let copy = self.roster();
-            // The copy restores a roster that ZooKeeper has lost. It may be older than the last voter.
+            // The local copy restores a roster that ZooKeeper has lost. The copy may lack the newest voters.
             let mut restored = copy.clone();
             let voters = controller.quorum().voters;
             restored.voters.extend(voters.iter().map(|voter| voter.node.id).filter(|id| !copy.voters.contains(id)));
             let roster = point.refresh(&restored, &self.me).await?;
-            // A node without a session may have moved and told only the quorum.
+            // A node without a session may have changed its address, and reported that only to the quorum.
             let running = point.running().await?;
             let others = roster.others(self.me.node_id).filter(|member| running.contains(&member.node_id));
             controller.announce(others.map(voter_address).collect());
