@@ -73,12 +73,12 @@ pub type Producers = BTreeMap<TopicPartition, Vec<ProducerState>>;
 
 /// Requests the active producers of partitions from their leaders, or from the replicas on `broker`.
 pub async fn producers(client: &mut Client, of: &[TopicPartition], broker: Option<i32>) -> Result<Producers, Error> {
-    let places = match broker {
+    let by_broker = match broker {
         Some(broker) => BTreeMap::from([(broker, of.iter().collect())]),
         None => client.leaders(of).await?,
     };
     let mut found = Producers::new();
-    for (broker, partitions) in places {
+    for (broker, partitions) in by_broker {
         let topics = by_topic(partitions.into_iter().map(|partition| (partition, ())));
         let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
             let indexes = partitions.into_iter().map(|(index, ())| index).collect();

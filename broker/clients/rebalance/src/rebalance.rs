@@ -74,11 +74,11 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
 }
 
 fn would_copy_with_space(layout: &Layout) -> bool {
-    let mut roomy = layout.clone();
-    for broker in &mut roomy.brokers {
+    let mut unlimited = layout.clone();
+    for broker in &mut unlimited.brokers {
         broker.available_bytes = u64::MAX;
     }
-    Plan::new(&roomy, &planner::rebalance(&roomy)).copies() > 0
+    Plan::new(&unlimited, &planner::rebalance(&unlimited)).copies() > 0
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ pub(crate) async fn create(client: &mut Client, topic: &CreatableTopic) -> Resul
         response
             .topics
             .iter()
-            .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+            .try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
             .map_err(unless_moved)
     });
     created.await
@@ -38,7 +38,7 @@ pub(crate) async fn delete(client: &mut Client, names: &[impl AsRef<str>]) -> Re
         response
             .responses
             .iter()
-            .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+            .try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
             .map_err(unless_moved)
     });
     deleted.await

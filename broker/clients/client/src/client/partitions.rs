@@ -150,7 +150,7 @@ impl Client {
         }
     }
 
-    /// Sends a request to one of several leaders. A retriable error is stored in `passing`, so that the caller can
+    /// Sends a request to one of several leaders. A retriable error is stored in `retriable_error`, so that the caller can
     /// continue with the other leaders.
     ///
     /// # Errors
@@ -159,11 +159,11 @@ impl Client {
         &mut self,
         leader: i32,
         request: R,
-        passing: &mut Option<Error>,
+        retriable_error: &mut Option<Error>,
     ) -> Result<Option<R::Response>, Error> {
         match self.call(To::Node(leader), |_| request).await {
             Err(error) if error.is_retriable => {
-                *passing = Some(error);
+                *retriable_error = Some(error);
                 Ok(None)
             }
             response => response.map(Some),
@@ -178,7 +178,7 @@ impl Client {
         offsets: &mut BTreeMap<TopicPartition, ListedOffset>,
     ) -> Result<(), Error> {
         let times = left.clone();
-        let (leaders, mut passing) = self.find_leaders(times.keys()).await?;
+        let (leaders, mut retriable_error) = self.find_leaders(times.keys()).await?;
         for (leader, partitions) in leaders {
             let topic = |(name, partitions): (&str, Vec<(i32, i64)>)| {
                 let partition =
@@ -191,11 +191,11 @@ impl Client {
                 .with_replica_id((-1).into())
                 .with_isolation_level(isolation_level)
                 .with_topics(topics.into_iter().map(topic).collect());
-            let Some(response) = self.call_leader(leader, request, &mut passing).await? else { continue };
+            let Some(response) = self.call_leader(leader, request, &mut retriable_error).await? else { continue };
             for topic in response.topics {
                 for entry in &topic.partitions {
                     match check(entry.error_code, None) {
-                        Err(error) if error.is_retriable => passing = Some(error),
+                        Err(error) if error.is_retriable => retriable_error = Some(error),
                         outcome => {
                             let partition = TopicPartition::new(&topic.name, entry.partition_index);
                             left.remove(&partition);
@@ -205,7 +205,7 @@ impl Client {
                 }
             }
         }
-        passing.map_or(Ok(()), Err)
+        retriable_error.map_or(Ok(()), Err)
     }
 }
 

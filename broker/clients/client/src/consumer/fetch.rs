@@ -36,7 +36,7 @@ pub(super) struct Fetched {
 
 pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config: Config) -> Fetched {
     let request = |version| {
-        let partition_response = |it: &Wanted| {
+        let fetch_partition = |it: &Wanted| {
             FetchPartition::default()
                 .with_partition(it.partition.partition)
                 .with_current_leader_epoch(it.leader_epoch)
@@ -44,12 +44,11 @@ pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config
                 .with_last_fetched_epoch(it.position.leader_epoch.filter(|_| version == VERSION_MAX).unwrap_or(-1))
                 .with_partition_max_bytes(config.partition_bytes_max)
         };
-        let topics =
-            wanted.chunk_by(|one, next| one.partition.topic == next.partition.topic).map(|partition_responses| {
-                FetchTopic::default()
-                    .with_topic(topic_name(&partition_responses[0].partition.topic))
-                    .with_partitions(partition_responses.iter().map(partition_response).collect())
-            });
+        let topics = wanted.chunk_by(|one, next| one.partition.topic == next.partition.topic).map(|partitions| {
+            FetchTopic::default()
+                .with_topic(topic_name(&partitions[0].partition.topic))
+                .with_partitions(partitions.iter().map(fetch_partition).collect())
+        });
         FetchRequest::default()
             .with_max_wait_ms(config.fetch_wait.as_millis() as i32)
             .with_min_bytes(config.fetch_bytes_min)

@@ -17,7 +17,7 @@ const VERSION_MAX: i16 = 11;
 /// The batches for each partition.
 pub(super) type Windows = BTreeMap<usize, Vec<Bytes>>;
 /// The result of each batch, by partition.
-pub(super) type Outcomes = BTreeMap<usize, Vec<Result<(), Error>>>;
+pub(super) type BatchResults = BTreeMap<usize, Vec<Result<(), Error>>>;
 
 /// Sends the first batch of every partition in one request, the second in the next, and so on. `Err` means that nothing
 /// was sent.
@@ -27,15 +27,15 @@ pub(super) async fn exchange(
     windows: &Windows,
     config: &Config,
     timeout: Duration,
-) -> Result<Outcomes, Error> {
+) -> Result<BatchResults, Error> {
     link.connect().await?;
     let request = |position: usize| {
-        let partition_responses = windows.iter().filter_map(|(partition, window)| {
-            let partition_response = PartitionProduceData::default().with_index(*partition as i32);
-            Some(partition_response.with_records(Some(window.get(position)?.clone())))
+        let partition_data = windows.iter().filter_map(|(partition, window)| {
+            let data = PartitionProduceData::default().with_index(*partition as i32);
+            Some(data.with_records(Some(window.get(position)?.clone())))
         });
         let topic =
-            TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(partition_responses.collect());
+            TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(partition_data.collect());
         ProduceRequest::default()
             .with_transactional_id(config.transactional_id.as_deref().map(|id| text(id).into()))
             .with_acks(config.acks)
@@ -46,9 +46,9 @@ pub(super) async fn exchange(
     let mut responses = Vec::new();
     let sent = link.produce(VERSION_MAX, &requests, (config.acks != 0).then_some(&mut responses)).await;
     let results = windows.iter().map(|(partition, window)| {
-        let response =
+        let result =
             |position| responses.get(position).map_or_else(|| sent.clone(), |it| result_in(it, topic, *partition));
-        (*partition, (0..window.len()).map(response).collect())
+        (*partition, (0..window.len()).map(result).collect())
     });
     Ok(results.collect())
 }

@@ -291,13 +291,13 @@ impl Producer {
             .links
             .iter_mut()
             .filter_map(|(node, link)| Some(exchange(link, &self.topic, by_leader.get(node)?, &self.config, time)));
-        for responses in join_all(exchanges).await {
-            for (partition, responses) in responses.map_err(|error| last_failure = Err(error)).unwrap_or_default() {
-                if let Some(passing) = responses.iter().find(|it| it.as_ref().is_err_and(|error| error.is_retriable)) {
-                    last_failure.clone_from(passing);
+        for results in join_all(exchanges).await {
+            for (partition, results) in results.map_err(|error| last_failure = Err(error)).unwrap_or_default() {
+                if let Some(retriable) = results.iter().find(|it| it.as_ref().is_err_and(|error| error.is_retriable)) {
+                    last_failure.clone_from(retriable);
                 }
                 let queue = self.queues.entry(partition).or_default();
-                queue.settle(responses, &self.config, &mut self.outcomes);
+                queue.settle(results, &self.config, &mut self.outcomes);
                 if queue.identity.is_none() {
                     self.identity = None;
                 }

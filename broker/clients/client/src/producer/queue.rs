@@ -107,9 +107,9 @@ impl Queue {
     }
 
     /// Processes the results of the last window. Batches that must be retried stay in the queue.
-    pub(super) fn settle(&mut self, responses: Vec<Result<(), Error>>, config: &Config, outcomes: &mut Vec<Outcome>) {
+    pub(super) fn settle(&mut self, results: Vec<Result<(), Error>>, config: &Config, outcomes: &mut Vec<Outcome>) {
         let (mut kept, mut has_gap) = (0, false);
-        for result in responses {
+        for result in results {
             let follows_a_retry = config.is_idempotent && kept > 0;
             let batch = &mut self.batches[kept];
             let stays = match &result {
@@ -207,15 +207,15 @@ mod tests {
             queue.append(&Record::new(None, Some(vec![0; length])), &config);
         }
         while queue.len() > 0 {
-            let response = |bytes: Bytes| {
+            let result_of = |bytes: Bytes| {
                 check(if bytes.len() > 200 { MESSAGE_TOO_LARGE } else { 0 }, None)?;
                 let batch = BatchView::parse(&bytes).unwrap();
                 let all = records(batch.record_bytes(), batch.header().records_count).flatten();
                 delivered.extend(all.map(|record| record.value.unwrap().len()));
                 Ok(())
             };
-            let responses = queue.window(&config).into_iter().take(1).map(response).collect();
-            queue.settle(responses, &config, &mut outcomes);
+            let results = queue.window(&config).into_iter().take(1).map(result_of).collect();
+            queue.settle(results, &config, &mut outcomes);
         }
         assert_eq!(delivered, [1, 2, 3, 60, 70, 80]);
         let failed = outcomes.iter().filter(|outcome| outcome.result.is_err());

@@ -187,13 +187,13 @@ impl<'a> Reader<'a> {
     /// expired.
     async fn on_errors(&mut self, pool: &Pool, errors: Vec<(i32, Error)>) {
         let is_late = self.progressed.elapsed() > self.timeout;
-        let (passing, lasting): (Vec<_>, Vec<_>) = errors
+        let (retriable, fatal): (Vec<_>, Vec<_>) = errors
             .into_iter()
             .partition(|(_, error)| !is_late && (error.is_retriable || error.class.ends_with("TimeoutException")));
-        for (index, error) in lasting {
+        for (index, error) in fatal {
             self.fail(index, error);
         }
-        if !passing.is_empty() {
+        if !retriable.is_empty() {
             sleep(RETRY).await;
             if let Ok((_, topic)) = Layout::of_topic(pool, &self.topic.name).await {
                 self.leaders = leaders(&topic);
@@ -216,13 +216,13 @@ impl<'a> Reader<'a> {
     ) -> Result<FetchResponse, Error> {
         let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
         let request = |version| {
-            let partition_response = |index: &i32| {
+            let fetch_partition = |index: &i32| {
                 FetchPartition::default()
                     .with_partition(*index)
                     .with_fetch_offset(self.left[index].start)
                     .with_partition_max_bytes(self.partition_bytes)
             };
-            let topic = FetchTopic::default().with_partitions(partitions.iter().map(partition_response).collect());
+            let topic = FetchTopic::default().with_partitions(partitions.iter().map(fetch_partition).collect());
             let topic = if version < TOPIC_ID_VERSION {
                 topic.with_topic(topic_name(&self.topic.name))
             } else {

@@ -33,10 +33,10 @@ pub(crate) async fn produce(
     let headers = content.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() });
     let mut batch = BatchBuilder::new();
     let batch = batch.append(now_ms(), content.key.as_deref(), content.value.as_deref(), headers).build();
-    let partition_response =
+    let partition_data =
         PartitionProduceData::default().with_index(index).with_records(Some(batch.map_err(corrupt)?.freeze()));
     let request = |version| {
-        let data = TopicProduceData::default().with_partition_data(vec![partition_response]);
+        let data = TopicProduceData::default().with_partition_data(vec![partition_data]);
         let data = if version < TOPIC_ID_VERSION {
             data.with_name(topic_name(&topic.name))
         } else {

@@ -170,11 +170,11 @@ fn principal_field(form: &mut Form<'_>) -> String {
 }
 
 pub(super) async fn delete_acl(visit: &Visit<'_>) -> Outcome {
-    let outcome =
+    let requested =
         ["principal", "permission", "operation", "type", "resource", "pattern", "host"].map(|it| visit.text(it));
     let found = security::acls(visit.pool()).await?.into_iter().find(|acl| {
         let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission } = acl;
-        outcome
+        requested
             == [
                 principal,
                 permission.name(),

@@ -88,10 +88,10 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)], kafka: &[i32]) -> 
             seen.add(&kinds::DEFAULT_PASSWORD, format!("listener {listener} of broker {id}"), []);
         }
         // If this client cannot reach the leader either, another finding reports that.
-        let responses = |leader: &i32| {
+        let is_responding = |leader: &i32| {
             layout.unlisted.contains(leader) || kafka.contains(leader) || brokers.iter().any(|(id, _)| id == leader)
         };
-        for (leader, error) in activity.unreachable_leaders.iter().filter(|(leader, _)| responses(leader)) {
+        for (leader, error) in activity.unreachable_leaders.iter().filter(|(leader, _)| is_responding(leader)) {
             seen.add(&kinds::LEADER_UNREACHABLE, format!("broker {id} cannot fetch from broker {leader}: {error}"), []);
         }
     }

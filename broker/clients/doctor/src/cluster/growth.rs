@@ -40,7 +40,7 @@ struct Growth {
 
 impl Growth {
     fn after(&self, seconds: f64) -> f64 {
-        self.partitions.iter().map(|(rate, available_space)| available_space.min(rate * seconds)).sum()
+        self.partitions.iter().map(|(rate, allowed_bytes)| allowed_bytes.min(rate * seconds)).sum()
     }
 }
 
@@ -181,14 +181,14 @@ mod tests {
 
     #[test]
     fn a_disk_fills_only_if_retention_allows_it() {
-        let check = |rate: f64, available_space: f64| {
+        let check = |rate: f64, allowed_bytes: f64| {
             let (mut seen, log_dir) =
                 (Observations::default(), DescribeLogDirsResult::default().with_usable_bytes(86_400));
             judge_growth(
                 &mut seen,
                 1,
                 &log_dir,
-                &[("orders", Growth { partitions: vec![(rate, available_space); 2] })].into(),
+                &[("orders", Growth { partitions: vec![(rate, allowed_bytes); 2] })].into(),
             );
             seen.findings().pop().map(|mut finding| finding.evidence.remove(0))
         };

@@ -87,8 +87,8 @@ impl Layout {
 
     /// Returns the partitions whose leader responds to this client.
     pub(super) fn served(&self) -> impl Iterator<Item = &TopicPartition> {
-        let responses = |id: i32| self.nodes.contains_key(&id) && !self.silent.contains(&id);
-        self.partitions().filter(move |it| it.leader.is_some_and(responses)).map(|partition| &partition.name)
+        let is_responding = |id: i32| self.nodes.contains_key(&id) && !self.silent.contains(&id);
+        self.partitions().filter(move |it| it.leader.is_some_and(is_responding)).map(|partition| &partition.name)
     }
 
     /// Like [`Self::served`], without the mirrored topics.

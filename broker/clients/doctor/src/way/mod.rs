@@ -39,8 +39,8 @@ impl Way {
         let advertised: BTreeMap<i32, Walk> = nodes.into_keys().zip(advertised).collect();
 
         let usable = advertised.iter().filter(|(_, walk)| walk.end.is_ok() && advertised.len() > 1);
-        let request = usable.map(|(id, walk)| Box::pin(async { (*id, identify(settings, &walk.address, *id).await) }));
-        let responding = stream::iter(request).buffered(WALKS_AT_ONCE).collect().await;
+        let probes = usable.map(|(id, walk)| Box::pin(async { (*id, identify(settings, &walk.address, *id).await) }));
+        let responding = stream::iter(probes).buffered(WALKS_AT_ONCE).collect().await;
         Self { bootstrap, advertised, responding }
     }
 

@@ -117,13 +117,13 @@ async fn check_is_not_compacted(client: &mut Client, topic: &str) -> Result<(), 
         .with_configuration_keys(Some(vec![text("cleanup.policy")]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let response = client.operation("describeConfigs", async |client| client.call(To::Any, |_| request.clone()).await);
-    for row in Box::pin(response).await?.results {
-        if row.error_code == ResponseError::UnknownTopicOrPartition.code() {
+    for result in Box::pin(response).await?.results {
+        if result.error_code == ResponseError::UnknownTopicOrPartition.code() {
             return Err(End::failed(format!("The topic {topic} does not exist. Create it first.")));
         }
-        check(row.error_code, None)
+        check(result.error_code, None)
             .map_err(|error| End::failed(format!("The topic {topic} cannot be described: {error}")))?;
-        if row.configs.iter().any(|it| {
+        if result.configs.iter().any(|it| {
             it.name.as_str() == "cleanup.policy" && it.value.as_deref().is_some_and(|it| it.contains("compact"))
         }) {
             return Err(End::failed(format!(
@@ -153,13 +153,13 @@ fn line(partition: &TopicPartition, record: &Record<'_>) -> Value {
 
     let mut object = pair(record.key, record.value);
     let headers = record.headers().map(|header| Value::Object(pair(Some(header.key), header.value)));
-    let place: [(&str, Value); 5] = [
+    let origin_fields: [(&str, Value); 5] = [
         ("topic", (*partition.topic).into()),
         ("partition", partition.partition.into()),
         ("offset", record.offset.into()),
         ("timestamp", record.timestamp.into()),
         ("headers", headers.collect()),
     ];
-    object.extend(place.map(|(name, value)| (name.to_owned(), value)));
+    object.extend(origin_fields.map(|(name, value)| (name.to_owned(), value)));
     Value::Object(object)
 }

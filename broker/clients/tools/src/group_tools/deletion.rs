@@ -96,8 +96,8 @@ pub(crate) async fn delete_offsets(
     let response = client.operation("deleteConsumerGroupOffsets", async |client| {
         let coordinator = client.coordinator(Coordinated::Group, group).await?;
         let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
-            let row = |(index, ())| OffsetDeleteRequestPartition::default().with_partition_index(index);
-            let partitions = partitions.into_iter().map(row).collect();
+            let request_partition = |(index, ())| OffsetDeleteRequestPartition::default().with_partition_index(index);
+            let partitions = partitions.into_iter().map(request_partition).collect();
             OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
         };
         let topics = by_topic(partitions.iter().map(|partition| (partition, ())));
@@ -106,13 +106,12 @@ pub(crate) async fn delete_offsets(
             .with_topics(topics.into_iter().map(topic).collect());
         let response = client.call(To::Node(coordinator), |_| request).await?;
         check(response.error_code, None)?;
-        let rows = response.topics.iter().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|row| (TopicPartition::new(&topic.name, row.partition_index), check(row.error_code, None)))
+        let results = response.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|result| {
+                (TopicPartition::new(&topic.name, result.partition_index), check(result.error_code, None))
+            })
         });
-        Ok(rows.collect::<BTreeMap<_, _>>())
+        Ok(results.collect::<BTreeMap<_, _>>())
     });
     let (mut outcomes, refused) = match response.await {
         Ok(outcomes) => (outcomes, None),
@@ -130,7 +129,7 @@ fn offset_deletion(
 ) -> String {
     let head = match refused {
         Some(error) => error_text(&error.message),
-        None if outcomes.iter().all(|(row, outcome)| outcome.is_ok() || row.partition == WHOLE_TOPIC) => {
+        None if outcomes.iter().all(|(partition, outcome)| outcome.is_ok() || partition.partition == WHOLE_TOPIC) => {
             format!("Request succeeded for deleting offsets from group {group}.")
         }
         None => error_text("Encountered some partition-level error, see the follow-up details."),

@@ -149,7 +149,7 @@ fn confirm(shell: &mut Shell, question: &str) -> Result<bool, Error> {
     shell.say(question);
     shell.flush();
     match std::io::stdin().lines().next() {
-        Some(Ok(response)) => Ok(response.eq_ignore_ascii_case("y")),
+        Some(Ok(input)) => Ok(input.eq_ignore_ascii_case("y")),
         _ => Err(Error::local(
             "InterruptException",
             "No confirmation on standard input; use --force to remove without confirmation.",

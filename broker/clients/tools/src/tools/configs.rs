@@ -195,8 +195,9 @@ pub(super) async fn alter(client: &mut Client, entity: &Entity, changes: &Change
     client
         .operation("incrementalAlterConfigs", async |client| {
             let response = client.call(node, |_| request.clone()).await?;
-            let rows = response.responses.iter().map(|row| check(row.error_code, row.error_message.as_ref()));
-            rows.collect::<Result<(), Error>>().map_err(Error::at_once)
+            let results =
+                response.responses.iter().map(|result| check(result.error_code, result.error_message.as_ref()));
+            results.collect::<Result<(), Error>>().map_err(Error::at_once)
         })
         .await
 }
@@ -264,9 +265,9 @@ pub(super) async fn configs(client: &mut Client, entity: &Entity) -> Result<Vec<
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
     let mut configs = Vec::new();
     let node = node(client, entity);
-    for row in client.call(node, |_| request).await?.results {
-        check(row.error_code, row.error_message.as_ref()).map_err(Error::at_once)?;
-        configs.extend(row.configs);
+    for result in client.call(node, |_| request).await?.results {
+        check(result.error_code, result.error_message.as_ref()).map_err(Error::at_once)?;
+        configs.extend(result.configs);
     }
     configs.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(configs)

@@ -12,7 +12,7 @@ use regex::Regex;
 use crate::{
     group_tools::{
         self, deletion, known,
-        reset::{OPTIONS as ALL_TARGET_OPTIONS, TO_CURRENT},
+        reset::{OPTIONS as RESET_TARGET_OPTIONS, TO_CURRENT},
     },
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, NEW_CONSUMER, Opt, Options, flag, optional, value},
     shell::{End, Shell},
@@ -61,7 +61,7 @@ const ACTIONS: [&str; 6] = ["list", "describe", "delete", "reset-offsets", "dele
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool helps to list, describe, delete and manage the offsets of consumer groups.";
-    let options = Options::parse(purpose, &[&OPTIONS, ALL_TARGET_OPTIONS, &[TO_CURRENT]].concat(), arguments)?;
+    let options = Options::parse(purpose, &[&OPTIONS, RESET_TARGET_OPTIONS, &[TO_CURRENT]].concat(), arguments)?;
     let Some(action) = options.only_one_of(&ACTIONS) else {
         let actions = ACTIONS.map(|action| format!("--{action}")).join(", ");
         return Err(options.usage(format!("Command must include exactly one action: {actions}")));

@@ -54,8 +54,8 @@ fn offsets(file: &JsonFile) -> Result<BTreeMap<TopicPartition, i64>, End> {
     }
     let mut offsets = BTreeMap::new();
     let mut duplicates = Vec::new();
-    for (partition, row) in file.partitions()? {
-        let offset = row.field("offset", "a number", serde_json::Value::as_i64)?;
+    for (partition, entry) in file.partitions()? {
+        let offset = entry.field("offset", "a number", serde_json::Value::as_i64)?;
         if offsets.insert(partition.clone(), offset).is_some() {
             duplicates.push(partition.to_string());
         }
@@ -72,33 +72,33 @@ async fn delete(
     done: &mut BTreeMap<TopicPartition, Result<i64, Error>>,
 ) -> Result<(), Error> {
     let requested = left.clone();
-    let (leaders, mut passing) = client.find_leaders(requested.keys()).await?;
+    let (leaders, mut retriable_error) = client.find_leaders(requested.keys()).await?;
     for (leader, partitions) in leaders {
         let topic = |(name, partitions): (&str, Vec<(i32, i64)>)| {
-            let row =
+            let request_partition =
                 |(index, offset)| DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
-            let partitions = partitions.into_iter().map(row).collect();
+            let partitions = partitions.into_iter().map(request_partition).collect();
             DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
         };
         let topics = by_topic(partitions.into_iter().map(|partition| (partition, requested[partition])));
         let request = DeleteRecordsRequest::default()
             .with_topics(topics.into_iter().map(topic).collect())
             .with_timeout_ms(30_000);
-        let Some(response) = client.call_leader(leader, request, &mut passing).await? else { continue };
+        let Some(response) = client.call_leader(leader, request, &mut retriable_error).await? else { continue };
         for topic in response.topics {
-            for row in &topic.partitions {
-                let partition = TopicPartition::new(&topic.name, row.partition_index);
-                match check(row.error_code, None) {
-                    Err(error) if error.is_retriable => passing = Some(error),
+            for result in &topic.partitions {
+                let partition = TopicPartition::new(&topic.name, result.partition_index);
+                match check(result.error_code, None) {
+                    Err(error) if error.is_retriable => retriable_error = Some(error),
                     outcome => {
                         left.remove(&partition);
-                        done.insert(partition, outcome.map(|()| row.low_watermark));
+                        done.insert(partition, outcome.map(|()| result.low_watermark));
                     }
                 }
             }
         }
     }
-    passing.map_or(Ok(()), Err)
+    retriable_error.map_or(Ok(()), Err)
 }
 
 #[cfg(test)]
@@ -109,13 +109,13 @@ mod tests {
 
     #[test]
     fn each_partition_has_one_offset() {
-        let row = |partition| json!({"topic": "a", "partition": partition, "offset": 7});
+        let entry = |partition| json!({"topic": "a", "partition": partition, "offset": 7});
         let offsets = |json: &serde_json::Value| offsets(&JsonFile::parse("a.json", &json.to_string())?);
-        let read = offsets(&json!({"partitions": [row(0), row(1)], "version": 1})).unwrap();
+        let read = offsets(&json!({"partitions": [entry(0), entry(1)], "version": 1})).unwrap();
         assert_eq!(read[&TopicPartition::new("a", 1)], 7);
         let message = |json| offsets(&json).unwrap_err().stderr;
         assert_eq!(
-            message(json!({"partitions": [row(1), row(1)]})),
+            message(json!({"partitions": [entry(1), entry(1)]})),
             "Offset json file contains duplicate topic partitions: a-1"
         );
         assert_eq!(message(json!({"partitions": [], "version": 2})), "Not supported version field value 2 in a.json");

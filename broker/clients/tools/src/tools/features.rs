@@ -202,10 +202,9 @@ impl Update<'_> {
         match response.await {
             Err(error) => self.changes.keys().map(|name| (name.clone(), error.clone())).collect(),
             Ok(response) => {
-                let outcomes = response
-                    .results
-                    .iter()
-                    .map(|row| (row.feature.to_string(), check(row.error_code, row.error_message.as_ref())));
+                let outcomes = response.results.iter().map(|result| {
+                    (result.feature.to_string(), check(result.error_code, result.error_message.as_ref()))
+                });
                 outcomes.filter_map(|(name, outcome)| Some((name, outcome.err()?))).collect()
             }
         }

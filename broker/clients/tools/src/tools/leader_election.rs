@@ -86,8 +86,8 @@ fn partitions(options: &Options) -> Result<Option<Vec<TopicPartition>>, End> {
     if !file.has("partitions") {
         return Err(file.error("Replica election data is missing \"partitions\" field"));
     }
-    let rows = file.partitions()?;
-    let mut partitions: Vec<TopicPartition> = rows.into_iter().map(|(partition, _)| partition).collect();
+    let entries = file.partitions()?;
+    let mut partitions: Vec<TopicPartition> = entries.into_iter().map(|(partition, _)| partition).collect();
     partitions.sort();
     if let Some([twice, _]) = partitions.windows(2).find(|pair| pair[0] == pair[1]) {
         return Err(End::failed(format!("Replica election data contains duplicate partitions: [{twice}]")));

@@ -97,10 +97,10 @@ impl Verification {
         let (mut topic_ids, mut replicas) = (BTreeMap::new(), BTreeMap::<_, Vec<i32>>::new());
         for topic in client.operation("listTopics", async |client| client.metadata(None).await).await?.topics {
             let Some(name) = topic.name.filter(|name| filter.allows(name)) else { continue };
-            for partition_response in &topic.partitions {
+            for partition in &topic.partitions {
                 replicas.insert(
-                    TopicPartition::new(&name, partition_response.partition_index),
-                    partition_response.replica_nodes.iter().map(|id| id.0).collect(),
+                    TopicPartition::new(&name, partition.partition_index),
+                    partition.replica_nodes.iter().map(|id| id.0).collect(),
                 );
             }
             topic_ids.insert(name.to_string(), topic.topic_id);
@@ -164,13 +164,13 @@ impl Verification {
     /// Fetches from all brokers concurrently.
     async fn fetch(&mut self, mut warn: impl FnMut(String)) -> BTreeMap<TopicPartition, Copies> {
         let wanted = &self.wanted;
-        let requested = self
+        let fetches = self
             .clients
             .iter_mut()
             .map(async |(broker, client)| (*broker, Box::pin(wanted.fetch(client, *broker)).await));
 
         let mut copies: BTreeMap<TopicPartition, Copies> = BTreeMap::new();
-        for (broker, partition_responses) in join_all(requested).await {
+        for (broker, partition_responses) in join_all(fetches).await {
             let partition_responses = partition_responses
                 .inspect_err(|error| warn(format!("WARN The replicas on broker {broker} cannot be read: {error}")));
             for (partition, partition_response) in partition_responses.unwrap_or_default() {
@@ -187,7 +187,7 @@ impl Verification {
 impl Wanted {
     async fn fetch(&self, client: &mut Client, broker: i32) -> Result<Vec<(TopicPartition, PartitionData)>, Error> {
         let topic = |(name, partitions): (&str, Vec<(i32, &i64)>)| {
-            let partition_response = |(index, offset): (i32, &i64)| {
+            let fetch_partition = |(index, offset): (i32, &i64)| {
                 FetchPartition::default()
                     .with_partition(index)
                     .with_fetch_offset(*offset)
@@ -197,7 +197,7 @@ impl Wanted {
             FetchTopic::default()
                 .with_topic(topic_name(name))
                 .with_topic_id(id)
-                .with_partitions(partitions.into_iter().map(partition_response).collect())
+                .with_partitions(partitions.into_iter().map(fetch_partition).collect())
         };
         let here = self
             .positions

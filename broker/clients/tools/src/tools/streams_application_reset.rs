@@ -326,8 +326,8 @@ async fn remove_members(client: &mut Client, group: &Group) -> Result<(), Error>
     response
         .members
         .iter()
-        .filter(|row| row.error_code != UNKNOWN_MEMBER_ID)
-        .try_for_each(|row| check(row.error_code, None))
+        .filter(|member| member.error_code != UNKNOWN_MEMBER_ID)
+        .try_for_each(|member| check(member.error_code, None))
 }
 
 #[cfg(test)]

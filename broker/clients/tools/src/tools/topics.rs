@@ -200,12 +200,12 @@ fn new_topic(name: &str, options: &Options) -> Result<CreatableTopic, End> {
     });
     let topic = CreatableTopic::default().with_name(topic_name(name)).with_configs(configs.collect::<Result<_, _>>()?);
     if let Some(partitions) = assignment(options)? {
-        let row = |(index, brokers): (usize, Vec<i32>)| {
+        let replica_assignment = |(index, brokers): (usize, Vec<i32>)| {
             let brokers = brokers.into_iter().map(Into::into).collect();
             CreatableReplicaAssignment::default().with_partition_index(index as i32).with_broker_ids(brokers)
         };
-        let rows = partitions.into_iter().enumerate().map(row).collect();
-        return Ok(topic.with_num_partitions(-1).with_replication_factor(-1).with_assignments(rows));
+        let assignments = partitions.into_iter().enumerate().map(replica_assignment).collect();
+        return Ok(topic.with_num_partitions(-1).with_replication_factor(-1).with_assignments(assignments));
     }
     let replicas: Option<i32> = options.parsed("replication-factor")?;
     let partitions: Option<i32> = options.parsed("partitions")?;
@@ -269,7 +269,7 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), End> {
             response
                 .results
                 .iter()
-                .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+                .try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
                 .map_err(unless_moved)
         })
         .await?;

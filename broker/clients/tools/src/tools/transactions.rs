@@ -79,8 +79,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         "describe-producers" => {
             let partition = partition(&options)?;
             let broker: Option<i32> = options.parsed("broker-id")?;
-            let place = broker.map_or_else(|| "leader".to_owned(), |id| format!("broker {id}"));
-            let what = format!("describe producers for partition {partition} on {place}");
+            let target = broker.map_or_else(|| "leader".to_owned(), |id| format!("broker {id}"));
+            let what = format!("describe producers for partition {partition} on {target}");
             shell.say(producer_table(&producers_of(&mut client, &partition, broker).await.map_err(failed(&what))?));
         }
         "abort" => abort(&mut client, &options).await?,
@@ -206,7 +206,7 @@ async fn abort(client: &mut Client, options: &Options) -> Result<(), End> {
         for leader in leaders.into_keys() {
             let response = client.call(To::Node(leader), |_| request.clone()).await?;
             let topics = response.markers.iter().flat_map(|marker| &marker.topics);
-            topics.flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))?;
+            topics.flat_map(|topic| &topic.partitions).try_for_each(|result| check(result.error_code, None))?;
         }
         Ok(())
     });

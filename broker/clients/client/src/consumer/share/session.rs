@@ -109,7 +109,7 @@ impl Session {
         }
 
         topics.retain_mut(|topic| {
-            topic.partitions.retain(|partition_response| !partition_response.acknowledgement_batches.is_empty());
+            topic.partitions.retain(|partition| !partition.acknowledgement_batches.is_empty());
             !topic.partitions.is_empty()
         });
         let request = ShareAcknowledgeRequest {

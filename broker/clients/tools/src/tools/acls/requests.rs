@@ -53,7 +53,7 @@ pub(super) async fn create(client: &mut Client, pattern: &Pattern, entries: &BTr
     });
     let request = CreateAclsRequest::default().with_creations(creations.collect());
     let response = send_request(client, "createAcls", request, |response| {
-        response.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+        response.results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
     });
     response.await.map(drop)
 }
@@ -72,7 +72,7 @@ pub(super) async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTr
     };
     let filters = if entries.is_empty() { vec![filter(None)] } else { entries.iter().map(Some).map(filter).collect() };
     let response = send_request(client, "deleteAcls", DeleteAclsRequest::default().with_filters(filters), |response| {
-        response.filter_results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+        response.filter_results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
     });
     response.await.map(drop)
 }

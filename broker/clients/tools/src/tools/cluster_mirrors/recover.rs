@@ -77,8 +77,8 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     }
     if !options.has("yes") {
         session.say(["Delete them? (y/n)".to_owned()]);
-        let response = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
-        if !["y", "yes"].contains(&response.trim().to_ascii_lowercase().as_str()) {
+        let input = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+        if !["y", "yes"].contains(&input.trim().to_ascii_lowercase().as_str()) {
             return Err(refusal("Nothing was deleted. Add --yes to skip the confirmation."));
         }
     }

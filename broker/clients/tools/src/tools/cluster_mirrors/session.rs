@@ -119,7 +119,7 @@ pub(super) fn refusal(message: impl Into<String>) -> Error {
 }
 
 /// Whether the error is a timeout, or is retriable.
-pub(super) fn may_pass(error: &Error) -> bool {
+pub(super) fn is_retriable_or_timeout(error: &Error) -> bool {
     error.is_retriable || error.class.ends_with(".TimeoutException")
 }
 

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     describe::{group, is_copied, not_seen, problems, rows, seconds, servers},
-    session::{Session, counted, may_pass, refusal, section},
+    session::{Session, counted, is_retriable_or_timeout, refusal, section},
 };
 
 /// The pause between two polls of the mirror's state.
@@ -49,7 +49,7 @@ impl Waiting {
     /// Returns the value. After a timeout or a retriable error, pauses and returns `None`.
     async fn outlast<T>(&mut self, session: &mut Session<'_>, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
         match outcome {
-            Err(error) if may_pass(&error) => {
+            Err(error) if is_retriable_or_timeout(&error) => {
                 self.pause(session, vec![format!("Waiting for this cluster: {error}")], POLL).await;
                 Ok(None)
             }
@@ -71,7 +71,8 @@ impl Waiting {
 
     async fn change(&mut self, session: &mut Session<'_>, change: Change) -> Result<bool, Error> {
         let outcome = session.change(change).await;
-        self.refusals = if outcome.as_ref().is_err_and(|error| !may_pass(error)) { self.refusals + 1 } else { 0 };
+        self.refusals =
+            if outcome.as_ref().is_err_and(|error| !is_retriable_or_timeout(error)) { self.refusals + 1 } else { 0 };
         if (1..REFUSALS_MAX).contains(&self.refusals) {
             sleep(POLL).await;
             return Ok(false);

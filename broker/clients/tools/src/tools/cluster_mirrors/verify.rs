@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     describe,
-    session::{Session, counted, may_pass, printable, refusal, section},
+    session::{Session, counted, is_retriable_or_timeout, printable, refusal, section},
 };
 pub(super) use metadata::offsets as group_offsets;
 use metadata::{Comparison, Findings};
@@ -302,7 +302,7 @@ async fn compare(session: &mut Session<'_>, source: &Client, jobs: &[Job], findi
             all.borrow_mut().extend(found.into_iter().map(|finding| (job.partition.to_string(), finding)));
             shell.borrow_mut().progress(next.get() as u64, jobs.len() as u64, "partitions");
             // Each further partition would wait for the same timeout.
-            if outcome.is_err_and(|error| error.code.is_none() && may_pass(&error)) {
+            if outcome.is_err_and(|error| error.code.is_none() && is_retriable_or_timeout(&error)) {
                 break;
             }
         }

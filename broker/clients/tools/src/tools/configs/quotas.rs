@@ -84,7 +84,7 @@ pub(super) async fn alter(client: &mut Client, entities: &[Entity], changes: &Ch
             response
                 .entries
                 .iter()
-                .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+                .try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
                 .map_err(Error::at_once)
         })
         .await

@@ -81,8 +81,8 @@ fn iterations_and_password(value: &str) -> Option<(i32, &str)> {
 
 pub(super) async fn alter(client: &mut Client, request: AlterUserScramCredentialsRequest) -> Result<(), Error> {
     let response = client.operation("alterUserScramCredentials", async |client| {
-        let rows = client.call(To::Controller, |_| request.clone()).await?.results;
-        rows.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+        let results = client.call(To::Controller, |_| request.clone()).await?.results;
+        results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
     });
     response.await
 }
@@ -95,20 +95,20 @@ pub(super) async fn describe(client: &mut Client, user: Option<&str>, shell: &mu
         let response = client.call(To::Any, |_| request.clone()).await?;
         check(response.error_code, response.error_message.as_ref()).map(|()| response.results)
     });
-    for row in response.await?.iter().filter(|row| row.error_code != ResponseError::ResourceNotFound.code()) {
-        check(row.error_code, row.error_message.as_ref())?;
-        shell.say(line(row));
+    for result in response.await?.iter().filter(|result| result.error_code != ResponseError::ResourceNotFound.code()) {
+        check(result.error_code, result.error_message.as_ref())?;
+        shell.say(line(result));
     }
     Ok(())
 }
 
-fn line(row: &Credentials) -> String {
-    let credentials = row.credential_infos.iter().map(|info| {
+fn line(result: &Credentials) -> String {
+    let credentials = result.credential_infos.iter().map(|info| {
         let name = ScramMechanism::from_id(info.mechanism).map_or("UNKNOWN", ScramMechanism::name);
         format!("{name}=iterations={}", info.iterations)
     });
     let credentials = credentials.collect::<Vec<_>>().join(", ");
-    format!("SCRAM credential configs for user-principal '{}' are {credentials}", row.user)
+    format!("SCRAM credential configs for user-principal '{}' are {credentials}", result.user)
 }
 
 #[cfg(test)]

@@ -83,9 +83,9 @@ impl Decoder {
                 return guess();
             };
             Some(self.decode(&registry, &Lookup::new(id, origin.topic, is_key), &payload).unwrap_or_else(|reason| {
-                let place = format!("offset {} of {}-{}", record.offset, origin.topic, origin.partition);
+                let location = format!("offset {} of {}-{}", record.offset, origin.topic, origin.partition);
                 shell.complain(printable(&format!(
-                    "WARN Cannot decode the {part} at {place} with schema {id}: {reason}"
+                    "WARN Cannot decode the {part} at {location} with schema {id}: {reason}"
                 )));
                 guess().unwrap_or_else(|| all_escaped(bytes))
             }))

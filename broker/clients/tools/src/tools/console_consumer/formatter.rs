@@ -116,7 +116,7 @@ impl Columns {
 
     fn format(&self, origin: Origin<'_>, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
         let null = self.null_literal.as_bytes();
-        for (place, column) in (1..).zip(&self.shown) {
+        for (position, column) in (1..).zip(&self.shown) {
             match column {
                 Column::Timestamp => match record.timestamp_type {
                     Some(kind) => line.extend(format!("{kind:?}:{}", record.timestamp).bytes()),
@@ -138,7 +138,7 @@ impl Columns {
                 Column::Key(show) => line.extend_from_slice(&show(record.key.unwrap_or(null))?),
                 Column::Value(show) => line.extend_from_slice(&show(record.value.unwrap_or(null))?),
             }
-            line.extend(if place < self.shown.len() { self.separator.bytes() } else { self.line_separator.bytes() });
+            line.extend(if position < self.shown.len() { self.separator.bytes() } else { self.line_separator.bytes() });
         }
         Ok(())
     }

@@ -28,17 +28,19 @@ pub(super) struct Locations {
 impl Locations {
     /// Queries these brokers, and skips those that are not running.
     pub(super) async fn on(client: &mut Client, brokers: impl IntoIterator<Item = i32>) -> Result<Self, End> {
-        let (mut unasked, mut found) = (brokers::alive(client).await.map_err(End::of_class)?, Self::default());
-        for broker in brokers.into_iter().filter(|broker| unasked.remove(broker).is_some()) {
+        let (mut not_queried, mut found) = (brokers::alive(client).await.map_err(End::of_class)?, Self::default());
+        for broker in brokers.into_iter().filter(|broker| not_queried.remove(broker).is_some()) {
             let described =
                 client.operation("describeReplicaLogDirs", async |client| brokers::log_dirs(client, broker).await);
             for dir in described.await.map_err(End::of_class)? {
-                for (topic, row) in dir.topics.iter().flat_map(|it| it.partitions.iter().map(|row| (&it.name, row))) {
-                    let replica = Replica { broker, partition: TopicPartition::new(topic, row.partition_index) };
-                    if row.is_future_key {
+                for (topic, entry) in
+                    dir.topics.iter().flat_map(|it| it.partitions.iter().map(|entry| (&it.name, entry)))
+                {
+                    let replica = Replica { broker, partition: TopicPartition::new(topic, entry.partition_index) };
+                    if entry.is_future_key {
                         found.future.insert(replica, dir.log_dir.to_string());
                     } else {
-                        found.bytes.insert(replica.clone(), row.partition_size.max(0) as u64);
+                        found.bytes.insert(replica.clone(), entry.partition_size.max(0) as u64);
                         found.current.insert(replica, dir.log_dir.to_string());
                     }
                 }
@@ -113,7 +115,11 @@ async fn start_move(client: &mut Client, replica: &Replica, dir: &str) -> Result
         client.call(To::Node(replica.broker), |_| request.clone()).await
     });
     let started = response.await.and_then(|response| {
-        response.results.iter().flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))
+        response
+            .results
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .try_for_each(|result| check(result.error_code, None))
     });
     match started {
         Err(error) if !error.is(REPLICA_NOT_AVAILABLE) => {

@@ -39,15 +39,15 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn read(file: &JsonFile) -> Result<Self, End> {
         file.check_version()?;
-        let rows = file.partitions()?;
-        if let Some(twice) = duplicates(rows.iter().map(|(partition, _)| partition), ",") {
+        let entries = file.partitions()?;
+        if let Some(twice) = duplicates(entries.iter().map(|(partition, _)| partition), ",") {
             return Err(End::failed(format!("Partition reassignment contains duplicate topic partitions: {twice}")));
         }
         let mut plan = Self::default();
-        for (partition, row) in rows {
-            let brokers: Vec<i32> = row.field("replicas", "a list of numbers", |it| from_value(it.clone()).ok())?;
+        for (partition, entry) in entries {
+            let brokers: Vec<i32> = entry.field("replicas", "a list of numbers", |it| from_value(it.clone()).ok())?;
             let dirs: Option<Vec<String>> =
-                row.field("log_dirs", "a list of strings", |it| from_value(it.clone()).ok())?;
+                entry.field("log_dirs", "a list of strings", |it| from_value(it.clone()).ok())?;
             if let Some(dirs) = dirs.as_ref().filter(|dirs| dirs.len() != brokers.len()) {
                 return Err(End::failed(format!(
                     "Size of replicas list {brokers:?} is different from size of log dirs list [{}] for partition {partition}",
@@ -90,13 +90,13 @@ impl Plan {
 /// One line of JSON, with the keys in Kafka's order.
 impl Display for Plan {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rows = self.assignment.iter().map(|(partition, brokers)| {
+        let entries = self.assignment.iter().map(|(partition, brokers)| {
             let dirs: Value =
                 replicas(partition, brokers).map(|it| self.dirs.get(&it).map_or(ANY_DIR, String::as_str)).collect();
             let (topic, index, brokers) = (Value::from(&*partition.topic), partition.partition, joined(brokers, ","));
             format!(r#"{{"topic":{topic},"partition":{index},"replicas":[{brokers}],"log_dirs":{dirs}}}"#)
         });
-        write!(formatter, r#"{{"version":1,"partitions":[{}]}}"#, joined(rows, ","))
+        write!(formatter, r#"{{"version":1,"partitions":[{}]}}"#, joined(entries, ","))
     }
 }
 
@@ -170,7 +170,10 @@ mod tests {
         let proposal = propose(&current, &brokers).unwrap();
         assert!(proposal.values().all(|replicas| (replicas[0] < 3) != (replicas[1] < 3)));
         for (id, _) in brokers {
-            assert_eq!([0, 1].map(|place| proposal.values().filter(|replicas| replicas[place] == id).count()), [3, 3]);
+            assert_eq!(
+                [0, 1].map(|position| proposal.values().filter(|replicas| replicas[position] == id).count()),
+                [3, 3]
+            );
         }
         assert!(propose(&current, &brokers[..1]).is_err());
     }

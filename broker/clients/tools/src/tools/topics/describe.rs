@@ -115,23 +115,23 @@ async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Ve
         if left.is_empty() {
             return Ok(topics);
         }
-        let place = cursor.as_ref().map(|(topic, partition)| {
+        let request_cursor = cursor.as_ref().map(|(topic, partition)| {
             Cursor::default().with_topic_name(topic_name(topic)).with_partition_index(*partition)
         });
         let request = DescribeTopicPartitionsRequest::default()
             .with_topics(left)
             .with_response_partition_limit(limit)
-            .with_cursor(place);
+            .with_cursor(request_cursor);
         let response = match client.call(To::Any, |_| request).await {
             Err(error) if error.class.ends_with("UnsupportedVersionException") => {
                 return by_metadata(client, names).await;
             }
             response => response?,
         };
-        for row in response.topics {
-            check(row.error_code, None).map_err(Error::at_once)?;
-            let name = row.name.map(|name| name.to_string()).unwrap_or_default();
-            let partitions = row.partitions.into_iter().map(|partition| Partition {
+        for described in response.topics {
+            check(described.error_code, None).map_err(Error::at_once)?;
+            let name = described.name.map(|name| name.to_string()).unwrap_or_default();
+            let partitions = described.partitions.into_iter().map(|partition| Partition {
                 index: partition.partition_index,
                 leader: Some(partition.leader_id.0).filter(|id| *id >= 0),
                 replicas: ids(&partition.replica_nodes),
@@ -145,7 +145,7 @@ async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Ve
                 None => {
                     topics.push(Topic {
                         name,
-                        id: row.topic_id,
+                        id: described.topic_id,
                         partitions: partitions.collect(),
                         configs: Vec::new(),
                     });
@@ -162,17 +162,17 @@ async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Ve
 async fn by_metadata(client: &mut Client, names: &[String]) -> Result<Vec<Topic>, Error> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut topics = Vec::new();
-    for row in client.metadata(Some(&names)).await?.topics {
-        check(row.error_code, None).map_err(Error::at_once)?;
-        let partitions = row.partitions.into_iter().map(|partition| Partition {
+    for described in client.metadata(Some(&names)).await?.topics {
+        check(described.error_code, None).map_err(Error::at_once)?;
+        let partitions = described.partitions.into_iter().map(|partition| Partition {
             index: partition.partition_index,
             leader: Some(partition.leader_id.0).filter(|id| *id >= 0),
             replicas: ids(&partition.replica_nodes),
             in_sync: ids(&partition.isr_nodes),
             ..Partition::default()
         });
-        let name = row.name.map(|name| name.to_string()).unwrap_or_default();
-        topics.push(Topic { name, id: row.topic_id, partitions: partitions.collect(), configs: Vec::new() });
+        let name = described.name.map(|name| name.to_string()).unwrap_or_default();
+        topics.push(Topic { name, id: described.topic_id, partitions: partitions.collect(), configs: Vec::new() });
     }
     Ok(sorted(topics))
 }
@@ -196,17 +196,17 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
     };
     let requests = topics.chunks(TOPICS_AT_ONCE).map(|some| some.iter().map(resource).collect());
     let requests: Vec<_> = requests.map(|some| DescribeConfigsRequest::default().with_resources(some)).collect();
-    let mut rows = Vec::new();
+    let mut results = Vec::new();
     for request in requests {
-        rows.extend(client.call(To::Any, |_| request).await?.results);
+        results.extend(client.call(To::Any, |_| request).await?.results);
     }
-    for row in rows {
-        check(row.error_code, row.error_message.as_ref()).map_err(Error::at_once)?;
-        let configs = row.configs.into_iter().map(|config| {
+    for result in results {
+        check(result.error_code, result.error_message.as_ref()).map_err(Error::at_once)?;
+        let configs = result.configs.into_iter().map(|config| {
             let value = config.value.map_or_else(|| "null".to_owned(), |value| value.to_string());
             (config.name.to_string(), value, config.config_source != DEFAULT_CONFIG)
         });
-        if let Some(topic) = topics.iter_mut().find(|topic| *topic.name == *row.resource_name) {
+        if let Some(topic) = topics.iter_mut().find(|topic| *topic.name == *result.resource_name) {
             topic.configs = configs.collect();
             topic.configs.sort();
         }

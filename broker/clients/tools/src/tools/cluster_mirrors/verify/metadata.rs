@@ -33,7 +33,7 @@ use milena_mirror::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::tools::cluster_mirrors::session::{Patterns, counted, may_pass, refusal};
+use crate::tools::cluster_mirrors::session::{Patterns, counted, is_retriable_or_timeout, refusal};
 
 const TOPIC_RESOURCE: i8 = 2;
 const SECURITY_DISABLED: i16 = 54;
@@ -237,10 +237,10 @@ impl<'a> Comparison<'a> {
     }
 
     /// Reports a group that cannot be read. Returns whether each further group would wait for the same timeout.
-    fn gives_up(&mut self, group: &str, place: &str, error: &Error) -> bool {
-        let others = if may_pass(error) { " and the groups after it" } else { "" };
-        self.add(&format!("group {group}{others}"), [Finding::NotSeen(format!("{place}: {error}"))]);
-        may_pass(error)
+    fn gives_up(&mut self, group: &str, cluster: &str, error: &Error) -> bool {
+        let others = if is_retriable_or_timeout(error) { " and the groups after it" } else { "" };
+        self.add(&format!("group {group}{others}"), [Finding::NotSeen(format!("{cluster}: {error}"))]);
+        is_retriable_or_timeout(error)
     }
 }
 
@@ -288,8 +288,10 @@ async fn describe_configs(client: &mut Client, topics: &[&Topic]) -> Result<Desc
     };
     let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
     let response = client.operation("describeConfigs", async |client| client.call(To::Any, |_| request.clone()).await);
-    let rows = Box::pin(response).await?.results.into_iter();
-    Ok(rows.map(|row| (row.resource_name.to_string(), check(row.error_code, None).map(|()| row.configs))).collect())
+    let results = Box::pin(response).await?.results.into_iter();
+    Ok(results
+        .map(|result| (result.resource_name.to_string(), check(result.error_code, None).map(|()| result.configs)))
+        .collect())
 }
 
 /// Returns all ACLs. A cluster without an authorizer has none.

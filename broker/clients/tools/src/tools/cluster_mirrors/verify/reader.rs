@@ -68,14 +68,14 @@ impl Side {
             };
             let leader = topic.leaders.get(partition.partition as usize).copied().flatten();
             let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
-            let partition_response = FetchPartition::default()
+            let fetch_partition = FetchPartition::default()
                 .with_partition(partition.partition)
                 .with_fetch_offset(offset)
                 .with_partition_max_bytes(bytes_max);
             let wanted = FetchTopic::default()
                 .with_topic(topic_name(&partition.topic))
                 .with_topic_id(topic.id)
-                .with_partitions(vec![partition_response]);
+                .with_partitions(vec![fetch_partition]);
             let request = FetchRequest::default().with_isolation_level(isolation as i8).with_topics(vec![wanted]);
 
             let response = client.call(To::Node(leader.node), |_| request).await?;
