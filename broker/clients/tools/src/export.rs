@@ -22,7 +22,7 @@ pub struct Export {
     pub entries: Vec<Quarantined>,
     /// Where the records go.
     pub destination: Destination,
-    /// Overrides the first offset to export, which is otherwise stored with each entry.
+    /// The first offset to export. The default is the `own_from` of each entry, or 0 if the entry has none.
     pub from_offset: Option<i64>,
     /// Whether to export the records of transactions without a marker.
     pub takes_open_transactions: bool,

@@ -5,8 +5,8 @@ pub(crate) fn padded(value: &str, width: usize) -> String {
     format!("{value}{}", " ".repeat(width.saturating_sub(value.chars().count())))
 }
 
-/// Formats rows below their headers, with a space between columns. Each header has the minimum width of its column. The
-/// last column is not padded.
+/// Formats rows below their headers, with a space between columns. `headers` has the name and the minimum width of each
+/// column. The last column is not padded.
 pub(crate) fn columns(headers: &[(&str, usize)], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let header = headers.iter().map(|(name, _)| (*name).to_owned()).collect();
     let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();

@@ -29,8 +29,8 @@ pub(crate) struct Grant {
     refresh_token: RefCell<Option<String>>,
     /// When the token expires; 0 after the provider has refused a refresh.
     expiry_ms: Cell<i64>,
-    /// The refresh token is revoked only after a logout, because Keycloak then also ends the user's newer sessions in
-    /// that browser.
+    /// The refresh token is revoked only after a logout. When Keycloak revokes a token, it also ends the user's newer
+    /// sessions in that browser.
     has_logged_out: Cell<bool>,
 }
 

@@ -87,8 +87,8 @@ impl Provider {
 
     /// Sends a request to the token endpoint.
     pub(super) async fn call(&self, form: &[(&str, &str)]) -> Result<Response, Failure> {
-        // Fetch the keys first: a code or a refresh token may be valid for only one request, so its response must not
-        // be lost.
+        // Fetch the keys first. A code or a refresh token may be valid for only one request, so the tokens would be
+        // lost if fetching the keys failed afterwards.
         let keys = self.fetch_keys().await?;
         Ok(Response { json: self.post(&self.token, form).await?, keys })
     }

@@ -64,7 +64,8 @@ pub(super) async fn register(visit: &Visit<'_>) -> Outcome {
     Ok(form.show("Register"))
 }
 
-/// Shows whether a schema is compatible, and registers it if the form is submitted. Returns whether it was registered.
+/// Shows whether a schema is compatible. If the form is submitted, registers the schema unless it is incompatible.
+/// Returns whether it was registered.
 async fn judge_and_register(
     visit: &Visit<'_>,
     form: &mut Form<'_>,

@@ -232,7 +232,7 @@ fn evidence(Committer { id, state, .. }: &Committer, waiting: &Waiting, now: i64
     )
 }
 
-/// Reports the groups that lose members repeatedly. A single removal is not reported.
+/// Reports the groups that lose members repeatedly. A single removal may be an accident, so it is not reported.
 fn judge_expulsions(seen: &mut Observations, brokers: &[(i32, Activity)]) {
     for (_, activity) in brokers {
         for GroupPast { group, expulsions, expelled_ms, expelled_client, .. } in &activity.groups {

@@ -1,5 +1,5 @@
-//! `--recover`: quarantines failed and diverged topics, so that the mirror copies them again. It first lists what will
-//! be deleted, and asks for confirmation.
+//! `--recover`: deletes failed and diverged topics, so that the mirror copies them again. The brokers quarantine the
+//! local logs, but an older broker erases them. The command first lists what it will delete, and asks for confirmation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -137,7 +137,8 @@ pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// Returns the title and at most `LINES_MAX` lines. Returns nothing if there are no lines.
+/// Returns the title, the first `LINES_MAX` lines, and a line that counts the rest. Returns nothing if there are no
+/// lines.
 pub(crate) fn section(title: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut lines = lines.into_iter();
     let mut shown: Vec<String> = lines.by_ref().take(LINES_MAX).map(|line| format!("  {line}")).collect();

@@ -217,8 +217,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads from `start` until one response reaches its own last stable offset. Compaction has used no record above
-    /// that.
+    /// Reads from `start` until one response reaches its own last stable offset. No record above that offset has caused
+    /// compaction to remove an older record.
     pub(super) fn tail(side: &'a mut Side, partition: &'a TopicPartition, start: i64) -> Self {
         Self { is_tail: true, ..Self::new(side, partition, start..i64::MAX, Isolation::Committed) }
     }
