@@ -61,7 +61,7 @@ pub(super) fn run(sources: &Sources, mode: &RunMode, extras: Extras) -> ExitCode
     descriptors::raise_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     milena_system::limit_arenas(cores);
-    // One thread never writes to a disk, so that it can serve requests while a disk hangs.
+    // The last free thread never writes to a disk, so that it can serve requests while a disk hangs.
     let threads = cores + 1;
     provide_decompression_buffers(threads, memory_of_this_process());
     let runtime = match milena_replica::runtime::start(threads) {

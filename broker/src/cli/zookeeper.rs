@@ -1,5 +1,5 @@
 //! `zookeeper-server-start.sh` and `zookeeper-server-stop.sh`. They start no process: they enable and disable a local
-//! roster, a file through which new brokers find each other.
+//! roster, a directory through which new brokers on this machine find each other.
 
 use std::{ffi::OsString, fs, io::ErrorKind, path::Path, process::ExitCode};
 

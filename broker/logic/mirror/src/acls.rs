@@ -1,8 +1,8 @@
 //! Decides which ACLs a mirror copies from the source.
 //!
 //! * An ACL that would also apply to a topic that is not mirrored is narrowed to one literal ACL for each mirrored
-//!   topic. ACLs of groups and transactional ids cannot be narrowed in this way, so they are not copied if this cluster
-//!   has such a topic. `mirror.acl.include` disables both precautions.
+//!   topic. ACLs of groups and transactional ids cannot be narrowed in this way. If this cluster has such a topic, they
+//!   are not copied, unless this cluster already has them. `mirror.acl.include` disables both precautions.
 //! * A topic's ACLs stop following the source when its cutover ends. The copy of a deleted topic keeps the ACLs that
 //!   restrict it, and gets no new ALLOW.
 //! * No ALLOW is copied without the DENYs that restrict it.

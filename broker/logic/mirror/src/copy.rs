@@ -164,7 +164,7 @@ enum Phase {
     Joined,
     /// The source ends at this offset, and the local log has all its records.
     Complete(Offset),
-    /// The log ends at this offset. Nothing more is appended in this leader epoch.
+    /// The log ends at this offset. The copy appends nothing more in this leader epoch.
     Closed(Offset),
     /// The copy has failed for this reason. The phase lasts until the controller has stored the failure.
     Failed(String),

@@ -91,7 +91,7 @@ async fn add(
     };
     let denied: BTreeMap<&str, ResponseError> =
         partitions.keys().filter_map(|topic| Some((&**topic, authorize(topic).err()?))).collect();
-    // A broker sends only partitions that have accepted the batch, and its metadata may be newer.
+    // A broker sends only partitions that have passed its own checks, and its metadata may be newer.
     let mirror_error = |topic: &str, index: i32| {
         let topic = image.topics.by_name(topic).filter(|_| context.version < MANY_TRANSACTIONS)?;
         image.mirrors.refuses_writes(topic.id, index).map(error_of_mirror)

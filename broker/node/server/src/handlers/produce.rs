@@ -321,8 +321,8 @@ fn keep_last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition>
     kept
 }
 
-/// Appends a batch. After a rejected batch, later batches get the same error: see
-/// [`produce_errors`](super::support::produce_errors).
+/// Appends a batch. For a short time after certain retriable errors, a later batch of the producer gets that error too:
+/// see [`produce_errors`](super::support::produce_errors).
 async fn append_in_order(
     context: &Context<'_>,
     topic_key: Uuid,

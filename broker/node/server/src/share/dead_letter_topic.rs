@@ -70,7 +70,7 @@ pub(super) struct Written {
 /// The source records that were read for the letters.
 enum Source {
     Batches(Chunk),
-    /// No source record is available below this offset, so those dead letters contain no copy of the record.
+    /// The records below this offset are unavailable or not needed, so their dead letters contain no copy of them.
     NothingBelow(Offset),
 }
 

@@ -60,8 +60,8 @@ struct Identity {
 /// A log dir that cannot be used, and the reason.
 type OfflineDir = (PathBuf, LogDirError);
 
-/// Opens the log dirs, and formats the new ones. As in Kafka, an unusable log dir goes offline, unless it is the only one
-/// or the metadata log dir.
+/// Opens the log dirs, and formats the new ones. As in Kafka, an unusable log dir goes offline. Startup fails instead
+/// if it is the only log dir, if it is the metadata log dir, or if another process has locked it.
 pub(super) async fn open(
     config: &mut ServerConfig,
     disk: &Arc<dyn Disk>,

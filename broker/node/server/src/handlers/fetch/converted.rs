@@ -4,9 +4,10 @@
 //! limit for each partition. The response respects it, except that it always has at least one message. (Kafka 3.9 sends
 //! nothing in that case, and the consumer waits forever.)
 //!
-//! A response holds at most [`RESPONSE_BYTES_MAX`]. Partitions beyond that limit are returned empty. Clients of v3 move
-//! the served partitions to the end of their next request. Older clients do not, so the conversion begins with a
-//! different partition in each of their requests. zstd gets UNSUPPORTED_COMPRESSION_TYPE (KIP-110).
+//! A response holds at most [`RESPONSE_BYTES_MAX`], unless its first batch alone is larger. Partitions beyond that
+//! limit are returned empty. Clients of v3 move the served partitions to the end of their next request. Older clients
+//! do not, so the conversion begins with a different partition in each of their requests. zstd gets
+//! UNSUPPORTED_COMPRESSION_TYPE (KIP-110).
 
 use std::sync::Arc;
 
