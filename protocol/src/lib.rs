@@ -42,4 +42,4 @@ pub use file_range::{Chunk, FileRange, FileSource};
 pub use frame::{FrameError, RequestHead};
 pub use invariant::BrokenInvariant;
 pub use record_batch::{Attributes, BatchError, BatchHeader, BatchView, TimestampType};
-pub use types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+pub use types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicIdPartition, TopicPartition};

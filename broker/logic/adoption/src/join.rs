@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_metadata::{MetadataImage, PartitionRegistration};
-use milena_protocol::TopicPartition;
+use milena_protocol::{TopicIdPartition, TopicPartition};
 use milena_storage::LogDir;
 use milena_storage::log_dir::PartitionDir;
-use uuid::Uuid;
 
 use crate::names::Names;
 use crate::release::KAFKA_3_9;
@@ -99,7 +98,7 @@ pub fn check_release(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Fi
 /// Runs the checks of [`check_release`] that need no metadata.
 ///
 /// `doubted` has the topic id and partition index of each corrupt or stale replica. `doubted_file` names the file that lists them.
-pub fn check_release_locally(dirs: &[LogDir], doubted: &[(Uuid, i32)], doubted_file: &str) -> Findings {
+pub fn check_release_locally(dirs: &[LogDir], doubted: &[TopicIdPartition], doubted_file: &str) -> Findings {
     findings_of(|findings| {
         let no_metadata = MetadataImage::empty();
         let survey = Survey::of(&no_metadata, -1, dirs)?;
@@ -111,7 +110,9 @@ pub fn check_release_locally(dirs: &[LogDir], doubted: &[(Uuid, i32)], doubted_f
         refuse_duplicates(duplicates, findings);
 
         let is_doubted = |found: &&PartitionDir| {
-            found.topic_id.is_some_and(|id| doubted.contains(&(id, found.topic_partition.partition)))
+            found
+                .topic_id
+                .is_some_and(|id| doubted.contains(&TopicIdPartition::new(id, found.topic_partition.partition)))
         };
         logs.filter(is_doubted).map(|found| found.path.display()).collect::<Names>().refuse(
             findings,

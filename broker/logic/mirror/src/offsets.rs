@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use milena_metadata::mirror::{MirrorState, MirroredPartition, MirroredTopic};
 use milena_protocol::types::NO_LEADER_EPOCH;
-use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp, TopicIdPartition};
 use uuid::Uuid;
 
 use crate::api;
@@ -21,10 +21,8 @@ pub const GROUPS_MAX: usize = 100_000;
 /// How long a group is remembered after the source has last listed it. No broker lists it while its coordinator moves.
 const REMEMBERED_FOR_MS: i64 = 3_600_000;
 
-/// The id of a topic in this cluster, and the index of a partition.
-pub type Partition = (Uuid, i32);
 /// The offsets of one group at the source.
-pub type Offsets = BTreeMap<Partition, SourceOffset>;
+pub type Offsets = BTreeMap<TopicIdPartition, SourceOffset>;
 
 /// A committed offset, or the start offset of a share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,7 +63,7 @@ impl End {
 /// The offset to write to the coordinator for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    pub partition: Partition,
+    pub partition: TopicIdPartition,
     /// The source's offset, but at most the end offset in this cluster. `None` if it cannot be copied yet.
     pub offset: Option<Offset>,
     /// The epoch to store with it.
@@ -101,7 +99,7 @@ pub struct SourceGroup {
     listed_at: Timestamp,
     /// Whether an offset that `seen` lacks is new at the source.
     is_known: bool,
-    seen: BTreeMap<Partition, Seen>,
+    seen: BTreeMap<TopicIdPartition, Seen>,
     /// The outcome of the last copy, and when the source was asked for it.
     shown: Option<(api::Group, Timestamp)>,
 }
@@ -162,7 +160,7 @@ impl SourceGroups {
 impl SourceGroup {
     /// Remembers a group's offsets at the source, and returns the steps that copy them.
     /// A partition that `ends` lacks is no longer mirrored.
-    pub fn plan(&mut self, offsets: Offsets, ends: &BTreeMap<Partition, End>) -> Vec<Step> {
+    pub fn plan(&mut self, offsets: Offsets, ends: &BTreeMap<TopicIdPartition, End>) -> Vec<Step> {
         let mut steps = Vec::with_capacity(offsets.len());
         for (partition, SourceOffset { offset, metadata, .. }) in offsets {
             let Some(end) = ends.get(&partition) else { continue };
@@ -214,7 +212,7 @@ impl SourceGroup {
 mod tests {
     use super::*;
 
-    const PARTITION: Partition = (Uuid::from_u128(1), 0);
+    const PARTITION: TopicIdPartition = TopicIdPartition::new(Uuid::from_u128(1), 0);
     const STOPPED: End = End { offset: Some(50), is_stopped: true };
 
     fn copying(offset: Option<Offset>) -> End {

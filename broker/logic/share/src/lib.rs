@@ -15,7 +15,7 @@ mod window;
 pub use config::{Bounded, DeadLetterConfig, ShareConfig, ShareSettings};
 pub use letters::{Composed, Letters};
 pub use origin::Origin;
-pub use session::{FINAL_EPOCH, Member, PartitionId, Sessions};
+pub use session::{FINAL_EPOCH, Member, Sessions};
 pub use window::{
     AcknowledgeError, AcquireRequest, Batch, Cause, Change, Counted, DeadRecord, Window, are_well_formed,
 };

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use uuid::Uuid;
+use milena_protocol::TopicIdPartition;
 
 /// The epoch of the request that opens a session.
 const INITIAL_EPOCH: i32 = 0;
@@ -14,9 +14,6 @@ const INITIAL_EPOCH: i32 = 0;
 pub const FINAL_EPOCH: i32 = -1;
 /// Maximum partitions of all sessions together. Each takes about 40 bytes.
 const PARTITIONS_MAX: usize = 1_000_000;
-
-/// A topic's id, and a partition of it.
-pub type PartitionId = (Uuid, i32);
 
 /// A member of a share group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,10 +36,10 @@ struct Session {
     connection: u64,
     next_epoch: i32,
     /// For each partition, whether the next response must include it even without records.
-    partitions: BTreeMap<PartitionId, bool>,
+    partitions: BTreeMap<TopicIdPartition, bool>,
     /// The next fetch begins after the partition that was served first. So each partition is sometimes first, where
     /// even a large batch fits.
-    served_first: Option<PartitionId>,
+    served_first: Option<TopicIdPartition>,
     /// Whether the present fetch has served a partition.
     has_served: bool,
 }
@@ -92,7 +89,7 @@ impl Sessions {
     }
 
     /// Returns the `named` partitions that are not in the member's session.
-    pub fn lacking(&self, member: &Member, named: impl Iterator<Item = PartitionId>) -> Vec<PartitionId> {
+    pub fn lacking(&self, member: &Member, named: impl Iterator<Item = TopicIdPartition>) -> Vec<TopicIdPartition> {
         let session = self.by_member.get(member);
         named.filter(|partition| session.is_some_and(|session| !session.partitions.contains_key(partition))).collect()
     }
@@ -104,9 +101,9 @@ impl Sessions {
     pub fn update(
         &mut self,
         member: &Member,
-        added: impl Iterator<Item = PartitionId>,
-        forgotten: impl Iterator<Item = PartitionId>,
-    ) -> Result<Vec<PartitionId>, ResponseError> {
+        added: impl Iterator<Item = TopicIdPartition>,
+        forgotten: impl Iterator<Item = TopicIdPartition>,
+    ) -> Result<Vec<TopicIdPartition>, ResponseError> {
         let session = self.by_member.get_mut(member).ok_or(ResponseError::ShareSessionNotFound)?;
         for partition in added {
             if self.partition_count >= PARTITIONS_MAX {
@@ -118,7 +115,7 @@ impl Sessions {
             self.partition_count -= usize::from(session.partitions.remove(&partition).is_some());
         }
 
-        let mut partitions: Vec<PartitionId> = session.partitions.keys().copied().collect();
+        let mut partitions: Vec<TopicIdPartition> = session.partitions.keys().copied().collect();
         let turn = partitions.partition_point(|partition| Some(*partition) <= session.served_first);
         partitions.rotate_left(turn);
         session.has_served = false;
@@ -130,7 +127,7 @@ impl Sessions {
     pub fn must_respond(
         &mut self,
         member: &Member,
-        partition: PartitionId,
+        partition: TopicIdPartition,
         has_records: bool,
         has_error: bool,
     ) -> bool {
@@ -156,6 +153,8 @@ impl Sessions {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
 
     fn member(group: &str, id: &str) -> Member {
@@ -163,9 +162,11 @@ mod tests {
     }
 
     fn update(sessions: &mut Sessions, added: &[i32], forgotten: &[i32]) -> Vec<i32> {
-        let ids = |indexes: &[i32]| indexes.iter().map(|index| (Uuid::nil(), *index)).collect::<Vec<_>>().into_iter();
+        let ids = |indexes: &[i32]| {
+            indexes.iter().map(|index| TopicIdPartition::new(Uuid::nil(), *index)).collect::<Vec<_>>().into_iter()
+        };
         let partitions = sessions.update(&member("g", "a"), ids(added), ids(forgotten)).unwrap();
-        partitions.into_iter().map(|(_, index)| index).collect()
+        partitions.into_iter().map(|id| id.partition).collect()
     }
 
     #[test]
@@ -199,7 +200,7 @@ mod tests {
         assert_eq!(update(&mut sessions, &[2, 0, 1, 1, 3], &[3]), [0, 1, 2]);
         for expected in [[1, 2, 0], [2, 0, 1], [0, 1, 2]] {
             for served in [expected[2], expected[1]] {
-                sessions.must_respond(&member("g", "a"), (Uuid::nil(), served), true, false);
+                sessions.must_respond(&member("g", "a"), TopicIdPartition::new(Uuid::nil(), served), true, false);
             }
             assert_eq!(update(&mut sessions, &[], &[]), expected);
         }
@@ -211,8 +212,9 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(&member("g", "a"), 7, 1).unwrap();
         update(&mut sessions, &[0], &[]);
-        let responds = [false, false, true, false, false]
-            .map(|has_error| sessions.must_respond(&member("g", "a"), (Uuid::nil(), 0), false, has_error));
+        let responds = [false, false, true, false, false].map(|has_error| {
+            sessions.must_respond(&member("g", "a"), TopicIdPartition::new(Uuid::nil(), 0), false, has_error)
+        });
         assert_eq!(responds, [true, false, true, true, false]);
     }
 
@@ -220,7 +222,7 @@ mod tests {
     fn all_sessions_together_have_a_bounded_number_of_partitions() {
         let mut sessions = Sessions { partition_count: PARTITIONS_MAX - 1, ..Sessions::default() };
         sessions.open(&member("g", "a"), 7, 1).unwrap();
-        let added = [(Uuid::nil(), 0), (Uuid::nil(), 1)].into_iter();
+        let added = [TopicIdPartition::new(Uuid::nil(), 0), TopicIdPartition::new(Uuid::nil(), 1)].into_iter();
         let refused = sessions.update(&member("g", "a"), added, std::iter::empty());
         assert_eq!(refused, Err(ResponseError::ShareSessionLimitReached));
         sessions.end(&member("g", "a"));

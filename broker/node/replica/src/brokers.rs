@@ -13,10 +13,9 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable as _, Encodable, StrBytes};
 use milena_net::kafka::{self, FEATURES_VERSION, ServerVersions};
 use milena_net::{Connector, PeerStream};
-use milena_protocol::{Offset, api, guard};
+use milena_protocol::{Offset, TopicIdPartition, api, guard};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use crate::replica::Replicas;
 pub(crate) use list_offsets::log_bounds;
@@ -165,14 +164,18 @@ impl Brokers {
     ///
     /// # Errors
     /// The broker does not respond, rejects the request, or runs a release that does not support it.
-    pub async fn high_watermarks(&self, broker: i32, partitions: &[(Uuid, i32)]) -> io::Result<Vec<Option<Offset>>> {
+    pub async fn high_watermarks(
+        &self,
+        broker: i32,
+        partitions: &[TopicIdPartition],
+    ) -> io::Result<Vec<Option<Offset>>> {
         let image = self.replicas.image();
         if image.runs_kafka(broker) {
             return Box::pin(list_offsets::high_watermarks(self, &image, broker, partitions)).await;
         }
 
         let mut body = Vec::new();
-        for (topic_id, index) in partitions {
+        for TopicIdPartition { topic_id, partition: index } in partitions {
             body.put_u128(topic_id.as_u128());
             body.put_i32(*index);
         }

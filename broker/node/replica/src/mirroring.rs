@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use milena_metadata::integrity::{IntegrityReport, common, cover};
-use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp, TopicIdPartition};
 use milena_storage::{MIRRORED_OFFSET_MAX, Reason};
 use uuid::Uuid;
 
@@ -64,7 +64,7 @@ pub async fn follow_source_start(
         return Box::pin(raise_start(node, partition, leader_epoch, start, Reason::SourceStart)).await;
     }
 
-    let (topic_id, index) = partition.place();
+    let TopicIdPartition { topic_id, partition: index } = partition.id();
     let lost = common(&lost_offsets(node, topic_id, index), &(partition.log_start_offset()..start));
     if !lost.is_empty() {
         partition.quarantine_mirrored(leader_epoch, lost.end, node.now(), Reason::SourceStart).await?;
@@ -76,7 +76,7 @@ pub async fn follow_source_start(
 /// that declared them knows them.
 pub fn lost_offsets(node: &ReplicaNode, topic_id: Uuid, index: i32) -> Range<Offset> {
     let host = node.replicas.host();
-    let given_up = host.integrity.of((topic_id, index), |it| it.given_up.clone());
+    let given_up = host.integrity.of(TopicIdPartition::new(topic_id, index), |it| it.given_up.clone());
     match host.newest_image().topics.partition_by_id(topic_id, index) {
         Some(registration) => cover(&registration.integrity.lost, &given_up),
         None => given_up,
@@ -87,7 +87,7 @@ pub fn lost_offsets(node: &ReplicaNode, topic_id: Uuid, index: i32) -> Range<Off
 /// The record raises the leader epoch, which fences followers that do not know the loss yet.
 pub async fn record_source_loss(node: &ReplicaNode, partition: &Partition, lost: Range<Offset>) {
     let Some(registration) = node.replicas.registration(partition) else { return };
-    let (topic_id, partition_id) = partition.place();
+    let TopicIdPartition { topic_id, partition: partition_id } = partition.id();
     let is_complete = !registration.integrity.incomplete.contains(&node.id);
 
     let report = IntegrityReport { topic_id, partition_id, is_complete, lost };

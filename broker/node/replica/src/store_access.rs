@@ -27,7 +27,7 @@ use milena_metadata::record::Tier;
 use milena_metrics::Meter;
 use milena_metrics::activity::StoreState;
 use milena_object_store::{Failure, Filter, REQUEST_TIMEOUT, Store, StoreError, StoreFuture};
-use milena_protocol::{Offset, kafka_uuid};
+use milena_protocol::{Offset, TopicIdPartition, kafka_uuid};
 use milena_storage::Reason;
 use milena_storage::disk::Disk;
 use milena_storage::env::Clock;
@@ -86,9 +86,6 @@ impl TierError {
     }
 }
 
-/// A partition, by its topic's id and its index.
-pub(crate) type Place = (Uuid, i32);
-
 /// Metrics for one kind of request to the store.
 #[derive(Debug, Default)]
 pub struct Counts {
@@ -107,19 +104,19 @@ pub struct Remote {
     offered_id: Uuid,
     live: Arc<LiveConfig>,
     clock: Arc<dyn Clock>,
-    catalogs: Cache<(Place, ObjectId), Catalog>,
+    catalogs: Cache<(TopicIdPartition, ObjectId), Catalog>,
     /// The newest manifest of each partition that was found lost.
-    lost: Mutex<BTreeMap<Place, ObjectId>>,
+    lost: Mutex<BTreeMap<TopicIdPartition, ObjectId>>,
     /// The offset at which a follower restarts its log, and the producer snapshot there. The key has the tier's
     /// `first_version` and the offset that the follower has fetched.
-    restarts: Cache<(Place, i64, Offset), (Offset, Bytes)>,
-    indexes: Cache<(Place, ObjectId), SegmentIndex>,
-    chunks: Cache<(Place, Object), CachedChunk>,
+    restarts: Cache<(TopicIdPartition, i64, Offset), (Offset, Bytes)>,
+    indexes: Cache<(TopicIdPartition, ObjectId), SegmentIndex>,
+    chunks: Cache<(TopicIdPartition, Object), CachedChunk>,
     files: Arc<ChunkFiles>,
     /// The threads that read the files of cached chunks.
     pub(crate) cache_readers: Arc<crate::readers::Readers>,
     /// The downloads that run in background tasks.
-    pending: Mutex<BTreeSet<(Place, read::Download)>>,
+    pending: Mutex<BTreeSet<(TopicIdPartition, read::Download)>>,
     readers: Gate,
     copy_limiter: RateLimiter,
     fetch_limiter: RateLimiter,
@@ -177,12 +174,12 @@ impl Remote {
     }
 
     /// The name prefix of a partition's objects.
-    pub(crate) fn prefix(&self, (topic_id, index): Place) -> String {
+    pub(crate) fn prefix(&self, TopicIdPartition { topic_id, partition: index }: TopicIdPartition) -> String {
         format!("{}{index}/", self.topic_prefix(topic_id))
     }
 
-    pub(crate) fn name(&self, place: Place, object: Object) -> String {
-        format!("{}{object}", self.prefix(place))
+    pub(crate) fn name(&self, partition_id: TopicIdPartition, object: Object) -> String {
+        format!("{}{object}", self.prefix(partition_id))
     }
 
     /// Whether an empty replica skips all that is tiered (KIP-1023).
@@ -202,9 +199,15 @@ impl Remote {
 
     /// Writes an object. A write without a response is not retried, because the first request may still change the
     /// object.
-    pub(crate) async fn put(&self, place: Place, object: Object, bytes: Bytes) -> Result<(), StoreError> {
+    pub(crate) async fn put(
+        &self,
+        partition_id: TopicIdPartition,
+        object: Object,
+        bytes: Bytes,
+    ) -> Result<(), StoreError> {
         let mut pauses = WRITE_PAUSES_MS.into_iter();
-        while let Err(error) = self.call(Request::Write, self.store.put(self.name(place, object), bytes.clone())).await
+        while let Err(error) =
+            self.call(Request::Write, self.store.put(self.name(partition_id, object), bytes.clone())).await
         {
             let pause = pauses.next().filter(|_| error.kind == Failure::Other).ok_or(error)?;
             tokio::time::sleep(Duration::from_millis(pause)).await;
@@ -213,17 +216,25 @@ impl Remote {
         Ok(())
     }
 
-    async fn get(&self, place: Place, object: Object, bytes_max: u64) -> Result<Bytes, StoreError> {
+    async fn get(&self, partition_id: TopicIdPartition, object: Object, bytes_max: u64) -> Result<Bytes, StoreError> {
         // With one extra byte, the response is read to its end, so its connection can be reused.
-        let request = self.store.get(self.name(place, object), bytes_max.saturating_add(1));
+        let request = self.store.get(self.name(partition_id, object), bytes_max.saturating_add(1));
         let bytes = self.call(Request::Read, request).await?;
         self.fetches.bytes.add(bytes.len() as u64);
         Ok(bytes)
     }
 
     /// The size of an object, up to one byte more than `expected`; `None` if it is missing.
-    pub(crate) async fn size(&self, place: Place, object: Object, expected: u64) -> Result<Option<u64>, StoreError> {
-        match self.call(Request::Probe, self.store.size(self.name(place, object), expected.saturating_add(1))).await {
+    pub(crate) async fn size(
+        &self,
+        partition_id: TopicIdPartition,
+        object: Object,
+        expected: u64,
+    ) -> Result<Option<u64>, StoreError> {
+        match self
+            .call(Request::Probe, self.store.size(self.name(partition_id, object), expected.saturating_add(1)))
+            .await
+        {
             Err(error) if error.kind == Failure::NotFound => Ok(None),
             size => size.map(Some),
         }
@@ -300,19 +311,29 @@ impl Remote {
     }
 
     /// Reads a manifest and its pages, bypassing the cache.
-    pub(crate) async fn load_catalog(&self, place: Place, id: ObjectId) -> Result<Catalog, TierError> {
-        let manifest = Manifest::decode(id, &self.get(place, id.object(Kind::Manifest), MANIFEST_BYTES_MAX).await?)?;
+    pub(crate) async fn load_catalog(
+        &self,
+        partition_id: TopicIdPartition,
+        id: ObjectId,
+    ) -> Result<Catalog, TierError> {
+        let manifest =
+            Manifest::decode(id, &self.get(partition_id, id.object(Kind::Manifest), MANIFEST_BYTES_MAX).await?)?;
         let mut pages = Vec::new();
         for some in manifest.pages().chunks(PAGES_AT_ONCE) {
-            pages.extend(try_join_all(some.iter().map(|page| self.get(place, *page, MANIFEST_BYTES_MAX))).await?);
+            pages
+                .extend(try_join_all(some.iter().map(|page| self.get(partition_id, *page, MANIFEST_BYTES_MAX))).await?);
         }
         Ok(manifest.with_pages(&pages)?)
     }
 
     /// The catalog of a committed manifest.
-    pub(crate) async fn catalog(&self, place: Place, id: ObjectId) -> Result<Arc<Catalog>, TierError> {
-        let catalog = self.catalogs.get((place, id), self.load_catalog(place, id)).await;
-        match (&catalog, self.lost.lock().entry(place)) {
+    pub(crate) async fn catalog(
+        &self,
+        partition_id: TopicIdPartition,
+        id: ObjectId,
+    ) -> Result<Arc<Catalog>, TierError> {
+        let catalog = self.catalogs.get((partition_id, id), self.load_catalog(partition_id, id)).await;
+        match (&catalog, self.lost.lock().entry(partition_id)) {
             (Err(error), entry) if error.is_lost() => _ = entry.and_modify(|lost| *lost = id.max(*lost)).or_insert(id),
             (Ok(_), Entry::Occupied(lost)) if *lost.get() <= id => _ = lost.remove(),
             _ => {}
@@ -321,33 +342,33 @@ impl Remote {
     }
 
     /// Checks that the store still has a committed manifest. The cached catalog would hide its loss until the next start.
-    pub(crate) async fn verify_manifest(&self, place: Place, id: ObjectId) -> Result<(), TierError> {
-        let found = self.get(place, id.object(Kind::Manifest), MANIFEST_BYTES_MAX).await;
+    pub(crate) async fn verify_manifest(&self, partition_id: TopicIdPartition, id: ObjectId) -> Result<(), TierError> {
+        let found = self.get(partition_id, id.object(Kind::Manifest), MANIFEST_BYTES_MAX).await;
         match found.map_err(TierError::from) {
             Err(error) if error.is_lost() => {
-                self.catalogs.remove((place, ObjectId::default())..=(place, id));
-                self.catalog(place, id).await.map(drop)
+                self.catalogs.remove((partition_id, ObjectId::default())..=(partition_id, id));
+                self.catalog(partition_id, id).await.map(drop)
             }
             found => found.map(drop),
         }
     }
 
     /// Whether the manifest of a tier that has records, or one of its pages, was found lost.
-    pub(crate) fn has_lost(&self, place: Place, tier: &Tier) -> bool {
+    pub(crate) fn has_lost(&self, partition_id: TopicIdPartition, tier: &Tier) -> bool {
         tier.start < tier.end()
-            && self.lost.lock().get(&place).is_some_and(|id| Some(*id) == ObjectId::of_manifest(tier))
+            && self.lost.lock().get(&partition_id).is_some_and(|id| Some(*id) == ObjectId::of_manifest(tier))
     }
 
     /// Whether the store is known not to serve a tier. The disks may then have the last copies.
-    pub(crate) fn lacks(&self, place: Place, tier: &Tier) -> bool {
-        self.health.lock().state == StoreState::NoBucket || self.has_lost(place, tier)
+    pub(crate) fn lacks(&self, partition_id: TopicIdPartition, tier: &Tier) -> bool {
+        self.health.lock().state == StoreState::NoBucket || self.has_lost(partition_id, tier)
     }
 
     /// Caches a catalog that this broker has just committed or read, and removes the older ones.
-    pub(crate) fn keep_catalog(&self, place: Place, id: ObjectId, catalog: Catalog) {
-        self.catalogs.remove((place, ObjectId::default())..(place, id));
-        self.catalogs.insert((place, id), catalog);
-        self.lost.lock().remove(&place);
+    pub(crate) fn keep_catalog(&self, partition_id: TopicIdPartition, id: ObjectId, catalog: Catalog) {
+        self.catalogs.remove((partition_id, ObjectId::default())..(partition_id, id));
+        self.catalogs.insert((partition_id, id), catalog);
+        self.lost.lock().remove(&partition_id);
     }
 
     /// Evicts cache entries that were not used for some minutes. Catalogs stay: a search by time needs one, even for a

@@ -19,6 +19,7 @@ use std::time::Duration;
 use milena_metadata::decide::TierChange;
 use milena_metadata::record::{Tier, TierRecord};
 use milena_metrics::activity::{StoreState, TieredPartition, Tiering};
+use milena_protocol::TopicIdPartition;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
@@ -27,7 +28,7 @@ use uuid::Uuid;
 use crate::node::ReplicaNode;
 use crate::replica::partition::Partition;
 use crate::scrubbing::{LocalCopy, Scrubber};
-use crate::store_access::{Place, Remote};
+use crate::store_access::Remote;
 pub(crate) use led::commit_start;
 pub use led::raise_start;
 use led::{Backoff, LedPartition, TieringContext};
@@ -70,7 +71,7 @@ enum Task {
 /// Keeps a task for each partition that needs one.
 async fn supervise(context: &Arc<TieringContext>) {
     let (node, mut tasks) = (&context.node, JoinSet::new());
-    let mut running: BTreeMap<(Place, Task), AbortHandle> = BTreeMap::new();
+    let mut running: BTreeMap<(TopicIdPartition, Task), AbortHandle> = BTreeMap::new();
     let mut changes = node.replicas.changes();
     loop {
         let image = context.image();
@@ -80,7 +81,7 @@ async fn supervise(context: &Arc<TieringContext>) {
             let task = led
                 .or(state.awaits_tier().then_some(Task::Restart))
                 .or(state.wants_objects().then_some(Task::VerifyObjects))?;
-            Some(((partition.place(), task), partition))
+            Some(((partition.id(), task), partition))
         });
         let wanted: BTreeMap<_, _> = wanted.collect();
 
@@ -143,7 +144,7 @@ async fn restart(context: Arc<TieringContext>, partition: Arc<Partition>) {
     let (node, mut backoff) = (&context.node, Backoff::new(&context));
     let mut rebuilds = manifests::Rebuilds::default();
     while partition.tier_state.awaits_tier() {
-        let (topic_id, index) = partition.place();
+        let TopicIdPartition { topic_id, partition: index } = partition.id();
         let leader_epoch = context.image().topics.partition_by_id(topic_id, index).map_or(-1, |it| it.leader_epoch);
         let led = LedPartition { context: Arc::clone(&context), partition: Arc::clone(&partition), leader_epoch };
         let restart = async {

@@ -20,11 +20,10 @@ use kafka_protocol::messages::{ApiKey, OffsetForLeaderEpochRequest, OffsetForLea
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_config::LiveConfig;
 use milena_controller::Controller;
-use milena_protocol::LeaderEpoch;
+use milena_protocol::{LeaderEpoch, TopicIdPartition};
 use milena_replica::brokers::Brokers;
 use milena_replica::replica::Replicas;
 use milena_replica::replica::partition::Partition;
-use milena_share::PartitionId;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -77,7 +76,10 @@ impl Successors {
 
     /// Returns the partitions that this broker believes it leads, but that may have had another leader before this
     /// call. `partitions` is called only if the broker has no lease. Cancel-safe.
-    pub(crate) async fn doubtful(&self, partitions: impl FnOnce() -> BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
+    pub(crate) async fn doubtful(
+        &self,
+        partitions: impl FnOnce() -> BTreeSet<TopicIdPartition>,
+    ) -> BTreeSet<TopicIdPartition> {
         let host = self.replicas.host();
         // During a controlled shutdown, the broker itself has requested new leaders.
         let is_leaving = host.is_leaving.load(Ordering::SeqCst);
@@ -124,15 +126,14 @@ impl Successors {
         );
     }
 
-    async fn query_replicas(&self, partitions: BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
+    async fn query_replicas(&self, partitions: BTreeSet<TopicIdPartition>) -> BTreeSet<TopicIdPartition> {
         let (mut doubtful, mut by_follower) = (BTreeSet::new(), BTreeMap::<i32, Vec<Term>>::new());
-        for partition in partitions.into_iter().filter_map(|(topic_id, index)| self.replicas.get(topic_id, index).ok())
-        {
+        for partition in partitions.into_iter().filter_map(|id| self.replicas.get(id.topic_id, id.partition).ok()) {
             let published = partition.published();
             let Ok(leader_epoch) = published.check_leader(-1) else { continue };
             if !published.has_enough_in_sync {
                 // The controller may then elect a replica that is not in sync (KIP-966).
-                doubtful.insert(id_of(&partition));
+                doubtful.insert(partition.id());
                 continue;
             }
             for follower in partition.maximal_in_sync().into_iter().filter(|id| *id != self.brokers.id) {
@@ -146,7 +147,7 @@ impl Successors {
     }
 
     /// Returns the partitions for which a follower knows a later leader epoch, or does not respond in time.
-    async fn unconfirmed(&self, follower: i32, terms: &[Term]) -> Vec<PartitionId> {
+    async fn unconfirmed(&self, follower: i32, terms: &[Term]) -> Vec<TopicIdPartition> {
         let response =
             timeout(REQUEST_TIMEOUT, self.call(follower, terms)).await.ok().and_then(Result::ok).unwrap_or_default();
         // The follower compares the epochs first. It returns NOT_LEADER_OR_FOLLOWER only after that.
@@ -155,7 +156,7 @@ impl Successors {
         let unconfirmed = terms
             .iter()
             .filter(|_| !partition_responses.next().is_some_and(|it| confirmations.contains(&it.error_code)));
-        unconfirmed.map(|(partition, _)| id_of(partition)).collect()
+        unconfirmed.map(|(partition, _)| partition.id()).collect()
     }
 
     /// The partition responses are in the order of `terms`.
@@ -185,8 +186,4 @@ fn request(sender: i32, terms: &[Term]) -> OffsetForLeaderEpochRequest {
             .with_partitions(of_topic.iter().map(partition_request).collect())
     });
     OffsetForLeaderEpochRequest::default().with_replica_id(sender.into()).with_topics(topics.collect())
-}
-
-fn id_of(partition: &Partition) -> PartitionId {
-    (partition.topic_id, partition.topic_partition.partition)
 }

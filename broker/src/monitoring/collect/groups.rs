@@ -13,10 +13,9 @@ use milena_coordinator::group::summary::GroupSummary;
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_metadata::image::MetadataImage;
 use milena_metrics::table;
-use milena_protocol::Offset;
+use milena_protocol::{Offset, TopicIdPartition};
 use milena_server::node::Node;
 use tokio::time::timeout;
-use uuid::Uuid;
 
 use super::Out;
 use crate::monitoring::ports::{Detail, Partitions};
@@ -52,7 +51,7 @@ impl Groups {
         let (mut shown, mut all_series, mut dropped_series) = (0, 0, 0);
         for group in &all {
             let of_partitions = if detail.partitions == Partitions::None { 0 } else { 2 * partitions(group) };
-            let share_topics = group.share_partitions.chunk_by(|one, next| one.0 == next.0);
+            let share_topics = group.share_partitions.chunk_by(|one, next| one.topic_id == next.topic_id);
             let series = 1 + by_topic(group).count() + share_topics.count() + of_partitions;
             all_series += series * weight(&group.name);
             if all_series <= SERIES_MAX { shown += 1 } else { dropped_series += series }
@@ -130,7 +129,10 @@ async fn share_offsets(
     image: &MetadataImage,
     group: &GroupSummary,
 ) -> Option<Vec<(Arc<str>, i32, Offset)>> {
-    let existing = group.share_partitions.iter().filter_map(|(id, index)| Some((image.topics.by_id(*id)?, *index)));
+    let existing = group
+        .share_partitions
+        .iter()
+        .filter_map(|TopicIdPartition { topic_id: id, partition: index }| Some((image.topics.by_id(*id)?, *index)));
     let requests = existing.map(|(topic, partition)| async move {
         let key = SharePartitionKey { group: Arc::clone(&group.name), topic_id: topic.id, partition };
         node.coordinators.share_states.summary(&key).await.map(|state| (&topic.name, partition, state))
@@ -153,23 +155,23 @@ async fn high_watermarks(
     image: &MetadataImage,
     groups: &[GroupSummary],
 ) -> BTreeMap<Arc<str>, BTreeMap<i32, Offset>> {
-    let mut by_leader: BTreeMap<i32, BTreeSet<(Uuid, i32)>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, BTreeSet<TopicIdPartition>> = BTreeMap::new();
     for offsets in groups.iter().flat_map(by_topic) {
         let Some(topic) = image.topics.by_name(&offsets[0].0) else { continue };
         for (index, partition) in offsets.iter().filter_map(|(_, index, _)| topic.partitions.get_key_value(index)) {
-            by_leader.entry(partition.leader).or_default().insert((topic.id, *index));
+            by_leader.entry(partition.leader).or_default().insert(TopicIdPartition::new(topic.id, *index));
         }
     }
-    for (topic_id, index) in groups.iter().flat_map(|group| &group.share_partitions) {
+    for TopicIdPartition { topic_id, partition: index } in groups.iter().flat_map(|group| &group.share_partitions) {
         if let Some(partition) = image.topics.by_id(*topic_id).and_then(|topic| topic.partitions.get(index)) {
-            by_leader.entry(partition.leader).or_default().insert((*topic_id, *index));
+            by_leader.entry(partition.leader).or_default().insert(TopicIdPartition::new(*topic_id, *index));
         }
     }
 
     let requests = by_leader.into_iter().map(|(leader, partitions)| async move {
         let partitions = Vec::from_iter(partitions);
         let offsets = if leader == node.id {
-            partitions.iter().map(|(topic_id, index)| node.led_high_watermark(*topic_id, *index)).collect()
+            partitions.iter().map(|id| node.led_high_watermark(id.topic_id, id.partition)).collect()
         } else {
             let response = timeout(REQUEST_TIMEOUT, node.brokers.high_watermarks(leader, &partitions)).await;
             response.ok().and_then(Result::ok).unwrap_or_default()
@@ -178,7 +180,7 @@ async fn high_watermarks(
     });
 
     let mut known: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    for ((topic_id, index), offset) in join_all(requests).await.into_iter().flatten() {
+    for (TopicIdPartition { topic_id, partition: index }, offset) in join_all(requests).await.into_iter().flatten() {
         if let Some((topic, offset)) = image.topics.by_id(topic_id).zip(offset) {
             known.entry(Arc::clone(&topic.name)).or_default().insert(index, offset);
         }

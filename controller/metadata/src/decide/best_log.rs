@@ -10,8 +10,7 @@
 //! report of an absent replica still counts as evidence about the other logs. `docs/replication.md` has the rules and
 //! their limits.
 
-use milena_protocol::{LeaderEpoch, Offset};
-use uuid::Uuid;
+use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition};
 
 use crate::image::{MetadataImage, PartitionRegistration};
 use crate::log_report::{LogReport, Loss, Trust};
@@ -101,7 +100,7 @@ impl<'a> Candidates<'a> {
     /// `is_active` tells whether a broker may lead after this decision. A partition with a leader has no candidates.
     pub(super) fn of(
         context: &Context<'a>,
-        (topic_id, index): (Uuid, i32),
+        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
         partition: &PartitionRegistration,
         is_active: &dyn Fn(i32) -> bool,
     ) -> Self {

@@ -9,7 +9,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid;
+use milena_protocol::TopicIdPartition;
 
 use crate::partition_change::Election;
 use crate::planned_election::PlannedElection;
@@ -77,7 +77,7 @@ fn refuse_all(request: &ElectLeadersRequest, error: &ApiError) -> Vec<ReplicaEle
 /// The elections of one request, which may name a partition twice.
 struct Elections<'a> {
     records: &'a mut Vec<Record>,
-    partitions: BTreeSet<(Uuid, i32)>,
+    partitions: BTreeSet<TopicIdPartition>,
     plan: Option<PlannedElection>,
 }
 
@@ -139,7 +139,7 @@ fn elect(
         Election::Preferred => partition.has_preferred_leader(),
         Election::Online | Election::Unclean => partition.has_leader(),
     };
-    if not_needed || elections.partitions.contains(&(topic.id, partition_id)) {
+    if not_needed || elections.partitions.contains(&TopicIdPartition::new(topic.id, partition_id)) {
         let message = "Leader election not needed for topic partition.";
         return Err(ApiError::new(ResponseError::ElectionNotNeeded, message));
     }
@@ -165,7 +165,7 @@ fn elect(
             Err(ApiError::new(ResponseError::EligibleLeadersNotAvailable, "The planned leader is not available."))
         }
         Some(record) => {
-            elections.partitions.insert((topic.id, partition_id));
+            elections.partitions.insert(TopicIdPartition::new(topic.id, partition_id));
             elections.records.push(Record::PartitionChange(record));
             Ok(())
         }

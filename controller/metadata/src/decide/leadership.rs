@@ -3,6 +3,8 @@
 
 use std::slice;
 
+use milena_protocol::TopicIdPartition;
+
 use crate::image::{MetadataImage, PartitionRegistration, TopicImage};
 use crate::partition_change::{Election, PartitionChange};
 use crate::record::{PartitionChangeRecord, Record};
@@ -75,7 +77,9 @@ pub(super) fn partition_changes_where(
             let acceptable = |replica: i32| is_active(replica) && is_directory_online(image, partition, replica);
             let mut change =
                 PartitionChange::new(partition, topic.id, partition_id, &acceptable, min_isr, &image.features);
-            change.fallback = Candidates::of(context, (topic.id, partition_id), partition, &is_active).fallback();
+            change.fallback =
+                Candidates::of(context, TopicIdPartition::new(topic.id, partition_id), partition, &is_active)
+                    .fallback();
 
             if unclean_allowed {
                 change.election = Election::Unclean;
@@ -108,7 +112,8 @@ pub(super) fn elect(
     let acceptable = |replica: i32| may_lead(image, partition, replica);
     let min_isr = min_isr(context, topic);
     let mut change = PartitionChange::new(partition, topic.id, index, &acceptable, min_isr, &image.features);
-    let candidates = Candidates::of(context, (topic.id, index), partition, &|id| image.brokers.is_active(id));
+    let candidates =
+        Candidates::of(context, TopicIdPartition::new(topic.id, index), partition, &|id| image.brokers.is_active(id));
     change.fallback = candidates.fallback();
 
     adjust(&mut change, &candidates);

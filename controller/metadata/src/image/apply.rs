@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use milena_protocol::TopicIdPartition;
+
 use crate::record::{BrokerRegistrationChangeRecord, NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, Record};
 
 use super::{
@@ -107,7 +109,9 @@ impl MetadataImage {
             Record::Guard => self.is_guarded = true,
             Record::Tier(record) => {
                 self.topics.partition_by_id(record.topic_id, record.partition_id)?;
-                self.tiers.by_partition.insert((record.topic_id, record.partition_id), record.tier);
+                self.tiers
+                    .by_partition
+                    .insert(TopicIdPartition::new(record.topic_id, record.partition_id), record.tier);
             }
             Record::DeletedTier { topic_id, has_objects: true } => _ = self.tiers.deleted.insert(*topic_id),
             Record::DeletedTier { topic_id, has_objects: false } => _ = self.tiers.deleted.remove(topic_id)?,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::MetadataImage;
@@ -17,7 +18,7 @@ use crate::record::{MirrorRecord, Record};
 pub struct MirrorsImage {
     pub(super) by_name: OrdMap<Arc<str>, Arc<Mirror>>,
     topics: OrdMap<Uuid, MirroredTopic>,
-    partitions: OrdMap<(Uuid, i32), MirroredPartition>,
+    partitions: OrdMap<TopicIdPartition, MirroredPartition>,
     /// The mirrors that have copied each ACL, by its id. No list is empty.
     acls: OrdMap<Uuid, Vec<Arc<str>>>,
 }
@@ -51,7 +52,7 @@ impl MirrorsImage {
 
     /// The state of a partition; the default if it was never mirrored.
     pub fn partition(&self, topic_id: Uuid, partition_id: i32) -> MirroredPartition {
-        self.partitions.get(&(topic_id, partition_id)).copied().unwrap_or_default()
+        self.partitions.get(&TopicIdPartition::new(topic_id, partition_id)).copied().unwrap_or_default()
     }
 
     /// The state of the topic, if this partition refuses the writes of clients.
@@ -75,8 +76,8 @@ impl MirrorsImage {
         self.acls.iter().filter(|(_, mirrors)| mirrors.contains(mirror)).map(|(id, _)| *id).collect()
     }
 
-    fn partitions_of(&self, topic_id: Uuid) -> impl Iterator<Item = (&(Uuid, i32), &MirroredPartition)> {
-        self.partitions.range((topic_id, i32::MIN)..=(topic_id, i32::MAX))
+    fn partitions_of(&self, topic_id: Uuid) -> impl Iterator<Item = (&TopicIdPartition, &MirroredPartition)> {
+        self.partitions.range(TopicIdPartition::new(topic_id, i32::MIN)..=TopicIdPartition::new(topic_id, i32::MAX))
     }
 
     pub(super) fn on_topic_removed(&mut self, topic_id: Uuid) {
@@ -107,17 +108,19 @@ impl MirrorsImage {
     pub(super) fn changed_topics(&self, after: &Self) -> BTreeSet<Uuid> {
         let topics = self.topics.diff(&after.topics).map(|item| *key(&item));
         let partitions = self.partitions.diff(&after.partitions).map(|item| *key(&item));
-        let stopped = partitions
-            .filter(|(id, index)| self.partition(*id, *index).stop_offset != after.partition(*id, *index).stop_offset);
-        topics.chain(stopped.map(|(id, _)| id)).collect()
+        let stopped = partitions.filter(|TopicIdPartition { topic_id: id, partition: index }| {
+            self.partition(*id, *index).stop_offset != after.partition(*id, *index).stop_offset
+        });
+        topics.chain(stopped.map(|id| id.topic_id)).collect()
     }
 
     pub(super) fn records(&self, records: &mut Vec<Record>) {
         let mirrors = self.iter().cloned().map(MirrorRecord::Set);
         let topics = self.topics.iter().map(|(id, topic)| MirrorRecord::Topic { topic_id: *id, topic: topic.clone() });
-        let partitions = self.partitions.iter().map(|(&(topic_id, partition_id), &partition)| {
-            MirrorRecord::Partition { topic_id, partition_id, partition }
-        });
+        let partitions =
+            self.partitions.iter().map(|(&TopicIdPartition { topic_id, partition: partition_id }, &partition)| {
+                MirrorRecord::Partition { topic_id, partition_id, partition }
+            });
         let acls = self.acls.iter().map(|(id, mirrors)| MirrorRecord::Acl { id: *id, mirrors: mirrors.clone() });
         records.extend(mirrors.chain(topics).chain(partitions).chain(acls).map(Record::Mirror));
     }
@@ -149,7 +152,7 @@ impl MetadataImage {
             }
             MirrorRecord::Partition { topic_id, partition_id, partition } => {
                 self.topics.partition_by_id(*topic_id, *partition_id)?;
-                image.partitions.insert((*topic_id, *partition_id), *partition);
+                image.partitions.insert(TopicIdPartition::new(*topic_id, *partition_id), *partition);
             }
             MirrorRecord::Acl { id, mirrors } if mirrors.is_empty() => image.on_acl_removed(*id),
             MirrorRecord::Acl { id, mirrors } => {

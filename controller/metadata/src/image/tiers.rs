@@ -1,6 +1,7 @@
 //! The tiers of all partitions that are tiered or once were, and the deleted topics whose objects must still be removed.
 
 use imbl::{OrdMap, OrdSet};
+use milena_protocol::TopicIdPartition;
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
@@ -19,14 +20,14 @@ const STORE_ID: &str = "remote.log.store.id";
 /// The state of remote storage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TiersImage {
-    pub(super) by_partition: OrdMap<(Uuid, i32), Tier>,
+    pub(super) by_partition: OrdMap<TopicIdPartition, Tier>,
     pub(super) deleted: OrdSet<Uuid>,
 }
 
 impl TiersImage {
     /// The tier of a partition; [`Tier::NONE`] if it never had one.
     pub fn get(&self, topic_id: Uuid, partition_id: i32) -> Tier {
-        self.by_partition.get(&(topic_id, partition_id)).copied().unwrap_or(Tier::NONE)
+        self.by_partition.get(&TopicIdPartition::new(topic_id, partition_id)).copied().unwrap_or(Tier::NONE)
     }
 
     /// Whether the store has nothing of this cluster.
@@ -44,8 +45,11 @@ impl TiersImage {
         self.deleted.iter().copied()
     }
 
-    fn of_topic(&self, topic_id: Uuid) -> Vec<((Uuid, i32), Tier)> {
-        self.by_partition.range((topic_id, i32::MIN)..=(topic_id, i32::MAX)).map(|(key, tier)| (*key, *tier)).collect()
+    fn of_topic(&self, topic_id: Uuid) -> Vec<(TopicIdPartition, Tier)> {
+        self.by_partition
+            .range(TopicIdPartition::new(topic_id, i32::MIN)..=TopicIdPartition::new(topic_id, i32::MAX))
+            .map(|(key, tier)| (*key, *tier))
+            .collect()
     }
 
     pub(super) fn on_topic_removed(&mut self, topic_id: Uuid) {
@@ -62,7 +66,9 @@ impl TiersImage {
     }
 
     pub(super) fn records(&self, records: &mut Vec<Record>) {
-        let record = |(&(topic_id, partition_id), &tier)| Record::Tier(TierRecord { topic_id, partition_id, tier });
+        let record = |(id, &tier): (&TopicIdPartition, _)| {
+            Record::Tier(TierRecord { topic_id: id.topic_id, partition_id: id.partition, tier })
+        };
         records.extend(self.by_partition.iter().map(record));
         records.extend(self.deleted().map(|topic_id| Record::DeletedTier { topic_id, has_objects: true }));
     }

@@ -21,6 +21,7 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use kafka_protocol::messages::ShareGroupHeartbeatRequest;
+use milena_protocol::TopicIdPartition;
 use tokio::time::{Instant, sleep_until};
 
 pub use acquired::{Acknowledge, Delivery};
@@ -235,7 +236,9 @@ impl ShareConsumer {
         self.member_epoch = response.member_epoch;
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.iter();
-            self.assignment = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect();
+            self.assignment = topics
+                .flat_map(|it| it.partitions.iter().map(|index| TopicIdPartition::new(it.topic_id, *index)))
+                .collect();
         }
         let interval = Duration::from_millis(response.heartbeat_interval_ms.max(0) as u64);
         self.next_heartbeat =
@@ -254,10 +257,12 @@ impl ShareConsumer {
         // A session whose node leads no partition any more still has to be closed.
         let open = self.sessions.iter().filter(|(_, session)| session.as_ref().is_some_and(Session::is_open));
         let mut by_leader: BTreeMap<i32, Partitions> = open.map(|(node, _)| (*node, Partitions::new())).collect();
-        for (topic_id, index) in self.assignment.clone() {
+        for TopicIdPartition { topic_id, partition: index } in self.assignment.clone() {
             let topic = self.topic.as_ref().filter(|topic| topic.id == topic_id);
             match topic.and_then(|topic| *topic.leaders.get(index as usize)?) {
-                Some(leader) => _ = by_leader.entry(leader.node).or_default().insert((topic_id, index)),
+                Some(leader) => {
+                    _ = by_leader.entry(leader.node).or_default().insert(TopicIdPartition::new(topic_id, index));
+                }
                 None => self.refresh_soon(),
             }
         }
@@ -320,7 +325,7 @@ impl ShareConsumer {
             if flow == Ok(ControlFlow::Continue(())) {
                 flow = acquired.deliver(self.terms.config.checks_crcs, &mut take);
             }
-            session.acknowledge((topic_id, partition_response.partition_index), acquired.finish());
+            session.acknowledge(TopicIdPartition::new(topic_id, partition_response.partition_index), acquired.finish());
         }
 
         for refusal in refusals {

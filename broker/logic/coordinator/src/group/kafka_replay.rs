@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::sync::Arc;
 
-use uuid::Uuid;
+use milena_protocol::TopicIdPartition;
 
 use super::record::modern::Entry;
 use super::record::{CurrentMemberAssignmentValue, GroupMetadataValue, GroupRecord};
@@ -33,8 +33,8 @@ enum Kind {
 /// The partitions of a consumer group that have an owner.
 #[derive(Debug, Default)]
 struct Ownership {
-    all: BTreeSet<(Uuid, i32)>,
-    by_member: BTreeMap<Arc<str>, BTreeSet<(Uuid, i32)>>,
+    all: BTreeSet<TopicIdPartition>,
+    by_member: BTreeMap<Arc<str>, BTreeSet<TopicIdPartition>>,
 }
 
 impl KafkaReplay {
@@ -117,7 +117,9 @@ impl Ownership {
         let Some(value) = value else { return true };
 
         let topics = value.assigned_partitions.iter().chain(&value.partitions_pending_revocation);
-        let owned = topics.flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, *partition)));
+        let owned = topics.flat_map(|topic| {
+            topic.partitions.iter().map(|partition| TopicIdPartition::new(topic.topic_id, *partition))
+        });
         let owned: BTreeSet<_> = owned.collect();
         let is_free = self.all.is_disjoint(&owned);
         self.all.extend(&owned);
@@ -128,6 +130,8 @@ impl Ownership {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
     use crate::group::record::{MemberMetadata, OffsetCommitValue, TopicPartitions};
 

@@ -27,7 +27,7 @@ use kafka_protocol::messages::{
 use milena_protocol::messages::streams_group::{
     DescribedGroup as DescribedStreamsGroup, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
-use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp, TopicIdPartition};
 use uuid::Uuid;
 
 use crate::shard::Client;
@@ -147,7 +147,7 @@ pub enum GroupReply {
     DeleteGroup(Result<(), ResponseError>),
     /// A reply to DeleteGroup: delete the state of these partitions, report [`ShareStateRequest::Deleted`], and send
     /// the request again.
-    DeleteShareStateFirst(Vec<(Uuid, i32)>),
+    DeleteShareStateFirst(Vec<TopicIdPartition>),
     DescribeGroup(DescribedGroup),
     DescribeConsumerGroup(DescribedConsumerGroup),
     DescribeShareGroup(DescribedShareGroup),
@@ -188,23 +188,23 @@ pub enum ShareStateRequest {
     /// Lists the initialized partitions.
     List,
     /// Begins to set the start offsets of partitions that exist. The group must be empty or new.
-    Alter(BTreeMap<(Uuid, i32), Offset>),
+    Alter(BTreeMap<TopicIdPartition, Offset>),
     /// The same for a mirror, which has compared the start offsets with the stored ones. FENCED_STATE_EPOCH if they may
     /// have changed since then.
     Copy {
         /// The group's epoch before the comparison; `None` if there was no share group.
         epoch: Option<i32>,
         /// The new start offsets.
-        start_offsets: BTreeMap<(Uuid, i32), Offset>,
+        start_offsets: BTreeMap<TopicIdPartition, Offset>,
     },
     /// Reports the result of an [`Initialization`].
     Initialized {
         /// See [`Initialization::heartbeat_at`].
         heartbeat_at: Option<Millis>,
         /// These partitions can be assigned now.
-        done: Vec<(Uuid, i32)>,
+        done: Vec<TopicIdPartition>,
         /// The next heartbeat initializes these again, unless they had state before.
-        failed: Vec<(Uuid, i32)>,
+        failed: Vec<TopicIdPartition>,
     },
     /// Begins to delete the state of topics, and returns their partitions. The group must be empty.
     Delete(BTreeSet<Uuid>),
@@ -218,7 +218,7 @@ pub enum ShareStateStep {
     /// Nothing is left to do.
     Done,
     /// The partitions of a List or a Delete.
-    Partitions(Vec<(Uuid, i32)>),
+    Partitions(Vec<TopicIdPartition>),
     /// The broker must now call the share coordinator.
     Initialize(Initialization),
 }
@@ -233,7 +233,7 @@ pub struct Initialization {
     /// When a heartbeat began this attempt; `None` if an administrator did.
     pub heartbeat_at: Option<Millis>,
     /// The start offset of each partition. -1 leaves it to `share.auto.offset.reset`.
-    pub start_offsets: BTreeMap<(Uuid, i32), Offset>,
+    pub start_offsets: BTreeMap<TopicIdPartition, Offset>,
 }
 
 /// The response to a TxnOffsetCommit with this code for every partition.

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_protocol::Offset;
-use uuid::Uuid;
+use milena_protocol::{Offset, TopicIdPartition};
 
 use super::{Group, GroupShard};
 
@@ -21,7 +20,7 @@ pub struct GroupSummary {
     /// Topic, partition and committed offset. The partitions of a topic are adjacent.
     pub offsets: Vec<(Arc<str>, i32, Offset)>,
     /// Topic id and index of the partitions that a share group has initialized.
-    pub share_partitions: Vec<(Uuid, i32)>,
+    pub share_partitions: Vec<TopicIdPartition>,
 }
 
 impl GroupShard {

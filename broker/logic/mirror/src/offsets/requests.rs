@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
     OffsetFetchResponse, describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as RequestedGroup,
 };
 use kafka_protocol::protocol::StrBytes;
+use milena_protocol::TopicIdPartition;
 use milena_protocol::types::NO_LEADER_EPOCH;
 use uuid::Uuid;
 
@@ -185,7 +186,9 @@ fn offsets<'a>(error_code: i16, entries: impl Iterator<Item = OffsetEntry<'a>>, 
         }
         if offset >= 0 {
             let metadata = Arc::from(metadata.unwrap_or_default());
-            found.offsets.insert((topic_id, index), SourceOffset { offset, leader_epoch, metadata });
+            found
+                .offsets
+                .insert(TopicIdPartition::new(topic_id, index), SourceOffset { offset, leader_epoch, metadata });
         }
     }
     Ok(found)
@@ -233,7 +236,7 @@ mod tests {
         let response = OffsetFetchResponse::default().with_topics(vec![topic("other"), topic("mirrored")]);
         let [Ok(found)] = &committed(&groups(), 7, &response, &find)[..] else { panic!("one answer") };
         let offsets: Vec<_> = found.offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
-        assert_eq!(offsets, [((Uuid::max(), 0), 7)]);
+        assert_eq!(offsets, [(TopicIdPartition::new(Uuid::max(), 0), 7)]);
         assert_eq!((found.partitions_not_copied, &found.topics_not_copied[..]), (1, &["other".to_owned()][..]));
     }
 

@@ -10,8 +10,7 @@ use kafka_protocol::messages::{ApiKey, ListOffsetsRequest, ListOffsetsResponse};
 use kafka_protocol::protocol::{Decodable as _, Encodable as _, StrBytes};
 use milena_metadata::MetadataImage;
 use milena_net::PeerStream;
-use milena_protocol::{LeaderEpoch, Offset, TopicPartition};
-use uuid::Uuid;
+use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 
 use super::{Brokers, exchange};
 
@@ -47,9 +46,10 @@ pub(super) async fn high_watermarks(
     brokers: &Brokers,
     image: &MetadataImage,
     leader: i32,
-    partitions: &[(Uuid, i32)],
+    partitions: &[TopicIdPartition],
 ) -> io::Result<Vec<Option<Offset>>> {
-    let name = |(topic_id, index): &(Uuid, i32)| Some((&*image.topics.by_id(*topic_id)?.name, *index));
+    let name =
+        |TopicIdPartition { topic_id, partition: index }: &_| Some((&*image.topics.by_id(*topic_id)?.name, *index));
     // Kafka refuses a partition that a request names twice.
     let mut offsets: BTreeMap<_, _> = partitions.iter().filter_map(name).map(|name| (name, None)).collect();
     let topics = offsets.keys().map(|(name, index)| topic(name, *index, -1, LATEST)).collect();

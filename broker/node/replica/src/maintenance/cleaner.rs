@@ -17,13 +17,12 @@ use std::time::Duration;
 
 use milena_config::BrokerSettings;
 use milena_integrity::Integrity;
-use milena_protocol::Offset;
+use milena_protocol::{Offset, TopicIdPartition};
 use milena_storage::compaction::{Cleanable, Cleaner, CleaningError, CleaningStats, Dirtiness, KeyMapLimits};
 use milena_storage::log_dir::OffsetCheckpoint;
 use milena_storage::{ReadError, Replacement, StorageError};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
-use uuid::Uuid;
 
 use super::retain;
 use crate::env;
@@ -153,20 +152,14 @@ impl Threads {
     }
 }
 
-type Key = (Uuid, i32);
-
-fn key(partition: &Partition) -> Key {
-    (partition.topic_id, partition.topic_partition.partition)
-}
-
 /// The state of logs that survives a restart of the threads.
 #[derive(Default)]
 struct Logs {
     /// Logs whose records cannot be decoded, with their log dir and the `max.decompressed.message.bytes` of that
     /// attempt.
-    uncleanable: Mutex<BTreeMap<Key, (usize, usize)>>,
+    uncleanable: Mutex<BTreeMap<TopicIdPartition, (usize, usize)>>,
     /// Logs that could not be cleaned because the disk was full. The warning is logged once for each.
-    disk_full: Mutex<BTreeSet<Key>>,
+    disk_full: Mutex<BTreeSet<TopicIdPartition>>,
 }
 
 /// A log that was due when a pass rated it. It holds no segments, so that retention can free their files meanwhile.
@@ -236,7 +229,7 @@ impl Shared {
     /// Locks the log for this thread until the guard is dropped. Returns `None` if the log is locked or must not be
     /// cleaned.
     fn take(&self, partition: &Partition) -> Option<RewriteGuard<'_>> {
-        let turn = self.node.replicas.host().rewriting.take(key(partition))?;
+        let turn = self.node.replicas.host().rewriting.take(partition.id())?;
         self.may_clean(partition).then_some(turn)
     }
 
@@ -246,8 +239,8 @@ impl Shared {
         let host = self.node.replicas.host();
         let is_usable = !partition.is_retired() && !partition.is_offline() && !partition.progress().hangs();
         is_usable
-            && host.integrity.of(key(partition), Integrity::may_compact)
-            && !host.holds.has(key(partition), host.monotonic())
+            && host.integrity.of(partition.id(), Integrity::may_compact)
+            && !host.holds.has(partition.id(), host.monotonic())
     }
 
     fn hangs(&self, log_dir: usize) -> bool {
@@ -285,7 +278,7 @@ impl Shared {
     /// Returns a snapshot of the log, its log dir, and its dirtiness below `end`. `None` if the log cannot be
     /// compacted.
     fn rate(&self, partition: &Partition, end: Offset) -> Option<(Cleanable, usize, Dirtiness)> {
-        if self.logs.uncleanable.lock().contains_key(&key(partition)) {
+        if self.logs.uncleanable.lock().contains_key(&partition.id()) {
             return None;
         }
         let (mut log, log_dir) = partition.with_log_in_background(|log| (log.cleanable(), partition.log_dir()));
@@ -360,7 +353,7 @@ impl Shared {
             Outcome::Cleaned(stats) => {
                 let elapsed = self.node.clock.monotonic().saturating_sub(started);
                 self.node.log_cleaner_metrics.cleaned(&stats, elapsed);
-                self.logs.disk_full.lock().remove(&key(partition));
+                self.logs.disk_full.lock().remove(&partition.id());
                 tracing::info!(
                     target: TARGET,
                     "Log cleaner thread {id} cleaned log {} (dirty section = [{}, {}]) in {:.1} seconds: {} bytes ({} messages) before, {} ({}) after",
@@ -443,7 +436,7 @@ impl Shared {
         match error {
             CleaningError::Stopped | CleaningError::Read(ReadError::OffsetOutOfRange(_)) => {}
             CleaningError::Read(ReadError::Disk(error)) => {
-                if error.is_full() && self.logs.disk_full.lock().insert(key(partition)) {
+                if error.is_full() && self.logs.disk_full.lock().insert(partition.id()) {
                     tracing::warn!(target: TARGET, "{name} cannot be compacted until disk space is freed: {error}");
                 }
                 let _ = partition.on_read_failure(error);
@@ -455,7 +448,7 @@ impl Shared {
                     "{name} is marked as uncleanable until the broker restarts, so it is not compacted: {reason}"
                 );
                 let attempt = (partition.log_dir(), log.config().record_bytes_max());
-                self.logs.uncleanable.lock().insert(key(partition), attempt);
+                self.logs.uncleanable.lock().insert(partition.id(), attempt);
             }
         }
     }
@@ -468,7 +461,7 @@ impl Shared {
             let mut uncleanable = self.logs.uncleanable.lock();
             // A higher limit may let the next attempt succeed.
             uncleanable.retain(|known, (_, limit)| {
-                partitions.iter().any(|it| key(it) == *known && it.config().record_bytes_max() <= *limit)
+                partitions.iter().any(|it| it.id() == *known && it.config().record_bytes_max() <= *limit)
             });
             self.node.log_cleaner_metrics.uncleanable(uncleanable.values().map(|(log_dir, _)| *log_dir));
         }

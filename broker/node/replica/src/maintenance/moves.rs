@@ -107,7 +107,7 @@ impl Copiers {
                 }
                 copied => copied?,
             }
-            if self.node.replicas.host().integrity.of(wanted.partition.place(), |it| !it.corrupt.is_empty()) {
+            if self.node.replicas.host().integrity.of(wanted.partition.id(), |it| !it.corrupt.is_empty()) {
                 return Err(MoveError::Corrupt);
             }
             if self.node.replicas.finish_move(wanted, &mut future, last_piece_bytes, self.node.now()).await? {

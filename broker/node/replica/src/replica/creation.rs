@@ -8,14 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_metadata::image::{MetadataImage, TopicImage};
-use milena_protocol::{Timestamp, TopicPartition};
+use milena_protocol::{Timestamp, TopicIdPartition, TopicPartition};
 use milena_storage::{LogConfig, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::catching_up::join_unless_stuck;
-use super::loading::discovery::Key;
 use super::partition::Partition;
 use super::{Opening, Replicas, THREADS_MAX, case_folded};
 use crate::env::spawn_blocking;
@@ -33,8 +32,8 @@ pub(super) struct LogToOpen {
 }
 
 impl LogToOpen {
-    fn key(&self) -> Key {
-        (self.topic.id, self.index)
+    fn key(&self) -> TopicIdPartition {
+        TopicIdPartition::new(self.topic.id, self.index)
     }
 
     fn name(&self) -> TopicPartition {
@@ -115,7 +114,7 @@ impl Replicas {
     /// Returns the pending logs that have no task. Forgets the logs that this broker no longer needs.
     fn waiting_logs(&self, image: &Arc<MetadataImage>) -> Vec<LogToOpen> {
         let mut wanted = Vec::new();
-        self.pending_logs.lock().retain(|&(topic_id, index), &mut existing_log_dir| {
+        self.pending_logs.lock().retain(|&TopicIdPartition { topic_id, partition: index }, &mut existing_log_dir| {
             let Some(topic) = image.topics.by_id(topic_id) else { return false };
             let is_ours = topic.partitions.get(&index).is_some_and(|it| it.replicas.contains(&self.host.id));
             if is_ours {

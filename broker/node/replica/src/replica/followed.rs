@@ -7,18 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::{Arc, Weak};
 
+use milena_protocol::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::partition::Partition;
-
-/// A partition by its topic's id and its index. Numbers compare faster than the bytes of an id.
-pub type Key = (u128, i32);
-
-/// The key of a partition.
-pub fn key_of(partition: &Partition) -> Key {
-    (partition.topic_id.as_u128(), partition.topic_partition.partition)
-}
 
 /// The partitions of one leader, divided among its fetchers. There is at least one fetcher.
 #[derive(Debug)]
@@ -30,8 +23,9 @@ impl Lanes {
     }
 
     /// A leader has every third partition of a topic, or every n-th. A hash spreads these over any number of lanes.
-    fn of(&self, (topic, index): &Key) -> &Followed {
-        let hash = (*topic as u64).wrapping_add(*index as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
+    fn of(&self, id: &TopicIdPartition) -> &Followed {
+        let sum = (id.topic_id.as_u128() as u64).wrapping_add(id.partition as u64);
+        let hash = sum.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
         &self.0[((hash * self.0.len() as u64) >> 32) as usize]
     }
 }
@@ -40,7 +34,7 @@ impl Lanes {
 struct Leaders {
     all: BTreeMap<i32, Lanes>,
     /// The leader of each partition.
-    of: BTreeMap<Key, i32>,
+    of: BTreeMap<TopicIdPartition, i32>,
     /// Leaders that have no fetcher yet.
     new: Vec<i32>,
 }
@@ -56,7 +50,7 @@ impl Following {
     /// Records a new leader or leader epoch; `None` if this broker no longer follows the partition. The caller must
     /// call [`Following::wake`] later.
     pub fn set_leader(&self, partition: &Partition, leader: Option<i32>) {
-        let key = key_of(partition);
+        let key = partition.id();
         let leaders = &mut *self.leaders.lock();
         let before = match leader {
             Some(leader) => leaders.of.insert(key, leader),
@@ -77,7 +71,7 @@ impl Following {
 
     /// Marks a partition as due, because it has something new to report to its leader.
     pub fn mark_due(&self, partition: &Partition) {
-        let key = key_of(partition);
+        let key = partition.id();
         let leaders = self.leaders.lock();
         if let Some(lanes) = leaders.of.get(&key).and_then(|leader| leaders.all.get(leader)) {
             lanes.of(&key).mark_due([key]);
@@ -118,19 +112,19 @@ impl Following {
 
 #[derive(Debug, Default)]
 struct LanePartitions {
-    all: BTreeMap<Key, Weak<Partition>>,
-    due: BTreeSet<Key>,
+    all: BTreeMap<TopicIdPartition, Weak<Partition>>,
+    due: BTreeSet<TopicIdPartition>,
     /// The last partition that was taken from `due`.
-    turn: Key,
+    turn: TopicIdPartition,
     /// Partitions that were removed since the fetcher last checked. The leader may never respond for them.
-    forgotten: BTreeSet<Key>,
+    forgotten: BTreeSet<TopicIdPartition>,
 }
 
 impl LanePartitions {
     /// Takes due partitions in turn, so that busy ones do not keep the others out of every request.
-    fn next_turn(&mut self, most: usize) -> Vec<Key> {
+    fn next_turn(&mut self, most: usize) -> Vec<TopicIdPartition> {
         let in_turn = self.due.range((Excluded(self.turn), Unbounded)).chain(self.due.range(..=self.turn));
-        let keys: Vec<Key> = in_turn.take(most).copied().collect();
+        let keys: Vec<TopicIdPartition> = in_turn.take(most).copied().collect();
         for key in &keys {
             self.due.remove(key);
             self.turn = *key;
@@ -147,13 +141,13 @@ pub struct Followed {
 }
 
 impl Followed {
-    fn add(&self, key: Key, partition: Weak<Partition>) {
+    fn add(&self, key: TopicIdPartition, partition: Weak<Partition>) {
         let mut partitions = self.partitions.lock();
         partitions.all.insert(key, partition);
         partitions.due.insert(key);
     }
 
-    fn forget(&self, key: &Key) {
+    fn forget(&self, key: &TopicIdPartition) {
         let mut partitions = self.partitions.lock();
         partitions.all.remove(key);
         partitions.due.remove(key);
@@ -162,7 +156,7 @@ impl Followed {
 
     /// Takes the partitions that were removed since the last call. Call it before [`Followed::take_due`], because they
     /// may have been added again.
-    pub fn take_forgotten(&self) -> BTreeSet<Key> {
+    pub fn take_forgotten(&self) -> BTreeSet<TopicIdPartition> {
         std::mem::take(&mut self.partitions.lock().forgotten)
     }
 
@@ -173,7 +167,7 @@ impl Followed {
     }
 
     /// Marks these partitions as due, except those that this fetcher no longer has.
-    pub fn mark_due(&self, keys: impl IntoIterator<Item = Key>) {
+    pub fn mark_due(&self, keys: impl IntoIterator<Item = TopicIdPartition>) {
         let partitions = &mut *self.partitions.lock();
         partitions.due.extend(keys.into_iter().filter(|key| partitions.all.contains_key(key)));
         self.has_due.notify_one();
@@ -194,7 +188,7 @@ impl Followed {
     /// Takes at most `most` partitions for the next request. Those of the last response, `again`, wait for their turn
     /// if others are due. They are looked up by id, because a new replica may have replaced the one that got the
     /// response.
-    pub fn take_due(&self, again: Vec<Key>, most: usize) -> Vec<Arc<Partition>> {
+    pub fn take_due(&self, again: Vec<TopicIdPartition>, most: usize) -> Vec<Arc<Partition>> {
         let partitions = &mut *self.partitions.lock();
         let keys = if partitions.due.is_empty() && again.len() <= most {
             again
@@ -221,9 +215,9 @@ mod tests {
     /// Two requests of 1,000 busy partitions were always in flight, and all other partitions fell out of sync.
     #[test]
     fn partitions_that_are_always_due_take_turns() {
-        let (mut partitions, mut requested) = (LanePartitions::default(), BTreeMap::<Key, u32>::new());
+        let (mut partitions, mut requested) = (LanePartitions::default(), BTreeMap::<TopicIdPartition, u32>::new());
         for _ in 0..10 {
-            partitions.due.extend((0..25).map(|index| (7, index)));
+            partitions.due.extend((0..25).map(|index| TopicIdPartition::new(uuid::Uuid::from_u128(7), index)));
             for key in partitions.next_turn(10) {
                 *requested.entry(key).or_default() += 1;
             }
@@ -235,7 +229,9 @@ mod tests {
     fn every_lane_gets_its_share_of_every_nth_partition() {
         for (count, brokers) in (2..=8).flat_map(|count| (2..=6).map(move |brokers| (count, brokers))) {
             let lanes = Lanes::new(count);
-            for key in (0..20 * i32::from(count)).map(|nth| (7, nth * brokers)) {
+            for key in
+                (0..20 * i32::from(count)).map(|nth| TopicIdPartition::new(uuid::Uuid::from_u128(7), nth * brokers))
+            {
                 lanes.of(&key).add(key, Weak::new());
             }
             let shares: Vec<usize> = lanes.0.iter().map(|lane| lane.partitions.lock().all.len()).collect();

@@ -30,7 +30,7 @@ use arc_swap::ArcSwap;
 use imbl::HashMap;
 use milena_metadata::image::{ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 use milena_partition_core::Settings;
-use milena_protocol::{Timestamp, TopicPartition};
+use milena_protocol::{Timestamp, TopicIdPartition, TopicPartition};
 use milena_storage::{LogConfig, ScheduledDeletion, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -98,7 +98,7 @@ struct DiskWork {
     /// The partitions that must still apply their pending metadata.
     behind: Vec<Arc<Partition>>,
     moved_away: Vec<Arc<Partition>>,
-    new: BTreeMap<(Uuid, i32), LogToOpen>,
+    new: BTreeMap<TopicIdPartition, LogToOpen>,
 }
 
 /// The name of a partition's directory, as a file system that ignores case compares it.
@@ -121,9 +121,9 @@ pub struct Replicas {
     moves: Moves,
     /// The logs to open or create later, because their disk was full or hung, or after a repair. An existing log has
     /// its log dir.
-    pending_logs: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
+    pending_logs: Mutex<BTreeMap<TopicIdPartition, Option<usize>>>,
     /// The last disk error of each log that could not be opened or created.
-    open_errors: Mutex<BTreeMap<(Uuid, i32), String>>,
+    open_errors: Mutex<BTreeMap<TopicIdPartition, String>>,
     /// Notified when a repaired log is added to `pending_logs`.
     log_repaired: Notify,
     creations: Creations,
@@ -364,7 +364,7 @@ impl Replicas {
         for index in indexes {
             let Some(registration) = topic.partitions.get(&index) else { continue };
             if !registration.replicas.contains(&self.host.id) {
-                self.host.forget_findings((topic.id, index));
+                self.host.forget_findings(TopicIdPartition::new(topic.id, index));
                 work.moved_away.extend(known.get(&index).cloned());
                 continue;
             }
@@ -387,7 +387,7 @@ impl Replicas {
                     config,
                     existing_log_dir: None,
                 };
-                work.new.insert((topic.id, index), wanted);
+                work.new.insert(TopicIdPartition::new(topic.id, index), wanted);
             }
         }
     }
@@ -395,7 +395,7 @@ impl Replicas {
     /// A replica that is in sync with a leader is not stale.
     fn trust_if_in_sync(&self, partition: &Partition, registration: &PartitionRegistration) {
         if registration.has_leader() && registration.isr.contains(&self.host.id) {
-            self.host.set_stale(partition.place(), None);
+            self.host.set_stale(partition.id(), None);
         }
     }
 

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use milena_partition_core::{Context, Effects, PartitionCore, Published, Settings, Standing};
-use milena_protocol::{LeaderEpoch, Offset, TopicPartition};
+use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 use milena_storage::{Log, LogConfig, LogReader, Reason, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::{MutexGuard, Notify, watch};
@@ -148,6 +148,10 @@ impl Partition {
             partition.note_lost_head();
         }
         partition
+    }
+
+    pub fn id(&self) -> TopicIdPartition {
+        TopicIdPartition::new(self.topic_id, self.topic_partition.partition)
     }
 
     /// A weak reference to this partition.

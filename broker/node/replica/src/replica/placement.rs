@@ -7,7 +7,7 @@ use milena_integrity::Integrity;
 use milena_metadata::LOST_DIRECTORY;
 use milena_metadata::image::PartitionRegistration;
 use milena_metadata::record::LEADER_RECOVERING;
-use milena_protocol::LeaderEpoch;
+use milena_protocol::{LeaderEpoch, TopicIdPartition};
 use uuid::Uuid;
 
 use super::Replicas;
@@ -76,7 +76,7 @@ impl Replicas {
                     // not read loss reports.
                     None if registration.has_leader()
                         && registration.elr.contains(&self.host.id)
-                        && self.host.integrity.of((topic.id, *index), Integrity::has_no_log) =>
+                        && self.host.integrity.of(TopicIdPartition::new(topic.id, *index), Integrity::has_no_log) =>
                     {
                         LOST_DIRECTORY
                     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_metadata::mirror::MirroredPartition;
-use milena_protocol::{Offset, Timestamp, TopicPartition};
+use milena_protocol::{Offset, Timestamp, TopicIdPartition, TopicPartition};
 use milena_storage::{Log, Reason};
 use uuid::Uuid;
 
@@ -26,7 +26,7 @@ impl Replicas {
         let mut partitions = Vec::new();
         for topic in topics.values() {
             for index in topic.partitions.keys() {
-                self.host.forget_findings((topic.id, *index));
+                self.host.forget_findings(TopicIdPartition::new(topic.id, *index));
                 let name = TopicPartition::new(Arc::clone(&topic.name), *index);
                 if self.directories.forget_unopened(&name) {
                     self.note_removed(&name);

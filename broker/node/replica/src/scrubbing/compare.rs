@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join, try_join_all};
 use milena_integrity::Peer;
 use milena_metadata::PartitionRegistration;
-use milena_protocol::Offset;
+use milena_protocol::{Offset, TopicIdPartition};
 use milena_storage::LogReader;
 use milena_storage::scrub::{Corruption, Digest, Method, Question};
 use tokio::time::sleep;
@@ -19,7 +19,6 @@ use tokio::time::sleep;
 use super::api::{CheckResponse, Job, Operation, Status, Urgency};
 use super::scrubber::Scrubber;
 use crate::replica::repair::rewrite_locks::HOLD_TIME;
-use crate::store_access::Place;
 
 /// How many rounds may narrow a difference down. Each makes a single range 256 times smaller.
 const ROUNDS_MAX: usize = 4;
@@ -39,7 +38,7 @@ pub(super) enum Party {
 
 /// What to compare. Each other party is compared with the first one.
 pub(super) struct Comparison<'a> {
-    pub(super) place: Place,
+    pub(super) partition_id: TopicIdPartition,
     pub(super) parties: &'a [Party],
     /// Every party must have committed the records up to the end of this range. Offsets below the highest log start are
     /// ignored.
@@ -77,20 +76,20 @@ impl Scrubber {
     pub(super) async fn compare(self: &Arc<Self>, comparison: &Comparison<'_>) -> Result<Outcome, String> {
         let id = |party: &Party| if let Party::Replica(broker) = party { Some(*broker) } else { None };
         let held: Vec<i32> = comparison.parties.iter().filter_map(id).filter(|_| comparison.is_compacted).collect();
-        self.holding(comparison.place, &held, rand::random(), Box::pin(self.compare_in_rounds(comparison))).await
+        self.holding(comparison.partition_id, &held, rand::random(), Box::pin(self.compare_in_rounds(comparison))).await
     }
 
     /// Pauses the cleaners of these brokers for this log during `work`. The work also runs if a broker rejects the
     /// hold.
     pub(super) async fn holding<T>(
         self: &Arc<Self>,
-        place: Place,
+        partition_id: TopicIdPartition,
         brokers: &[i32],
         id: u64,
         work: impl Future<Output = T>,
     ) -> T {
         let call_each = |operation: Operation| {
-            join_all(brokers.iter().map(move |broker| self.call(*broker, place, operation.clone())))
+            join_all(brokers.iter().map(move |broker| self.call(*broker, partition_id, operation.clone())))
         };
         let renew = async {
             loop {
@@ -157,14 +156,17 @@ impl Scrubber {
         comparison: &Comparison<'_>,
         round: &Round,
     ) -> Result<(Question, Vec<Status>, Vec<Digest>), String> {
-        let Comparison { place, parties, urgency, .. } = *comparison;
-        let statuses = try_join_all(parties.iter().map(|party| self.status_of(party, place))).await?;
+        let Comparison { partition_id, parties, urgency, .. } = *comparison;
+        let statuses = try_join_all(parties.iter().map(|party| self.status_of(party, partition_id))).await?;
         let question = question(comparison, round, &statuses, [rand::random(), rand::random()])?;
         let digests = match (parties, &statuses[..]) {
             ([Party::Old(old, _), new], [_, status]) if round.is_of_keys => {
                 self.digests_without_replaced(comparison, old, (new, status), &question).await?
             }
-            _ => try_join_all(parties.iter().map(|it| self.digest_of(it, place, question.clone(), urgency))).await?,
+            _ => {
+                try_join_all(parties.iter().map(|it| self.digest_of(it, partition_id, question.clone(), urgency)))
+                    .await?
+            }
         };
         Ok((question, statuses, digests))
     }
@@ -173,7 +175,7 @@ impl Scrubber {
     /// those records, and both digests leave these keys out.
     async fn digests_without_replaced(
         self: &Arc<Self>,
-        &Comparison { place, urgency, .. }: &Comparison<'_>,
+        &Comparison { partition_id, urgency, .. }: &Comparison<'_>,
         old: &Arc<LogReader>,
         (new, status): (&Party, &Status),
         question: &Question,
@@ -188,7 +190,7 @@ impl Scrubber {
         let mut table = self.reading.key_table(old);
         while !later.is_empty() {
             let listing = Question { offsets: later.clone(), method: Method::Keys, ..*question };
-            let listed = self.digest_of(new, place, listing, urgency).await?;
+            let listed = self.digest_of(new, partition_id, listing, urgency).await?;
             if !listed.corruptions.is_empty() {
                 return Ok(vec![Digest::default(), listed]);
             }
@@ -199,14 +201,18 @@ impl Scrubber {
 
         let of_old = self.reading.digest_with(Arc::clone(old), question.clone(), table, urgency);
         let of_old = async { of_old.await.map_err(unreadable) };
-        let (of_old, of_new) = try_join(of_old, self.digest_of(new, place, up_to_now, urgency)).await?;
+        let (of_old, of_new) = try_join(of_old, self.digest_of(new, partition_id, up_to_now, urgency)).await?;
         Ok(vec![of_old, of_new])
     }
 
-    pub(super) async fn status_of(self: &Arc<Self>, party: &Party, place: Place) -> Result<Status, String> {
+    pub(super) async fn status_of(
+        self: &Arc<Self>,
+        party: &Party,
+        partition_id: TopicIdPartition,
+    ) -> Result<Status, String> {
         match party {
             Party::Old(_, status) => Ok(status.clone()),
-            Party::Replica(broker) => match self.call(*broker, place, Operation::Status).await? {
+            Party::Replica(broker) => match self.call(*broker, partition_id, Operation::Status).await? {
                 CheckResponse::Status(status) => Ok(status),
                 _ => Err(format!("broker {broker} did not return the status of its replica")),
             },
@@ -216,7 +222,7 @@ impl Scrubber {
     /// Requests the status of these replicas of a partition.
     pub(super) async fn peers(
         self: &Arc<Self>,
-        place: Place,
+        partition_id: TopicIdPartition,
         partition: &PartitionRegistration,
         brokers: &[i32],
     ) -> Vec<Peer> {
@@ -224,7 +230,7 @@ impl Scrubber {
             id,
             is_in_sync: partition.isr.contains(&id),
             is_leaving: partition.removing_replicas.contains(&id),
-            log: self.status_of(&Party::Replica(id), place).await.ok().map(|status| status.log()),
+            log: self.status_of(&Party::Replica(id), partition_id).await.ok().map(|status| status.log()),
         };
         join_all(brokers.iter().map(|id| peer(*id))).await
     }
@@ -232,7 +238,7 @@ impl Scrubber {
     async fn digest_of(
         self: &Arc<Self>,
         party: &Party,
-        place: Place,
+        partition_id: TopicIdPartition,
         question: Question,
         urgency: Urgency,
     ) -> Result<Digest, String> {
@@ -241,10 +247,12 @@ impl Scrubber {
                 let digest = self.reading.digest(Arc::clone(reader), question, urgency).await;
                 digest.map_err(|error| format!("the old log cannot be read: {error}"))
             }
-            Party::Replica(broker) => match self.run_job(*broker, place, Job::Digest(question, urgency)).await? {
-                CheckResponse::Digest(digest) => Ok(digest),
-                _ => Err(format!("broker {broker} did not return a digest (checksum) of its records")),
-            },
+            Party::Replica(broker) => {
+                match self.run_job(*broker, partition_id, Job::Digest(question, urgency)).await? {
+                    CheckResponse::Digest(digest) => Ok(digest),
+                    _ => Err(format!("broker {broker} did not return a digest (checksum) of its records")),
+                }
+            }
         }
     }
 }

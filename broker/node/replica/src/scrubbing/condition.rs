@@ -5,23 +5,22 @@ use std::sync::Arc;
 
 use milena_integrity::recovery::{Condition, ReplicaLog};
 use milena_integrity::{Epochs, Stale};
-use milena_protocol::{LeaderEpoch, TopicPartition};
+use milena_protocol::{LeaderEpoch, TopicIdPartition, TopicPartition};
 use milena_storage::LogReader;
 
 use super::api::Urgency;
 use super::scrubber::Scrubber;
 use crate::replica::repair::integrity::Findings;
-use crate::store_access::Place;
 
 /// Maximum leader epochs in a response.
 const EPOCHS_MAX: usize = 64;
 
 impl Scrubber {
     /// Describes this broker's replica. Cancel-safe.
-    pub(super) async fn condition(&self, place: Place) -> Condition {
-        let findings = self.host().integrity.get(place);
-        let opened = match (findings.refused_in, self.node.replicas.hosted(place)) {
-            (Some(log_dir), _) => self.refused_log(place, log_dir).await,
+    pub(super) async fn condition(&self, partition_id: TopicIdPartition) -> Condition {
+        let findings = self.host().integrity.get(partition_id);
+        let opened = match (findings.refused_in, self.node.replicas.hosted(partition_id)) {
+            (Some(log_dir), _) => self.refused_log(partition_id, log_dir).await,
             (None, Some(partition)) if partition.progress().hangs() => Err("its log dir is not responding".to_owned()),
             (None, Some(partition)) if partition.is_offline() && !findings.is_offline => {
                 Err("its log dir has failed, or the replica is offline for another reason".to_owned())
@@ -54,9 +53,13 @@ impl Scrubber {
 
     /// Describes a log that is too corrupt to be opened. The checkpoints have its high watermark, and a lower bound of
     /// its end.
-    async fn refused_log(&self, place: Place, log_dir: usize) -> Result<(Arc<LogReader>, ReplicaLog), String> {
+    async fn refused_log(
+        &self,
+        partition_id: TopicIdPartition,
+        log_dir: usize,
+    ) -> Result<(Arc<LogReader>, ReplicaLog), String> {
         let replicas = Arc::clone(&self.node.replicas);
-        let read = crate::env::spawn_blocking(move || replicas.read_refused(place, log_dir)).await;
+        let read = crate::env::spawn_blocking(move || replicas.read_refused(partition_id, log_dir)).await;
         let (reader, recovery_point) = read.map_err(|error| error.to_string())??;
         let reader = Arc::new(reader);
 
@@ -64,8 +67,9 @@ impl Scrubber {
         let sound_end = self.reading.run(Urgency::Now, move |pace| surveyed.sound_end(pace)).await;
         let sound_end = sound_end.map_err(|error| error.to_string())?;
 
-        let topic = Arc::clone(&self.node.image().topics.by_id(place.0).ok_or("its topic was deleted")?.name);
-        let name = TopicPartition { topic, partition: place.1 };
+        let topic =
+            Arc::clone(&self.node.image().topics.by_id(partition_id.topic_id).ok_or("its topic was deleted")?.name);
+        let name = TopicPartition { topic, partition: partition_id.partition };
         let high_watermark = self.node.replicas.directories().stored_high_watermark(log_dir, &name);
         let offsets = reader.log_start_offset()..sound_end.max(recovery_point);
         Ok((reader, ReplicaLog { offsets, high_watermark, ..ReplicaLog::default() }))

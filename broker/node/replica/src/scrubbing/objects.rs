@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_metadata::record::Tier;
 use milena_metrics::verification::Repair;
-use milena_protocol::{Offset, TopicPartition};
+use milena_protocol::{Offset, TopicIdPartition, TopicPartition};
 use milena_storage::scrub::{ScrubError, Wanted};
 use milena_storage::{LogReader, batch_headers};
 use milena_tier::{CHUNK_BYTES, Kind, Object, ObjectId, SEGMENTS, Segment, SegmentIndex, SegmentWriter};
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::node::ReplicaNode;
 use crate::replica::partition::{AccessError, Partition, PartitionError};
-use crate::store_access::{Place, Remote, TierError};
+use crate::store_access::{Remote, TierError};
 
 /// Maximum segments with lost objects that one scrub examines.
 const SUSPECTS_MAX: usize = 100;
@@ -33,14 +33,14 @@ pub(super) struct Scrubbed {
 
 /// A local log with tiered records: a replica's log, or one that a reassignment has removed.
 pub(crate) struct LocalCopy<'a> {
-    pub(crate) place: Place,
+    pub(crate) partition_id: TopicIdPartition,
     pub(crate) name: &'a TopicPartition,
     pub(crate) reader: Arc<LogReader>,
 }
 
 impl<'a> LocalCopy<'a> {
     pub(crate) fn of(partition: &'a Partition) -> Self {
-        Self { place: partition.place(), name: &partition.topic_partition, reader: partition.shared_reader() }
+        Self { partition_id: partition.id(), name: &partition.topic_partition, reader: partition.shared_reader() }
     }
 
     /// Makes sure that the store has the objects for the tiered records of this log below `end`.
@@ -53,7 +53,7 @@ impl<'a> LocalCopy<'a> {
         let start = self.reader.first_base_offset().max(tier.start);
         let Some(id) = ObjectId::of_manifest(tier).filter(|_| start < end.min(tier.end())) else { return Ok(()) };
         let remote = remote_of(node)?;
-        let catalog = remote.catalog(self.place, id).await?;
+        let catalog = remote.catalog(self.partition_id, id).await?;
         for segment in catalog.from(start).iter().take_while(|segment| segment.base < end) {
             Objects { node, remote, copy: self, segment }.repair(start).await?;
         }
@@ -73,8 +73,8 @@ pub(super) async fn scrub(node: &ReplicaNode, partition: &Arc<Partition>) -> Res
     };
     let (remote, copy) = (remote_of(node)?, &LocalCopy::of(partition));
     remote.identify(&node.image()).await.map_err(TierError::from)?;
-    remote.verify_manifest(partition.place(), id).await?;
-    let catalog = remote.catalog(partition.place(), id).await?;
+    remote.verify_manifest(partition.id(), id).await?;
+    let catalog = remote.catalog(partition.id(), id).await?;
 
     // For each segment: the size of its index, and the number and the bytes of its chunks.
     let found = Arc::new(Mutex::new(vec![(0, 0, 0); catalog.segments.len()]));
@@ -92,7 +92,7 @@ pub(super) async fn scrub(node: &ReplicaNode, partition: &Arc<Partition>) -> Res
         }
         false
     };
-    remote.list(remote.prefix(partition.place()) + SEGMENTS, Box::new(count), 1).await.map_err(TierError::from)?;
+    remote.list(remote.prefix(partition.id()) + SEGMENTS, Box::new(count), 1).await.map_err(TierError::from)?;
 
     let (found, mut scrubbed) = (std::mem::take(&mut *found.lock()), Scrubbed::default());
     let has_expired = |segment: &Segment| partition.tier().is_none_or(|tier| segment.extent.end <= tier.start);
@@ -124,8 +124,8 @@ impl Objects<'_> {
     /// Uploads the segment's lost objects again, for records from `start` on. Returns a message about the repair, if
     /// there was one.
     async fn repair(&self, start: Offset) -> Result<Option<String>, PartitionError> {
-        let (place, segment) = (self.copy.place, self.segment);
-        let index = self.remote.index_unless_lost(place, segment).await?;
+        let (partition_id, segment) = (self.copy.partition_id, self.segment);
+        let index = self.remote.index_unless_lost(partition_id, segment).await?;
         let mut lost = Vec::from_iter(index.is_none().then_some(Kind::Index));
         for (number, chunk) in (0..).zip(index.iter().flat_map(|index| &index.chunks)) {
             if chunk.end > start && !self.has(Kind::Chunk(number), chunk.bytes.into()).await? {
@@ -135,7 +135,7 @@ impl Objects<'_> {
         let Some(first) = lost.first().map(|kind| segment.id.object(*kind)) else { return Ok(None) };
 
         // Retention may have removed the segment during the requests to the store.
-        if self.node.image().tiers.get(place.0, place.1).start >= segment.extent.end {
+        if self.node.image().tiers.get(partition_id.topic_id, partition_id.partition).start >= segment.extent.end {
             return Ok(None);
         }
 
@@ -173,12 +173,12 @@ impl Objects<'_> {
     }
 
     async fn has(&self, kind: Kind, bytes: u64) -> Result<bool, TierError> {
-        Ok(self.remote.size(self.copy.place, self.segment.id.object(kind), bytes).await? == Some(bytes))
+        Ok(self.remote.size(self.copy.partition_id, self.segment.id.object(kind), bytes).await? == Some(bytes))
     }
 
     async fn put(&self, kind: Kind, bytes: Bytes) -> Result<(), TierError> {
         self.remote.pace_upload(bytes.len()).await;
-        Ok(self.remote.put(self.copy.place, self.segment.id.object(kind), bytes).await?)
+        Ok(self.remote.put(self.copy.partition_id, self.segment.id.object(kind), bytes).await?)
     }
 
     /// Uploads the lost chunks. Returns whether the local log had the bytes of all of them.
@@ -210,7 +210,7 @@ impl Objects<'_> {
             let chunk = writer.add(&bytes);
             if !self.has(chunk.kind, bytes.len() as u64).await? {
                 lost.push(chunk.kind);
-            } else if !self.remote.has_bytes(self.copy.place, chunk, &bytes).await? {
+            } else if !self.remote.has_bytes(self.copy.partition_id, chunk, &bytes).await? {
                 // Compaction gives the batches of each replica their own delete horizon. With this log's checksum in
                 // the index, the stored chunk would be unreadable.
                 return Ok(false);

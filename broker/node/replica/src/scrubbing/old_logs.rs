@@ -51,8 +51,13 @@ impl Scrubber {
     /// Checks one log until it is deleted or quarantined.
     async fn settle(self: &Arc<Self>, log: Unproven, lanes: &[Mutex<()>; LANES]) {
         let (replicas, path) = (&self.node.replicas, log.deletion.paths.first().cloned().unwrap_or_default());
-        let partition_epoch =
-            || self.node.image().topics.partition_by_id(log.place.0, log.place.1).map(|it| it.partition_epoch);
+        let partition_epoch = || {
+            self.node
+                .image()
+                .topics
+                .partition_by_id(log.partition_id.topic_id, log.partition_id.partition)
+                .map(|it| it.partition_epoch)
+        };
         let mut pause = PAUSE;
         let kept = loop {
             let (epoch, reader) = (partition_epoch(), self.read_old(&log, &path));
@@ -109,7 +114,10 @@ impl Scrubber {
     /// Returns why the log must be kept, or `None` if it may be deleted. An error says why this cannot be decided yet.
     async fn check(self: &Arc<Self>, log: &Unproven, reader: Arc<LogReader>) -> Result<Option<Kept>, String> {
         let (image, marker) = (self.node.image(), log.marker);
-        let Some(registration) = image.topics.partition_by_id(log.place.0, log.place.1) else { return Ok(None) };
+        let Some(registration) = image.topics.partition_by_id(log.partition_id.topic_id, log.partition_id.partition)
+        else {
+            return Ok(None);
+        };
         if !self.is_enabled() {
             return Err("comparing it with the current replicas needs milena.version 5 or higher".to_owned());
         }
@@ -127,7 +135,7 @@ impl Scrubber {
             }))
         };
         let brokers = if old.are_losses_recorded { &registration.isr } else { &registration.replicas };
-        let mut peers = self.peers(log.place, registration, brokers).await;
+        let mut peers = self.peers(log.partition_id, registration, brokers).await;
         let broker = match old.next_step(registration, &peers) {
             Check::Compare(broker) => broker,
             Check::HasLost(offsets) => return lost(offsets),
@@ -145,19 +153,20 @@ impl Scrubber {
             is_compacted: marker.is_compacted,
             ..Status::default()
         };
-        let copy = LocalCopy { place: log.place, name: &log.name, reader };
+        let copy = LocalCopy { partition_id: log.partition_id, name: &log.name, reader };
         let parties = [Party::Old(Arc::clone(&copy.reader), status), Party::Replica(broker)];
         let offsets = marker.log_start_offset..marker.high_watermark;
-        let is_compacted = marker.is_compacted && self.node.replicas.is_compacted(&image, log.place.0);
+        let is_compacted = marker.is_compacted && self.node.replicas.is_compacted(&image, log.partition_id.topic_id);
         let urgency = if image.features.records_integrity() { Urgency::Check } else { Urgency::Scheduled };
-        let comparison = Comparison { place: log.place, parties: &parties, offsets, is_compacted, urgency };
+        let comparison =
+            Comparison { partition_id: log.partition_id, parties: &parties, offsets, is_compacted, urgency };
         // The comparison of keys ends at the lower last stable offset, because later records may still be aborted.
         let stable_end =
-            self.status_of(&parties[1], log.place).await?.last_stable_offset.min(marker.last_stable_offset);
+            self.status_of(&parties[1], log.partition_id).await?.last_stable_offset.min(marker.last_stable_offset);
         let outcome = self.compare(&comparison).await?;
 
         // The replica may have lost records, or given them up, while the logs were compared.
-        let new = self.status_of(&parties[1], log.place).await?;
+        let new = self.status_of(&parties[1], log.partition_id).await?;
         let compared = Peer { id: broker, is_in_sync: true, is_leaving: false, log: Some(new.log()) };
         match old.next_step(registration, std::slice::from_ref(&compared)) {
             Check::Compare(_) => {}
@@ -179,7 +188,7 @@ impl Scrubber {
         match outcome {
             // The remote store must have the old log's records below the new replica's log start offset.
             Outcome::Equal => {
-                let tier = self.node.image().tiers.get(log.place.0, log.place.1);
+                let tier = self.node.image().tiers.get(log.partition_id.topic_id, log.partition_id.partition);
                 let verified = copy.ensure_in_store(&self.node, &tier, new.log_start_offset).await;
                 verified.map(|()| None).map_err(|error| error.to_string())
             }
@@ -216,7 +225,11 @@ impl Scrubber {
     }
 
     fn is_in_sync(&self, log: &Unproven, broker: i32) -> bool {
-        self.node.image().topics.partition_by_id(log.place.0, log.place.1).is_some_and(|it| it.isr.contains(&broker))
+        self.node
+            .image()
+            .topics
+            .partition_by_id(log.partition_id.topic_id, log.partition_id.partition)
+            .is_some_and(|it| it.isr.contains(&broker))
     }
 }
 

@@ -14,13 +14,12 @@ use milena_integrity::recovery::api::{Request, Response};
 use milena_integrity::recovery::{Condition, PartitionState, Plan, Replica, Way};
 use milena_metadata::PartitionRegistration;
 use milena_metadata::planned_election::PlannedElection;
-use milena_protocol::TopicPartition;
+use milena_protocol::{TopicIdPartition, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::api::{CheckResponse, Job};
 use super::kafka_commands;
 use super::scrubber::Scrubber;
-use crate::store_access::Place;
 
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a replica may take to come back online after it has declared records lost.
@@ -53,11 +52,11 @@ impl Scrubber {
         let Some(found) = image.topics.by_name(&topic).filter(|it| it.partitions.contains_key(&partition)) else {
             return Err((ResponseError::UnknownTopicOrPartition, format!("{topic}-{partition} does not exist.")));
         };
-        let place = (found.id, partition);
+        let partition_id = TopicIdPartition::new(found.id, partition);
         let name = TopicPartition { topic: Arc::clone(&found.name), partition };
 
         let this = Arc::clone(self);
-        let work = async move { this.recover(place, &name, execute).await.unwrap_or_else(Response::Failed) };
+        let work = async move { this.recover(partition_id, &name, execute).await.unwrap_or_else(Response::Failed) };
         let response = self.recoveries.wait(id, Box::pin(work)).await;
         let response = response.map_err(|busy| (ResponseError::RequestTimedOut, busy.to_string()))?;
         Ok(response.unwrap_or(Response::Running))
@@ -87,12 +86,18 @@ impl Scrubber {
     }
 
     /// Collects the condition of a partition's replicas from all running brokers.
-    pub(super) async fn partition_state(self: &Arc<Self>, place: Place) -> Result<PartitionState, String> {
+    pub(super) async fn partition_state(
+        self: &Arc<Self>,
+        partition_id: TopicIdPartition,
+    ) -> Result<PartitionState, String> {
         let image = self.node.image();
-        let partition = image.topics.partition_by_id(place.0, place.1).ok_or("the topic was deleted")?;
+        let partition = image
+            .topics
+            .partition_by_id(partition_id.topic_id, partition_id.partition)
+            .ok_or("the topic was deleted")?;
         let replica = async |id: i32| {
             let mut condition =
-                if image.brokers.is_active(id) { self.condition_of(id, place).await } else { Condition::Down };
+                if image.brokers.is_active(id) { self.condition_of(id, partition_id).await } else { Condition::Down };
             // A new replica may have a log from an earlier assignment.
             if let Condition::Read(log) = &mut condition
                 && partition.is_newcomer(id)
@@ -119,11 +124,11 @@ impl Scrubber {
         })
     }
 
-    async fn condition_of(self: &Arc<Self>, broker: i32, place: Place) -> Condition {
+    async fn condition_of(self: &Arc<Self>, broker: i32, partition_id: TopicIdPartition) -> Condition {
         if broker == self.node.id {
-            return self.condition(place).await;
+            return self.condition(partition_id).await;
         }
-        match self.run_job(broker, place, Job::Describe).await {
+        match self.run_job(broker, partition_id, Job::Describe).await {
             Ok(CheckResponse::Condition(condition)) => condition,
             _ => Condition::Silent,
         }
@@ -131,15 +136,18 @@ impl Scrubber {
 
     async fn recover(
         self: &Arc<Self>,
-        place: Place,
+        partition_id: TopicIdPartition,
         name: &TopicPartition,
         execute: Option<Plan>,
     ) -> Result<Response, String> {
-        let state = self.partition_state(place).await?;
+        let state = self.partition_state(partition_id).await?;
         let mut plan = state.plan();
         // A broker of an older release cannot describe its replica. That matters only if the partition waits.
         let image = self.node.image();
-        let waits = image.topics.partition_by_id(place.0, place.1).is_some_and(|it| is_waiting(it));
+        let waits = image
+            .topics
+            .partition_by_id(partition_id.topic_id, partition_id.partition)
+            .is_some_and(|it| is_waiting(it));
         if matches!(plan.way, Way::RequestAgain(_)) && !waits {
             plan.way = Way::Wait;
         }
@@ -152,15 +160,15 @@ impl Scrubber {
         let steps = match plan.way {
             Way::Elect(leader) => vec![self.elect(name, &plan, leader).await?],
             Way::DeclareLost(broker) => {
-                let mut steps = self.declare_lost(place, broker).await?;
-                steps.extend(self.elect_after_loss(place, name, &plan, broker).await);
+                let mut steps = self.declare_lost(partition_id, broker).await?;
+                steps.extend(self.elect_after_loss(partition_id, name, &plan, broker).await);
                 steps
             }
             way => return Err(format!("only the operator can take this way out: {way}")),
         };
 
         // An elected log may lack its oldest records, which only the next plan gives up.
-        let after = self.partition_state(place).await?;
+        let after = self.partition_state(partition_id).await?;
         Ok(Response::Done { steps, leader: after.leader, needs_next_plan: after.plan().way.is_executable() })
     }
 
@@ -180,8 +188,12 @@ impl Scrubber {
         }
     }
 
-    async fn declare_lost(self: &Arc<Self>, place: Place, broker: i32) -> Result<Vec<String>, String> {
-        match self.run_job(broker, place, Job::GiveUp).await? {
+    async fn declare_lost(
+        self: &Arc<Self>,
+        partition_id: TopicIdPartition,
+        broker: i32,
+    ) -> Result<Vec<String>, String> {
+        match self.run_job(broker, partition_id, Job::GiveUp).await? {
             CheckResponse::Done(steps) => Ok(steps),
             _ => Err(format!("broker {broker} did not say which records it has declared lost")),
         }
@@ -190,14 +202,14 @@ impl Scrubber {
     /// Waits for a leader. Elects `broker` if that loses no more than the operator has accepted.
     async fn elect_after_loss(
         self: &Arc<Self>,
-        place: Place,
+        partition_id: TopicIdPartition,
         name: &TopicPartition,
         accepted: &Plan,
         broker: i32,
     ) -> Option<String> {
         let deadline = Instant::now() + RETURN_TIMEOUT;
         while Instant::now() < deadline {
-            let state = self.partition_state(place).await.ok()?;
+            let state = self.partition_state(partition_id).await.ok()?;
             let is_back =
                 |it: &Replica| it.id == broker && matches!(&it.condition, Condition::Read(log) if log.is_online);
             if state.replicas.iter().any(is_back) {

@@ -22,7 +22,7 @@ use futures_util::future::BoxFuture;
 use milena_integrity::{Integrity, LANES, Peer, Repair, Situation, check_space, lane};
 use milena_metadata::PartitionRegistration;
 use milena_metadata::decide::is_internal;
-use milena_protocol::{LeaderEpoch, Offset, TopicPartition};
+use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 use milena_storage::compaction::Pace;
 use milena_storage::scrub::{Aim, Corruption, Method, Question, ScrubError};
 use milena_storage::{LogConfig, LogReader};
@@ -37,7 +37,6 @@ use super::serve::PIECE_BYTES;
 use crate::replica::partition::Partition;
 use crate::replica::repair::reopening::Reserved;
 use crate::replica::repair::rewrite_locks::{RewriteGuard, Rewriting};
-use crate::store_access::Place;
 
 /// The pause between two attempts. It doubles up to `CHEAP_PAUSE_MAX`, or up to `PAUSE_MAX` if the attempts read segments.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -80,7 +79,7 @@ impl RepairError {
 
 /// The log to repair.
 struct Target {
-    place: Place,
+    partition_id: TopicIdPartition,
     name: TopicPartition,
     log_dir: usize,
     reader: Arc<LogReader>,
@@ -112,12 +111,12 @@ impl Scrubber {
     pub(super) async fn keep_repairing(self: &Arc<Self>) {
         // The last pause of each replica, and its end; `None` during an attempt. Corruption that comes back at once must not keep a
         // partition flapping.
-        let mut pauses: BTreeMap<Place, (Duration, Option<Instant>)> = BTreeMap::new();
+        let mut pauses: BTreeMap<TopicIdPartition, (Duration, Option<Instant>)> = BTreeMap::new();
         let table = &self.host().integrity;
         let mut attempts = JoinSet::new();
         loop {
-            while let Some(Ok((place, is_costly))) = attempts.try_join_next() {
-                let (pause, end) = pauses.entry(place).or_default();
+            while let Some(Ok((partition_id, is_costly))) = attempts.try_join_next() {
+                let (pause, end) = pauses.entry(partition_id).or_default();
                 let pause_max = if is_costly { PAUSE_MAX } else { CHEAP_PAUSE_MAX };
                 *pause = (*pause * 2).clamp(PAUSE, pause_max);
                 *end = Some(Instant::now() + pause.mul_f64(1.0 - rand::random::<f64>() / 2.0));
@@ -126,16 +125,16 @@ impl Scrubber {
 
             let mut work = table.all();
             work.retain(|_, it| it.has_work() && (self.is_enabled() || !it.integrity.may_replicate()));
-            for place in work.keys().copied() {
-                let (_, end) = pauses.entry(place).or_insert((Duration::ZERO, Some(Instant::now())));
+            for partition_id in work.keys().copied() {
+                let (_, end) = pauses.entry(partition_id).or_insert((Duration::ZERO, Some(Instant::now())));
                 if end.take_if(|end| *end <= Instant::now()).is_some() {
                     let this = Arc::clone(self);
                     attempts.spawn(async move {
-                        let is_costly = match this.spawn_repair(place, Job::Repair).await {
+                        let is_costly = match this.spawn_repair(partition_id, Job::Repair).await {
                             Ok(repairs) => !repairs.is_empty(),
                             Err(failure) => failure.is_costly,
                         };
-                        (place, is_costly)
+                        (partition_id, is_costly)
                     });
                 }
             }
@@ -153,46 +152,46 @@ impl Scrubber {
     /// Returns a message for each repair.
     pub(super) fn spawn_repair(
         self: &Arc<Self>,
-        place: Place,
+        partition_id: TopicIdPartition,
         job: Job,
     ) -> BoxFuture<'static, Result<Vec<String>, RepairError>> {
         let this = Arc::clone(self);
         let task = tokio::spawn(async move {
             let _running = this.repairs.running.read().await;
-            let _alone = this.take_turn(&this.repairs.replicas, place, Duration::MAX).await?;
+            let _alone = this.take_turn(&this.repairs.replicas, partition_id, Duration::MAX).await?;
             let is_own = matches!(job, Job::Repair);
-            let outcome = Box::pin(this.repair(place, job)).await;
+            let outcome = Box::pin(this.repair(partition_id, job)).await;
             if is_own && let Err(failure) = &outcome {
-                this.note_failure(place, failure);
+                this.note_failure(partition_id, failure);
             }
             outcome
         });
         Box::pin(async { task.await.map_err(RepairError::costly)? })
     }
 
-    fn note_failure(&self, place: Place, RepairError { reason, .. }: &RepairError) {
-        let is_new = self.host().change_findings(place, |it| {
+    fn note_failure(&self, partition_id: TopicIdPartition, RepairError { reason, .. }: &RepairError) {
+        let is_new = self.host().change_findings(partition_id, |it| {
             it.obstacle.replace(reason.clone()).as_ref() != Some(reason) && it.integrity.needs_repair()
         });
         if !is_new || *self.stopping.borrow() {
             return;
         }
 
-        if let Some(topic) = self.node.image().topics.by_id(place.0) {
-            tracing::warn!(target: TARGET, "{}-{} cannot be repaired yet, because {reason}", topic.name, place.1);
+        if let Some(topic) = self.node.image().topics.by_id(partition_id.topic_id) {
+            tracing::warn!(target: TARGET, "{}-{} cannot be repaired yet, because {reason}", topic.name, partition_id.partition);
         }
     }
 
-    async fn repair(self: &Arc<Self>, place: Place, job: Job) -> Result<Vec<String>, RepairError> {
-        let findings = self.host().integrity.get(place);
-        self.registration(place).inspect_err(|_| self.host().forget_findings(place))?;
+    async fn repair(self: &Arc<Self>, partition_id: TopicIdPartition, job: Job) -> Result<Vec<String>, RepairError> {
+        let findings = self.host().integrity.get(partition_id);
+        self.registration(partition_id).inspect_err(|_| self.host().forget_findings(partition_id))?;
 
         let (target, _reserved) = match findings.refused_in {
             Some(log_dir) => {
-                let (target, reserved) = self.refused_target(place, log_dir)?;
+                let (target, reserved) = self.refused_target(partition_id, log_dir)?;
                 (target, Some(reserved))
             }
-            None => (self.hosted_target(place)?, None),
+            None => (self.hosted_target(partition_id)?, None),
         };
 
         // `Job::GiveUp` does not wait for the repairs of other partitions.
@@ -211,23 +210,28 @@ impl Scrubber {
     }
 
     /// Opens a refused log for its repair, and reserves its directory.
-    fn refused_target(&self, place: Place, log_dir: usize) -> Result<(Target, Reserved<'_>), RepairError> {
+    fn refused_target(
+        &self,
+        partition_id: TopicIdPartition,
+        log_dir: usize,
+    ) -> Result<(Target, Reserved<'_>), RepairError> {
         let replicas = &self.node.replicas;
-        let (reserved, config) = match replicas.reserve(place) {
-            Some(reservation) if replicas.hosted(place).is_none() => reservation,
+        let (reserved, config) = match replicas.reserve(partition_id) {
+            Some(reservation) if replicas.hosted(partition_id).is_none() => reservation,
             _ => return Err(RepairError::cheap("its directory is in use")),
         };
 
         let (reader, _) =
-            crate::env::blocking(|| replicas.read_refused(place, log_dir)).map_err(RepairError::costly)?;
+            crate::env::blocking(|| replicas.read_refused(partition_id, log_dir)).map_err(RepairError::costly)?;
         let name = reserved.1.clone();
-        Ok((Target { place, name, log_dir, reader: Arc::new(reader), config, partition: None }, reserved))
+        Ok((Target { partition_id, name, log_dir, reader: Arc::new(reader), config, partition: None }, reserved))
     }
 
-    fn hosted_target(&self, place: Place) -> Result<Target, RepairError> {
-        let partition = self.node.replicas.hosted(place).ok_or_else(|| RepairError::cheap("its replica is offline"))?;
+    fn hosted_target(&self, partition_id: TopicIdPartition) -> Result<Target, RepairError> {
+        let partition =
+            self.node.replicas.hosted(partition_id).ok_or_else(|| RepairError::cheap("its replica is offline"))?;
         Ok(Target {
-            place,
+            partition_id,
             name: partition.topic_partition.clone(),
             log_dir: partition.log_dir(),
             reader: partition.shared_reader(),
@@ -250,13 +254,13 @@ impl Scrubber {
     /// Repairs the known defects of the replica's own log.
     async fn repair_own(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
         let mut repairs = Vec::new();
-        if !self.host().integrity.get(target.place).suspects.is_empty() {
+        if !self.host().integrity.get(target.partition_id).suspects.is_empty() {
             let _lane = self.lane(target, false).await;
             repairs = self.examine_suspects(target).await?;
         }
 
         let mut lane = None;
-        while self.host().integrity.of(target.place, Integrity::needs_repair) {
+        while self.host().integrity.of(target.partition_id, Integrity::needs_repair) {
             let (facts, repair) = self.decide(target, |situation| situation.next_repair()).await?;
             match repair {
                 Repair::Forget(end) => Self::forget_below(target, end).await?,
@@ -278,7 +282,8 @@ impl Scrubber {
 
             // A refused log must be opened again to find its remaining defects. For other logs, each step must make
             // progress.
-            if target.partition.is_none() || self.host().integrity.of(target.place, |it| *it == facts.integrity) {
+            if target.partition.is_none() || self.host().integrity.of(target.partition_id, |it| *it == facts.integrity)
+            {
                 break;
             }
         }
@@ -288,23 +293,24 @@ impl Scrubber {
     /// Reads the suspected segments. A segment that has all its batches needs no source: it is rewritten, with new
     /// indexes.
     async fn examine_suspects(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, RepairError> {
-        let Target { place, reader, partition: Some(partition), .. } = target else { return Ok(Vec::new()) };
+        let Target { partition_id, reader, partition: Some(partition), .. } = target else { return Ok(Vec::new()) };
 
         let mut repairs = Vec::new();
-        for suspect in self.host().integrity.get(*place).suspects {
+        for suspect in self.host().integrity.get(*partition_id).suspects {
             let segment = reader.segment_around(suspect);
             let found = self.check_segments(reader, suspect, suspect).await.map_err(RepairError::cheap)?;
             self.on_scrub(partition, &segment, &found);
 
-            let reason = self.host().integrity.of(*place, |it| it.corrupt.get(&segment.start).cloned());
+            let reason = self.host().integrity.of(*partition_id, |it| it.corrupt.get(&segment.start).cloned());
             if let Some(reason) = reason {
                 repairs.extend(self.repair_segment(target, Aim::Corruption(segment.start), reason, &[]).await?);
             }
-            self.host().change_findings(*place, |it| it.suspects.retain(|it| ![suspect, segment.start].contains(it)));
+            self.host()
+                .change_findings(*partition_id, |it| it.suspects.retain(|it| ![suspect, segment.start].contains(it)));
         }
 
         // Retention or a truncation may have removed segments.
-        self.host().change_findings(*place, |it| {
+        self.host().change_findings(*partition_id, |it| {
             it.integrity
                 .corrupt
                 .retain(|base_offset, _| reader.has_segment(*base_offset) || it.suspects.contains(base_offset));
@@ -343,11 +349,11 @@ impl Scrubber {
     }
 
     async fn gather_facts(self: &Arc<Self>, target: &Target) -> Result<Facts, RepairError> {
-        let registration = self.registration(target.place)?;
+        let registration = self.registration(target.partition_id)?;
         let others: Vec<i32> = registration.replicas.iter().copied().filter(|id| *id != self.node.id).collect();
-        let peers = self.peers(target.place, &registration, &others).await;
+        let peers = self.peers(target.partition_id, &registration, &others).await;
 
-        let findings = self.host().integrity.get(target.place);
+        let findings = self.host().integrity.get(target.partition_id);
         let is_compacted = target.reader.is_compacted();
         let offline_end = match &target.partition {
             Some(_) => findings.is_offline.then(|| target.reader.log_end_offset()),
@@ -367,12 +373,12 @@ impl Scrubber {
     }
 
     /// Brings a replica back online that corruption has taken offline.
-    async fn revive(&self, Target { place, partition, .. }: &Target) {
+    async fn revive(&self, Target { partition_id, partition, .. }: &Target) {
         let Some(partition) = partition else { return };
         // Corruption that a read finds from now on takes the replica offline again.
         let is_repaired = self
             .host()
-            .change_findings(*place, |it| it.integrity.corrupt.is_empty() && std::mem::take(&mut it.is_offline));
+            .change_findings(*partition_id, |it| it.integrity.corrupt.is_empty() && std::mem::take(&mut it.is_offline));
         if !is_repaired {
             return;
         }
@@ -380,11 +386,14 @@ impl Scrubber {
         if self.node.replicas.revive(partition).await {
             tracing::info!(target: TARGET, "{} is repaired and online again", partition.topic_partition);
         } else {
-            self.host().change_findings(*place, |it| it.is_offline = true);
+            self.host().change_findings(*partition_id, |it| it.is_offline = true);
         }
     }
 
-    fn registration(&self, (topic_id, index): Place) -> Result<Arc<PartitionRegistration>, RepairError> {
+    fn registration(
+        &self,
+        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+    ) -> Result<Arc<PartitionRegistration>, RepairError> {
         let image = self.host().newest_image();
         let registration =
             image.topics.partition_by_id(topic_id, index).filter(|it| it.replicas.contains(&self.node.id));
@@ -398,12 +407,12 @@ impl Scrubber {
     async fn take_turn<'a>(
         &self,
         turns: &'a Rewriting,
-        place: Place,
+        partition_id: TopicIdPartition,
         wait_max: Duration,
     ) -> Result<RewriteGuard<'a>, RepairError> {
         let began = Instant::now();
         loop {
-            match turns.take(place) {
+            match turns.take(partition_id) {
                 Some(turn) => return Ok(turn),
                 None if began.elapsed() > wait_max => {
                     return Err(RepairError::cheap("the log cleaner is compacting the partition's log"));
@@ -427,9 +436,9 @@ impl Scrubber {
 
     /// Waits as long as `log.repair.max.bytes.per.second` requires for `bytes`. There is no wait while the partition is
     /// below `min.insync.replicas`, because producers then wait for the repair.
-    async fn throttle(&self, place: Place, mut bytes: usize) -> Result<(), RepairError> {
+    async fn throttle(&self, partition_id: TopicIdPartition, mut bytes: usize) -> Result<(), RepairError> {
         // In short steps, so that a higher rate or a reassignment ends the wait.
-        while bytes > 0 && !self.node.replicas.is_below_min_in_sync(place) {
+        while bytes > 0 && !self.node.replicas.is_below_min_in_sync(partition_id) {
             let now = self.host().monotonic();
             let rate = self.node.settings().log_repair_max_bytes_per_second;
             let step_bytes = bytes.min(self.piece_bytes());
@@ -438,7 +447,7 @@ impl Scrubber {
             _ = timeout(wait, stopping.wait_for(|is_stopping| *is_stopping)).await;
 
             self.check_running()?;
-            self.registration(place)?;
+            self.registration(partition_id)?;
             bytes -= step_bytes;
         }
         self.check_running()

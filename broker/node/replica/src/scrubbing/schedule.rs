@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_metrics::verification::{Repair, Verdict};
-use milena_protocol::Timestamp;
+use milena_protocol::{Timestamp, TopicIdPartition};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -18,7 +18,6 @@ use super::api::{Record, Urgency};
 use super::scrubber::Scrubber;
 use crate::replica::partition::Partition;
 use crate::replica::repair::integrity::stored::SCRUB_NOTE;
-use crate::store_access::Place;
 
 /// The bounds of the interval at which a broker checks the schedule. It saves its progress every `CHECK_INTERVAL_MAX`.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -35,7 +34,11 @@ struct Note {
 }
 
 /// The partition's latest scheduled time, at or before `now`.
-fn last_turn((topic_id, index): Place, interval_ms: i64, now: Timestamp) -> Timestamp {
+fn last_turn(
+    TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+    interval_ms: i64,
+    now: Timestamp,
+) -> Timestamp {
     let (high, low) = topic_id.as_u64_pair();
     // The golden ratio spreads the partitions of one topic evenly.
     let share = (high ^ low).wrapping_add((index as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15));
@@ -94,8 +97,8 @@ impl Scrubber {
     fn due(&self, interval_ms: i64, started: Timestamp) -> Vec<Arc<Partition>> {
         let (now, mut records, mut due) = (self.node.now(), self.records.lock(), Vec::new());
         for partition in self.node.replicas.all().into_iter().filter(|partition| partition.leader_epoch().is_some()) {
-            let (place, record) = (partition.place(), records.get(&partition.place()));
-            let (turn, ended) = (last_turn(place, interval_ms, now), record.and_then(|record| record.ended));
+            let (partition_id, record) = (partition.id(), records.get(&partition.id()));
+            let (turn, ended) = (last_turn(partition_id, interval_ms, now), record.and_then(|record| record.ended));
             // A clock that was set back must not postpone the scrubs.
             let has_turn = !(turn..=now.saturating_add(interval_ms)).contains(&ended.unwrap_or(started));
             let is_whole =
@@ -103,11 +106,11 @@ impl Scrubber {
             // Another attempt would read the in-sync replicas again, and see no more than the last one.
             let is_pending = record.and_then(|record| record.due).is_some_and(|due| due <= now);
             if has_turn || (is_pending && (ended.is_none() || is_whole())) {
-                let record = records.entry(place).or_default();
-                due.push((*record.due.get_or_insert(turn), place, partition));
+                let record = records.entry(partition_id).or_default();
+                due.push((*record.due.get_or_insert(turn), partition_id, partition));
             }
         }
-        due.sort_by_key(|(due, place, _)| (*due, *place));
+        due.sort_by_key(|(due, partition_id, _)| (*due, *partition_id));
         due.into_iter().map(|(.., partition)| partition).collect()
     }
 
@@ -123,7 +126,7 @@ impl Scrubber {
 
         let mut records = self.records.lock();
         for (topic, index, record) in note.records {
-            records.entry((Uuid::from_u64_pair(topic.0, topic.1), index)).or_insert(record);
+            records.entry(TopicIdPartition::new(Uuid::from_u64_pair(topic.0, topic.1), index)).or_insert(record);
         }
         drop(records);
         self.host().integrity.repairs.lock().extend(note.repairs);
@@ -157,13 +160,18 @@ impl Scrubber {
     /// Also forgets the partitions that have left this broker.
     fn note_text(&self) -> String {
         let (image, mut records) = (self.node.image(), self.records.lock());
-        records.retain(|place, _| {
-            image.topics.partition_by_id(place.0, place.1).is_some_and(|it| it.replicas.contains(&self.node.id))
+        records.retain(|partition_id, _| {
+            image
+                .topics
+                .partition_by_id(partition_id.topic_id, partition_id.partition)
+                .is_some_and(|it| it.replicas.contains(&self.node.id))
         });
         let note = Note {
             records: records
                 .iter()
-                .map(|((topic_id, index), record)| (topic_id.as_u64_pair(), *index, record.clone()))
+                .map(|(TopicIdPartition { topic_id, partition: index }, record)| {
+                    (topic_id.as_u64_pair(), *index, record.clone())
+                })
                 .collect(),
             repairs: self.host().integrity.repairs.lock().iter().cloned().collect(),
         };
@@ -186,8 +194,8 @@ mod tests {
         let (topic_id, now) = (Uuid::from_u128(7), 1_700_000_000_000);
         let mut days = [0; 7];
         for index in 0..70 {
-            let turn = last_turn((topic_id, index), WEEK_MS, now);
-            assert_eq!(last_turn((topic_id, index), WEEK_MS, turn + WEEK_MS - 1), turn);
+            let turn = last_turn(TopicIdPartition::new(topic_id, index), WEEK_MS, now);
+            assert_eq!(last_turn(TopicIdPartition::new(topic_id, index), WEEK_MS, turn + WEEK_MS - 1), turn);
             days[((now - turn) * 7 / WEEK_MS) as usize] += 1;
         }
         assert!(days.iter().all(|count| (8..=12).contains(count)), "{days:?}");

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_metrics::Rates;
 use milena_metrics::verification::{LogProblem, ScrubbedPartition, Scrubbing, Verification};
+use milena_protocol::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -18,7 +19,6 @@ use super::repair::Repairs;
 use crate::brokers::{Brokers, REPLICA_CHECK};
 use crate::node::ReplicaNode;
 use crate::replica::host::Host;
-use crate::store_access::Place;
 
 pub(super) const TARGET: &str = "kafka.log.LogScrubber";
 
@@ -35,7 +35,7 @@ pub struct Scrubber {
     /// The verifications that clients have requested.
     pub(super) verifications: Jobs<Verification>,
     pub(super) recoveries: Jobs<super::recovery_api::Response>,
-    pub(super) records: Mutex<BTreeMap<Place, Record>>,
+    pub(super) records: Mutex<BTreeMap<TopicIdPartition, Record>>,
     /// The hash of the note as it was last read or written.
     pub(super) noted: Mutex<u64>,
     /// Lets only one thread wait for the files with the integrity of the replicas.
@@ -107,7 +107,12 @@ impl Scrubber {
     }
 
     /// Sends a request to another broker. Fails at once when this broker shuts down. Cancel-safe.
-    pub(super) async fn call_remote(&self, broker: i32, (topic_id, partition): Place, operation: Operation) -> Reply {
+    pub(super) async fn call_remote(
+        &self,
+        broker: i32,
+        TopicIdPartition { topic_id, partition }: TopicIdPartition,
+        operation: Operation,
+    ) -> Reply {
         let body = serde_json::to_vec(&Request { topic: topic_id.as_u64_pair(), partition, operation });
         let (body, mut stopping) = (body.map_err(|error| error.to_string())?, self.stopping.subscribe());
         tokio::select! {
@@ -130,19 +135,23 @@ impl Scrubber {
     /// replicas.
     pub fn describe(&self) -> Scrubbing {
         let image = self.node.image();
-        let named = |(topic_id, index): Place| Some((image.topics.by_id(topic_id)?.name.to_string(), index));
-        let is_led = |(topic_id, index): Place| {
+        let named = |id: TopicIdPartition| Some((image.topics.by_id(id.topic_id)?.name.to_string(), id.partition));
+        let is_led = |TopicIdPartition { topic_id, partition: index }| {
             image.topics.partition_by_id(topic_id, index).is_some_and(|it| it.leader == self.node.id)
         };
-        let scrubbed = |(place, record): (&Place, &Record)| {
-            let (topic, partition) = named(*place).filter(|_| record.ended.is_some() && is_led(*place))?;
+        let scrubbed = |(partition_id, record): (&TopicIdPartition, &Record)| {
+            let (topic, partition) =
+                named(*partition_id).filter(|_| record.ended.is_some() && is_led(*partition_id))?;
             let (verified_ms, verdict, finding) = (record.verified, record.verdict, record.finding.clone());
             Some(ScrubbedPartition { topic, partition, verified_ms, verdict, finding })
         };
         let partitions = self.records.lock().iter().filter_map(scrubbed).collect();
-        let corrupt = self.host().integrity.all().into_iter().filter_map(|(place, findings)| {
-            image.topics.partition_by_id(place.0, place.1).filter(|it| it.replicas.contains(&self.node.id))?;
-            let ((topic, partition), reason) = (named(place)?, findings.integrity.reason()?);
+        let corrupt = self.host().integrity.all().into_iter().filter_map(|(partition_id, findings)| {
+            image
+                .topics
+                .partition_by_id(partition_id.topic_id, partition_id.partition)
+                .filter(|it| it.replicas.contains(&self.node.id))?;
+            let ((topic, partition), reason) = (named(partition_id)?, findings.integrity.reason()?);
             let obstacle =
                 findings.obstacle.as_ref().map(|obstacle| format!("; it cannot be repaired yet, because {obstacle}"));
             Some(LogProblem { topic, partition, reason: format!("{reason}{}", obstacle.unwrap_or_default()) })

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use milena_metadata::integrity::cover;
-use milena_protocol::{LeaderEpoch, Offset};
+use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition};
 use milena_storage::LogReader;
 use milena_storage::scrub::{Corruption, Piece, Question, Wanted};
 use tokio::time::{sleep, timeout};
@@ -17,7 +17,6 @@ use super::condition::last_epochs;
 use super::scrubber::{Scrubber, TARGET};
 use crate::events::{self, Event};
 use crate::replica::partition::Partition;
-use crate::store_access::Place;
 
 /// Maximum bytes of batches in one response, unless its only batch is larger.
 pub(super) const PIECE_BYTES: usize = 4 << 20;
@@ -40,87 +39,97 @@ impl Scrubber {
     pub async fn serve(self: &Arc<Self>, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
         let Request { topic, partition, operation } =
             serde_json::from_slice(body).map_err(|_| ResponseError::InvalidRequest)?;
-        let reply = self.handle((Uuid::from_u64_pair(topic.0, topic.1), partition), operation).await;
+        let reply =
+            self.handle(TopicIdPartition::new(Uuid::from_u64_pair(topic.0, topic.1), partition), operation).await;
         api::encode(&reply).map_err(|_| ResponseError::UnknownServerError)
     }
 
     /// Runs an operation on this broker or another one. An error names the broker. Cancel-safe.
-    pub(super) async fn call(self: &Arc<Self>, broker: i32, place: Place, operation: Operation) -> Reply {
+    pub(super) async fn call(
+        self: &Arc<Self>,
+        broker: i32,
+        partition_id: TopicIdPartition,
+        operation: Operation,
+    ) -> Reply {
         let reply = if broker == self.node.id {
-            self.handle(place, operation).await
+            self.handle(partition_id, operation).await
         } else {
-            self.call_remote(broker, place, operation).await
+            self.call_remote(broker, partition_id, operation).await
         };
         reply.map_err(|reason| format!("a request to broker {broker} failed: {reason}"))
     }
 
     /// Runs a job on a broker, and waits without a timeout. Cancel-safe: a digest stops, and a repair continues.
-    pub(super) async fn run_job(self: &Arc<Self>, broker: i32, place: Place, job: Job) -> Reply {
+    pub(super) async fn run_job(self: &Arc<Self>, broker: i32, partition_id: TopicIdPartition, job: Job) -> Reply {
         let operation = Operation::Job(rand::random(), job);
         loop {
-            match self.call(broker, place, operation.clone()).await? {
+            match self.call(broker, partition_id, operation.clone()).await? {
                 CheckResponse::Running => {}
                 response => return Ok(response),
             }
         }
     }
 
-    async fn handle(self: &Arc<Self>, place: Place, operation: Operation) -> Reply {
+    async fn handle(self: &Arc<Self>, partition_id: TopicIdPartition, operation: Operation) -> Reply {
         let (holds, done) = (&self.host().holds, || CheckResponse::Done(Vec::new()));
         if matches!(operation, Operation::Piece(_) | Operation::Note(_) | Operation::Job(..)) {
             self.require_enabled()?;
         }
         match operation {
-            Operation::Status => self.status(place).await.map(CheckResponse::Status),
-            Operation::Piece(wanted) => self.piece(place, wanted).await.map(CheckResponse::Piece),
+            Operation::Status => self.status(partition_id).await.map(CheckResponse::Status),
+            Operation::Piece(wanted) => self.piece(partition_id, wanted).await.map(CheckResponse::Piece),
             Operation::Note(record) => {
-                self.hosted(place)?;
-                self.records.lock().insert(place, record);
+                self.hosted(partition_id)?;
+                self.records.lock().insert(partition_id, record);
                 Ok(done())
             }
             Operation::Differs(differs) => {
-                self.hosted(place)?;
-                self.host().change_findings(place, |it| it.integrity.on_comparison(differs));
+                self.hosted(partition_id)?;
+                self.host().change_findings(partition_id, |it| it.integrity.on_comparison(differs));
                 self.store_integrity().await;
                 Ok(done())
             }
-            Operation::Hold(id) => self.hold(place, id).await.map(|()| done()),
-            Operation::Renew(id) => self.held(place, id).map(|_| done()),
+            Operation::Hold(id) => self.hold(partition_id, id).await.map(|()| done()),
+            Operation::Renew(id) => self.held(partition_id, id).map(|_| done()),
             Operation::Release(id) => {
-                holds.end((place, id));
+                holds.end((partition_id, id));
                 Ok(done())
             }
-            Operation::Start(id) => self.start_of_copy(place, id).await,
-            Operation::Copy(id, offsets, bytes) => self.copy(place, id, offsets, bytes).await.map(CheckResponse::Piece),
+            Operation::Start(id) => self.start_of_copy(partition_id, id).await,
+            Operation::Copy(id, offsets, bytes) => {
+                self.copy(partition_id, id, offsets, bytes).await.map(CheckResponse::Piece)
+            }
             Operation::Job(id, job) => {
-                let outcome = self.jobs.wait(id, Box::pin(Arc::clone(self).work(place, job))).await;
+                let outcome = self.jobs.wait(id, Box::pin(Arc::clone(self).work(partition_id, job))).await;
                 outcome.map_err(|busy| busy.to_string())?.unwrap_or(Ok(CheckResponse::Running))
             }
         }
     }
 
-    async fn work(self: Arc<Self>, place: Place, job: Job) -> Reply {
+    async fn work(self: Arc<Self>, partition_id: TopicIdPartition, job: Job) -> Reply {
         match job {
-            Job::Digest(question, urgency) => self.digest(place, question, urgency).await,
-            Job::Describe => Ok(CheckResponse::Condition(self.condition(place).await)),
-            repair => {
-                self.spawn_repair(place, repair).await.map(CheckResponse::Done).map_err(|obstacle| obstacle.reason)
-            }
+            Job::Digest(question, urgency) => self.digest(partition_id, question, urgency).await,
+            Job::Describe => Ok(CheckResponse::Condition(self.condition(partition_id).await)),
+            repair => self
+                .spawn_repair(partition_id, repair)
+                .await
+                .map(CheckResponse::Done)
+                .map_err(|obstacle| obstacle.reason),
         }
     }
 
-    fn hosted(&self, place: Place) -> Result<Arc<Partition>, String> {
-        self.node.replicas.hosted(place).ok_or_else(|| "its replica is offline".to_owned())
+    fn hosted(&self, partition_id: TopicIdPartition) -> Result<Arc<Partition>, String> {
+        self.node.replicas.hosted(partition_id).ok_or_else(|| "its replica is offline".to_owned())
     }
 
-    async fn readable(&self, place: Place) -> Result<Readable, String> {
-        if let Some(log_dir) = self.host().integrity.get(place).refused_in {
+    async fn readable(&self, partition_id: TopicIdPartition) -> Result<Readable, String> {
+        if let Some(log_dir) = self.host().integrity.get(partition_id).refused_in {
             let replicas = Arc::clone(&self.node.replicas);
-            let read = crate::env::spawn_blocking(move || replicas.read_refused(place, log_dir)).await;
+            let read = crate::env::spawn_blocking(move || replicas.read_refused(partition_id, log_dir)).await;
             let (reader, _) = read.map_err(|error| error.to_string())??;
             return Ok(Readable { reader: Arc::new(reader), high_watermark: 0, leads_in: None });
         }
-        let partition = self.hosted(place)?;
+        let partition = self.hosted(partition_id)?;
         if partition.progress().hangs() {
             return Err("its log dir is not responding".to_owned());
         }
@@ -131,12 +140,15 @@ impl Scrubber {
         })
     }
 
-    async fn status(&self, place: Place) -> Result<Status, String> {
-        let Readable { reader, high_watermark, leads_in } = self.readable(place).await?;
+    async fn status(&self, partition_id: TopicIdPartition) -> Result<Status, String> {
+        let Readable { reader, high_watermark, leads_in } = self.readable(partition_id).await?;
         // A loss is recorded before the log start moves, so it is read afterwards.
         let (log_start_offset, deleted_end) = (reader.log_start_offset(), reader.deleted_end());
-        let (integrity, image) = (self.host().integrity.get(place).integrity, self.host().newest_image());
-        let registration = image.topics.partition_by_id(place.0, place.1).ok_or("the topic was deleted")?;
+        let (integrity, image) = (self.host().integrity.get(partition_id).integrity, self.host().newest_image());
+        let registration = image
+            .topics
+            .partition_by_id(partition_id.topic_id, partition_id.partition)
+            .ok_or("the topic was deleted")?;
         let lost = cover(&registration.integrity.lost, &integrity.given_up);
         // A new replica may have a log from an earlier assignment.
         let is_settled = !registration.is_newcomer(self.node.id);
@@ -152,7 +164,7 @@ impl Scrubber {
             last_stable_offset: reader.last_stable_offset(high_watermark),
             first_dirty_offset: reader.first_dirty_offset(),
             is_compacted: reader.is_compacted(),
-            is_copying: self.repairs.copying.is_taken(place),
+            is_copying: self.repairs.copying.is_taken(partition_id),
             is_source: is_settled && integrity.may_give_range(),
             may_give_log: is_settled && integrity.may_give_log(),
             leads_in,
@@ -160,30 +172,30 @@ impl Scrubber {
         })
     }
 
-    async fn hold(&self, place: Place, id: u64) -> Result<(), String> {
+    async fn hold(&self, partition_id: TopicIdPartition, id: u64) -> Result<(), String> {
         let host = self.host();
-        host.holds.begin((place, id), &self.hosted(place)?.shared_reader(), host.monotonic());
+        host.holds.begin((partition_id, id), &self.hosted(partition_id)?.shared_reader(), host.monotonic());
         let is_free = async {
-            while host.rewriting.is_taken(place) {
+            while host.rewriting.is_taken(partition_id) {
                 sleep(POLL_INTERVAL).await;
             }
         };
         timeout(CLEANER_TIMEOUT, is_free).await.map_err(|_| {
-            host.holds.end((place, id));
+            host.holds.end((partition_id, id));
             "that broker's log cleaner did not pause in time".to_owned()
         })
     }
 
-    fn held(&self, place: Place, id: u64) -> Result<Arc<LogReader>, String> {
-        self.hosted(place)?;
+    fn held(&self, partition_id: TopicIdPartition, id: u64) -> Result<Arc<LogReader>, String> {
+        self.hosted(partition_id)?;
         self.host()
             .holds
-            .renew((place, id), self.host().monotonic())
+            .renew((partition_id, id), self.host().monotonic())
             .ok_or_else(|| "its log changed during the verification or repair".to_owned())
     }
 
-    async fn start_of_copy(&self, place: Place, id: u64) -> Reply {
-        let reader = self.held(place, id)?;
+    async fn start_of_copy(&self, partition_id: TopicIdPartition, id: u64) -> Reply {
+        let reader = self.held(partition_id, id)?;
         let start = self.reading.run(Urgency::Now, move |_| {
             let start = reader.first_base_offset();
             Ok(CheckResponse::Start(start, reader.producers_at(start)?))
@@ -191,28 +203,35 @@ impl Scrubber {
         start.await.map_err(|error| error.to_string())
     }
 
-    async fn copy(&self, place: Place, id: u64, offsets: Range<Offset>, bytes: usize) -> Result<Piece, String> {
-        let (reader, start) = (self.held(place, id)?, offsets.start);
+    async fn copy(
+        &self,
+        partition_id: TopicIdPartition,
+        id: u64,
+        offsets: Range<Offset>,
+        bytes: usize,
+    ) -> Result<Piece, String> {
+        let (reader, start) = (self.held(partition_id, id)?, offsets.start);
         let wanted = Wanted { offsets, witnesses: Vec::new(), is_forced: true };
         let piece = self.reading.run(Urgency::Now, move |pace| reader.piece(&wanted, 0, bytes.min(PIECE_BYTES), pace));
         let piece = piece.await.map_err(|error| error.to_string())?;
 
-        if start < self.held(place, id)?.first_base_offset() {
+        if start < self.held(partition_id, id)?.first_base_offset() {
             return Err(format!("retention deleted offset {start} while the log was being copied"));
         }
         if piece.end_offset <= start {
-            self.host().change_findings(place, |findings| findings.suspects.insert(start));
+            self.host().change_findings(partition_id, |findings| findings.suspects.insert(start));
             return Err(format!("it cannot read offset {start} from its log"));
         }
         Ok(piece)
     }
 
-    async fn piece(&self, place: Place, wanted: Wanted) -> Result<Piece, String> {
-        let Readable { reader, high_watermark, .. } = self.readable(place).await?;
+    async fn piece(&self, partition_id: TopicIdPartition, wanted: Wanted) -> Result<Piece, String> {
+        let Readable { reader, high_watermark, .. } = self.readable(partition_id).await?;
         // The records below the leader's log start are deleted. A follower's log start does not prove that, because the
         // follower may have lost records.
         let start = reader.deleted_end();
-        if wanted.offsets.start < start && self.hosted(place).is_ok_and(|partition| partition.leader_epoch().is_some())
+        if wanted.offsets.start < start
+            && self.hosted(partition_id).is_ok_and(|partition| partition.leader_epoch().is_some())
         {
             let first = self.read_piece(&reader, wanted.clone(), high_watermark).await?;
             let skipped = Piece { end_offset: start.min(wanted.offsets.end), ..Piece::default() };
@@ -233,12 +252,12 @@ impl Scrubber {
         piece.await.map_err(|error| error.to_string())
     }
 
-    async fn digest(&self, place: Place, question: Question, urgency: Urgency) -> Reply {
-        let (partition, offsets) = (self.hosted(place)?, question.offsets.clone());
+    async fn digest(&self, partition_id: TopicIdPartition, question: Question, urgency: Urgency) -> Reply {
+        let (partition, offsets) = (self.hosted(partition_id)?, question.offsets.clone());
         let digest = self.reading.digest(partition.shared_reader(), question, urgency).await;
         let digest = digest.map_err(|error| error.to_string())?;
         // The files of a deleted topic are missing, too.
-        self.hosted(place)?;
+        self.hosted(partition_id)?;
 
         self.on_scrub(&partition, &offsets, &digest.corruptions);
         Ok(CheckResponse::Digest(digest))
@@ -247,7 +266,7 @@ impl Scrubber {
     /// Records the result of a scrub: the segments that begin in `offsets` were read from the device, and those in
     /// `found` are corrupt.
     pub(super) fn on_scrub(&self, partition: &Partition, offsets: &Range<Offset>, found: &[Corruption]) {
-        self.host().change_findings(partition.place(), |findings| {
+        self.host().change_findings(partition.id(), |findings| {
             // A read takes its bytes from the page cache, which may be corrupt while the device is sound.
             let is_confirmed = |base_offset: Offset| found.iter().any(|it| it.base_offset == base_offset);
             findings

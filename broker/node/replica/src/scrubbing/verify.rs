@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metrics::verification::{Request, Verdict, Verification};
-use milena_protocol::Offset;
+use milena_protocol::{Offset, TopicIdPartition};
 use uuid::Uuid;
 
 use super::api::{CheckResponse, Job, Operation, Record, Status, Urgency};
@@ -18,7 +18,6 @@ use super::objects;
 use super::scrubber::{Scrubber, TARGET};
 use crate::events::{self, Event};
 use crate::replica::partition::{Partition, PartitionError};
-use crate::store_access::Place;
 
 /// A scheduled scrub notes its progress after about this many seconds of reading.
 const WINDOW_SECONDS: u64 = 600;
@@ -73,7 +72,7 @@ impl Scrubber {
         } else if prefer == Some(self.node.id)
             && let Some(topic_id) = topic_id.filter(is_leaderless)
         {
-            this.give_up_without_leader((topic_id, request.partition)).boxed()
+            this.give_up_without_leader(TopicIdPartition::new(topic_id, request.partition)).boxed()
         } else {
             let ended = self.verifications.wait_if_begun(request.id).await;
             return ended.ok_or_else(|| {
@@ -90,8 +89,8 @@ impl Scrubber {
     }
 
     /// The operator prefers this replica of a partition without a leader, so it gives up the records that it lacks.
-    async fn give_up_without_leader(self: Arc<Self>, place: Place) -> Verification {
-        let (repairs, finding) = match self.spawn_repair(place, Job::GiveUp).await {
+    async fn give_up_without_leader(self: Arc<Self>, partition_id: TopicIdPartition) -> Verification {
+        let (repairs, finding) = match self.spawn_repair(partition_id, Job::GiveUp).await {
             Ok(repairs) => (repairs, "The partition has no leader".to_owned()),
             Err(failure) => (
                 Vec::new(),
@@ -204,13 +203,12 @@ impl Scrubber {
     async fn note(self: &Arc<Self>, partition: &Partition, brokers: &[i32], change: impl FnOnce(&mut Record)) {
         let record = {
             let mut records = self.records.lock();
-            let record = records.entry(partition.place()).or_default();
+            let record = records.entry(partition.id()).or_default();
             change(record);
             record.clone()
         };
         let others = brokers.iter().filter(|broker| **broker != self.node.id);
-        join_all(others.map(|broker| self.call_remote(*broker, partition.place(), Operation::Note(record.clone()))))
-            .await;
+        join_all(others.map(|broker| self.call_remote(*broker, partition.id(), Operation::Note(record.clone())))).await;
     }
 }
 
@@ -261,7 +259,7 @@ impl<'a> Pass<'a> {
         let scrubber = self.scrubber;
         let reader = self.partition.reader();
         let is_scheduled = self.urgency == Urgency::Scheduled;
-        let resume_at = scrubber.records.lock().get(&self.partition.place()).map_or(0, |record| record.resume_at);
+        let resume_at = scrubber.records.lock().get(&self.partition.id()).map_or(0, |record| record.resume_at);
         let mut start = reader.log_start_offset().max(if is_scheduled { resume_at } else { 0 });
         let end = self.partition.high_watermark();
 
@@ -283,10 +281,15 @@ impl<'a> Pass<'a> {
 
     async fn compare_window(&mut self, window: &Range<Offset>) -> Result<(), String> {
         let parties: Vec<Party> = self.brokers.iter().copied().map(Party::Replica).collect();
-        let place = self.partition.place();
+        let partition_id = self.partition.id();
         let is_compacted = self.partition.config().cleanup_policy.compact;
-        let comparison =
-            Comparison { place, parties: &parties, offsets: window.clone(), is_compacted, urgency: self.urgency };
+        let comparison = Comparison {
+            partition_id,
+            parties: &parties,
+            offsets: window.clone(),
+            is_compacted,
+            urgency: self.urgency,
+        };
 
         for repair_rounds in 0.. {
             let mut differing = Vec::new();
@@ -348,7 +351,7 @@ impl<'a> Pass<'a> {
     /// reference for the others.
     async fn mark_replicas(&self) {
         let Verification { verdict, .. } = self.verification;
-        let is_reference = self.scrubber.host().integrity.of(self.partition.place(), |it| it.difference.is_none());
+        let is_reference = self.scrubber.host().integrity.of(self.partition.id(), |it| it.difference.is_none());
         if verdict == Verdict::Equal {
             join_all(self.brokers.chunks(1).map(|broker| self.mark(broker, false))).await;
         } else if is_reference && !self.is_first_preferred {
@@ -360,7 +363,7 @@ impl<'a> Pass<'a> {
 
     async fn mark(&self, brokers: &[i32], differs: bool) {
         for broker in brokers {
-            _ = self.scrubber.call(*broker, self.partition.place(), Operation::Differs(differs)).await;
+            _ = self.scrubber.call(*broker, self.partition.id(), Operation::Differs(differs)).await;
         }
     }
 
@@ -370,7 +373,7 @@ impl<'a> Pass<'a> {
         if self.is_first_preferred {
             self.mark(&[broker], false).await;
         }
-        match self.scrubber.run_job(broker, self.partition.place(), Job::GiveUp).await {
+        match self.scrubber.run_job(broker, self.partition.id(), Job::GiveUp).await {
             Ok(CheckResponse::Done(repairs)) => self.verification.repairs.extend(repairs),
             Err(reason) => self.give_up_error = Some(format!("No records were declared lost on {reason}")),
             Ok(_) => {}
@@ -411,7 +414,7 @@ impl<'a> Pass<'a> {
         for (broker, job) in jobs {
             // The replica itself, or another comparison, may have made this repair already.
             let needs_no_repair = matches!(job, Job::Repair | Job::Fill(_));
-            match self.scrubber.run_job(broker, self.partition.place(), job).await {
+            match self.scrubber.run_job(broker, self.partition.id(), job).await {
                 Ok(CheckResponse::Done(repairs)) => {
                     has_changed |= needs_no_repair || !repairs.is_empty();
                     if !repairs.is_empty() {
@@ -430,7 +433,7 @@ impl<'a> Pass<'a> {
     /// these.
     async fn statuses(&self) -> Vec<(i32, Status)> {
         let status = async |broker: i32| {
-            Some((broker, self.scrubber.status_of(&Party::Replica(broker), self.partition.place()).await.ok()?))
+            Some((broker, self.scrubber.status_of(&Party::Replica(broker), self.partition.id()).await.ok()?))
         };
         join_all(self.brokers.iter().map(|broker| status(*broker))).await.into_iter().flatten().collect()
     }

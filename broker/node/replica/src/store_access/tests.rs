@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::ready;
 use milena_config::ServerConfig;
+use milena_protocol::TopicIdPartition;
 use milena_storage::SimDisk;
 
 use super::*;
@@ -40,7 +41,7 @@ impl Store for Busy {
     }
 }
 
-const PLACE: Place = (Uuid::nil(), 0);
+const PARTITION: TopicIdPartition = TopicIdPartition::new(Uuid::nil(), 0);
 
 fn remote(refusals: usize) -> Arc<Remote> {
     let keys = [("remote.log.storage.system.enable", "true"), ("rsm.config.dir", "/store")];
@@ -54,8 +55,8 @@ fn remote(refusals: usize) -> Arc<Remote> {
 #[tokio::test(start_paused = true)]
 async fn a_write_outlasts_a_burst_of_refusals() {
     let object = ObjectId::default().object(Kind::Index);
-    assert_eq!(remote(WRITE_PAUSES_MS.len()).put(PLACE, object, Bytes::new()).await, Ok(()));
-    assert!(remote(WRITE_PAUSES_MS.len() + 1).put(PLACE, object, Bytes::new()).await.is_err());
+    assert_eq!(remote(WRITE_PAUSES_MS.len()).put(PARTITION, object, Bytes::new()).await, Ok(()));
+    assert!(remote(WRITE_PAUSES_MS.len() + 1).put(PARTITION, object, Bytes::new()).await.is_err());
 }
 
 /// One object under a legal hold prevented the deletion of all objects after the first thousand.
@@ -70,8 +71,8 @@ async fn a_refused_removal_does_not_keep_the_other_objects() {
 #[tokio::test(start_paused = true)]
 async fn an_idle_catalog_stays() {
     let (remote, id) = (remote(0), ObjectId::default());
-    remote.keep_catalog(PLACE, id, Catalog::default());
+    remote.keep_catalog(PARTITION, id, Catalog::default());
     tokio::time::advance(Duration::from_hours(1)).await;
     remote.forget_idle();
-    assert!(remote.catalog(PLACE, id).await.is_ok());
+    assert!(remote.catalog(PARTITION, id).await.is_ok());
 }

@@ -104,7 +104,7 @@ impl<'a> Garbage<'a> {
     }
 
     async fn list_and_remove(&mut self, now: Instant) -> Result<(), TierError> {
-        let (context, place, version) = (&self.led.context, self.led.partition.place(), self.led.tier().version);
+        let (context, partition_id, version) = (&self.led.context, self.led.partition.id(), self.led.tier().version);
         let is_listing_due = now >= self.list_at || self.leftover_version.is_some_and(|leftover| leftover <= version);
         if !is_listing_due && self.waiting.values().all(|due| *due > now) {
             return Ok(());
@@ -116,7 +116,7 @@ impl<'a> Garbage<'a> {
         let (remote, now) = (&context.remote, Instant::now());
         let due = self.waiting.iter().filter(|(_, due)| **due <= now).take(ORPHANS_MAX);
         let (objects, names): (Vec<Object>, Vec<String>) =
-            due.map(|(object, _)| (*object, remote.name(place, *object))).unzip();
+            due.map(|(object, _)| (*object, remote.name(partition_id, *object))).unzip();
         if !context.image().is_removal_paused() {
             let forget = |removed: Range<usize>| objects[removed].iter().for_each(|it| _ = self.waiting.remove(it));
             remote.delete(&names, Reason::Decided, forget).await?;
@@ -133,7 +133,7 @@ impl<'a> Garbage<'a> {
         };
         let names = context
             .remote
-            .list(context.remote.prefix(self.led.partition.place()), Box::new(is_unreached), ORPHANS_MAX)
+            .list(context.remote.prefix(self.led.partition.id()), Box::new(is_unreached), ORPHANS_MAX)
             .await?;
 
         let objects = names.iter().filter_map(|name| Object::parse(name));

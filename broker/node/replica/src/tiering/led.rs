@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_metadata::decide::{ChangeTier, Operation, TierChange};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::record::{Tier, TierRecord};
-use milena_protocol::{LeaderEpoch, Offset};
+use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition};
 use milena_storage::{LogReader, ReadError, Reason};
 use milena_tier::{Catalog, ObjectId, retained_start};
 use tokio::time::sleep;
@@ -149,7 +149,7 @@ pub(crate) async fn commit_start(
 ) -> Result<(), PartitionError> {
     let is_committed = || partition.tier().is_some_and(|tier| tier.start >= start);
     if !is_committed() {
-        let (topic_id, partition_id) = partition.place();
+        let TopicIdPartition { topic_id, partition: partition_id } = partition.id();
         let wanted = TierRecord { topic_id, partition_id, tier: Tier { start, start_epoch, ..Tier::NONE } };
         submit(node, request(node, TierChange::Start, leader_epoch, wanted)).await;
         partition.fetch_waiters.wake_all();
@@ -181,7 +181,7 @@ impl LedPartition {
     /// The committed catalog. A lost one counts as empty once all its records are deleted, so that uploads can continue.
     pub(super) async fn catalog(&self, tier: &Tier) -> Result<Arc<Catalog>, TierError> {
         let Some(id) = ObjectId::of_manifest(tier) else { return Ok(Arc::default()) };
-        match self.context.remote.catalog(self.partition.place(), id).await {
+        match self.context.remote.catalog(self.partition.id(), id).await {
             Err(error) if error.is_lost() && tier.end() == tier.start => Ok(Arc::default()),
             outcome => outcome,
         }
@@ -191,7 +191,7 @@ impl LedPartition {
     pub(super) async fn verify_manifest(&self, tier: &Tier) -> Result<(), TierError> {
         let Some(id) = ObjectId::of_manifest(tier).filter(|_| tier.start < tier.end()) else { return Ok(()) };
         self.context.check_store().await?;
-        self.context.remote.verify_manifest(self.partition.place(), id).await
+        self.context.remote.verify_manifest(self.partition.id(), id).await
     }
 
     pub(super) async fn raise_start(

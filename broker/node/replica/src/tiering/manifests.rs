@@ -95,14 +95,14 @@ impl<'a> Manifests<'a> {
 
         if self.searched_version != Some(tier.first_version)
             || has_gap
-            || led.context.remote.has_lost(partition.place(), &tier)
+            || led.context.remote.has_lost(partition.id(), &tier)
         {
             if tier.is_on()
                 && (self.recover_newer_manifest(&tier, has_gap).await? || self.rebuild_if_lost(&tier, rebuilds).await?)
             {
                 return Ok(true);
             }
-            if led.context.remote.has_lost(partition.place(), &tier) {
+            if led.context.remote.has_lost(partition.id(), &tier) {
                 let name = &partition.topic_partition;
                 led.context.remote.note_loss(format!(
                     "the manifest (list of segments) of {name} is lost and cannot be rebuilt from the remote segments"
@@ -207,22 +207,22 @@ impl<'a> Manifests<'a> {
 
     /// Rebuilds a lost manifest or page from the objects of the segments. Returns whether a new manifest was committed.
     async fn rebuild_if_lost(&mut self, tier: &Tier, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
-        let (context, place) = (&self.led.context, self.led.partition.place());
+        let (context, partition_id) = (&self.led.context, self.led.partition.id());
         let has_failed = rebuilds.0.is_some_and(|(failed, time)| failed == *tier && time.elapsed() < REBUILD_INTERVAL);
-        let is_due = context.remote.has_lost(place, tier) && !has_failed;
+        let is_due = context.remote.has_lost(partition_id, tier) && !has_failed;
         let Some(lost) = ObjectId::of_manifest(tier).filter(|_| is_due) else { return Ok(false) };
         context.check_store().await?;
         for _ in 0..READS_OF_A_LOST_MANIFEST {
-            match context.remote.load_catalog(place, lost).await {
+            match context.remote.load_catalog(partition_id, lost).await {
                 Err(error) if error.is_lost() => {}
                 catalog => {
-                    context.remote.keep_catalog(place, lost, catalog?);
+                    context.remote.keep_catalog(partition_id, lost, catalog?);
                     return Ok(false);
                 }
             }
         }
 
-        let Some(catalog) = context.remote.rebuild_catalog(place, tier).await? else {
+        let Some(catalog) = context.remote.rebuild_catalog(partition_id, tier).await? else {
             rebuilds.0 = Some((*tier, Instant::now()));
             return Ok(false);
         };
@@ -243,7 +243,7 @@ impl<'a> Manifests<'a> {
     ///
     /// A failed attempt leaves a manifest of the next version, too. That one counts only if the metadata's tier is incomplete.
     async fn recover_newer_manifest(&mut self, tier: &Tier, has_gap: bool) -> Result<bool, PartitionError> {
-        let (context, place, version) = (&self.led.context, self.led.partition.place(), tier.version);
+        let (context, partition_id, version) = (&self.led.context, self.led.partition.id(), tier.version);
         let (remote, partition) = (&context.remote, &self.led.partition);
         // After a failover, the listings of all new leaders must not crowd out the readers.
         let _lister = context.enter_as_remover().await;
@@ -252,7 +252,11 @@ impl<'a> Manifests<'a> {
             (object.kind == Kind::Manifest && object.id.version > version).then_some(object.id)
         };
         let names = remote
-            .list(remote.prefix(place) + MANIFESTS, Box::new(move |name, _| parse(name).is_some()), MANIFESTS_MAX)
+            .list(
+                remote.prefix(partition_id) + MANIFESTS,
+                Box::new(move |name, _| parse(name).is_some()),
+                MANIFESTS_MAX,
+            )
             .await;
         let mut newer: Vec<ObjectId> = names.map_err(TierError::from)?.iter().filter_map(|name| parse(name)).collect();
         newer.sort_unstable();
@@ -272,7 +276,7 @@ impl<'a> Manifests<'a> {
         while found.is_none()
             && let Some(candidate) = newer.pop()
         {
-            found = match remote.load_catalog(place, candidate).await {
+            found = match remote.load_catalog(partition_id, candidate).await {
                 Err(error) if error.is_lost() => None,
                 loaded => Some(loaded?).filter(continues),
             };
@@ -331,11 +335,15 @@ impl<'a> Manifests<'a> {
         id: ObjectId,
         next: Successor,
     ) -> Result<(), PartitionError> {
-        let (context, place) = (&self.led.context, self.led.partition.place());
-        let wanted = TierRecord { topic_id: place.0, partition_id: place.1, tier: wanted(tier, id, &next) };
+        let (context, topic_id_partition) = (&self.led.context, self.led.partition.id());
+        let wanted = TierRecord {
+            topic_id: topic_id_partition.topic_id,
+            partition_id: topic_id_partition.partition,
+            tier: wanted(tier, id, &next),
+        };
         let commit = async {
             for (object, bytes) in next.writes {
-                context.remote.put(place, object, bytes).await.map_err(TierError::from)?;
+                context.remote.put(topic_id_partition, object, bytes).await.map_err(TierError::from)?;
             }
             // The store may have been exchanged during the writes.
             let store_id = Some(context.check_store().await?);
@@ -349,7 +357,7 @@ impl<'a> Manifests<'a> {
         };
         commit.await.inspect_err(|_: &PartitionError| self.garbage.look_for_orphans())?;
 
-        context.remote.keep_catalog(place, id, next.catalog);
+        context.remote.keep_catalog(topic_id_partition, id, next.catalog);
         self.garbage.add(next.dropped);
         Ok(())
     }

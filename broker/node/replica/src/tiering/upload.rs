@@ -65,7 +65,7 @@ pub(super) async fn upload_gap(
     let mut writer = SegmentWriter::new(id, base, 0);
     let chunk = writer.add(&batch);
     written.push(chunk);
-    led.context.remote.put(led.partition.place(), chunk, batch).await.map_err(TierError::from)?;
+    led.context.remote.put(led.partition.id(), chunk, batch).await.map_err(TierError::from)?;
     finish(led, id, writer.finish(Vec::new(), producers.into()), written).await
 }
 
@@ -76,7 +76,7 @@ async fn finish<T>(
     written: &mut Vec<Object>,
 ) -> Result<T, PartitionError> {
     written.push(id.object(Kind::Index));
-    led.context.remote.put(led.partition.place(), id.object(Kind::Index), index).await.map_err(TierError::from)?;
+    led.context.remote.put(led.partition.id(), id.object(Kind::Index), index).await.map_err(TierError::from)?;
     Ok(added)
 }
 
@@ -88,7 +88,7 @@ async fn put_chunks(
     puts: &mut JoinSet<Result<(), TierError>>,
     written: &mut Vec<Object>,
 ) -> Result<(SegmentWriter, ClosedSegment), PartitionError> {
-    let (context, place) = (&led.context, led.partition.place());
+    let (context, partition_id) = (&led.context, led.partition.id());
     while !closed.is_read() {
         let (permit, buffer) = context.buffers.take().await;
         while let Some(put) = puts.try_join_next() {
@@ -106,7 +106,7 @@ async fn put_chunks(
         written.push(object);
         let context = Arc::clone(context);
         puts.spawn(async move {
-            let outcome = context.remote.put(place, object, bytes.clone()).await;
+            let outcome = context.remote.put(partition_id, object, bytes.clone()).await;
             context.buffers.give_back(permit, bytes);
             outcome.map_err(TierError::from)
         });

@@ -17,7 +17,7 @@ use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_metadata::record::NO_LEADER;
 use milena_protocol::control_record::EndTransactionMarker;
 use milena_protocol::coordinator_key::partition_for;
-use milena_protocol::{Codec, LeaderEpoch, Timestamp, TopicPartition};
+use milena_protocol::{Codec, LeaderEpoch, Timestamp, TopicIdPartition, TopicPartition};
 use milena_replica::replica::Replicas;
 use milena_replica::replica::partition::{AccessError, AckWait, AppendFailure};
 use milena_storage::AppendOrigin;
@@ -135,8 +135,8 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// The topic's id, and the partition that a key hashes to.
-    pub(crate) fn topic_partition_of(&self, image: &MetadataImage, key: &str) -> Option<(Uuid, i32)> {
-        Some((image.topics.by_name(self.topic)?.id, self.partition_of(image, key)?))
+    pub(crate) fn topic_partition_of(&self, image: &MetadataImage, key: &str) -> Option<TopicIdPartition> {
+        Some(TopicIdPartition::new(image.topics.by_name(self.topic)?.id, self.partition_of(image, key)?))
     }
 
     /// The leader of a key's partition; `None` while it has no leader.

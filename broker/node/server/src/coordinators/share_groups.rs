@@ -8,6 +8,7 @@ use kafka_protocol::ResponseError;
 use milena_coordinator::group::GroupShard;
 use milena_coordinator::group::request::{GroupReply, GroupRequest, Initialization, ShareStateRequest, ShareStateStep};
 use milena_coordinator::share_state::{SharePartitionKey, StateError};
+use milena_protocol::TopicIdPartition;
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
@@ -18,7 +19,7 @@ use super::share_states::ShareStates;
 const CONCURRENT_CALLS_MAX: usize = 500;
 
 /// The partitions for which the share coordinator failed.
-type Failures = BTreeMap<(Uuid, i32), StateError>;
+type Failures = BTreeMap<TopicIdPartition, StateError>;
 
 /// Connects the groups of this broker with the share coordinators.
 #[derive(Clone)]
@@ -51,12 +52,12 @@ impl ShareGroups {
     pub async fn delete(
         &self,
         group: &Arc<str>,
-        partitions: &[(Uuid, i32)],
+        partitions: &[TopicIdPartition],
     ) -> Result<BTreeMap<Uuid, ResponseError>, StateError> {
         let failures = for_each(group, partitions, |key| async move { self.states.delete(&key).await }).await;
-        let errors: BTreeMap<_, _> = failures.into_iter().map(|((topic, _), failure)| (topic, failure.error)).collect();
+        let errors: BTreeMap<_, _> = failures.into_iter().map(|(id, failure)| (id.topic_id, failure.error)).collect();
 
-        let deleted = partitions.iter().map(|(topic, _)| *topic).filter(|topic| !errors.contains_key(topic));
+        let deleted = partitions.iter().map(|id| id.topic_id).filter(|topic| !errors.contains_key(topic));
         self.call(group, ShareStateRequest::Deleted(deleted.collect())).await?;
         Ok(errors)
     }
@@ -118,7 +119,9 @@ impl ShareGroups {
     async fn initialize(&self, Initialization { group, state_epoch, start_offsets, .. }: &Initialization) -> Failures {
         let partitions: Vec<_> = start_offsets.keys().copied().collect();
         let initialize = |key: SharePartitionKey| async move {
-            self.states.initialize(&key, *state_epoch, start_offsets[&(key.topic_id, key.partition)]).await
+            self.states
+                .initialize(&key, *state_epoch, start_offsets[&TopicIdPartition::new(key.topic_id, key.partition)])
+                .await
         };
         for_each(group, &partitions, initialize).await
     }
@@ -126,13 +129,13 @@ impl ShareGroups {
 
 async fn for_each<F: Future<Output = Result<(), StateError>>>(
     group: &Arc<str>,
-    partitions: &[(Uuid, i32)],
+    partitions: &[TopicIdPartition],
     call: impl Fn(SharePartitionKey) -> F,
 ) -> Failures {
     let mut failures = Failures::new();
     for some in partitions.chunks(CONCURRENT_CALLS_MAX) {
         let mut calls = Vec::with_capacity(some.len());
-        for &(topic_id, partition) in some {
+        for &TopicIdPartition { topic_id, partition } in some {
             calls.push(call(SharePartitionKey { group: Arc::clone(group), topic_id, partition }));
         }
         let results = join_all(calls).await;

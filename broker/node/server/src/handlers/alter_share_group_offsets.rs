@@ -11,6 +11,7 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 use milena_coordinator::group::request::{ShareStateRequest, ShareStateStep};
+use milena_protocol::TopicIdPartition;
 
 use super::context::Context;
 use super::support::errors::state_message;
@@ -53,7 +54,7 @@ async fn alter(
             let index = partition.partition_index;
             let failure = match found {
                 Ok(topic) if topic.partitions.contains_key(&index) => {
-                    start_offsets.insert((topic.id, index), partition.start_offset);
+                    start_offsets.insert(TopicIdPartition::new(topic.id, index), partition.start_offset);
                     None
                 }
                 Ok(_) if index < 0 => Some(StateError {
@@ -76,7 +77,7 @@ async fn alter(
         let failures = groups.alter(&step).await?;
         for (_, topic) in &mut topics {
             for partition in &mut topic.partitions {
-                if let Some(failure) = failures.get(&(topic.topic_id, partition.partition_index)) {
+                if let Some(failure) = failures.get(&TopicIdPartition::new(topic.topic_id, partition.partition_index)) {
                     *partition = partition_response(partition.partition_index, Some(failure));
                 }
             }

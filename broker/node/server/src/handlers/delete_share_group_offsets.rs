@@ -59,7 +59,7 @@ async fn delete(
     let ShareStateStep::Partitions(partitions) = groups.call(&group, state_request).await? else { return Ok(denied) };
     let errors = groups.delete(&group, &partitions).await?;
 
-    let with_state: BTreeSet<Uuid> = partitions.iter().map(|(topic, _)| *topic).collect();
+    let with_state: BTreeSet<Uuid> = partitions.iter().map(|id| id.topic_id).collect();
     let unknown = Some(ResponseError::UnknownTopicOrPartition);
     let responses = allowed.into_iter().map(|(id, name)| match id {
         Some(id) if with_state.contains(&id) => topic_response(name, errors.get(&id).copied()).with_topic_id(id),

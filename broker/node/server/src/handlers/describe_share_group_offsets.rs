@@ -24,8 +24,7 @@ use kafka_protocol::messages::{
 use milena_coordinator::group::request::{ShareStateRequest, ShareStateStep};
 use milena_coordinator::share_state::{SharePartitionKey, StateSummary};
 use milena_metadata::image::MetadataImage;
-use milena_protocol::Offset;
-use uuid::Uuid;
+use milena_protocol::{Offset, TopicIdPartition};
 
 use super::context::Context;
 use super::support::coordinator_calls::map_concurrently;
@@ -91,12 +90,12 @@ async fn all_topics(
     };
 
     let image = context.node.image();
-    let topics = partitions.chunk_by(|one, other| one.0 == other.0).filter_map(|partitions| {
-        let topic = image.topics.by_id(partitions[0].0).filter(|topic| describe.allows(context, &topic.name))?;
+    let topics = partitions.chunk_by(|one, other| one.topic_id == other.topic_id).filter_map(|partitions| {
+        let topic = image.topics.by_id(partitions[0].topic_id).filter(|topic| describe.allows(context, &topic.name))?;
         Some(
             RequestedTopic::default()
                 .with_topic_name(wire::topic_name(&topic.name))
-                .with_partitions(partitions.iter().map(|it| it.1).collect()),
+                .with_partitions(partitions.iter().map(|it| it.partition).collect()),
         )
     });
     Ok(topics.collect())
@@ -135,7 +134,7 @@ async fn describe(
 
     for topic in &mut topics {
         for entry in &mut topic.partitions {
-            let partition = (topic.topic_id, entry.partition_index);
+            let partition = TopicIdPartition::new(topic.topic_id, entry.partition_index);
             let Some(summary) = summaries.get(&partition) else { continue };
             (entry.start_offset, entry.leader_epoch) = (summary.start_offset, summary.leader_epoch);
             match end_offsets.get(&partition) {
@@ -143,7 +142,7 @@ async fn describe(
                     entry.lag =
                         end.saturating_sub(summary.start_offset).saturating_sub(summary.delivery_complete_count.into());
                 }
-                Some(Err(error)) => *entry = failed(*error).with_partition_index(partition.1),
+                Some(Err(error)) => *entry = failed(*error).with_partition_index(partition.partition),
                 None => {}
             }
         }
@@ -162,17 +161,21 @@ async fn summaries(
     image: &MetadataImage,
     group: &Arc<str>,
     topics: &[DescribedTopic],
-) -> BTreeMap<(Uuid, i32), StateSummary> {
-    let named =
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(|entry| (topic.topic_id, entry.partition_index)));
-    let mut partitions: Vec<_> =
-        named.filter(|(id, index)| image.topics.partition_by_id(*id, *index).is_some()).collect();
+) -> BTreeMap<TopicIdPartition, StateSummary> {
+    let named = topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|entry| TopicIdPartition::new(topic.topic_id, entry.partition_index))
+    });
+    let mut partitions: Vec<_> = named
+        .filter(|TopicIdPartition { topic_id: id, partition: index }| {
+            image.topics.partition_by_id(*id, *index).is_some()
+        })
+        .collect();
     partitions.sort_unstable();
     partitions.dedup();
 
-    let summary = |(topic_id, partition)| async move {
+    let summary = |id @ TopicIdPartition { topic_id, partition }| async move {
         let key = SharePartitionKey { group: Arc::clone(group), topic_id, partition };
-        Some(((topic_id, partition), node.coordinators.share_states.summary(&key).await.ok()?))
+        Some((id, node.coordinators.share_states.summary(&key).await.ok()?))
     };
     map_concurrently(partitions, summary).await.into_iter().flatten().collect()
 }
@@ -181,19 +184,22 @@ async fn summaries(
 async fn end_offsets(
     node: &Node,
     image: &MetadataImage,
-    partitions: Vec<(Uuid, i32)>,
-) -> BTreeMap<(Uuid, i32), Result<Offset, ResponseError>> {
-    let mut by_leader: BTreeMap<Option<i32>, Vec<(Uuid, i32)>> = BTreeMap::new();
-    for (topic_id, index) in partitions {
+    partitions: Vec<TopicIdPartition>,
+) -> BTreeMap<TopicIdPartition, Result<Offset, ResponseError>> {
+    let mut by_leader: BTreeMap<Option<i32>, Vec<TopicIdPartition>> = BTreeMap::new();
+    for TopicIdPartition { topic_id, partition: index } in partitions {
         let partition = image.topics.partition_by_id(topic_id, index).filter(|partition| partition.has_leader());
-        by_leader.entry(partition.map(|partition| partition.leader)).or_default().push((topic_id, index));
+        by_leader
+            .entry(partition.map(|partition| partition.leader))
+            .or_default()
+            .push(TopicIdPartition::new(topic_id, index));
     }
 
-    let query_leader = |(leader, partitions): (Option<i32>, Vec<(Uuid, i32)>)| async move {
+    let query_leader = |(leader, partitions): (Option<i32>, Vec<TopicIdPartition>)| async move {
         let offsets = match leader {
             None => Err(ResponseError::LeaderNotAvailable),
             Some(leader) if leader == node.id => {
-                Ok(partitions.iter().map(|it| node.led_high_watermark(it.0, it.1)).collect())
+                Ok(partitions.iter().map(|it| node.led_high_watermark(it.topic_id, it.partition)).collect())
             }
             Some(leader) => {
                 node.brokers.high_watermarks(leader, &partitions).await.or(Err(ResponseError::NetworkException))

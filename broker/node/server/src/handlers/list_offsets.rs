@@ -23,8 +23,8 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::protocol::{Decodable as _, Encodable as _};
 use milena_metadata::image::MetadataImage;
+use milena_protocol::TopicIdPartition;
 use milena_replica::replica::partition::{AccessError, Partition, PartitionError};
-use milena_share::PartitionId;
 use tokio::time::timeout;
 
 use super::context::Context;
@@ -119,7 +119,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
 }
 
 /// The partitions of a request whose end offset here may be stale, because another broker may have become their leader.
-struct MaybeStale(BTreeSet<PartitionId>);
+struct MaybeStale(BTreeSet<TopicIdPartition>);
 
 impl MaybeStale {
     /// Each entry of `requested` is a topic, a partition and a timestamp.
@@ -128,13 +128,15 @@ impl MaybeStale {
             let image = context.node.image();
             let requested =
                 requested.into_iter().filter(|(.., timestamp)| replica_id == CONSUMER && !is_start(*timestamp));
-            requested.filter_map(|(topic, index, _)| Some((image.topics.by_name(topic)?.id, index))).collect()
+            requested
+                .filter_map(|(topic, index, _)| Some(TopicIdPartition::new(image.topics.by_name(topic)?.id, index)))
+                .collect()
         };
         Self(context.node.successors.doubtful(partitions).await)
     }
 
     fn check(&self, partition: &Partition, timestamp: i64) -> Result<(), ResponseError> {
-        let may_be_stale = self.0.contains(&(partition.topic_id, partition.topic_partition.partition));
+        let may_be_stale = self.0.contains(&partition.id());
         if may_be_stale && !is_start(timestamp) { Err(ResponseError::NotLeaderOrFollower) } else { Ok(()) }
     }
 }

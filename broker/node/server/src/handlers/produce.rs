@@ -27,7 +27,7 @@ use kafka_protocol::protocol::StrBytes;
 use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_metrics::activity::Subject;
 use milena_protocol::produce_request::{ProducePartition, ProduceRequest, ProduceTopic};
-use milena_protocol::{BatchHeader, LeaderEpoch, Timestamp};
+use milena_protocol::{BatchHeader, LeaderEpoch, Timestamp, TopicIdPartition};
 use milena_storage::error::ProducerStateError;
 use milena_storage::validate::{ValidationError, check_produce};
 use milena_storage::{AppendError, AppendOrigin};
@@ -334,7 +334,7 @@ async fn append_in_order(
 ) -> Result<(Appended, Arc<Partition>), ProduceError> {
     let produce_errors = &context.connection.state.produce_errors;
     let index = partition.index;
-    let key = (topic_key, index);
+    let key = TopicIdPartition::new(topic_key, index);
     let steady = || context.node.clock.monotonic();
     let header = partition.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());
     let sequence = header.filter(BatchHeader::has_producer_id).map(|header| (header.producer_id, header.base_sequence));
@@ -382,7 +382,7 @@ async fn append(
 
     let records = partition.records.unwrap_or_default();
     check_produce(&records, context.version).map_err(|error| error_of_validation(&error, -1))?;
-    let origin = match admissions.get(&(topic.id, partition.index)) {
+    let origin = match admissions.get(&TopicIdPartition::new(topic.id, partition.index)) {
         Some(admission) => admission.clone()?,
         None if context.version < BATCHES => AppendOrigin::OldClient,
         None => AppendOrigin::Client,

@@ -2,6 +2,7 @@
 //!
 //! Versions 1-2: v2 renewals (KIP-1222). Source: `KafkaApis.handleShareAcknowledgeRequest`.
 
+use milena_protocol::TopicIdPartition;
 use milena_protocol::messages::share_fetch::{
     AcknowledgedPartition, AcknowledgedTopic, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
 };
@@ -32,7 +33,9 @@ pub(super) async fn handle(
     }
 
     let (mut responses, mut leaders) = (Vec::<AcknowledgedTopic>::new(), Leaders::default());
-    for (partition @ (topic_id, partition_index), (error_code, error_message)) in acknowledged.verdicts().await {
+    for (partition @ TopicIdPartition { topic_id, partition: partition_index }, (error_code, error_message)) in
+        acknowledged.verdicts().await
+    {
         let current_leader = leaders.name(context, partition, error_code);
         let response = AcknowledgedPartition { partition_index, error_code, error_message, current_leader };
         match responses.last_mut().filter(|topic| topic.topic_id == topic_id) {

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
-use milena_protocol::Chunk;
 use milena_protocol::messages::flexible::{Field as _, Records, Sink};
 use milena_protocol::messages::share_fetch::{FetchedPartition, FetchedTopic, ShareFetchRequest, ShareFetchResponse};
+use milena_protocol::{Chunk, TopicIdPartition};
 use milena_replica::fetch::read::Wait;
-use milena_share::{AcquireRequest, FINAL_EPOCH, Member, PartitionId, ShareConfig};
+use milena_share::{AcquireRequest, FINAL_EPOCH, Member, ShareConfig};
 
 use super::context::Context;
 use super::support::acknowledgements::{Acknowledged, Leaders, check_partition, member};
@@ -37,7 +37,7 @@ const MANY_ENTRIES_WAIT_MS: i32 = 500;
 const UNKNOWN_KEPT_MAX: usize = 100;
 
 /// The partitions of a response, in the order of the fetch.
-type PartitionResponses = Vec<(PartitionId, FetchedPartition)>;
+type PartitionResponses = Vec<(TopicIdPartition, FetchedPartition)>;
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: OnGroup, read_topic: OnTopic) -> Reply {
     let mut request: ShareFetchRequest = match decode(context, body) {
@@ -106,9 +106,9 @@ async fn serve(
             Err(throttle_time_ms) => (Vec::new(), throttle_time_ms),
         };
 
-    let mut entries: BTreeMap<PartitionId, FetchedPartition> = {
+    let mut entries: BTreeMap<TopicIdPartition, FetchedPartition> = {
         let mut sessions = shares.sessions();
-        let must_respond = |(partition, entry): &(PartitionId, FetchedPartition)| {
+        let must_respond = |(partition, entry): &(TopicIdPartition, FetchedPartition)| {
             sessions.must_respond(&member, *partition, !entry.acquired_records.is_empty(), entry.error_code != 0)
         };
         entries.into_iter().filter(must_respond).collect()
@@ -119,7 +119,7 @@ async fn serve(
     }
 
     let (mut responses, mut leaders) = (Vec::<FetchedTopic>::new(), Leaders::default());
-    for (partition @ (topic_id, partition_index), entry) in entries {
+    for (partition @ TopicIdPartition { topic_id, partition: partition_index }, entry) in entries {
         let entry = FetchedPartition {
             partition_index,
             current_leader: leaders.name(context, partition, entry.error_code),
@@ -145,7 +145,7 @@ async fn session(
     member: &Member,
     request: &ShareFetchRequest,
     wait: Wait,
-) -> Result<Vec<PartitionId>, ResponseError> {
+) -> Result<Vec<TopicIdPartition>, ResponseError> {
     let (shares, epoch) = (&context.node.shares, request.share_session_epoch);
     if epoch == 0 {
         let owner = context.connection.state.share_sessions.get_or_init(|| shares.session_owner());
@@ -157,12 +157,12 @@ async fn session(
         return Ok(Vec::new());
     }
 
-    let added = request
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|entry| (topic.topic_id, entry.partition_index)));
+    let added = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|entry| TopicIdPartition::new(topic.topic_id, entry.partition_index))
+    });
     let forgotten = request.forgotten_topics_data.iter().filter(|_| epoch != 0);
-    let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
+    let forgotten =
+        forgotten.flat_map(|topic| topic.partitions.iter().map(|index| TopicIdPartition::new(topic.topic_id, *index)));
     let new: Vec<_> = shares.sessions().lacking(member, added);
     shares.doubt_windows(&member.group, &new);
     let partitions = shares.sessions().update(member, new.into_iter(), forgotten);
@@ -177,7 +177,7 @@ async fn fetch(
     config: &ShareConfig,
     request: &ShareFetchRequest,
     wait: Wait,
-    mut partitions: Vec<PartitionId>,
+    mut partitions: Vec<TopicIdPartition>,
 ) -> Result<PartitionResponses, i32> {
     let (image, mut entries) = (context.node.image(), PartitionResponses::new());
     partitions.retain(|&partition| {
@@ -186,7 +186,7 @@ async fn fetch(
         refused.is_none()
     });
     let is_unknown =
-        |((topic_id, index), _): &&(PartitionId, _)| image.topics.partition_by_id(*topic_id, *index).is_none();
+        |(id, _): &&(TopicIdPartition, _)| image.topics.partition_by_id(id.topic_id, id.partition).is_none();
     let has_too_many = entries.iter().filter(is_unknown).count() > UNKNOWN_KEPT_MAX;
     drop(image);
     if has_too_many {

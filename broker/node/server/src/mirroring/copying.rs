@@ -17,6 +17,7 @@ use milena_metadata::image::{MetadataImage, PartitionRegistration};
 use milena_metadata::mirror::{MirrorState, MirroredTopic};
 use milena_mirror::api::Progress;
 use milena_mirror::copy::{CleanupConfig, CopyMetadata, MetadataNeed, Notice, Now, Quarantine};
+use milena_protocol::TopicIdPartition;
 use milena_replica::replica::partition::Partition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -36,7 +37,7 @@ const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// How often to request the Metadata of all topics. A former leader may continue to serve fetches.
 const METADATA_INTERVAL: Duration = Duration::from_secs(10);
 
-type ById = BTreeMap<(Uuid, i32), Arc<LedPartition>>;
+type ById = BTreeMap<TopicIdPartition, Arc<LedPartition>>;
 
 /// The mirror's partitions that this broker leads.
 #[derive(Default)]
@@ -49,7 +50,7 @@ pub(crate) struct Status {
 impl Status {
     /// `None` unless this broker leads the partition.
     pub(crate) fn progress(&self, node: &Node, topic_id: Uuid, index: i32) -> Option<Progress> {
-        let led = self.led.lock().get(&(topic_id, index)).cloned()?;
+        let led = self.led.lock().get(&TopicIdPartition::new(topic_id, index)).cloned()?;
         led.partition.leader_epoch()?;
         let local = led.local();
         Some(led.copy.lock().progress(local, now(node)))
@@ -181,7 +182,9 @@ fn follow(link: &Link, image: &MetadataImage) -> bool {
                 continue;
             };
             let Some(metadata) = metadata(image, mirrored, partition, registration) else { continue };
-            let known = before.get(&(topic_id, *index)).filter(|led| Arc::ptr_eq(&led.partition, partition));
+            let known = before
+                .get(&TopicIdPartition::new(topic_id, *index))
+                .filter(|led| Arc::ptr_eq(&led.partition, partition));
             // Every call to the log passes the leader epoch of this metadata, so a partition in another epoch rejects
             // it.
             is_settled &= partition.leader_epoch() == Some(metadata.leader_epoch);
@@ -193,7 +196,7 @@ fn follow(link: &Link, image: &MetadataImage) -> bool {
                 None => continue,
             };
             led.copy.lock().on_metadata(metadata);
-            after.insert((topic_id, *index), led);
+            after.insert(TopicIdPartition::new(topic_id, *index), led);
         }
     }
     *link.copying.led.lock() = Arc::new(after);

@@ -7,6 +7,7 @@ use milena_metadata::mirror::{Join, SourceTopic};
 use milena_mirror::api::{Diverged, Mirror, Topic};
 use milena_mirror::failback::{COLLISION, FailbackPlan, compare, is_stopped_copy};
 use milena_mirror::topics::Listed;
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::Link;
@@ -59,8 +60,9 @@ pub(super) async fn offered(
     let mut topics = Vec::new();
     for Offer { name, listed, id, copy } in offers {
         let count = image.topics.by_id(id).map_or(0, |topic| topic.partition_count());
-        let ours: Vec<_> =
-            (0..count).map(|index| (ends.get(&(id, index)).copied(), image.mirrors.partition(id, index))).collect();
+        let ours: Vec<_> = (0..count)
+            .map(|index| (ends.get(&TopicIdPartition::new(id, index)).copied(), image.mirrors.partition(id, index)))
+            .collect();
         let Ok(plan) = compare(copy, &ours).map_err(|reason| found.error(Some(name), reason)) else { continue };
         let FailbackPlan { shared_ends: offsets, divergence, stopped_at_ms } = plan;
         if let Some((reason, own_from)) = divergence.clone() {
@@ -81,22 +83,25 @@ fn copies<'a>(mirrors: &'a [Mirror], cluster_id: &str) -> BTreeMap<&'a str, &'a 
     topics.map(|topic| (topic.name.as_str(), topic)).collect()
 }
 
-fn by_leader(image: &MetadataImage, offers: &[Offer<'_>]) -> BTreeMap<i32, Vec<(Uuid, i32)>> {
-    let mut partitions: BTreeMap<i32, Vec<(Uuid, i32)>> = BTreeMap::new();
+fn by_leader(image: &MetadataImage, offers: &[Offer<'_>]) -> BTreeMap<i32, Vec<TopicIdPartition>> {
+    let mut partitions: BTreeMap<i32, Vec<TopicIdPartition>> = BTreeMap::new();
     for topic in offers.iter().filter_map(|offer| image.topics.by_id(offer.id)) {
         for (index, partition) in &topic.partitions {
-            partitions.entry(partition.leader).or_default().push((topic.id, *index));
+            partitions.entry(partition.leader).or_default().push(TopicIdPartition::new(topic.id, *index));
         }
     }
     partitions
 }
 
 /// A partition is left out if its leader does not respond.
-async fn high_watermarks(node: &Node, partitions: BTreeMap<i32, Vec<(Uuid, i32)>>) -> BTreeMap<(Uuid, i32), i64> {
+async fn high_watermarks(
+    node: &Node,
+    partitions: BTreeMap<i32, Vec<TopicIdPartition>>,
+) -> BTreeMap<TopicIdPartition, i64> {
     let mut known = BTreeMap::new();
     for (leader, partitions) in partitions {
         let ends: Vec<Option<i64>> = if leader == node.id {
-            partitions.iter().map(|(id, index)| node.led_high_watermark(*id, *index)).collect()
+            partitions.iter().map(|id| node.led_high_watermark(id.topic_id, id.partition)).collect()
         } else {
             node.brokers.high_watermarks(leader, &partitions).await.unwrap_or_default()
         };

@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use milena_coordinator::Client;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
-use milena_protocol::{Chunk, errors};
+use milena_protocol::{Chunk, TopicIdPartition, errors};
 use milena_replica::env::spawn_blocking;
 use milena_replica::fetch::read::checked;
 use milena_replica::replica::partition::{
@@ -56,8 +56,8 @@ pub(super) async fn handle(node: &Node, schema_request: SchemaLogRequest, batch:
 async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(SchemaLogResponse, Bytes), Failure> {
     let partition = hosted(node, topic_id)?;
     let leader_epoch = partition.check_leader(-1).map_err(|error| failed(node, &error))?;
-    let place = (partition.topic_id, 0);
-    if !Box::pin(node.successors.doubtful(|| BTreeSet::from([place]))).await.is_empty() {
+    let id = TopicIdPartition::new(partition.topic_id, 0);
+    if !Box::pin(node.successors.doubtful(|| BTreeSet::from([id]))).await.is_empty() {
         return Err(failed(node, &"another broker may lead the partition of the schema topic now"));
     }
     if let Some(wait) = partition.until_visible() {

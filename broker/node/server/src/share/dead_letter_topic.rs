@@ -17,7 +17,7 @@ use kafka_protocol::protocol::{Decodable as _, Request, StrBytes};
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_metadata::decide::{Call, Sender, validate_topic_name};
 use milena_metrics::activity::Obstacle;
-use milena_protocol::{Chunk, Offset, errors};
+use milena_protocol::{Chunk, Offset, TopicIdPartition, errors};
 use milena_replica::brokers::Brokers;
 use milena_replica::env::spawn_blocking;
 use milena_replica::fetch::read::checked;
@@ -108,7 +108,7 @@ impl DeadLetterTopics {
         drop(batch);
         if count > 0 {
             counts.dead_letter_requests.add(1);
-            let produced = self.produce(leader, (topic.id, index), records).await;
+            let produced = self.produce(leader, TopicIdPartition::new(topic.id, index), records).await;
             produced.inspect_err(|_| counts.failed_dead_letter_requests.add(1))?;
             counts.dead_letters.add(count);
         }
@@ -229,7 +229,12 @@ impl DeadLetterTopics {
         ))
     }
 
-    async fn produce(&self, leader: i32, (topic_id, index): (Uuid, i32), records: BytesMut) -> Result<(), Failure> {
+    async fn produce(
+        &self,
+        leader: i32,
+        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+        records: BytesMut,
+    ) -> Result<(), Failure> {
         let refused = |reason: String| {
             failed(format!("partition {index} of the dead letter topic rejected the records: {reason}"))
         };

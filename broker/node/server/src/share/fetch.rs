@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_protocol::messages::share_fetch::AcquiredRecords;
-use milena_protocol::{Chunk, FileRange, Offset};
+use milena_protocol::{Chunk, FileRange, Offset, TopicIdPartition};
 use milena_replica::fetch::read::{Read, Source, Wait, checked};
 use milena_replica::fetch::slots::{Position, TopicKey, Wanted};
 use milena_replica::metrics::traffic::Counted;
 use milena_replica::replica::partition::{AccessError, FetchSpec, Isolation, Partition, PartitionError};
 use milena_replica::replica::waiters::FetchWaiter;
-use milena_share::{AcquireRequest, PartitionId, ShareConfig};
+use milena_share::{AcquireRequest, ShareConfig};
 use milena_storage::ReadError;
 use milena_storage::error::CorruptFile;
 use tokio::time::{Instant, timeout_at};
@@ -94,8 +94,8 @@ struct Acquirable<'r> {
 
 impl Fetch<'_> {
     /// Returns a result for each of `partitions`, or `None` where no record could be acquired.
-    pub async fn records(&self, partitions: &[PartitionId]) -> Vec<Option<Result<Delivered, Failure>>> {
-        let entry = |&(topic_id, partition): &PartitionId| {
+    pub async fn records(&self, partitions: &[TopicIdPartition]) -> Vec<Option<Result<Delivered, Failure>>> {
+        let entry = |&TopicIdPartition { topic_id, partition }| {
             let key = SharePartitionKey { group: Arc::clone(self.group), topic_id, partition };
             PartitionFetch { key, window: None, outcome: None, stored: Stored::default(), is_comparing: false }
         };
@@ -133,7 +133,7 @@ impl Fetch<'_> {
     }
 
     /// Makes acquired records available again, because they are not sent.
-    pub fn take_back(&self, partition: PartitionId, delivered: &Delivered) {
+    pub fn take_back(&self, partition: TopicIdPartition, delivered: &Delivered) {
         if let Some(window) = self.shares.window(self.group, partition) {
             self.take_back_from(&window, delivered);
         }

@@ -24,13 +24,13 @@ use milena_config::LiveConfig;
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_metrics::Meter;
 use milena_metrics::activity::BlockedLetters;
-use milena_protocol::LeaderEpoch;
+use milena_protocol::{LeaderEpoch, TopicIdPartition};
 use milena_replica::brokers::Brokers;
 use milena_replica::node::ReplicaNode;
 use milena_replica::replica::Replicas;
 use milena_replica::replica::partition::{Partition, PartitionError};
 use milena_replica::replica::waiters::FetchWaiter;
-use milena_share::{Member, Millis, PartitionId, Sessions, ShareConfig};
+use milena_share::{Member, Millis, Sessions, ShareConfig};
 use milena_storage::env::Clock;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
@@ -192,14 +192,18 @@ impl Shares {
     }
 
     /// The window of a group and a partition, if this broker has one and still leads the partition.
-    pub fn window(&self, group: &Arc<str>, (topic_id, partition): PartitionId) -> Option<Arc<SharePartition>> {
+    pub fn window(
+        &self,
+        group: &Arc<str>,
+        TopicIdPartition { topic_id, partition }: TopicIdPartition,
+    ) -> Option<Arc<SharePartition>> {
         let key = SharePartitionKey { group: Arc::clone(group), topic_id, partition };
         let leader_epoch = self.led(&key).ok()?.1;
         self.tables.lock().partitions.get(&key).filter(|window| window.continues_in(leader_epoch)).cloned()
     }
 
     /// Compares the windows of a session's new partitions with the stored state. The group may have been reset or deleted.
-    pub fn doubt_windows(&self, group: &Arc<str>, partitions: &[PartitionId]) {
+    pub fn doubt_windows(&self, group: &Arc<str>, partitions: &[TopicIdPartition]) {
         partitions.iter().filter_map(|partition| self.window(group, *partition)).for_each(|window| window.doubt());
     }
 

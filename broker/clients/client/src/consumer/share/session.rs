@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use milena_protocol::TopicIdPartition;
 use milena_protocol::messages::share_fetch::{
     AcknowledgementBatch, RequestedPartition, RequestedTopic, ShareAcknowledgeRequest, ShareFetchRequest,
     ShareFetchResponse,
@@ -22,7 +23,7 @@ use crate::{
 const CLOSES: i32 = -1;
 
 /// Topic ids with indexes of partitions.
-pub(super) type Partitions = BTreeSet<(Uuid, i32)>;
+pub(super) type Partitions = BTreeSet<TopicIdPartition>;
 
 /// What all requests of a member have in common.
 #[derive(Clone)]
@@ -47,7 +48,7 @@ pub(super) struct Session {
     /// The epoch of the next request; 0 while the broker has no session.
     epoch: i32,
     partitions: Partitions,
-    unsent: BTreeMap<(Uuid, i32), Vec<AcknowledgementBatch>>,
+    unsent: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>>,
 }
 
 impl Session {
@@ -60,7 +61,7 @@ impl Session {
     }
 
     /// Keeps acknowledgements for the next request.
-    pub(super) fn acknowledge(&mut self, partition: (Uuid, i32), batches: Vec<AcknowledgementBatch>) {
+    pub(super) fn acknowledge(&mut self, partition: TopicIdPartition, batches: Vec<AcknowledgementBatch>) {
         self.unsent.entry(partition).or_default().extend(batches);
     }
 
@@ -133,7 +134,7 @@ impl Session {
     /// All partitions of the session, each with its unsent acknowledgements.
     fn take_topics(&mut self) -> Vec<RequestedTopic> {
         let (mut unsent, mut topics) = (mem::take(&mut self.unsent), BTreeMap::<Uuid, Vec<_>>::new());
-        for partition @ (topic_id, index) in &self.partitions {
+        for partition @ TopicIdPartition { topic_id, partition: index } in &self.partitions {
             let acknowledgement_batches = unsent.remove(partition).unwrap_or_default();
             topics
                 .entry(*topic_id)

@@ -8,6 +8,7 @@ use kafka_protocol::messages::consumer_group_describe_response::{
 };
 use kafka_protocol::messages::{GroupId, TopicName};
 use milena_metadata::image::MetadataImage;
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::member::Member;
@@ -46,7 +47,8 @@ fn describe_member(group: &ConsumerGroup, id: &Arc<str>, member: &Member, image:
     // A member still owns the partitions that it must revoke.
     let owned = member.partitions().copied();
     let target = group.target_assignment(id).into_iter().flat_map(|assignment| assignment.iter());
-    let target = target.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)));
+    let target = target
+        .flat_map(|(topic, partitions)| partitions.iter().map(|partition| TopicIdPartition::new(*topic, *partition)));
     DescribedMember::default()
         .with_member_id(wire(id))
         .with_member_epoch(member.epoch)
@@ -62,9 +64,9 @@ fn describe_member(group: &ConsumerGroup, id: &Arc<str>, member: &Member, image:
 }
 
 /// Groups the partitions by topic, and omits deleted topics.
-fn describe_partitions(partitions: impl Iterator<Item = (Uuid, i32)>, image: &MetadataImage) -> Assignment {
+fn describe_partitions(partitions: impl Iterator<Item = TopicIdPartition>, image: &MetadataImage) -> Assignment {
     let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-    for (topic_id, partition) in partitions {
+    for TopicIdPartition { topic_id, partition } in partitions {
         topics.entry(topic_id).or_default().push(partition);
     }
     let describe = |(topic_id, partitions)| {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use milena_protocol::TopicIdPartition;
 use milena_protocol::kafka_uuid;
 
 use super::assignor::Assignor;
@@ -228,7 +229,8 @@ fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeatRequest) -> Resu
     let owns_only_assigned = || {
         request.topic_partitions.as_ref().is_some_and(|topics| {
             topics.iter().all(|topic| {
-                let is_assigned = |partition: &i32| member.assigned.contains_key(&(topic.topic_id, *partition));
+                let is_assigned =
+                    |partition: &i32| member.assigned.contains_key(&TopicIdPartition::new(topic.topic_id, *partition));
                 topic.partitions.iter().all(is_assigned)
             })
         })

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use uuid::Uuid;
+use milena_protocol::TopicIdPartition;
 
 use super::owned::OwnedPartitions;
 use super::regex::{self, TOPIC_WEIGHT};
@@ -91,7 +91,7 @@ impl Member {
     }
 
     /// The partitions that it may still read.
-    pub(super) fn partitions(&self) -> impl Iterator<Item = &(Uuid, i32)> {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicIdPartition> {
         self.assigned.keys().chain(self.pending_revocation.keys())
     }
 
@@ -171,6 +171,8 @@ impl Weigh for Member {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
 
     #[test]
@@ -180,8 +182,12 @@ mod tests {
             epoch: 7,
             previous_epoch: 6,
             state: MemberState::UnrevokedPartitions,
-            assigned: OwnedPartitions::from(vec![((one, 0), 3), ((one, 2), 7), ((two, 0), 7)]),
-            pending_revocation: OwnedPartitions::from(vec![((two, 1), 5)]),
+            assigned: OwnedPartitions::from(vec![
+                (TopicIdPartition::new(one, 0), 3),
+                (TopicIdPartition::new(one, 2), 7),
+                (TopicIdPartition::new(two, 0), 7),
+            ]),
+            pending_revocation: OwnedPartitions::from(vec![(TopicIdPartition::new(two, 1), 5)]),
             ..Member::default()
         };
         let GroupRecord::ConsumerGroupCurrentMemberAssignment { value: Some(value), .. } =

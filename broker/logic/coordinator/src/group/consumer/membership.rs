@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::super::membership::MemberEpoch;
@@ -24,7 +25,7 @@ impl ConsumerGroup {
         partition: i32,
     ) -> Result<(), ResponseError> {
         let member = self.member(member_id).ok_or(ResponseError::UnknownMemberId)?;
-        let partition = (topic_id, partition);
+        let partition = TopicIdPartition::new(topic_id, partition);
         let owned_since = member.assigned.get(&partition).or_else(|| member.pending_revocation.get(&partition));
         match owned_since {
             Some(epoch) if *epoch <= member_epoch => Ok(()),

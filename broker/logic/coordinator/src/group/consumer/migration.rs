@@ -23,6 +23,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use kafka_protocol::messages::{ConsumerProtocolAssignment, TopicName};
 use milena_metadata::image::MetadataImage;
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::assignor::MemberAssignment;
@@ -74,7 +75,7 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
     draft.push(GroupRecord::ConsumerGroupMetadata { group: Arc::clone(name), value });
     for (id, member) in &members {
         let mut assignment = MemberAssignment::default();
-        for (topic_id, partition) in member.assigned.keys() {
+        for TopicIdPartition { topic_id, partition } in member.assigned.keys() {
             assignment.or_default(topic_id).push(*partition);
         }
         draft.push(target::record(name, id, &assignment));
@@ -117,7 +118,12 @@ fn upgrade_member(group: &ClassicGroup, member: &ClassicMember, at: At<'_>) -> R
         }
         for owned in assignment.assigned_partitions {
             if let Some(topic) = at.image.topics.by_name(&owned.topic) {
-                assigned.extend(owned.partitions.iter().map(|partition| ((topic.id, *partition), group.generation)));
+                assigned.extend(
+                    owned
+                        .partitions
+                        .iter()
+                        .map(|partition| (TopicIdPartition::new(topic.id, *partition), group.generation)),
+                );
             }
         }
     }
@@ -187,7 +193,9 @@ pub(super) fn downgrade(
     });
     let members = members.map(|(mut member, target)| {
         let target = target.into_iter().flat_map(|target| target.iter());
-        let target = target.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)));
+        let target = target.flat_map(|(topic, partitions)| {
+            partitions.iter().map(|partition| TopicIdPartition::new(*topic, *partition))
+        });
         let subscription = member.protocols.first().map(|protocol| protocol.metadata.clone()).unwrap_or_default();
         member.assignment = to_consumer_protocol(target, &subscription, at.image);
         member
@@ -203,12 +211,12 @@ pub(super) fn downgrade(
 
 /// Encodes partitions as a `ConsumerProtocolAssignment` in the version of `subscription`, ordered by topic id.
 pub(super) fn to_consumer_protocol(
-    partitions: impl Iterator<Item = (Uuid, i32)>,
+    partitions: impl Iterator<Item = TopicIdPartition>,
     subscription: &Bytes,
     image: &MetadataImage,
 ) -> Bytes {
     let mut topics = BTreeMap::<Uuid, Vec<i32>>::new();
-    for (topic_id, partition) in partitions {
+    for TopicIdPartition { topic_id, partition } in partitions {
         topics.entry(topic_id).or_default().push(partition);
     }
     let topics = topics.into_iter().filter_map(|(topic_id, partitions)| {

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use uuid::Uuid;
+use milena_protocol::TopicIdPartition;
 
 use crate::group::record::TopicPartitions;
 
 /// A topic id and a partition, and the member epoch at which the member got it.
-pub(super) type Owned = ((Uuid, i32), i32);
+pub(super) type Owned = (TopicIdPartition, i32);
 
 /// Partitions in ascending order, without repeats. Copies share them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,7 +22,7 @@ impl OwnedPartitions {
     pub(super) fn from_record(topics: &[TopicPartitions], member_epoch: i32) -> Self {
         let mut all: Vec<Owned> = Vec::new();
         for topic in topics {
-            let partitions = topic.partitions.iter().map(|partition| (topic.topic_id, *partition));
+            let partitions = topic.partitions.iter().map(|partition| TopicIdPartition::new(topic.topic_id, *partition));
             if topic.assignment_epochs.len() == topic.partitions.len() {
                 all.extend(partitions.zip(topic.assignment_epochs.iter().copied()));
             } else {
@@ -34,11 +34,11 @@ impl OwnedPartitions {
 
     pub(super) fn to_record(&self) -> Vec<TopicPartitions> {
         let topic = |owned: &[Owned]| TopicPartitions {
-            topic_id: owned[0].0.0,
-            partitions: owned.iter().map(|((_, partition), _)| *partition).collect(),
+            topic_id: owned[0].0.topic_id,
+            partitions: owned.iter().map(|(id, _)| id.partition).collect(),
             assignment_epochs: owned.iter().map(|(_, epoch)| *epoch).collect(),
         };
-        self.0.chunk_by(|one, next| one.0.0 == next.0.0).map(topic).collect()
+        self.0.chunk_by(|one, next| one.0.topic_id == next.0.topic_id).map(topic).collect()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -54,16 +54,16 @@ impl OwnedPartitions {
     }
 
     /// The partitions without their epochs.
-    pub(super) fn keys(&self) -> impl Iterator<Item = &(Uuid, i32)> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &TopicIdPartition> {
         self.0.iter().map(|(partition, _)| partition)
     }
 
     /// The member epoch at which the member got a partition.
-    pub(super) fn get(&self, partition: &(Uuid, i32)) -> Option<&i32> {
+    pub(super) fn get(&self, partition: &TopicIdPartition) -> Option<&i32> {
         self.0.binary_search_by(|(known, _)| known.cmp(partition)).ok().map(|index| &self.0[index].1)
     }
 
-    pub(super) fn contains_key(&self, partition: &(Uuid, i32)) -> bool {
+    pub(super) fn contains_key(&self, partition: &TopicIdPartition) -> bool {
         self.get(partition).is_some()
     }
 }
@@ -77,7 +77,7 @@ impl From<Vec<Owned>> for OwnedPartitions {
         if all.is_sorted_by(|one, next| one.0 < next.0) {
             return Self(all.into());
         }
-        let mut sorted = BTreeMap::<(Uuid, i32), i32>::new();
+        let mut sorted = BTreeMap::<TopicIdPartition, i32>::new();
         sorted.extend(all);
         Self(sorted.into_iter().collect())
     }
@@ -94,13 +94,16 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::member::STATIC_LEAVE_EPOCH;
+    use uuid::Uuid;
+
     use super::*;
 
     #[test]
     fn partitions_without_epochs_are_owned_since_the_members_epoch_which_is_none_for_one_that_is_away() {
         let topic_id = Uuid::from_u128(1);
         let topics = [TopicPartitions { topic_id, partitions: vec![4], assignment_epochs: vec![] }];
-        let since = |epoch| OwnedPartitions::from_record(&topics, epoch).get(&(topic_id, 4)).copied();
+        let since =
+            |epoch| OwnedPartitions::from_record(&topics, epoch).get(&TopicIdPartition::new(topic_id, 4)).copied();
         assert_eq!((since(9), since(STATIC_LEAVE_EPOCH)), (Some(9), Some(0)));
     }
 
@@ -109,13 +112,13 @@ mod tests {
         fn behaves_as_a_btree_map_and_survives_its_record(entries in proptest::collection::vec((0..3_u8, -1..4, 0..9), 0..8)) {
             let (mut all, mut model) = (Vec::<Owned>::new(), BTreeMap::new());
             for (topic, partition, epoch) in entries {
-                let partition = (Uuid::from_u128(u128::from(topic)), partition);
+                let partition = TopicIdPartition::new(Uuid::from_u128(u128::from(topic)), partition);
                 all.push((partition, epoch));
                 model.insert(partition, epoch);
             }
             let owned = OwnedPartitions::from(all);
             prop_assert!(owned.iter().eq(model.clone()));
-            for partition in (-1..4).map(|partition| (Uuid::from_u128(1), partition)) {
+            for partition in (-1..4).map(|partition| TopicIdPartition::new(Uuid::from_u128(1), partition)) {
                 prop_assert_eq!(owned.get(&partition), model.get(&partition));
             }
             prop_assert_eq!(OwnedPartitions::from_record(&owned.to_record(), 99), owned);

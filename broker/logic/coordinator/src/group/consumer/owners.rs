@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use crate::small_map::SmallMap;
@@ -47,8 +48,8 @@ impl Owners {
     pub(super) fn update<'a>(
         &mut self,
         id: &Arc<str>,
-        before: impl Iterator<Item = &'a (Uuid, i32)>,
-        after: impl Iterator<Item = &'a (Uuid, i32)>,
+        before: impl Iterator<Item = &'a TopicIdPartition>,
+        after: impl Iterator<Item = &'a TopicIdPartition>,
     ) {
         let mut wanted: BTreeMap<Block, u64> = masks(before).into_iter().map(|(block, _)| (block, 0)).collect();
         for (block, mask) in masks(after) {
@@ -97,9 +98,9 @@ fn locate(topic_id: Uuid, partition: i32) -> (Block, u64) {
 }
 
 /// A mask for each run of partitions that lie in one block.
-fn masks<'a>(partitions: impl Iterator<Item = &'a (Uuid, i32)>) -> Vec<(Block, u64)> {
+fn masks<'a>(partitions: impl Iterator<Item = &'a TopicIdPartition>) -> Vec<(Block, u64)> {
     let mut runs: Vec<(Block, u64)> = Vec::new();
-    for &(topic_id, partition) in partitions {
+    for &TopicIdPartition { topic_id, partition } in partitions {
         let (block, bit) = locate(topic_id, partition);
         match runs.last_mut() {
             Some((last, mask)) if *last == block => *mask |= bit,
@@ -118,14 +119,17 @@ mod tests {
     use super::*;
 
     /// Both sides of the borders of blocks, in two topics.
-    fn partitions() -> Vec<(Uuid, i32)> {
-        let of_topic = |id| [i32::MIN, -1, 0, 1, 63, 64, 65, i32::MAX].map(|index| (Uuid::from_u128(id), index));
+    fn partitions() -> Vec<TopicIdPartition> {
+        let of_topic = |id| {
+            [i32::MIN, -1, 0, 1, 63, 64, 65, i32::MAX].map(|index| TopicIdPartition::new(Uuid::from_u128(id), index))
+        };
         [of_topic(1), of_topic(2)].concat()
     }
 
     #[test]
     fn a_record_writes_only_the_blocks_that_it_changes() {
-        let all: Vec<(Uuid, i32)> = (0..1_000).map(|partition| (Uuid::nil(), partition)).collect();
+        let all: Vec<TopicIdPartition> =
+            (0..1_000).map(|partition| TopicIdPartition::new(Uuid::nil(), partition)).collect();
         let (id, mut before) = (Arc::<str>::from("member"), Owners::default());
         before.update(&id, std::iter::empty(), all.iter());
         let mut after = before.clone();
@@ -140,8 +144,8 @@ mod tests {
         #[test]
         fn behaves_as_a_map_of_partitions(steps in vec((0..3_usize, vec(select(partitions()), 0..8)), 0..20)) {
             let ids = ["a", "b", "c"].map(Arc::<str>::from);
-            let mut members: [Vec<(Uuid, i32)>; 3] = Default::default();
-            let (mut owners, mut model) = (Owners::default(), BTreeMap::<(Uuid, i32), &Arc<str>>::new());
+            let mut members: [Vec<TopicIdPartition>; 3] = Default::default();
+            let (mut owners, mut model) = (Owners::default(), BTreeMap::<TopicIdPartition, &Arc<str>>::new());
             for (member, after) in steps {
                 let id = &ids[member];
                 owners.update(id, members[member].iter(), after.iter());
@@ -150,8 +154,8 @@ mod tests {
                 members[member] = after;
 
                 let mut is_taken = owners.other_than(id);
-                for (topic_id, partition) in partitions() {
-                    let expected = model.get(&(topic_id, partition)).copied();
+                for TopicIdPartition { topic_id, partition } in partitions() {
+                    let expected = model.get(&TopicIdPartition::new(topic_id, partition)).copied();
                     prop_assert_eq!(owners.get(topic_id, partition), expected);
                     prop_assert_eq!(is_taken(topic_id, partition), expected.is_some_and(|owner| owner != id));
                 }

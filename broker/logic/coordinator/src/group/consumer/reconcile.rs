@@ -12,6 +12,7 @@
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use milena_metadata::image::MetadataImage;
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::member::{Member, MemberState};
@@ -56,7 +57,10 @@ impl Report<'_> {
     fn owns_any(&self, partitions: &OwnedPartitions) -> bool {
         self.owned.is_none_or(|topics| {
             topics.iter().any(|topic| {
-                topic.partitions.iter().any(|partition| partitions.contains_key(&(topic.topic_id, *partition)))
+                topic
+                    .partitions
+                    .iter()
+                    .any(|partition| partitions.contains_key(&TopicIdPartition::new(topic.topic_id, *partition)))
             })
         })
     }
@@ -74,7 +78,7 @@ impl Step<'_> {
     fn towards_target(&self) -> Member {
         let (member, epoch) = (self.member, self.group.assignment_epoch);
         let target = self.target();
-        let is_in_target = |((topic_id, partition), _): &Owned| {
+        let is_in_target = |(TopicIdPartition { topic_id, partition }, _): &Owned| {
             let topic = target.binary_search_by(|(known, _)| known.cmp(topic_id));
             topic.is_ok_and(|index| target[index].1.binary_search(partition).is_ok())
         };
@@ -96,12 +100,12 @@ impl Step<'_> {
         let mut is_taken = self.group.owners().other_than(self.id);
         for (topic_id, partitions) in target {
             for &partition in partitions {
-                if let Some(owned) = kept.next_if(|(known, _)| *known == (topic_id, partition)) {
+                if let Some(owned) = kept.next_if(|(known, _)| *known == TopicIdPartition::new(topic_id, partition)) {
                     assigned.push(owned);
                 } else if is_taken(topic_id, partition) {
                     state = MemberState::UnreleasedPartitions;
                 } else {
-                    assigned.push(((topic_id, partition), epoch));
+                    assigned.push((TopicIdPartition::new(topic_id, partition), epoch));
                 }
             }
         }
@@ -116,7 +120,7 @@ impl Step<'_> {
     fn without_unsubscribed_topics(&self) -> Member {
         let member = self.member;
         let (kept, removed): (Vec<Owned>, Vec<Owned>) =
-            member.assigned.iter().partition(|((topic_id, _), _)| self.subscribes_to(*topic_id));
+            member.assigned.iter().partition(|(id, _)| self.subscribes_to(id.topic_id));
         if removed.is_empty() {
             return member.clone();
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, TopicName};
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::member::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
@@ -24,7 +25,7 @@ pub(super) struct Consumer {
     pub(super) regex: Option<String>,
     pub(super) instance_id: Option<String>,
     pub(super) assignor: Option<String>,
-    pub(super) owned: BTreeSet<(Uuid, i32)>,
+    pub(super) owned: BTreeSet<TopicIdPartition>,
 }
 
 impl Consumer {
@@ -73,8 +74,9 @@ impl Consumer {
     }
 
     fn owned_by_topic(&self) -> Vec<TopicPartitions> {
-        let topic_ids: BTreeSet<Uuid> = self.owned.iter().map(|(topic_id, _)| *topic_id).collect();
-        let partitions = |topic_id| self.owned.iter().filter(move |owned| owned.0 == topic_id).map(|owned| owned.1);
+        let topic_ids: BTreeSet<Uuid> = self.owned.iter().map(|id| id.topic_id).collect();
+        let partitions =
+            |topic_id| self.owned.iter().filter(move |owned| owned.topic_id == topic_id).map(|owned| owned.partition);
         let topic = |topic_id| {
             TopicPartitions::default().with_topic_id(topic_id).with_partitions(partitions(topic_id).collect())
         };
@@ -87,8 +89,9 @@ impl Consumer {
         self.epoch = response.member_epoch;
         if let Some(assignment) = &response.assignment {
             let topics = assignment.topic_partitions.iter();
-            self.owned =
-                topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect();
+            self.owned = topics
+                .flat_map(|topic| topic.partitions.iter().map(|index| TopicIdPartition::new(topic.topic_id, *index)))
+                .collect();
         }
     }
 
@@ -123,7 +126,10 @@ impl Consumer {
     /// The partitions that it owns of the topics, as `topic-partition`.
     pub(super) fn owns(&self, groups: &Groups) -> Vec<String> {
         let name = |topic_id| groups.image.topics.by_id(topic_id).map_or("?".into(), |topic| topic.name.to_string());
-        self.owned.iter().map(|(topic_id, partition)| format!("{}-{partition}", name(*topic_id))).collect()
+        self.owned
+            .iter()
+            .map(|TopicIdPartition { topic_id, partition }| format!("{}-{partition}", name(*topic_id)))
+            .collect()
     }
 }
 

@@ -9,6 +9,9 @@ mod draft;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use milena_protocol::TopicIdPartition;
+use uuid::Uuid;
+
 use super::GroupShard;
 use super::draft::Draftable;
 use super::record::GroupRecord;
@@ -175,4 +178,11 @@ pub(super) fn grouped<K: PartialEq, V>(pairs: impl IntoIterator<Item = (K, V)>) 
         }
     }
     groups.into_iter()
+}
+
+/// Groups ascending partitions by topic.
+pub(super) fn by_topic(
+    partitions: impl IntoIterator<Item = TopicIdPartition>,
+) -> impl Iterator<Item = (Uuid, Vec<i32>)> {
+    grouped(partitions.into_iter().map(|id| (id.topic_id, id.partition)))
 }

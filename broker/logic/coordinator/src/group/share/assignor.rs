@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 /// Topic ids and partitions.
-pub(super) type PartitionSet = BTreeSet<(Uuid, i32)>;
+pub(super) type PartitionSet = BTreeSet<TopicIdPartition>;
 
 /// What the assignor knows of a member.
 #[derive(Clone, Debug)]
@@ -19,8 +20,8 @@ pub(super) struct MemberSpec {
 }
 
 /// The partitions of one topic.
-pub(super) fn of_topic(partitions: &PartitionSet, topic: Uuid) -> impl DoubleEndedIterator<Item = (Uuid, i32)> {
-    partitions.range((topic, i32::MIN)..=(topic, i32::MAX)).copied()
+pub(super) fn of_topic(partitions: &PartitionSet, topic: Uuid) -> impl DoubleEndedIterator<Item = TopicIdPartition> {
+    partitions.range(TopicIdPartition::new(topic, i32::MIN)..=TopicIdPartition::new(topic, i32::MAX)).copied()
 }
 
 /// The partitions of each member, in the order of `members`.

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::assignor::{self, MemberSpec, PartitionSet};
 use super::{Draft, ShareGroup, states};
 use crate::group::config::GroupKind;
 use crate::group::error::{GroupError, require};
-use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, grouped};
+use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, by_topic};
 use crate::group::record::modern::Entry;
 use crate::group::record::share::{Current, Epoch, Metadata, Partitions, Target};
 use crate::group::request::GroupReply;
@@ -138,8 +139,8 @@ fn topic_ids<'a>(names: impl IntoIterator<Item = &'a Arc<str>>, at: At<'_>) -> B
     names.into_iter().filter_map(|name| at.image.topics.by_name(name)).map(|topic| topic.id).collect()
 }
 
-pub(super) fn each(topics: &[Partitions]) -> impl Iterator<Item = (Uuid, i32)> {
-    topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)))
+pub(super) fn each(topics: &[Partitions]) -> impl Iterator<Item = TopicIdPartition> {
+    topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| TopicIdPartition::new(topic.topic_id, *index)))
 }
 
 /// Whether a subscribed partition was initialized after the target assignment of the present epoch.
@@ -150,7 +151,7 @@ fn has_unassigned(draft: &Draft<'_>, topics: &BTreeSet<Arc<str>>) -> bool {
     }
     let assigned: PartitionSet = group.targets.values().flat_map(|target| each(&target.topics)).collect();
     let topics = topic_ids(topics, draft.at);
-    group.initialized().any(|partition| topics.contains(&partition.0) && !assigned.contains(&partition))
+    group.initialized().any(|partition| topics.contains(&partition.topic_id) && !assigned.contains(&partition))
 }
 
 pub(super) fn raise_epoch(draft: &mut Draft<'_>, metadata_hash: i64) {
@@ -170,7 +171,7 @@ fn update_target_assignment(draft: &mut Draft<'_>) {
     });
     let assignment = assignor::assign(&members.collect::<Vec<_>>(), &group.initialized().collect());
     let targets = assignment.into_iter().map(|partitions| Target {
-        topics: grouped(partitions).map(|(topic_id, partitions)| Partitions { topic_id, partitions }).collect(),
+        topics: by_topic(partitions).map(|(topic_id, partitions)| Partitions { topic_id, partitions }).collect(),
     });
     draft.set_targets(group.epoch.epoch, targets.collect());
 }

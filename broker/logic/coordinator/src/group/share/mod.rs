@@ -12,6 +12,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::Group;
@@ -72,8 +73,8 @@ impl ShareGroup {
     }
 
     /// The partitions that have state at the share coordinator.
-    pub(super) fn initialized(&self) -> impl Iterator<Item = (Uuid, i32)> {
+    pub(super) fn initialized(&self) -> impl Iterator<Item = TopicIdPartition> {
         let topics = self.topics.iter().flat_map(|topics| &topics.initialized_topics);
-        topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)))
+        topics.flat_map(|topic| topic.partitions.iter().map(|index| TopicIdPartition::new(topic.topic_id, *index)))
     }
 }

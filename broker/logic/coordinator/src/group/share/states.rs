@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataDelta;
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use super::assignor::{PartitionSet, of_topic};
@@ -21,7 +22,7 @@ use super::heartbeat::{each, raise_epoch};
 use super::{Draft, ShareGroup, Wait};
 use crate::group::draft::Draftable as _;
 use crate::group::error::GroupError;
-use crate::group::modern::grouped;
+use crate::group::modern::by_topic;
 use crate::group::record::modern::Entry;
 use crate::group::record::share::{NamedPartitions, NamedTopic, Partitions, StatePartitions};
 use crate::group::request::{GroupReply, Initialization, ShareStateRequest, ShareStateStep};
@@ -49,7 +50,9 @@ impl States {
         let Some(topics) = &group.topics else { return Self::default() };
         let initializing = topics.initializing_topics.iter();
         Self {
-            initializing: initializing.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect(),
+            initializing: initializing
+                .flat_map(|it| it.partitions.iter().map(|index| TopicIdPartition::new(it.topic_id, *index)))
+                .collect(),
             initialized: group.initialized().collect(),
             deleting: topics.deleting_topics.iter().map(|topic| topic.topic_id).collect(),
             added: each(&topics.added_topics).collect(),
@@ -61,19 +64,19 @@ impl States {
         of_topic(&self.initialized, topic).chain(of_topic(&self.initializing, topic)).next().is_some()
     }
 
-    fn is_added(&self, partition: &(Uuid, i32)) -> bool {
+    fn is_added(&self, partition: &TopicIdPartition) -> bool {
         let is_noted = [&self.initializing, &self.initialized, &self.unnamed].iter().any(|set| set.contains(partition));
-        if is_noted { self.added.contains(partition) } else { self.knows(partition.0) }
+        if is_noted { self.added.contains(partition) } else { self.knows(partition.topic_id) }
     }
 
     fn topics(&self) -> BTreeSet<Uuid> {
-        let with_partitions = self.initializing.iter().chain(&self.initialized).map(|(topic, _)| topic);
+        let with_partitions = self.initializing.iter().chain(&self.initialized).map(|id| &id.topic_id);
         with_partitions.chain(&self.deleting).copied().collect()
     }
 
     fn forget(&mut self, topics: &BTreeSet<Uuid>) {
         for set in [&mut self.initializing, &mut self.initialized, &mut self.added, &mut self.unnamed] {
-            set.retain(|(topic, _)| !topics.contains(topic));
+            set.retain(|id| !topics.contains(&id.topic_id));
         }
         self.deleting.retain(|topic| !topics.contains(topic));
     }
@@ -86,12 +89,12 @@ impl States {
         let image = draft.at.image;
         let name = |id| image.topics.by_id(id).map_or_else(|| "<UNKNOWN>".into(), |topic| Arc::clone(&topic.name));
         let named = |(topic_id, partitions)| NamedPartitions { topic_id, topic_name: name(topic_id), partitions };
-        let listed = |set| grouped(set).map(|(topic_id, partitions)| Partitions { topic_id, partitions }).collect();
+        let listed = |set| by_topic(set).map(|(topic_id, partitions)| Partitions { topic_id, partitions }).collect();
         let value = StatePartitions {
             added_topics: listed(self.added),
             unnamed_topics: listed(self.unnamed),
-            initializing_topics: grouped(self.initializing).map(named).collect(),
-            initialized_topics: grouped(self.initialized).map(named).collect(),
+            initializing_topics: by_topic(self.initializing).map(named).collect(),
+            initialized_topics: by_topic(self.initialized).map(named).collect(),
             deleting_topics: self
                 .deleting
                 .into_iter()
@@ -108,7 +111,7 @@ pub(super) fn initialize_missing(draft: &mut Draft<'_>, topics: &BTreeSet<Arc<st
     let (mut start_offsets, mut is_complete) = (BTreeMap::new(), true);
     for topic in topics.iter().filter_map(|name| at.image.topics.by_name(name)) {
         let is_busy = draft.group.soft.get(&topic.id).is_some_and(|wait| at.now < wait.until);
-        let all = topic.partitions.keys().map(|index| (topic.id, *index));
+        let all = topic.partitions.keys().map(|index| TopicIdPartition::new(topic.id, *index));
         for partition in all.filter(|partition| !states.initialized.contains(partition)) {
             is_complete = false;
             if !is_busy {
@@ -220,13 +223,13 @@ fn empty(draft: Draft<'_>) -> Result<Draft<'_>, GroupError> {
     if draft.group.is_empty() { Ok(draft) } else { Err(GroupError::NotEmpty) }
 }
 
-fn begin_initialization(draft: &mut Draft<'_>, start_offsets: BTreeMap<(Uuid, i32), i64>) -> Initialization {
-    let topics: BTreeSet<Uuid> = start_offsets.keys().map(|(topic, _)| *topic).collect();
+fn begin_initialization(draft: &mut Draft<'_>, start_offsets: BTreeMap<TopicIdPartition, i64>) -> Initialization {
+    let topics: BTreeSet<Uuid> = start_offsets.keys().map(|id| id.topic_id).collect();
     let mut states = States::of(&draft.group);
     let added: Vec<_> = start_offsets.keys().filter(|partition| states.is_added(partition)).collect();
     let new: Vec<_> = topics.iter().filter(|topic| !states.knows(**topic)).collect();
     for topic in new.into_iter().filter_map(|id| draft.at.image.topics.by_id(*id)) {
-        states.unnamed.extend(topic.partitions.keys().map(|index| (topic.id, *index)));
+        states.unnamed.extend(topic.partitions.keys().map(|index| TopicIdPartition::new(topic.id, *index)));
     }
     states.unnamed.retain(|partition| !start_offsets.contains_key(partition));
     states.added.extend(added);
@@ -247,15 +250,15 @@ fn begin_initialization(draft: &mut Draft<'_>, start_offsets: BTreeMap<(Uuid, i3
 fn end_initialization(
     draft: &mut Draft<'_>,
     heartbeat_at: Option<Millis>,
-    done: &[(Uuid, i32)],
-    failed: &[(Uuid, i32)],
+    done: &[TopicIdPartition],
+    failed: &[TopicIdPartition],
 ) {
     let mut states = States::of(&draft.group);
     let is_newest =
         |topic| heartbeat_at.is_none() || heartbeat_at == draft.group.soft.get(topic).map(|wait| wait.since);
     let ended = done.iter().chain(failed).filter(|partition| states.initializing.contains(*partition));
-    let topics: BTreeSet<Uuid> = ended.map(|(topic, _)| topic).filter(|topic| is_newest(topic)).copied().collect();
-    for partition in done.iter().filter(|(topic, _)| topics.contains(topic)) {
+    let topics: BTreeSet<Uuid> = ended.map(|id| &id.topic_id).filter(|topic| is_newest(topic)).copied().collect();
+    for partition in done.iter().filter(|id| topics.contains(&id.topic_id)) {
         if states.initializing.remove(partition) {
             states.initialized.insert(*partition);
             states.added.remove(partition);
@@ -266,7 +269,7 @@ fn end_initialization(
 }
 
 /// Returns all partitions of those `topics` that still exist.
-fn begin_deletion(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) -> Vec<(Uuid, i32)> {
+fn begin_deletion(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) -> Vec<TopicIdPartition> {
     let image = draft.at.image;
     let existing = || topics.iter().filter_map(|id| image.topics.by_id(*id));
     let deleting: BTreeSet<Uuid> = existing().map(|topic| topic.id).collect();
@@ -276,7 +279,7 @@ fn begin_deletion(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) -> Vec<(Uuid, 
     states.write(draft);
 
     wait_for(draft, &deleting);
-    existing().flat_map(|topic| topic.partitions.keys().map(|index| (topic.id, *index))).collect()
+    existing().flat_map(|topic| topic.partitions.keys().map(|index| TopicIdPartition::new(topic.id, *index))).collect()
 }
 
 fn end_deletion(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicName};
+use milena_protocol::TopicIdPartition;
 use proptest::prelude::*;
 
 use super::assignor::{MemberSpec, PartitionSet, assign};
@@ -43,7 +44,9 @@ impl Consumer {
         self.epoch = response.member_epoch.max(0);
         if let Some(assignment) = &response.assignment {
             let topics = assignment.topic_partitions.iter();
-            self.assigned = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect();
+            self.assigned = topics
+                .flat_map(|it| it.partitions.iter().map(|index| TopicIdPartition::new(it.topic_id, *index)))
+                .collect();
         }
         response
     }
@@ -97,7 +100,7 @@ fn group(groups: &Groups) -> Option<&ShareGroup> {
 }
 
 fn partitions(topic: &str, count: i32) -> PartitionSet {
-    (0..count).map(|index| (topic_id(topic), index)).collect()
+    (0..count).map(|index| TopicIdPartition::new(topic_id(topic), index)).collect()
 }
 
 /// A group whose one member has the two partitions of "a".
@@ -219,7 +222,7 @@ fn only_the_newest_initialization_counts_and_it_gets_twice_the_time() {
     }
     groups.effects.push(second);
     assert_eq!(initialize(&mut groups), [-1]);
-    assert_eq!(initialized(&mut groups), ShareStateStep::Partitions(vec![(topic_id("a"), 0)]));
+    assert_eq!(initialized(&mut groups), ShareStateStep::Partitions(vec![TopicIdPartition::new(topic_id("a"), 0)]));
 }
 
 #[test]
@@ -312,7 +315,7 @@ fn a_member_that_joins_during_a_deletion_waits_for_its_end() {
 #[test]
 fn start_offsets_can_be_set_before_the_first_member_joins() {
     let mut groups = groups(&[("a", 2)]);
-    let alter = || ShareStateRequest::Alter(BTreeMap::from([((topic_id("a"), 0), 7)]));
+    let alter = || ShareStateRequest::Alter(BTreeMap::from([(TopicIdPartition::new(topic_id("a"), 0), 7)]));
     let Ok(ShareStateStep::Initialize(step)) = call(&mut groups, alter()) else { panic!("refused") };
     groups.effects.push(step);
     assert_eq!(initialize(&mut groups), [7]);
@@ -330,7 +333,7 @@ fn partitions_that_an_administrator_does_not_name_are_not_added_ones() {
     let (mut groups, mut consumer) = reading();
     consumer.leave(&mut groups);
     groups.set_topics(&[("a", 2), ("b", 3)]);
-    let alter = ShareStateRequest::Alter(BTreeMap::from([((topic_id("b"), 0), 7)]));
+    let alter = ShareStateRequest::Alter(BTreeMap::from([(TopicIdPartition::new(topic_id("b"), 0), 7)]));
     let Ok(ShareStateStep::Initialize(step)) = call(&mut groups, alter) else { panic!("refused") };
     groups.effects.push(step);
     let mut start_offsets = initialize(&mut groups);
@@ -342,7 +345,7 @@ fn partitions_that_an_administrator_does_not_name_are_not_added_ones() {
 
 /// Sets the start offset of one partition of "a". Returns the state epoch.
 fn reset(groups: &mut Groups, partition: i32) -> i32 {
-    let alter = ShareStateRequest::Alter(BTreeMap::from([((topic_id("a"), partition), 7)]));
+    let alter = ShareStateRequest::Alter(BTreeMap::from([(TopicIdPartition::new(topic_id("a"), partition), 7)]));
     let Ok(ShareStateStep::Initialize(step)) = call(groups, alter) else { panic!("refused") };
     let state_epoch = step.state_epoch;
     groups.effects.push(step);
@@ -445,19 +448,19 @@ proptest! {
         is_homogeneous: bool,
     ) {
         let id = Uuid::from_u128;
-        let assignable: PartitionSet = (0..3).flat_map(|at| (0..counts[at]).map(move |it| (id(at as u128), it))).collect();
+        let assignable: PartitionSet = (0..3).flat_map(|at| (0..counts[at]).map(move |it| TopicIdPartition::new(id(at as u128), it))).collect();
         let spec = |(bits, previous): &(u128, BTreeSet<(u128, i32)>)| MemberSpec {
             topics: (0..3).filter(|topic| is_homogeneous || bits >> topic & 1 == 1).map(id).collect(),
-            previous: previous.iter().map(|(topic, index)| (id(*topic), *index)).collect(),
+            previous: previous.iter().map(|(topic, index)| TopicIdPartition::new(id(*topic), *index)).collect(),
         };
         let members: Vec<_> = members.iter().map(spec).collect();
 
         let assignment = assign(&members, &assignable);
         for (member, assigned) in members.iter().zip(&assignment) {
-            prop_assert!(!assigned.is_empty() && assigned.iter().all(|(topic, _)| member.topics.contains(topic)));
+            prop_assert!(!assigned.is_empty() && assigned.iter().all(|it| member.topics.contains(&it.topic_id)));
             prop_assert!(!is_homogeneous || assigned.len() <= assignable.len() / members.len() + 2);
         }
-        let wanted = assignable.iter().filter(|(topic, _)| members.iter().any(|member| member.topics.contains(topic)));
+        let wanted = assignable.iter().filter(|it| members.iter().any(|member| member.topics.contains(&it.topic_id)));
         prop_assert_eq!(assignment.iter().flatten().collect::<BTreeSet<_>>(), wanted.collect::<BTreeSet<_>>());
 
         let again = members.iter().zip(&assignment).map(|(it, had)| MemberSpec { previous: had.clone(), ..it.clone() });

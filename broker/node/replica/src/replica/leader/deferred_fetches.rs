@@ -8,12 +8,11 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use milena_partition_core::{FollowerFetch, ReadPosition};
-use milena_protocol::Offset;
 use milena_protocol::fetch_request::Stream;
+use milena_protocol::{Offset, TopicIdPartition};
 use milena_storage::leader_epochs::EpochEndOffset;
 
 use super::waiting_followers::{FollowerSession, Waiting};
-use crate::replica::followed::{Key, key_of};
 use crate::replica::partition::{Partition, PartitionError};
 
 /// One partition of a follower's request.
@@ -49,8 +48,8 @@ pub struct Rejected {
 #[derive(Debug, Default)]
 pub(super) struct DeferredFetches {
     /// Each entry has a task. The value is `None` while that task applies the fetch, unless a newer fetch has arrived.
-    open: BTreeMap<Key, Option<Position>>,
-    rejected: BTreeMap<Key, Rejected>,
+    open: BTreeMap<TopicIdPartition, Option<Position>>,
+    rejected: BTreeMap<TopicIdPartition, Rejected>,
 }
 
 impl FollowerSession {
@@ -58,7 +57,7 @@ impl FollowerSession {
     /// the failures.
     pub fn on_position(self: &Arc<Self>, position: Position) {
         let partition = Arc::clone(&position.waiting.partition);
-        let key = key_of(&partition);
+        let key = partition.id();
         if !self.deferred.lock().open.contains_key(&key)
             && let Some(result) = partition.try_follower_fetch(&position.waiting.fetch, position.high_watermark)
         {
@@ -82,7 +81,7 @@ impl FollowerSession {
     }
 
     async fn apply_deferred(self: Arc<Self>, partition: Arc<Partition>) {
-        let key = key_of(&partition);
+        let key = partition.id();
         let mut locked = partition.lock_for_follower().await;
 
         // The follower may have a newer session, whose positions must not be replaced by older ones.
@@ -109,7 +108,7 @@ impl FollowerSession {
         Position { waiting, high_watermark, stream }: Position,
         result: Result<ReadPosition, PartitionError>,
     ) {
-        let key = key_of(&waiting.partition);
+        let key = waiting.partition.id();
         deferred.rejected.remove(&key);
         if let Stream::Reports(id) = stream {
             return self.on_report(key, id, matches!(result, Ok(ReadPosition::Agrees)));

@@ -5,10 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_protocol::Offset;
 use milena_protocol::fetch_request::{FetchPartition, FetchRequest};
-
-use crate::replica::followed::Key;
+use milena_protocol::{Offset, TopicIdPartition};
 
 /// The last fetch of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,17 +20,17 @@ pub struct Named {
 /// The partitions of one session.
 #[derive(Debug, Default)]
 pub struct NamedPositions {
-    named: BTreeMap<Key, Named>,
+    named: BTreeMap<TopicIdPartition, Named>,
     /// The partitions that have no waiting fetch.
-    due: BTreeSet<Key>,
+    due: BTreeSet<TopicIdPartition>,
 }
 
 impl NamedPositions {
     /// Returns the fetches to handle now. Every earlier wait for these partitions and for the forgotten ones must end first.
-    pub fn on_request(&mut self, request: &FetchRequest) -> Vec<(Key, Named)> {
+    pub fn on_request(&mut self, request: &FetchRequest) -> Vec<(TopicIdPartition, Named)> {
         for topic in &request.topics {
             for &requested in &topic.partitions {
-                let key = (topic.id.as_u128(), requested.index);
+                let key = TopicIdPartition::new(topic.id, requested.index);
                 self.named.entry(key).or_insert(Named { requested, high_watermark: -1 }).requested = requested;
                 self.due.insert(key);
             }
@@ -44,7 +42,7 @@ impl NamedPositions {
     }
 
     /// Records that the response includes this partition.
-    pub fn on_partition_response(&mut self, key: Key, high_watermark: Offset) {
+    pub fn on_partition_response(&mut self, key: TopicIdPartition, high_watermark: Offset) {
         if let Some(named) = self.named.get_mut(&key) {
             named.high_watermark = high_watermark;
             self.due.insert(key);
@@ -53,8 +51,11 @@ impl NamedPositions {
 }
 
 /// The partitions that a request removes from its session.
-pub fn forgotten(request: &FetchRequest) -> impl Iterator<Item = Key> {
-    request.forgotten.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.id.as_u128(), *index)))
+pub fn forgotten(request: &FetchRequest) -> impl Iterator<Item = TopicIdPartition> {
+    request
+        .forgotten
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|index| TopicIdPartition::new(topic.id, *index)))
 }
 
 #[cfg(test)]
@@ -94,7 +95,7 @@ mod tests {
             rack_id: name(),
         };
         let due = positions.on_request(&request).into_iter();
-        due.map(|(key, named)| (key.1, named.requested.fetch_offset, named.high_watermark)).collect()
+        due.map(|(key, named)| (key.partition, named.requested.fetch_offset, named.high_watermark)).collect()
     }
 
     #[test]
@@ -103,7 +104,7 @@ mod tests {
         assert_eq!(fetches(positions, &[(0, 5), (1, 6), (2, 7)], &[]), [(0, 5, -1), (1, 6, -1), (2, 7, -1)]);
         assert_eq!(fetches(positions, &[], &[]), []);
 
-        (0..3).for_each(|index| positions.on_partition_response((7, index), 4));
+        (0..3).for_each(|index| positions.on_partition_response(TopicIdPartition::new(Uuid::from_u128(7), index), 4));
         assert_eq!(fetches(positions, &[(1, 9)], &[2]), [(0, 5, 4), (1, 9, 4)]);
         assert_eq!(fetches(positions, &[(2, 0)], &[]), [(2, 0, -1)]);
     }

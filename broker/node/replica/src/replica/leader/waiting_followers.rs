@@ -14,15 +14,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use milena_partition_core::FollowerFetch;
-use milena_protocol::Offset;
 use milena_protocol::fetch_request::Replica;
+use milena_protocol::{Offset, TopicIdPartition};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::deferred_fetches::DeferredFetches;
 use super::named_positions::NamedPositions;
-use crate::replica::followed::{Key, key_of};
 use crate::replica::partition::Partition;
 use crate::wake_chain;
 
@@ -61,17 +60,17 @@ struct OpenStream {
 struct State {
     epoch: i32,
     /// The references are weak, because the follower may be absent for a long time.
-    waiting: BTreeMap<Key, (Weak<Partition>, FollowerFetch, i32)>,
+    waiting: BTreeMap<TopicIdPartition, (Weak<Partition>, FollowerFetch, i32)>,
     /// The partitions that have something to send, in the order in which they became ready.
-    ready: VecDeque<Key>,
+    ready: VecDeque<TopicIdPartition>,
     /// The partitions where only the high watermark has changed. It is sent with the next response.
-    committed: BTreeSet<Key>,
+    committed: BTreeSet<TopicIdPartition>,
     /// The waiting partitions whose consumers read from the follower. Their high watermark is sent at once.
-    has_readers: BTreeSet<Key>,
+    has_readers: BTreeSet<TopicIdPartition>,
     /// The partitions that the replication quota delays, and since when.
-    throttled: Option<(Instant, Vec<Key>)>,
+    throttled: Option<(Instant, Vec<TopicIdPartition>)>,
     /// An entry stays while the records for its partition are being read.
-    streams: BTreeMap<Key, OpenStream>,
+    streams: BTreeMap<TopicIdPartition, OpenStream>,
     /// Whether the request waits until its idle deadline. If so, a new high watermark must wake it.
     is_idle: bool,
 }
@@ -95,7 +94,7 @@ pub struct FollowerSession {
 
 impl State {
     /// Ends the wait for a partition. The follower sends the partition again after the response.
-    fn take(&mut self, key: &Key) -> Option<Waiting> {
+    fn take(&mut self, key: &TopicIdPartition) -> Option<Waiting> {
         let waiting = self.get(key);
         self.has_readers.remove(key);
         if self.waiting.remove(key).is_some() && waiting.is_none() {
@@ -104,7 +103,7 @@ impl State {
         waiting
     }
 
-    fn get(&self, key: &Key) -> Option<Waiting> {
+    fn get(&self, key: &TopicIdPartition) -> Option<Waiting> {
         let (partition, fetch, max_bytes) = self.waiting.get(key)?;
         let has_readers = self.has_readers.contains(key);
         let stream = self.streams.get(key).map(|stream| stream.id);
@@ -112,7 +111,7 @@ impl State {
     }
 
     /// Returns whether this stream was open.
-    fn close(&mut self, key: Key, id: Option<i32>) -> bool {
+    fn close(&mut self, key: TopicIdPartition, id: Option<i32>) -> bool {
         self.streams.get(&key).is_some_and(|stream| Some(stream.id) == id) && self.streams.remove(&key).is_some()
     }
 }
@@ -169,14 +168,14 @@ impl FollowerSession {
         // A metadata change may have made the leader forget the fetch before this wait began. Respond now, so that the follower
         // fetches again. Otherwise it stays out of the ISR of an idle partition.
         if !partition.remembers_fetch_of(follower) {
-            self.ready(key_of(&partition));
+            self.ready(partition.id());
         }
     }
 
     /// Call it before a partition response of a stream is sent. Starts a wait at `next` and returns true, or ends the
     /// stream and returns false.
     pub fn send_ahead(self: &Arc<Self>, sent: Waiting, next: Option<FollowerFetch>, high_watermark: Offset) -> bool {
-        let key = key_of(&sent.partition);
+        let key = sent.partition.id();
         let mut state = self.state.lock();
         let open = state.streams.get(&key).filter(|open| Some(open.id) == sent.stream);
         let unreported = open.map(|open| open.unreported + 1).filter(|count| *count <= UNREPORTED_MAX);
@@ -191,7 +190,7 @@ impl FollowerSession {
 
     /// Handles the follower's progress report in a stream. If the leader rejects the report, the next partition
     /// response is the stream's last. The follower then sends an ordinary fetch, and learns the reason.
-    pub fn on_report(&self, key: Key, id: i32, is_accepted: bool) {
+    pub fn on_report(&self, key: TopicIdPartition, id: i32, is_accepted: bool) {
         let mut state = self.state.lock();
         if is_accepted {
             if let Some(open) = state.streams.get_mut(&key).filter(|open| open.id == id) {
@@ -205,7 +204,7 @@ impl FollowerSession {
 
     fn register_wait(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset, unreported: u32) {
         let Waiting { partition, fetch, max_bytes, has_readers, stream } = waiting;
-        let key = key_of(&partition);
+        let key = partition.id();
         {
             let mut state = self.state.lock();
             match stream {
@@ -230,7 +229,7 @@ impl FollowerSession {
         }
     }
 
-    fn on_high_watermark(&self, key: Key) {
+    fn on_high_watermark(&self, key: TopicIdPartition) {
         let mut state = self.state.lock();
         if state.has_readers.contains(&key) {
             drop(state);
@@ -251,7 +250,7 @@ impl FollowerSession {
         state.is_idle
     }
 
-    fn ready(&self, key: Key) {
+    fn ready(&self, key: TopicIdPartition) {
         self.state.lock().ready.push_back(key);
         self.changed.notify_one();
     }
@@ -278,7 +277,7 @@ impl FollowerSession {
     /// Puts back a ready partition that must wait for the replication quota.
     pub fn put_back(&self, waiting: Waiting, now: Instant) {
         let Waiting { partition, fetch, max_bytes, has_readers, .. } = waiting;
-        let key = key_of(&partition);
+        let key = partition.id();
         let mut state = self.state.lock();
         // The follower may have sent a new position meanwhile.
         if let Entry::Vacant(entry) = state.waiting.entry(key) {
@@ -299,12 +298,12 @@ impl FollowerSession {
     }
 
     /// Ends the wait for a partition, whatever its position is.
-    pub fn take(&self, key: &Key) -> Option<Waiting> {
+    pub fn take(&self, key: &TopicIdPartition) -> Option<Waiting> {
         self.state.lock().take(key)
     }
 
     /// Ends the wait for a partition, and its stream.
-    pub(in crate::replica) fn forget(&self, key: &Key) {
+    pub(in crate::replica) fn forget(&self, key: &TopicIdPartition) {
         let mut state = self.state.lock();
         state.take(key);
         state.streams.remove(key);
@@ -312,7 +311,7 @@ impl FollowerSession {
 
     /// Ends the wait of a fetch that gets its response. A newer fetch of the partition keeps waiting.
     pub fn end_wait(&self, sent: &Waiting) {
-        let key = key_of(&sent.partition);
+        let key = sent.partition.id();
         let mut state = self.state.lock();
         if state.waiting.get(&key).is_some_and(|(_, fetch, _)| *fetch == sent.fetch) {
             state.take(&key);
@@ -354,7 +353,7 @@ impl WaitingFollowers {
         self.waiting.lock().retain(|(session, from)| {
             let wakes = has_news(*from);
             if wakes && let Some(session) = session.upgrade() {
-                session.ready(key_of(partition));
+                session.ready(partition.id());
             }
             !wakes
         });
@@ -363,7 +362,7 @@ impl WaitingFollowers {
     /// Call it when the high watermark changes, or the offset below which all replicas have compacted.
     pub fn on_offsets_moved(&self, partition: &Partition) {
         for session in self.waiting.lock().iter().filter_map(|(session, _)| session.upgrade()) {
-            session.on_high_watermark(key_of(partition));
+            session.on_high_watermark(partition.id());
         }
     }
 }

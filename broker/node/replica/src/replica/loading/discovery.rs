@@ -13,41 +13,37 @@ use milena_integrity::Stale;
 use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use milena_metadata::log_report::Loss;
 use milena_metadata::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
-use milena_protocol::TopicPartition;
+use milena_protocol::{TopicIdPartition, TopicPartition};
 use milena_storage::log_dir::{PartitionDir, PartitionDirKind};
 use milena_storage::{Reason, ScheduledDeletion};
-use uuid::Uuid;
 
 use super::missing_logs::{Assigned, Evidence, Others, Verdict};
 use super::strays::knows_broker;
 use crate::events::{self, Event};
 use crate::replica::{Opening, Replicas, StartupLog};
 
-/// Topic id and index.
-pub(in crate::replica) type Key = (Uuid, i32);
-
 /// The directories of the partitions that the metadata knows.
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Found {
     /// The log dir of each log.
-    pub(in crate::replica) logs: BTreeMap<Key, usize>,
+    pub(in crate::replica) logs: BTreeMap<TopicIdPartition, usize>,
     /// Directories that were renamed to `-stray`.
-    pub(in crate::replica) strays: BTreeMap<Key, PartitionDir>,
+    pub(in crate::replica) strays: BTreeMap<TopicIdPartition, PartitionDir>,
     /// Copies in the log dirs that partitions were moving to.
-    pub(super) moving: BTreeMap<Key, (usize, PartitionDir)>,
+    pub(super) moving: BTreeMap<TopicIdPartition, (usize, PartitionDir)>,
     /// The old directories of partitions that moved to another log dir, where their log is not found.
-    left_over: BTreeMap<Key, PartitionDir>,
+    left_over: BTreeMap<TopicIdPartition, PartitionDir>,
 }
 
 /// Directories that can be judged only after all log dirs have been listed, each with its log dir.
 #[derive(Default)]
 struct Candidates {
-    current: BTreeMap<Key, Vec<(usize, PartitionDir)>>,
+    current: BTreeMap<TopicIdPartition, Vec<(usize, PartitionDir)>>,
     without_topic_id: Vec<(usize, PartitionDir)>,
     /// `-future` directories.
-    futures: Vec<(Key, usize, PartitionDir)>,
+    futures: Vec<(TopicIdPartition, usize, PartitionDir)>,
     /// `-delete` directories of partitions that this broker still has.
-    left_over: Vec<(Key, usize, PartitionDir)>,
+    left_over: Vec<(TopicIdPartition, usize, PartitionDir)>,
 }
 
 fn warn_of_unknown_directory(directory: &PartitionDir) {
@@ -81,7 +77,7 @@ impl Replicas {
         // Keep the old directory of a moved log if an election counts on this replica and the new directory is not
         // found.
         for (key, log_dir, directory) in candidates.left_over {
-            let registration = image.topics.partition_by_id(key.0, key.1);
+            let registration = image.topics.partition_by_id(key.topic_id, key.partition);
             let is_needed = registration.is_some_and(|registration| registration.counts_on(self.host.id));
             if is_needed && !found.logs.contains_key(&key) {
                 found.left_over.insert(key, directory);
@@ -122,21 +118,25 @@ impl Replicas {
                 self.delete_unless_unproven(log_dir, directory, deletion);
             }
             (PartitionDirKind::Current, _, Some(topic_id)) => {
-                candidates.current.entry((topic_id, index)).or_default().push((log_dir, directory));
+                candidates
+                    .current
+                    .entry(TopicIdPartition::new(topic_id, index))
+                    .or_default()
+                    .push((log_dir, directory));
             }
             (PartitionDirKind::Current, _, None) => candidates.without_topic_id.push((log_dir, directory)),
             // A log that a rebuild or a reassignment has quarantined must not come back.
             (PartitionDirKind::Stray, _, Some(topic_id)) if !self.directories.was_replaced(log_dir, &directory) => {
-                found.strays.insert((topic_id, index), directory);
+                found.strays.insert(TopicIdPartition::new(topic_id, index), directory);
             }
             (PartitionDirKind::Deleted, _, Some(topic_id)) if !self.directories.is_unfinished(log_dir, &directory) => {
-                candidates.left_over.push(((topic_id, index), log_dir, directory));
+                candidates.left_over.push((TopicIdPartition::new(topic_id, index), log_dir, directory));
             }
             (PartitionDirKind::Deleted, ..) => {
                 self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path], Reason::Decided));
             }
             (PartitionDirKind::Future, _, Some(topic_id)) if is_ours => {
-                candidates.futures.push(((topic_id, index), log_dir, directory));
+                candidates.futures.push((TopicIdPartition::new(topic_id, index), log_dir, directory));
             }
             (PartitionDirKind::Future, _, None) if self.directories.is_unfinished(log_dir, &directory) => {
                 self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path], Reason::SpareCopy));
@@ -155,13 +155,13 @@ impl Replicas {
             [UNASSIGNED_DIRECTORY, LOST_DIRECTORY, self.directories.get(log_dir).id].contains(&assigned)
         });
 
-        match ours.map(|(topic, _)| (topic.id, *partition)) {
+        match ours.map(|(topic, _)| TopicIdPartition::new(topic.id, *partition)) {
             Some(key) if belongs_here && !found.logs.contains_key(&key) => {
                 tracing::warn!(
                     target: "kafka.log.LogManager",
                     "{} has no readable partition.metadata file. Based on the directory name, the broker assumes \
                      topic id {}",
-                    directory.path.display(), milena_protocol::kafka_uuid::encode(key.0)
+                    directory.path.display(), milena_protocol::kafka_uuid::encode(key.topic_id)
                 );
                 found.logs.insert(key, log_dir);
             }
@@ -189,7 +189,7 @@ impl Replicas {
                 if !registration.replicas.contains(&self.host.id) {
                     continue;
                 }
-                let key = (topic.id, *index);
+                let key = TopicIdPartition::new(topic.id, *index);
                 let stray = found.strays.get(&key);
                 let (log_dir, opening) = match found.logs.get(&key) {
                     Some(log_dir) => {
@@ -236,8 +236,8 @@ impl Replicas {
         found: &Found,
     ) -> Option<usize> {
         let directories = &self.directories;
-        let stray = found.strays.get(&(topic.id, index));
-        let left_over = found.left_over.get(&(topic.id, index));
+        let stray = found.strays.get(&TopicIdPartition::new(topic.id, index));
+        let left_over = found.left_over.get(&TopicIdPartition::new(topic.id, index));
         let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
 
         let assigned = match registration.directory(self.host.id) {
@@ -291,9 +291,9 @@ impl Replicas {
         match verdict {
             Verdict::Copied(loss) | Verdict::Waits(loss) => {
                 let stale = if loss == Loss::LogDir { Stale::LostLogDir } else { Stale::LostLog };
-                self.host.set_stale((topic.id, index), Some(stale));
+                self.host.set_stale(TopicIdPartition::new(topic.id, index), Some(stale));
             }
-            Verdict::Renamed => self.host.set_stale((topic.id, index), Some(Stale::Renamed)),
+            Verdict::Renamed => self.host.set_stale(TopicIdPartition::new(topic.id, index), Some(Stale::Renamed)),
             Verdict::New | Verdict::Lost | Verdict::Offline => {}
         }
 

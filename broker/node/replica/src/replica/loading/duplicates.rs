@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 
 use milena_integrity::Stale;
 use milena_metadata::image::{MetadataImage, PartitionRegistration};
+use milena_protocol::TopicIdPartition;
 use milena_protocol::kafka_uuid;
 use milena_storage::log_dir::PartitionDir;
 use milena_storage::{Reason, ScheduledDeletion};
 
-use super::discovery::{Found, Key};
+use super::discovery::Found;
 use crate::replica::Replicas;
 
 impl Replicas {
@@ -19,7 +20,7 @@ impl Replicas {
     pub(super) fn choose_log(
         &self,
         image: &MetadataImage,
-        key: Key,
+        key: TopicIdPartition,
         copies: Vec<(usize, PartitionDir)>,
         found: &mut Found,
     ) {
@@ -44,7 +45,7 @@ impl Replicas {
     pub(super) fn resolve_interrupted_move(
         &self,
         image: &MetadataImage,
-        key: Key,
+        key: TopicIdPartition,
         (log_dir, copy): (usize, PartitionDir),
         found: &mut Found,
     ) {
@@ -105,7 +106,7 @@ impl Replicas {
     pub(super) fn mark_returned_logs_stale(&self, image: &MetadataImage, found: &Found, known: &BTreeSet<usize>) {
         let shared =
             || found.logs.iter().filter(|(key, _)| registration(image, **key).is_some_and(|it| it.replicas.len() > 1));
-        let is_of_another_disk = |key: Key| {
+        let is_of_another_disk = |key: TopicIdPartition| {
             let assigned = registration(image, key).and_then(|it| it.directory(self.host.id));
             assigned.is_some_and(kafka_uuid::is_usable) && self.assigned_log_dir(image, key).is_none()
         };
@@ -137,11 +138,14 @@ impl Replicas {
     }
 
     /// The online log dir to which the metadata assigns this broker's replica.
-    fn assigned_log_dir(&self, image: &MetadataImage, key: Key) -> Option<usize> {
+    fn assigned_log_dir(&self, image: &MetadataImage, key: TopicIdPartition) -> Option<usize> {
         self.directories.online_with_id(registration(image, key)?.directory(self.host.id)?)
     }
 }
 
-fn registration(image: &MetadataImage, (topic_id, index): Key) -> Option<&PartitionRegistration> {
+fn registration(
+    image: &MetadataImage,
+    TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+) -> Option<&PartitionRegistration> {
     image.topics.partition_by_id(topic_id, index).map(|it| &**it)
 }

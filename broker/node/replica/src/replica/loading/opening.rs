@@ -7,7 +7,7 @@ use std::sync::Arc;
 use imbl::HashMap;
 use milena_integrity::{Integrity, Stale};
 use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
-use milena_protocol::{Offset, Timestamp, TopicPartition};
+use milena_protocol::{Offset, Timestamp, TopicIdPartition, TopicPartition};
 use milena_storage::log_dir::LoadLog;
 use milena_storage::{Log, LogConfig, StorageError};
 use parking_lot::Mutex;
@@ -105,10 +105,10 @@ impl Replicas {
             Err(error) => {
                 if self.on_failure(topic, index, &error) {
                     let existing_log_dir = (opening == Opening::Existing).then_some(log_dir);
-                    self.pending_logs.lock().insert((topic.id, index), existing_log_dir);
+                    self.pending_logs.lock().insert(TopicIdPartition::new(topic.id, index), existing_log_dir);
                 } else if let (StorageError::Corrupt(corruption), Opening::Existing) = (&error, opening) {
-                    self.pending_logs.lock().remove(&(topic.id, index));
-                    self.host.on_corrupt_open((topic.id, index), log_dir, corruption);
+                    self.pending_logs.lock().remove(&TopicIdPartition::new(topic.id, index));
+                    self.host.on_corrupt_open(TopicIdPartition::new(topic.id, index), log_dir, corruption);
                 }
                 None
             }
@@ -119,12 +119,12 @@ impl Replicas {
     pub(in crate::replica) fn on_failure(&self, topic: &TopicImage, index: i32, error: &StorageError) -> bool {
         let name = &topic.name;
         if let StorageError::Disk(error) = error {
-            self.open_errors.lock().insert((topic.id, index), error.to_string());
+            self.open_errors.lock().insert(TopicIdPartition::new(topic.id, index), error.to_string());
         }
         match error {
             StorageError::Disk(error) if error.is_full() => {
                 // The log is retried every second, so report only the first failure.
-                if !self.pending_logs.lock().contains_key(&(topic.id, index)) {
+                if !self.pending_logs.lock().contains_key(&TopicIdPartition::new(topic.id, index)) {
                     tracing::error!(
                         target: "kafka.log.LogManager",
                         "{name}-{index} is offline until disk space is freed: {error}"
@@ -143,7 +143,7 @@ impl Replicas {
     pub fn unopened(&self) -> Vec<(TopicPartition, String)> {
         let image = self.image();
         let mut unopened = Vec::new();
-        self.open_errors.lock().retain(|&(topic_id, index), error| {
+        self.open_errors.lock().retain(|&TopicIdPartition { topic_id, partition: index }, error| {
             let is_open = self.of_topic(topic_id).is_some_and(|partitions| partitions.contains_key(&index));
             let Some(topic) = image.topics.by_id(topic_id) else { return false };
             let is_missing =
@@ -182,7 +182,7 @@ impl Replicas {
         config: &Arc<LogConfig>,
         now: Timestamp,
     ) -> Result<Arc<Partition>, StorageError> {
-        let place = (topic.id, index);
+        let partition_id = TopicIdPartition::new(topic.id, index);
         let topic_partition = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
         let load = self.to_load(image, topic, index, config, now);
 
@@ -202,8 +202,8 @@ impl Replicas {
                 // Kafka's controller does not compare logs. It would elect this replica, and the others would truncate
                 // their logs.
                 let is_shorter = end < stored || (image.is_joined() && opened.has_lost_batches);
-                if is_shorter && !self.host.integrity.of(place, Integrity::has_outdated_high_watermark) {
-                    self.host.set_stale(place, Some(Stale::LostLog));
+                if is_shorter && !self.host.integrity.of(partition_id, Integrity::has_outdated_high_watermark) {
+                    self.host.set_stale(partition_id, Some(Stale::LostLog));
                 }
                 opened
             }
@@ -212,11 +212,11 @@ impl Replicas {
 
         if opening == Opening::New {
             // The other findings belong to an earlier log of this replica.
-            let stale = self.host.integrity.of(place, |it| it.stale);
-            self.host.forget_findings(place);
-            self.host.set_stale(place, stale);
+            let stale = self.host.integrity.of(partition_id, |it| it.stale);
+            self.host.forget_findings(partition_id);
+            self.host.set_stale(partition_id, stale);
         } else if let Some(registration) = topic.partitions.get(&index) {
-            self.record_findings(place, &mut opened.log, registration, image)?;
+            self.record_findings(partition_id, &mut opened.log, registration, image)?;
         }
 
         let replication = self.replication(image, &topic.name, config);
@@ -226,15 +226,15 @@ impl Replicas {
     /// Records the defects that recovery has found in a log, and schedules a new check of its known corruption.
     fn record_findings(
         &self,
-        place: super::discovery::Key,
+        partition_id: TopicIdPartition,
         log: &mut Log,
         registration: &PartitionRegistration,
         image: &MetadataImage,
     ) -> Result<(), StorageError> {
         let reader = log.reader();
-        let known = self.host.integrity.get(place);
+        let known = self.host.integrity.get(partition_id);
         if log.was_corrupt() && known.integrity.stale.is_none() && self.must_catch_up(registration) {
-            self.host.set_stale(place, Some(Stale::Unconfirmed));
+            self.host.set_stale(partition_id, Some(Stale::Unconfirmed));
         }
         if reader.is_compacted() {
             known.integrity.corrupt.keys().try_for_each(|base_offset| log.note_vanished(*base_offset))?;
@@ -277,7 +277,7 @@ impl Replicas {
             found.extend(shortened_segments.into_iter().map(shortened));
         }
         if known.has_work() || !found.is_empty() {
-            self.host.change_findings(place, |findings| {
+            self.host.change_findings(partition_id, |findings| {
                 findings.is_offline = false;
                 findings.refused_in = None;
                 if image.is_joined() && !can_be_repaired {

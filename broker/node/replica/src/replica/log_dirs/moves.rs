@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_protocol::{Timestamp, TopicPartition};
+use milena_protocol::{Timestamp, TopicIdPartition, TopicPartition};
 use milena_storage::log_dir::PartitionDir;
 use milena_storage::{FutureLog, FutureReplica, MoveError, Moved, Reason, ScheduledDeletion};
 use parking_lot::Mutex;
@@ -25,8 +25,6 @@ const DIR_NAME_BYTES_MAX: usize = 255;
 const FUTURE_SUFFIX_BYTES: usize = 40;
 /// How long a request waits for earlier ones, whose disk may hang.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-
-type Key = (Uuid, i32);
 
 /// Why a partition does not move.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +49,7 @@ pub enum AlterLogDirError {
 /// Every move of this broker.
 #[derive(Debug, Default)]
 pub struct Moves {
-    all: Mutex<BTreeMap<Key, Arc<Move>>>,
+    all: Mutex<BTreeMap<TopicIdPartition, Arc<Move>>>,
     /// Serializes the requests that start or cancel moves.
     altering: tokio::sync::Mutex<()>,
     begun: Notify,
@@ -105,16 +103,12 @@ impl Moves {
     }
 
     fn forget(&self, ended: &Arc<Move>) {
-        let key = key(&ended.partition);
+        let key = ended.partition.id();
         let mut all = self.all.lock();
         if all.get(&key).is_some_and(|known| Arc::ptr_eq(known, ended)) {
             all.remove(&key);
         }
     }
-}
-
-fn key(partition: &Partition) -> Key {
-    (partition.topic_id, partition.topic_partition.partition)
 }
 
 impl Move {
@@ -166,7 +160,7 @@ impl Replicas {
             }
             partition => partition?,
         };
-        let current_move = self.moves.all.lock().get(&key(&partition)).cloned();
+        let current_move = self.moves.all.lock().get(&partition.id()).cloned();
         if let Some(current_move) = current_move {
             if current_move.target == target {
                 return Ok(());
@@ -194,7 +188,7 @@ impl Replicas {
             "Moving {} from {} to {}", partition.topic_partition,
             self.directories.path(partition.log_dir()).display(), self.directories.path(target).display()
         );
-        let (key, replica) = (key(&partition), future.replica());
+        let (key, replica) = (partition.id(), future.replica());
         let state = Mutex::new(State::Waiting(Box::new(future)));
         self.moves.all.lock().insert(key, Arc::new(Move { partition, target, replica, state }));
         self.moves.begun.notify_one();
@@ -281,8 +275,8 @@ impl Replicas {
     }
 
     /// Resumes the moves that the last shutdown interrupted.
-    pub(in crate::replica) fn resume_moves(&self, interrupted: BTreeMap<Key, (usize, PartitionDir)>) {
-        for ((topic_id, index), (target, copy)) in interrupted {
+    pub(in crate::replica) fn resume_moves(&self, interrupted: BTreeMap<TopicIdPartition, (usize, PartitionDir)>) {
+        for (TopicIdPartition { topic_id, partition: index }, (target, copy)) in interrupted {
             // While its log cannot be opened, the copy may be all that is left of it.
             if let (Ok(partition), Some(unique)) = (self.get(topic_id, index), copy.unique) {
                 _ = self.begin_move(partition, target, unique);

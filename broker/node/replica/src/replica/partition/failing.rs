@@ -38,14 +38,14 @@ impl Partition {
     /// Takes the partition offline because its log is corrupt. The log is neither read nor written until it is
     /// repaired.
     pub fn on_corruption(&self, corruption: &CorruptFile) -> PartitionError {
-        self.host.on_corrupt_read(self.place(), corruption, self.fail_alone(corruption));
+        self.host.on_corrupt_read(self.id(), corruption, self.fail_alone(corruption));
         AccessError::Offline.into()
     }
 
     /// Takes the partition offline after a bug in its log, replication, tier or coordinator. No record is added or
     /// removed after that.
     pub fn on_broken_invariant(&self, broken: &BrokenInvariant) -> PartitionError {
-        self.host.change_findings(self.place(), |findings| findings.is_offline = false);
+        self.host.change_findings(self.id(), |findings| findings.is_offline = false);
         self.fail_alone(broken);
         AccessError::Offline.into()
     }

@@ -71,7 +71,7 @@ impl Partition {
         // replica.
         let stays_out =
             |it: &Integrity| !it.may_replicate() || (it.needs_repair() && self.host.newest_image().is_joined());
-        if waits || self.progress().hangs() || self.host.integrity.of(self.place(), stays_out) {
+        if waits || self.progress().hangs() || self.host.integrity.of(self.id(), stays_out) {
             return None;
         }
         self.host.with_context(|context| self.core.lock().next_fetch(context))
@@ -133,7 +133,7 @@ impl Partition {
             return Err(AccessError::Offline.into());
         }
 
-        let is_stale = self.host.integrity.of(self.place(), |it| it.stale.is_some());
+        let is_stale = self.host.integrity.of(self.id(), |it| it.stale.is_some());
         let mut decision = None;
         self.decide(&mut log, |core, context| {
             let epoch_end = |epoch| self.reader.end_offset_for_epoch(epoch);

@@ -326,7 +326,7 @@ impl Partition {
         }
         if is_gone && !self.is_retired() {
             // The usual cause is retention, so the segment is only suspected.
-            self.host.change_findings(self.place(), |findings| findings.suspects.extend(segment_of(&error.path)));
+            self.host.change_findings(self.id(), |findings| findings.suspects.extend(segment_of(&error.path)));
         }
         PartitionError::Storage(StorageError::Disk(error))
     }

@@ -27,7 +27,7 @@ impl Partition {
     pub(super) fn note_lost_head(&self) {
         let lost_head = self.reader.lost_from().map_or(0..0, |from| from..self.reader.log_start_offset());
         self.repair_state.has_lost_head.store(!lost_head.is_empty(), Ordering::Relaxed);
-        self.host.change_findings(self.place(), |it| it.integrity.lost_head = lost_head);
+        self.host.change_findings(self.id(), |it| it.integrity.lost_head = lost_head);
     }
 
     /// Begins or ends a divergence, as new metadata requires.
@@ -37,7 +37,7 @@ impl Partition {
         match judgement {
             Judgement::Diverged => self.diverge(),
             Judgement::Undecided if !self.may_replicate() => {
-                self.host.change_findings(self.place(), |it| it.integrity.difference = None);
+                self.host.change_findings(self.id(), |it| it.integrity.difference = None);
                 self.host.following.mark_due(self);
             }
             Judgement::Undecided | Judgement::Unchanged => {}
@@ -60,7 +60,7 @@ impl Partition {
 
     /// Stops fetching until the log is rebuilt, or the partition has another leader.
     pub(super) fn diverge(&self) {
-        self.host.change_findings(self.place(), |it| it.integrity.difference = Some(Difference::Diverged));
+        self.host.change_findings(self.id(), |it| it.integrity.difference = Some(Difference::Diverged));
     }
 
     /// Whether a log that has diverged at `offset`, and cannot be rebuilt, must be fetched again. Otherwise it is truncated.
@@ -74,7 +74,7 @@ impl Partition {
             return Ok(false);
         }
 
-        self.host.set_stale(self.place(), Some(Stale::CopiedAgain));
+        self.host.set_stale(self.id(), Some(Stale::CopiedAgain));
         if registration.directory(self.host.id) == Some(LOST_DIRECTORY) {
             Ok(true)
         } else {
@@ -119,7 +119,7 @@ impl Partition {
     }
 
     pub(super) fn may_replicate(&self) -> bool {
-        self.host.integrity.of(self.place(), Integrity::may_replicate)
+        self.host.integrity.of(self.id(), Integrity::may_replicate)
     }
 
     pub(crate) fn pause_fetches(&self) -> Paused<'_> {

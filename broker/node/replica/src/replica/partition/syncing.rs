@@ -116,7 +116,7 @@ impl Partition {
         // Normal replication truncates only uncommitted records. Committed records are truncated after an unclean election or a disk
         // failure, and are quarantined.
         let is_uncommitted = offset >= self.high_watermark()
-            && !self.host.integrity.of(self.place(), Integrity::has_outdated_high_watermark)
+            && !self.host.integrity.of(self.id(), Integrity::has_outdated_high_watermark)
             && !self.has_missed_election(log);
         if offset >= end || is_empty_mirror || is_uncommitted {
             return self.cut(log, offset, write_checkpoints, |log| {

@@ -20,13 +20,9 @@ use milena_storage::{Log, LogReader, MirrorPhase, Reason, StorageError, Timestam
 
 use super::reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
 use super::{AccessError, Partition, PartitionError, Published};
-use crate::store_access::{Place, Remote, TierError, Wake};
+use crate::store_access::{Remote, TierError, Wake};
 
 impl Partition {
-    pub(crate) fn place(&self) -> Place {
-        (self.topic_id, self.topic_partition.partition)
-    }
-
     /// Its tier, if it is tiered.
     pub fn tier(&self) -> Option<Tier> {
         self.host.has_tiers().then(|| self.tier_in(&self.host.newest_image())).filter(Tier::is_on)
@@ -98,7 +94,7 @@ impl Partition {
         // All records in the tier are committed and in no open transaction, so no bound applies.
         match self
             .remote()?
-            .plan((self.place(), &tier, local_start), offset, max_bytes, spec.min_one_batch, || self.wake())
+            .plan((self.id(), &tier, local_start), offset, max_bytes, spec.min_one_batch, || self.wake())
         {
             Ok(Some(planned)) => {
                 let (check, cuts) = (Check::Tier(planned.chunk), self.reader.cuts());
@@ -148,7 +144,7 @@ impl Partition {
             |tier: &Tier| tier.start < local_start && tier.manifest.is_some_and(|it| it.max_timestamp >= to_beat);
         let Some(tier) = self.tier().filter(may_have_it) else { return Ok(local) };
 
-        match Box::pin(self.remote()?.max_timestamp(self.place(), &tier)).await? {
+        match Box::pin(self.remote()?.max_timestamp(self.id(), &tier)).await? {
             timestamp if timestamp >= to_beat => Ok(self.search_tier(timestamp, local_start).await?.or(local)),
             _ => Ok(local),
         }
@@ -161,7 +157,7 @@ impl Partition {
     ) -> Result<Option<TimestampOffset>, PartitionError> {
         match self.tier() {
             Some(tier) if tier.end() < local_start => Err(AccessError::OffsetNotAvailable.into()),
-            Some(tier) => Ok(Box::pin(self.remote()?.search((self.place(), &tier, local_start), timestamp)).await?),
+            Some(tier) => Ok(Box::pin(self.remote()?.search((self.id(), &tier, local_start), timestamp)).await?),
             None => Ok(None),
         }
     }
@@ -175,7 +171,7 @@ impl Partition {
         let (Some(tier), Ok(remote)) = (self.tier(), self.remote()) else { return Ok(()) };
         let is_full = self.directory().health.is_full();
         let is_behind = log.log_end_offset() < tier.end() && is_full;
-        if !(self.leader_epoch().is_some() || is_behind) || remote.lacks(self.place(), &tier) {
+        if !(self.leader_epoch().is_some() || is_behind) || remote.lacks(self.id(), &tier) {
             return Ok(());
         }
 
@@ -237,7 +233,7 @@ impl Partition {
         let remote = self.remote()?;
         let is_empty = self.reader.log_start_offset() == self.reader.log_end_offset();
         let offset = if is_empty && remote.begins_at_the_end() { tier.end() } else { offset };
-        match remote.cached_producers(self.place(), &tier, offset, || self.wake()) {
+        match remote.cached_producers(self.id(), &tier, offset, || self.wake()) {
             Err(TierError::NotYet) => Err(AccessError::OffsetNotAvailable.into()),
             outcome => Ok(Some(outcome?)),
         }
@@ -286,7 +282,7 @@ impl Partition {
         let tier = self.tier_in(&self.host.image());
         let has_records = milena_tier::needs_restart(&tier, tier.end());
         let producers =
-            if has_records { Some(self.remote()?.producers(self.place(), &tier, tier.end()).await?.1) } else { None };
+            if has_records { Some(self.remote()?.producers(self.id(), &tier, tier.end()).await?.1) } else { None };
 
         self.with_log(|log| {
             let image = self.host.image();

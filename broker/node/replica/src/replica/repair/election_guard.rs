@@ -9,13 +9,12 @@ use std::sync::Arc;
 
 use milena_integrity::{Integrity, Stale};
 use milena_metadata::{LOST_DIRECTORY, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
-use milena_protocol::{Offset, TopicPartition};
+use milena_protocol::{Offset, TopicIdPartition, TopicPartition};
 use milena_storage::Log;
 
 use crate::replica::Replicas;
 use crate::replica::loading::missing_logs::Others;
 use crate::replica::partition::Partition;
-use crate::store_access::Place;
 
 /// The dynamic broker config with which the operator accepts the losses. Its value is the broker's epoch, so a restart ends the consent.
 const ACCEPT_LOSSES: &str = "adoption.accept.losses";
@@ -66,7 +65,9 @@ impl Replicas {
     pub(in crate::replica) fn withholds(&self, image: &MetadataImage, topic: &TopicImage, index: i32) -> bool {
         let lacks_records = |partition: &Arc<PartitionRegistration>| {
             let is_accepted = self.accepts_losses(image);
-            self.host.integrity.of((topic.id, index), |it| must_not_lead(it, partition, self.host.id, is_accepted))
+            self.host.integrity.of(TopicIdPartition::new(topic.id, index), |it| {
+                must_not_lead(it, partition, self.host.id, is_accepted)
+            })
         };
         image.is_joined() && (image.is_tiered(&topic.name) || topic.partitions.get(&index).is_some_and(lacks_records))
     }
@@ -88,8 +89,8 @@ impl Replicas {
                 && image.topics.partition_by_id(topic_id, index).is_some_and(|it| !it.has_leader())
         };
         let found = self.doubted_replicas().into_iter();
-        let accepted = found.filter(|&(topic_id, index)| is_new || has_lost_leader(topic_id, index));
-        accepted.filter_map(|(topic_id, index)| Some((image.topics.by_id(topic_id)?, vec![index]))).collect()
+        let accepted = found.filter(|id| is_new || has_lost_leader(id.topic_id, id.partition));
+        accepted.filter_map(|id| Some((image.topics.by_id(id.topic_id)?, vec![id.partition]))).collect()
     }
 
     /// Gives up the holes of those `accepted` replicas whose partitions have no leader. Corrupt bytes need `milena repair` first.
@@ -108,7 +109,7 @@ impl Replicas {
                 let give_up = |log: &mut Log| log.give_up_below(Offset::MAX).and_then(|()| log.give_up_vanished());
                 // After a failure of the disk, the replica stays withheld.
                 if partition.with_log(give_up).await.is_ok() {
-                    host.change_findings(partition.place(), |it| it.integrity.corrupt.clear());
+                    host.change_findings(partition.id(), |it| it.integrity.corrupt.clear());
                 }
             }
         };
@@ -118,11 +119,12 @@ impl Replicas {
     /// The replicas that have a known defect, and that the metadata shows as offline.
     pub(crate) fn withheld(&self) -> Vec<Withheld> {
         let image = self.image();
-        let describe = |place @ (topic_id, index): Place| {
+        let describe = |partition_id: TopicIdPartition| {
+            let TopicIdPartition { topic_id, partition: index } = partition_id;
             let topic = image.topics.by_id(topic_id)?;
             let partition = topic.partitions.get(&index)?;
             let is_online = image.brokers.get(self.host.id)?.has_online_directory(partition.directory(self.host.id)?);
-            let findings = self.host.integrity.get(place);
+            let findings = self.host.integrity.get(partition_id);
             (!is_online).then(|| Withheld {
                 name: TopicPartition::new(Arc::clone(&topic.name), index),
                 has_leader: partition.has_leader(),
@@ -134,11 +136,11 @@ impl Replicas {
         self.doubted_replicas().into_iter().filter_map(describe).collect()
     }
 
-    fn doubted_replicas(&self) -> Vec<Place> {
+    fn doubted_replicas(&self) -> Vec<TopicIdPartition> {
         let findings = self.host.integrity.all().into_iter();
         findings
             .filter(|(_, it)| it.integrity.stale.is_some() || it.integrity.needs_repair())
-            .map(|(place, _)| place)
+            .map(|(partition_id, _)| partition_id)
             .collect()
     }
 }

@@ -9,20 +9,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use milena_integrity::{Integrity, Stale};
 use milena_metrics::Meter;
 use milena_metrics::verification::Repair;
-use milena_protocol::Offset;
+use milena_protocol::{Offset, TopicIdPartition};
 use milena_storage::error::{CorruptFile, segment_of};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::replica::host::Host;
-use crate::store_access::Place;
 
 const REPAIRS_MAX: usize = 100;
 
 /// The findings of the replicas that have a known defect. Usually there is none.
 #[derive(Debug, Default)]
 pub(crate) struct IntegrityTable {
-    replicas: RwLock<BTreeMap<Place, Findings>>,
+    replicas: RwLock<BTreeMap<TopicIdPartition, Findings>>,
     /// Lets a fetch skip the lock while the table is empty.
     has_any: AtomicBool,
     /// The text of each file, by its log dir and name, as it was last read or written.
@@ -64,19 +63,19 @@ impl Findings {
 
 impl IntegrityTable {
     /// Calls `look` with the integrity of a replica.
-    pub(crate) fn of<T>(&self, place: Place, look: impl FnOnce(&Integrity) -> T) -> T {
+    pub(crate) fn of<T>(&self, partition_id: TopicIdPartition, look: impl FnOnce(&Integrity) -> T) -> T {
         let replicas = self.has_any.load(Ordering::Acquire).then(|| self.replicas.read());
-        match replicas.as_ref().and_then(|it| it.get(&place)) {
+        match replicas.as_ref().and_then(|it| it.get(&partition_id)) {
             Some(findings) => look(&findings.integrity),
             None => look(&Integrity::default()),
         }
     }
 
-    pub(crate) fn get(&self, place: Place) -> Findings {
-        self.replicas.read().get(&place).cloned().unwrap_or_default()
+    pub(crate) fn get(&self, partition_id: TopicIdPartition) -> Findings {
+        self.replicas.read().get(&partition_id).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn all(&self) -> BTreeMap<Place, Findings> {
+    pub(crate) fn all(&self) -> BTreeMap<TopicIdPartition, Findings> {
         self.replicas.read().clone()
     }
 
@@ -92,10 +91,14 @@ impl IntegrityTable {
 
 impl Host {
     /// Changes the findings of a replica, and wakes the tasks that store, report and repair them.
-    pub(crate) fn change_findings<T>(&self, place: Place, change: impl FnOnce(&mut Findings) -> T) -> T {
+    pub(crate) fn change_findings<T>(
+        &self,
+        partition_id: TopicIdPartition,
+        change: impl FnOnce(&mut Findings) -> T,
+    ) -> T {
         let table = &self.integrity;
         let mut replicas = table.replicas.write();
-        let before = replicas.remove(&place).unwrap_or_default();
+        let before = replicas.remove(&partition_id).unwrap_or_default();
         let mut findings = before.clone();
         let result = change(&mut findings);
 
@@ -103,7 +106,7 @@ impl Host {
         table.has_any.store(true, Ordering::Release);
         if findings.integrity != before.integrity {
             table.is_unsaved.notify_one();
-            self.unreported.add([place.0]);
+            self.unreported.add([partition_id.topic_id]);
         }
         if !findings.has_work() {
             findings.obstacle = None;
@@ -111,37 +114,47 @@ impl Host {
             table.has_work.notify_one();
         }
         if findings != Findings::default() {
-            replicas.insert(place, findings);
+            replicas.insert(partition_id, findings);
         }
         table.has_any.store(!replicas.is_empty(), Ordering::Release);
         result
     }
 
-    pub(in crate::replica) fn set_stale(&self, place: Place, stale: Option<Stale>) {
-        if self.integrity.of(place, |it| it.stale != stale) {
-            self.change_findings(place, |it| it.integrity.stale = stale);
+    pub(in crate::replica) fn set_stale(&self, partition_id: TopicIdPartition, stale: Option<Stale>) {
+        if self.integrity.of(partition_id, |it| it.stale != stale) {
+            self.change_findings(partition_id, |it| it.integrity.stale = stale);
         }
     }
 
     /// Removes the findings of a replica that has left this broker.
-    pub(crate) fn forget_findings(&self, place: Place) {
+    pub(crate) fn forget_findings(&self, partition_id: TopicIdPartition) {
         if self.integrity.has_any.load(Ordering::Acquire) {
-            self.change_findings(place, |it| *it = Findings::default());
+            self.change_findings(partition_id, |it| *it = Findings::default());
         }
     }
 
     /// Records corruption that a read has found. `goes_offline` is false if the replica was offline already.
-    pub(in crate::replica) fn on_corrupt_read(&self, place: Place, corrupt: &CorruptFile, goes_offline: bool) {
+    pub(in crate::replica) fn on_corrupt_read(
+        &self,
+        partition_id: TopicIdPartition,
+        corrupt: &CorruptFile,
+        goes_offline: bool,
+    ) {
         let Some(base_offset) = segment_of(&corrupt.path) else { return };
-        self.change_findings(place, |findings| {
+        self.change_findings(partition_id, |findings| {
             findings.add_corrupt(base_offset, corrupt.to_string());
             findings.is_offline |= goes_offline;
         });
     }
 
     /// Records that a log in this log dir is too corrupt to be opened.
-    pub(in crate::replica) fn on_corrupt_open(&self, place: Place, log_dir: usize, corrupt: &CorruptFile) {
-        self.change_findings(place, |findings| {
+    pub(in crate::replica) fn on_corrupt_open(
+        &self,
+        partition_id: TopicIdPartition,
+        log_dir: usize,
+        corrupt: &CorruptFile,
+    ) {
+        self.change_findings(partition_id, |findings| {
             let base_offset = segment_of(&corrupt.path).unwrap_or(0);
             findings.add_corrupt(base_offset, corrupt.to_string());
             findings.suspects = [base_offset].into();

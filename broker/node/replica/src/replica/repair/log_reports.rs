@@ -8,7 +8,7 @@ use milena_metadata::integrity::IntegrityReport;
 use milena_metadata::log_report::{LogReport, LogTail, Loss, Trust};
 use milena_metadata::{MetadataImage, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY};
 use milena_partition_core::log_tail;
-use milena_protocol::TopicPartition;
+use milena_protocol::{TopicIdPartition, TopicPartition};
 use uuid::Uuid;
 
 use crate::replica::loading::missing_logs::Others;
@@ -22,7 +22,7 @@ impl Replicas {
     pub fn doubt_all_logs(&self) -> bool {
         for partition in self.all() {
             if self.registration(&partition).is_some_and(|registration| registration.replicas.len() > 1) {
-                self.host.set_stale(partition.place(), Some(Stale::OlderMetadata));
+                self.host.set_stale(partition.id(), Some(Stale::OlderMetadata));
             }
         }
         self.store_integrity()
@@ -39,8 +39,8 @@ impl Replicas {
     ) -> bool {
         let id = self.host.id;
         // `retry_when_space_is_free` creates the logs that wait for disk space.
-        if !self.host.integrity.of((topic.id, index), Integrity::has_no_log)
-            || self.pending_logs.lock().contains_key(&(topic.id, index))
+        if !self.host.integrity.of(TopicIdPartition::new(topic.id, index), Integrity::has_no_log)
+            || self.pending_logs.lock().contains_key(&TopicIdPartition::new(topic.id, index))
         {
             return false;
         }
@@ -65,7 +65,7 @@ impl Replicas {
     pub fn partitions_that_miss_a_log_dir(&self) -> Vec<TopicPartition> {
         let (image, findings) = (self.image(), self.host.integrity.all());
         let missing = findings.into_iter().filter(|(_, it)| it.integrity.loss() == Some(Loss::LogDir));
-        let waiting = missing.filter_map(|((topic_id, index), _)| {
+        let waiting = missing.filter_map(|(TopicIdPartition { topic_id, partition: index }, _)| {
             let topic = image.topics.by_id(topic_id)?;
             let has_leader = topic.partitions.get(&index)?.has_leader();
             (!has_leader).then(|| TopicPartition { topic: Arc::clone(&topic.name), partition: index })
@@ -85,7 +85,8 @@ impl Replicas {
     }
 
     fn log_report(&self, topic_id: Uuid, index: i32, registration: &PartitionRegistration) -> Option<LogReport> {
-        let (id, loss) = (self.host.id, self.host.integrity.of((topic_id, index), Integrity::loss));
+        let (id, loss) =
+            (self.host.id, self.host.integrity.of(TopicIdPartition::new(topic_id, index), Integrity::loss));
         let is_wanted = if registration.has_leader() {
             registration.counts_on(id) && !registration.isr.contains(&id) && loss.is_some()
         } else {
@@ -113,7 +114,7 @@ impl Replicas {
     }
 
     fn trust(&self, partition: &Partition, registration: &PartitionRegistration) -> Trust {
-        let trust = self.host.integrity.of(partition.place(), |it| it.trust(partition.is_marked_synced()));
+        let trust = self.host.integrity.of(partition.id(), |it| it.trust(partition.is_marked_synced()));
         if registration.is_newcomer(self.host.id) { Trust::Doubtful } else { trust }
     }
 
@@ -122,12 +123,14 @@ impl Replicas {
         let (image, id, mut reports) = (self.image(), self.host.id, Vec::new());
         for topic in scope.topics(&image).into_iter().filter(|_| image.features.records_integrity()) {
             for (index, registration) in topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&id)) {
-                let (place, known) = ((topic.id, *index), &registration.integrity);
-                let (is_complete, lost) = self.host.integrity.of(place, |it| (it.is_complete(), it.given_up.clone()));
+                let topic_id_partition = TopicIdPartition::new(topic.id, *index);
+                let known = &registration.integrity;
+                let (is_complete, lost) =
+                    self.host.integrity.of(topic_id_partition, |it| (it.is_complete(), it.given_up.clone()));
                 if known.incomplete.contains(&id) == is_complete || !known.has_recorded(&lost) {
                     reports.push(IntegrityReport { topic_id: topic.id, partition_id: *index, is_complete, lost });
                 } else if !lost.is_empty() {
-                    self.host.change_findings(place, |it| it.integrity.given_up = 0..0);
+                    self.host.change_findings(topic_id_partition, |it| it.integrity.given_up = 0..0);
                 }
             }
         }

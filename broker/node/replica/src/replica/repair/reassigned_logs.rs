@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 use milena_metadata::PartitionRegistration;
-use milena_protocol::{Offset, TopicPartition};
+use milena_protocol::{Offset, TopicIdPartition, TopicPartition};
 use milena_storage::log_dir::PartitionDir;
 use milena_storage::{Log, Reason, ScheduledDeletion};
 use parking_lot::Mutex;
@@ -18,7 +18,6 @@ use uuid::Uuid;
 
 use crate::replica::Replicas;
 use crate::replica::partition::Partition;
-use crate::store_access::Place;
 
 const PREFIX: &str = "awaits-proof.";
 /// Opening a log removes the files with this suffix.
@@ -34,7 +33,7 @@ pub(crate) struct UnprovenLogs {
 /// A log that waits for its proof.
 #[derive(Debug)]
 pub(crate) struct Unproven {
-    pub(crate) place: Place,
+    pub(crate) partition_id: TopicIdPartition,
     pub(crate) name: TopicPartition,
     pub(crate) log_dir: usize,
     /// The deletion, whose only path is the log's directory.
@@ -134,8 +133,8 @@ impl Replicas {
         let Some(Ok(deletion)) = renamed else { return false };
 
         self.directories.decrement_partitions(log_dir);
-        let (place, name) = (partition.place(), partition.topic_partition.clone());
-        self.unproven.add(Unproven { place, name, log_dir, deletion, marker, has_restarted: false });
+        let (partition_id, name) = (partition.id(), partition.topic_partition.clone());
+        self.unproven.add(Unproven { partition_id, name, log_dir, deletion, marker, has_restarted: false });
         true
     }
 
@@ -148,8 +147,9 @@ impl Replicas {
     ) {
         match (directory.topic_id, self.marker_in(log_dir, &directory.path)) {
             (Some(topic_id), Some(marker)) => {
-                let (place, name) = ((topic_id, directory.topic_partition.partition), directory.topic_partition);
-                self.unproven.add(Unproven { place, name, log_dir, deletion, marker, has_restarted: true });
+                let name = directory.topic_partition;
+                let partition_id = TopicIdPartition::new(topic_id, name.partition);
+                self.unproven.add(Unproven { partition_id, name, log_dir, deletion, marker, has_restarted: true });
             }
             _ => self.schedule_deletion(log_dir, deletion),
         }

@@ -6,13 +6,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_metadata::MetadataImage;
-use milena_protocol::{Offset, TopicPartition};
+use milena_protocol::{Offset, TopicIdPartition, TopicPartition};
 use milena_storage::{LogConfig, LogReader, OpenLog, Rebuild, StorageError};
 use uuid::Uuid;
 
 use crate::replica::Replicas;
 use crate::replica::partition::{Partition, mirror_phase};
-use crate::store_access::Place;
 
 /// No log of this name is created until this is dropped.
 pub(crate) struct Reserved<'a>(&'a Replicas, pub(crate) TopicPartition);
@@ -25,7 +24,10 @@ impl Drop for Reserved<'_> {
 
 impl Replicas {
     /// A hosted partition, including one that is offline while its log dir works.
-    pub(crate) fn hosted(&self, (topic_id, index): Place) -> Option<Arc<Partition>> {
+    pub(crate) fn hosted(
+        &self,
+        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+    ) -> Option<Arc<Partition>> {
         let partition = self.of_topic(topic_id)?.get(&index).cloned();
         partition.filter(|it| !it.is_retired() && (!it.is_offline() || it.has_failed_alone()))
     }
@@ -39,7 +41,11 @@ impl Replicas {
     }
 
     /// Opens a refused log for reading. Also returns its recovery point.
-    pub(crate) fn read_refused(&self, (topic_id, index): Place, log_dir: usize) -> Result<(LogReader, Offset), String> {
+    pub(crate) fn read_refused(
+        &self,
+        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+        log_dir: usize,
+    ) -> Result<(LogReader, Offset), String> {
         let image = self.image();
         let topic = image.topics.by_id(topic_id).ok_or("its topic was deleted")?;
         let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
@@ -51,7 +57,10 @@ impl Replicas {
 
     /// Reserves the directory of a refused log, so that a new topic of the same name cannot use it. `None` if the
     /// directory is in use, or if this broker no longer has that replica.
-    pub(crate) fn reserve(&self, (topic_id, index): Place) -> Option<(Reserved<'_>, Arc<LogConfig>)> {
+    pub(crate) fn reserve(
+        &self,
+        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+    ) -> Option<(Reserved<'_>, Arc<LogConfig>)> {
         let name = Arc::clone(&self.image().topics.by_id(topic_id)?.name);
         let name = TopicPartition { topic: name, partition: index };
         let is_free = self.leaving.lock().insert(name.clone());
@@ -67,7 +76,11 @@ impl Replicas {
     }
 
     /// How to open a copy of a replica's log in this log dir.
-    pub(crate) fn to_rebuild(&self, (topic_id, index): Place, log_dir: usize) -> Option<OpenLog> {
+    pub(crate) fn to_rebuild(
+        &self,
+        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+        log_dir: usize,
+    ) -> Option<OpenLog> {
         let image = self.image();
         let topic = image.topics.by_id(topic_id)?;
         let config = self.settings.log_config(&image, &topic.name);
@@ -90,15 +103,18 @@ impl Replicas {
     }
 
     /// Whether fewer replicas of a partition are in sync than its `min.insync.replicas`.
-    pub(crate) fn is_below_min_in_sync(&self, (topic_id, index): Place) -> bool {
+    pub(crate) fn is_below_min_in_sync(
+        &self,
+        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+    ) -> bool {
         let image = self.image();
         let found = image.topics.by_id(topic_id).and_then(|topic| Some((topic, topic.partitions.get(&index)?)));
         found.is_some_and(|(topic, it)| (it.isr.len() as i32) < self.settings.min_in_sync(&image, &topic.name))
     }
 
     /// Schedules a refused log to be opened again, in order with the changes of the metadata.
-    pub(crate) fn reopen(&self, place: Place, log_dir: usize) {
-        self.pending_logs.lock().insert(place, Some(log_dir));
+    pub(crate) fn reopen(&self, partition_id: TopicIdPartition, log_dir: usize) {
+        self.pending_logs.lock().insert(partition_id, Some(log_dir));
         self.log_repaired.notify_one();
     }
 

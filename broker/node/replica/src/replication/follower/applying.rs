@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_partition_core::{FetchOutcome, FetchPosition};
+use milena_protocol::TopicIdPartition;
 use milena_storage::Cuts;
 
 use super::messages::{PartitionResponse, PartitionResult};
 use crate::node::ReplicaNode;
-use crate::replica::followed::Key;
 use crate::replica::log_dirs::hang_detection::ApplyKind;
 use crate::replica::partition::{
     AccessError, AppendFailure, ExpectedTruncation, LeaderResponse, Partition, PartitionError, ResponseEffect,
@@ -19,7 +19,7 @@ const FAILURES_BEFORE_WARNING: u32 = 6;
 
 /// A partition response that is about to be applied.
 pub(super) struct ResponseToApply {
-    pub(super) key: Key,
+    pub(super) key: TopicIdPartition,
     pub(super) partition: Arc<Partition>,
     /// The size of its records.
     pub(super) bytes: usize,
@@ -34,7 +34,7 @@ pub(super) struct ResponseToApply {
 
 /// The result of applying a partition response.
 pub(super) struct AppliedResponse {
-    pub(super) key: Key,
+    pub(super) key: TopicIdPartition,
     pub(super) partition: Arc<Partition>,
     pub(super) bytes: usize,
     pub(super) next_fetch: NextFetch,

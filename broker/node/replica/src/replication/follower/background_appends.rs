@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_protocol::TopicIdPartition;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::applying::{AppliedResponse, ResponseToApply};
-use crate::replica::followed::Key;
 use crate::replica::log_dirs::hang_detection::ApplyKind;
 
 /// An append is slow if it takes longer than this.
@@ -28,9 +28,9 @@ pub(super) struct BackgroundAppends {
     queued: Vec<(ResponseToApply, ApplyKind)>,
     /// Each task also returns whether it was a slow append.
     tasks: JoinSet<(AppliedResponse, bool)>,
-    partitions: BTreeSet<Key>,
+    partitions: BTreeSet<TopicIdPartition>,
     /// The partitions whose response is expected to be quick, with their log dirs.
-    quick: BTreeMap<Key, usize>,
+    quick: BTreeMap<TopicIdPartition, usize>,
     bytes: usize,
     /// For each log dir, the time until which it counts as slow.
     slow_until: BTreeMap<usize, Instant>,
@@ -43,7 +43,7 @@ impl BackgroundAppends {
     }
 
     /// Whether this partition has a response that is not applied yet.
-    pub(super) fn has(&self, key: &Key) -> bool {
+    pub(super) fn has(&self, key: &TopicIdPartition) -> bool {
         self.partitions.contains(key)
     }
 

@@ -12,6 +12,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_protocol::TopicIdPartition;
 use milena_protocol::fetch_request::{Lane, Stream};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -22,7 +23,7 @@ use super::messages::{Limits, PartitionRequest, PartitionResponse, PartitionResu
 use super::throttled::Throttled;
 use crate::brokers::Brokers;
 use crate::node::ReplicaNode;
-use crate::replica::followed::{Followed, Key, key_of};
+use crate::replica::followed::Followed;
 use crate::replica::partition::Partition;
 
 /// The first backoff after an error. It is short, because usually one of the brokers is about to get newer metadata.
@@ -41,7 +42,7 @@ pub(in crate::replication) struct Fetcher {
 #[derive(Default)]
 struct PartitionStates {
     /// The partitions whose last response has been applied.
-    again: Vec<Key>,
+    again: Vec<TopicIdPartition>,
     background: BackgroundAppends,
     backoffs: Backoffs,
     /// Whether a log was truncated while a leader of an earlier release may still send responses for its old end.
@@ -51,9 +52,9 @@ struct PartitionStates {
 /// Partitions whose last fetch failed, and when to fetch them again.
 #[derive(Default)]
 struct Backoffs {
-    until: BTreeSet<(Instant, Key)>,
+    until: BTreeSet<(Instant, TopicIdPartition)>,
     /// Failures of each partition since its last success.
-    counts: BTreeMap<Key, u32>,
+    counts: BTreeMap<TopicIdPartition, u32>,
 }
 
 /// Whether the fetcher can keep its connection after it has processed the due partitions.
@@ -72,18 +73,18 @@ struct Progress {
 }
 
 impl Backoffs {
-    fn add(&mut self, key: Key, pause_max: Duration, now: Instant) {
+    fn add(&mut self, key: TopicIdPartition, pause_max: Duration, now: Instant) {
         let count = self.counts.entry(key).or_default();
         let pause = BACKOFF_MIN.saturating_mul(2_u32.saturating_pow(*count)).min(pause_max.max(BACKOFF_MIN));
         *count = count.saturating_add(1);
         self.until.insert((now + pause, key));
     }
 
-    fn count(&self, key: &Key) -> u32 {
+    fn count(&self, key: &TopicIdPartition) -> u32 {
         self.counts.get(key).copied().unwrap_or(0)
     }
 
-    fn reset(&mut self, key: &Key) {
+    fn reset(&mut self, key: &TopicIdPartition) {
         self.counts.remove(key);
     }
 
@@ -95,7 +96,7 @@ impl Backoffs {
         }
     }
 
-    fn take(&mut self, now: Instant) -> Vec<Key> {
+    fn take(&mut self, now: Instant) -> Vec<TopicIdPartition> {
         let expired_count = self.until.iter().take_while(|(until, _)| *until <= now).count();
         (0..expired_count).filter_map(|_| self.until.pop_first()).map(|(_, key)| key).collect()
     }
@@ -255,7 +256,7 @@ impl Fetcher {
     /// is applied by `deadline`.
     async fn wait_for_previous_response(
         &self,
-        key: &Key,
+        key: &TopicIdPartition,
         deadline: Instant,
         connection: &mut Connection,
         states: &mut PartitionStates,
@@ -345,7 +346,7 @@ impl Fetcher {
         let mut requests = Vec::new();
         let mut has_throttled = false;
         for partition in self.followed.take_due(std::mem::take(again), connection.partitions_max()) {
-            let key = key_of(&partition);
+            let key = partition.id();
             // The partition returns to `again` when its response is applied.
             if background.has(&key) {
                 continue;

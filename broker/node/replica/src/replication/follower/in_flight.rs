@@ -15,21 +15,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 
 use milena_partition_core::FetchPosition;
+use milena_protocol::TopicIdPartition;
 use milena_protocol::fetch_request::Stream;
 use milena_protocol::fetch_response::Continuation;
 
 use super::messages::{PartitionRequest, PartitionResponse};
-use crate::replica::followed::Key;
 use crate::replica::partition::Partition;
 
 /// The newest pending fetch of each partition.
 #[derive(Default)]
 pub(super) struct InFlightFetches {
-    open: BTreeMap<Key, InFlightFetch>,
+    open: BTreeMap<TopicIdPartition, InFlightFetch>,
     last_stream: i32,
     /// The partitions that have no pending fetch, and are still in the session of a Kafka leader. `None` for a Milena
     /// leader.
-    closed: Option<BTreeSet<Key>>,
+    closed: Option<BTreeSet<TopicIdPartition>>,
 }
 
 struct InFlightFetch {
@@ -47,13 +47,13 @@ impl InFlightFetches {
     }
 
     /// The partitions that the next request must remove from the leader's session.
-    pub(super) fn take_forgotten(&mut self) -> Vec<Key> {
+    pub(super) fn take_forgotten(&mut self) -> Vec<TopicIdPartition> {
         let closed = self.closed.iter_mut().flat_map(std::mem::take);
         closed.filter(|key| !self.open.contains_key(key)).collect()
     }
 
     /// Call this when the leader has no session. Returns the partitions whose fetches the leader has forgotten.
-    pub(super) fn end_session(&mut self) -> Vec<Key> {
+    pub(super) fn end_session(&mut self) -> Vec<TopicIdPartition> {
         self.closed.iter_mut().for_each(BTreeSet::clear);
         std::mem::take(&mut self.open).into_keys().collect()
     }
@@ -96,14 +96,14 @@ impl InFlightFetches {
         sent
     }
 
-    pub(super) fn remove(&mut self, key: &Key) {
+    pub(super) fn remove(&mut self, key: &TopicIdPartition) {
         if let (Some(_), Some(closed)) = (self.open.remove(key), &mut self.closed) {
             closed.insert(*key);
         }
     }
 
     /// Whether the leader sends ahead for this partition.
-    pub(super) fn has_stream(&self, key: &Key) -> bool {
+    pub(super) fn has_stream(&self, key: &TopicIdPartition) -> bool {
         self.open.get(key).is_some_and(|open| open.ahead.is_some())
     }
 
@@ -145,7 +145,7 @@ mod tests {
     use super::super::messages::PartitionResult;
     use super::*;
 
-    const KEY: Key = (7, 3);
+    const KEY: TopicIdPartition = TopicIdPartition::new(uuid::Uuid::from_u128(7), 3);
     const NEWEST: FetchPosition = FetchPosition { leader_epoch: 2, fetch_offset: 30, last_fetched_epoch: 1 };
 
     fn at(fetch_offset: i64) -> PartitionRequest {

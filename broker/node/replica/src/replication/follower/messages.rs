@@ -21,13 +21,12 @@ use milena_protocol::fetch_response::{
     CLEANED_EVERYWHERE, CONTINUATION, Continuation, GAP_END, KEEPS_WAITING, READ_FOR,
 };
 use milena_protocol::wire::{Encoding, Reader, WireError};
-use milena_protocol::{LeaderEpoch, Offset};
+use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition};
 use milena_storage::leader_epochs::EpochEndOffset;
 use uuid::Uuid;
 
 use crate::brokers::Program;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION};
-use crate::replica::followed::Key;
 
 /// Buffer capacity for a request without its partitions, and for each partition with its topic.
 const REQUEST_BYTES: usize = 96;
@@ -69,7 +68,7 @@ impl Session {
 /// One partition of a follower's Fetch request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PartitionRequest {
-    pub(super) key: Key,
+    pub(super) key: TopicIdPartition,
     pub(super) fetch: FollowerFetch,
     /// The high watermark that the follower knows.
     pub(super) high_watermark: Offset,
@@ -83,11 +82,11 @@ pub(super) fn encode_request(
     session: &Session,
     limits: Limits,
     requests: &[PartitionRequest],
-    forgotten: &[Key],
+    forgotten: &[TopicIdPartition],
 ) -> Vec<u8> {
     let partition =
         |&PartitionRequest { key, fetch, high_watermark, has_readers, stream }: &PartitionRequest| FetchPartition {
-            index: key.1,
+            index: key.partition,
             current_leader_epoch: fetch.leader_epoch,
             fetch_offset: fetch.fetch_offset,
             last_fetched_epoch: fetch.last_fetched_epoch,
@@ -100,13 +99,13 @@ pub(super) fn encode_request(
         };
     let topic = |of_topic: &[PartitionRequest]| FetchTopic {
         name: Arc::default(),
-        id: Uuid::from_u128(of_topic[0].key.0),
+        id: of_topic[0].key.topic_id,
         partitions: of_topic.iter().map(partition).collect(),
     };
-    let forget = |of_topic: &[Key]| FetchTopic {
+    let forget = |of_topic: &[TopicIdPartition]| FetchTopic {
         name: Arc::default(),
-        id: Uuid::from_u128(of_topic[0].0),
-        partitions: of_topic.iter().map(|key| key.1).collect(),
+        id: of_topic[0].topic_id,
+        partitions: of_topic.iter().map(|key| key.partition).collect(),
     };
     let request = FetchRequest {
         replica: Replica { idle_wait_ms: limits.idle_wait_ms, ..session.replica },
@@ -116,8 +115,8 @@ pub(super) fn encode_request(
         isolation_level: 0,
         session_id: session.id,
         session_epoch: session.epoch,
-        topics: requests.chunk_by(|one, next| one.key.0 == next.key.0).map(topic).collect(),
-        forgotten: forgotten.chunk_by(|one, next| one.0 == next.0).map(forget).collect(),
+        topics: requests.chunk_by(|one, next| one.key.topic_id == next.key.topic_id).map(topic).collect(),
+        forgotten: forgotten.chunk_by(|one, next| one.topic_id == next.topic_id).map(forget).collect(),
         rack_id: Arc::default(),
     };
 
@@ -130,7 +129,7 @@ pub(super) fn encode_request(
 /// One partition of the leader's Fetch response.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct PartitionResponse {
-    pub(super) key: Key,
+    pub(super) key: TopicIdPartition,
     /// The leader epoch in the request.
     pub(super) leader_epoch: LeaderEpoch,
     /// The position that the leader has read from. Kafka and earlier releases do not send it.
@@ -187,7 +186,7 @@ fn decode_frame(frame: &Bytes, partitions: &mut Vec<PartitionResponse>) -> Resul
     let error_code = body.int16()?;
     let session_id = body.int32()?;
     body.array(1, |body| {
-        let topic = body.uuid()?.as_u128();
+        let topic = body.uuid()?;
         body.array(1, |body| decode_partition(frame, body, topic).map(|partition| partitions.push(partition)))?;
         body.skip_tagged_fields()
     })?;
@@ -195,7 +194,7 @@ fn decode_frame(frame: &Bytes, partitions: &mut Vec<PartitionResponse>) -> Resul
 }
 
 /// Reads one partition of `frame`. Its records are not copied.
-fn decode_partition(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<PartitionResponse, WireError> {
+fn decode_partition(frame: &Bytes, body: &mut Reader<'_>, topic: Uuid) -> Result<PartitionResponse, WireError> {
     let index = body.int32()?;
     let error_code = body.int16()?;
     let high_watermark = body.int64()?;
@@ -253,7 +252,14 @@ fn decode_partition(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result
             PartitionResult::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
         }
     };
-    Ok(PartitionResponse { key: (topic, index), leader_epoch, read_for, keeps_waiting, next, result })
+    Ok(PartitionResponse {
+        key: TopicIdPartition::new(topic, index),
+        leader_epoch,
+        read_for,
+        keeps_waiting,
+        next,
+        result,
+    })
 }
 
 #[cfg(test)]
@@ -299,8 +305,14 @@ mod tests {
             cleaned_everywhere: 6,
         };
         let read_for = Some(FetchPosition { leader_epoch: 2, fetch_offset: 5, last_fetched_epoch: 1 });
-        let expected =
-            PartitionResponse { key: (7, 3), leader_epoch: 2, read_for, keeps_waiting: true, next, result: expected };
+        let expected = PartitionResponse {
+            key: TopicIdPartition::new(Uuid::from_u128(7), 3),
+            leader_epoch: 2,
+            read_for,
+            keeps_waiting: true,
+            next,
+            result: expected,
+        };
         assert_eq!(decode_response(&frame).unwrap(), (5, vec![expected]));
         assert!((0..frame.len() - 1).all(|end| decode_response(&frame.slice(..end)).is_err()));
     }

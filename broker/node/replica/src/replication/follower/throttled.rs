@@ -6,23 +6,23 @@
 
 use std::collections::BTreeSet;
 
-use crate::replica::followed::Key;
+use milena_protocol::TopicIdPartition;
 
 /// The partitions that wait for their turn.
 #[derive(Debug, Default)]
 pub(super) struct Throttled {
-    waiting: BTreeSet<Key>,
+    waiting: BTreeSet<TopicIdPartition>,
     /// The partition that was admitted last. The next turn starts after it.
-    last: Key,
+    last: TopicIdPartition,
     /// The partitions whose turn has come.
-    admitted: BTreeSet<Key>,
+    admitted: BTreeSet<TopicIdPartition>,
     /// The number of responses that must arrive before the next turn.
     responses_left: usize,
 }
 
 impl Throttled {
     /// Whether a throttled partition may be requested now. If not, it is added to the waiting partitions.
-    pub(super) fn admits(&mut self, key: Key) -> bool {
+    pub(super) fn admits(&mut self, key: TopicIdPartition) -> bool {
         let is_admitted = self.admitted.remove(&key);
         if !is_admitted {
             self.waiting.insert(key);
@@ -31,7 +31,7 @@ impl Throttled {
     }
 
     /// Removes a partition that is no longer throttled or followed.
-    pub(super) fn remove(&mut self, key: &Key) {
+    pub(super) fn remove(&mut self, key: &TopicIdPartition) {
         self.waiting.remove(key);
         self.admitted.remove(key);
     }
@@ -42,9 +42,10 @@ impl Throttled {
     }
 
     /// Admits up to `count` partitions, and returns them.
-    pub(super) fn next_turn(&mut self, count: usize) -> Vec<Key> {
+    pub(super) fn next_turn(&mut self, count: usize) -> Vec<TopicIdPartition> {
         let (earlier, later) = (self.waiting.range(..=self.last), self.waiting.range(self.last..));
-        let turn: Vec<Key> = later.filter(|key| **key != self.last).chain(earlier).take(count).copied().collect();
+        let turn: Vec<TopicIdPartition> =
+            later.filter(|key| **key != self.last).chain(earlier).take(count).copied().collect();
         for key in &turn {
             self.waiting.remove(key);
             self.admitted.insert(*key);
@@ -54,7 +55,7 @@ impl Throttled {
     }
 
     /// Takes all waiting partitions. Call it when the limits have changed.
-    pub(super) fn take_all(&mut self) -> BTreeSet<Key> {
+    pub(super) fn take_all(&mut self) -> BTreeSet<TopicIdPartition> {
         std::mem::take(&mut self.waiting)
     }
 
@@ -75,7 +76,7 @@ mod tests {
     /// Sixty partitions were named at once, and the leader sent a megabyte of each, whatever the rate was.
     #[test]
     fn partitions_take_turns_and_each_turn_waits_for_its_answer() {
-        let key = |index| (1, index);
+        let key = |index| TopicIdPartition::new(uuid::Uuid::from_u128(1), index);
         let mut throttled = Throttled::default();
         assert!((0..3).all(|index| !throttled.admits(key(index))));
         for expected in [[0, 1], [2, 0], [1, 2]] {

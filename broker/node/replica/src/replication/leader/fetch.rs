@@ -13,11 +13,11 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_partition_core::{AccessError, FollowerFetch, ReadPosition};
-use milena_protocol::Offset;
 use milena_protocol::fetch_request::{FetchPartition, FetchRequest, Replica, Stream};
 use milena_protocol::fetch_response::{
     Continuation, EpochEndOffset, FetchResponse, LeaderIdAndEpoch, PartitionResponse, TopicResponse,
 };
+use milena_protocol::{Offset, TopicIdPartition};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
@@ -25,7 +25,6 @@ use crate::fetch::read::{checked, checked_whole};
 use crate::fetch::session::INITIAL_EPOCH;
 use crate::metrics::traffic::Counted;
 use crate::node::ReplicaNode;
-use crate::replica::followed::Key;
 use crate::replica::leader::deferred_fetches::{Position, Rejected, Rejection};
 use crate::replica::leader::named_positions::{Named, forgotten};
 use crate::replica::leader::waiting_followers::{FollowerSession, Waiting};
@@ -53,7 +52,7 @@ pub struct PendingFetch {
     entries: Vec<Entry>,
     /// The fetches of a Kafka follower's first request in a session. Kafka expects a partition response for each of
     /// them.
-    initial_fetches: Vec<(Key, FollowerFetch)>,
+    initial_fetches: Vec<(TopicIdPartition, FollowerFetch)>,
 }
 
 impl PendingFetch {
@@ -117,7 +116,12 @@ impl PendingFetch {
 
     /// Waits for each partition's append lock, because Kafka would treat a late response as the response to a newer
     /// fetch.
-    async fn accept_from_kafka(&mut self, node: &ReplicaNode, request: &FetchRequest, due: Vec<(Key, Named)>) {
+    async fn accept_from_kafka(
+        &mut self,
+        node: &ReplicaNode,
+        request: &FetchRequest,
+        due: Vec<(TopicIdPartition, Named)>,
+    ) {
         for key in forgotten(request).chain(due.iter().map(|(key, _)| *key)) {
             self.session.take(&key);
         }
@@ -127,7 +131,7 @@ impl PendingFetch {
             if self.session_epoch == INITIAL_EPOCH {
                 self.initial_fetches.push((key, fetch));
             }
-            match self.look_up(node, Uuid::from_u128(key.0), &requested, fetch) {
+            match self.look_up(node, key.topic_id, &requested, fetch) {
                 Ok(waiting) => self.accept_kafka_position(waiting, requested.high_watermark, high_watermark).await,
                 Err(entry) => self.entries.push(*entry),
             }
@@ -240,14 +244,14 @@ impl PendingFetch {
 
     /// Adds an entry without records for each initial fetch that has no entry.
     async fn add_missing_entries(&mut self, node: &ReplicaNode) {
-        let present: BTreeSet<Key> = self.entries.iter().map(Entry::key).collect();
+        let present: BTreeSet<TopicIdPartition> = self.entries.iter().map(Entry::key).collect();
         for (key, fetch) in std::mem::take(&mut self.initial_fetches) {
             if present.contains(&key) {
                 continue;
             }
             let entry = match self.session.take(&key) {
                 Some(waiting) => self.read(node, &waiting, 0, false).await,
-                None => Entry::new(Uuid::from_u128(key.0), key.1, &fetch, ResponseError::NotLeaderOrFollower.code()),
+                None => Entry::new(key.topic_id, key.partition, &fetch, ResponseError::NotLeaderOrFollower.code()),
             };
             self.entries.push(entry);
         }
@@ -323,8 +327,8 @@ impl Entry {
         Self { topic_id, response, next: None }
     }
 
-    fn key(&self) -> Key {
-        (self.topic_id.as_u128(), self.response.partition_index)
+    fn key(&self) -> TopicIdPartition {
+        TopicIdPartition::new(self.topic_id, self.response.partition_index)
     }
 
     fn rejected(Rejected { partition, fetch, rejection }: Rejected, code_of: CodeOf) -> Self {

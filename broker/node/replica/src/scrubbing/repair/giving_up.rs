@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_metadata::integrity::{IntegrityReport, cover};
-use milena_protocol::Offset;
+use milena_protocol::{Offset, TopicIdPartition};
 use milena_storage::{Log, Rebuild};
 
 use super::rebuild::unfit;
@@ -23,14 +23,14 @@ impl Scrubber {
         let is_salvaged = |it: &milena_integrity::Integrity| target.reader.is_compacted() && !it.corrupt.is_empty();
         let mut repairs = match self.examine_suspects(target).await {
             // Corruption in one segment may keep the indexes of another from being written.
-            Err(_) if self.host().integrity.of(target.place, is_salvaged) => Vec::new(),
+            Err(_) if self.host().integrity.of(target.partition_id, is_salvaged) => Vec::new(),
             examined => examined?,
         };
-        if self.host().integrity.of(target.place, |it| it.lost_head.is_empty() && !is_salvaged(it)) {
+        if self.host().integrity.of(target.partition_id, |it| it.lost_head.is_empty() && !is_salvaged(it)) {
             return Ok(repairs);
         }
 
-        let state = self.partition_state(target.place).await.map_err(RepairError::cheap)?;
+        let state = self.partition_state(target.partition_id).await.map_err(RepairError::cheap)?;
         let better = state.better_than_giving_up(self.node.id);
         let (facts, ()) = self.decide(target, |situation| situation.may_give_up(better)).await?;
         if !self.node.image().features.records_integrity() {
@@ -54,7 +54,7 @@ impl Scrubber {
                 && partition.is_offline()
                 && self.node.replicas.revive(partition).await
             {
-                self.host().change_findings(target.place, |it| it.is_offline = false);
+                self.host().change_findings(target.partition_id, |it| it.is_offline = false);
             }
             repairs.push(salvaged?);
         }
@@ -86,7 +86,7 @@ impl Scrubber {
         Self::log_loss(target, lost, "no assigned replica has them");
 
         // The log may be corrupt elsewhere, too.
-        self.host().change_findings(target.place, |it| it.suspects.extend(it.integrity.corrupt.keys()));
+        self.host().change_findings(target.partition_id, |it| it.suspects.extend(it.integrity.corrupt.keys()));
         self.examine_suspects(target).await
     }
 
@@ -108,7 +108,7 @@ impl Scrubber {
         let end = match &target.partition {
             Some(partition) => {
                 // The log must not change any more, and a coordinator must load it again.
-                self.host().change_findings(target.place, |it| it.is_offline |= !partition.is_offline());
+                self.host().change_findings(target.partition_id, |it| it.is_offline |= !partition.is_offline());
                 partition.fail();
                 partition.with_log(|log| log.log_end_offset()).await
             }
@@ -151,7 +151,7 @@ impl Scrubber {
     /// loss is stored only on this broker.
     async fn record_loss(&self, target: &Target, lost: &Range<Offset>) -> Result<(), RepairError> {
         let is_recorded = if self.node.image().features.records_integrity() {
-            let (topic_id, partition_id) = target.place;
+            let TopicIdPartition { topic_id, partition: partition_id } = target.partition_id;
             let report = IntegrityReport { topic_id, partition_id, is_complete: false, lost: lost.clone() };
             let request = IntegrityReport::request(self.node.id, self.node.broker_epoch, &[report]);
             // The metadata shows whether the request has succeeded.
@@ -160,7 +160,8 @@ impl Scrubber {
             let image = self.node.image();
             image.topics.partition_by_id(topic_id, partition_id).is_some_and(|it| it.integrity.has_recorded(lost))
         } else {
-            self.host().change_findings(target.place, |it| it.integrity.given_up = cover(&it.integrity.given_up, lost));
+            self.host()
+                .change_findings(target.partition_id, |it| it.integrity.given_up = cover(&it.integrity.given_up, lost));
             self.store_integrity().await
         };
         if is_recorded { Ok(()) } else { Err(RepairError::cheap("the lost offsets cannot be recorded")) }

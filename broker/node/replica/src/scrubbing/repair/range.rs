@@ -84,7 +84,8 @@ impl Scrubber {
         ranges: Vec<Range<Offset>>,
     ) -> Result<Vec<String>, RepairError> {
         let reason = format!("the operator chose broker {broker} with --prefer as the correct replica");
-        let preferred = self.status_of(&Party::Replica(broker), target.place).await.map_err(RepairError::cheap)?;
+        let preferred =
+            self.status_of(&Party::Replica(broker), target.partition_id).await.map_err(RepairError::cheap)?;
         if !target.reader.is_compacted() && !preferred.is_compacted {
             return self.repair_segments(target, ranges.into_iter().rev().map(Aim::Replace), &reason, &[broker]).await;
         }
@@ -128,7 +129,7 @@ impl Scrubber {
     /// open the log finds it.
     async fn repair_refused(self: &Arc<Self>, target: &Target, sources: &[i32]) -> Result<Vec<String>, RepairError> {
         let recovery_point = self.node.replicas.directories().recovery_point(target.log_dir, &target.name);
-        let suspect = self.host().integrity.get(target.place).suspects.first().copied().unwrap_or(0);
+        let suspect = self.host().integrity.get(target.partition_id).suspects.first().copied().unwrap_or(0);
 
         // Recovery blames a hole on the segment after it.
         let found = self.check_segments(&target.reader, suspect - 1, suspect).await.map_err(RepairError::costly)?;
@@ -145,12 +146,12 @@ impl Scrubber {
 
     /// Schedules a repaired log to be opened again. Opening checks the log, and finds any other corruption again.
     pub(super) fn reopen(&self, target: &Target) {
-        self.host().change_findings(target.place, |findings| {
+        self.host().change_findings(target.partition_id, |findings| {
             findings.refused_in = None;
             findings.suspects.clear();
             findings.integrity.corrupt.clear();
         });
-        self.node.replicas.reopen(target.place, target.log_dir);
+        self.node.replicas.reopen(target.partition_id, target.log_dir);
     }
 
     /// Marks this replica as copying, and waits until none of its sources is copying. So two replicas never change
@@ -162,10 +163,11 @@ impl Scrubber {
     ) -> Result<RewriteGuard<'_>, RepairError> {
         let deadline = Instant::now() + WAIT_MAX;
         while Instant::now() < deadline {
-            let turn = self.take_turn(&self.repairs.copying, target.place, WAIT_MAX).await?;
+            let turn = self.take_turn(&self.repairs.copying, target.partition_id, WAIT_MAX).await?;
             let mut is_alone = true;
             for broker in sources {
-                is_alone &= !self.status_of(&Party::Replica(*broker), target.place).await.is_ok_and(|it| it.is_copying);
+                is_alone &=
+                    !self.status_of(&Party::Replica(*broker), target.partition_id).await.is_ok_and(|it| it.is_copying);
             }
             if is_alone {
                 return Ok(turn);
@@ -187,7 +189,7 @@ impl Scrubber {
         reason: String,
         sources: &[i32],
     ) -> Result<Option<String>, RepairError> {
-        let _turn = self.take_turn(&self.host().rewriting, target.place, WAIT_MAX).await?;
+        let _turn = self.take_turn(&self.host().rewriting, target.partition_id, WAIT_MAX).await?;
         let now = self.node.now();
         if let Some(partition) = &target.partition {
             self.check_directory(target).await?;
@@ -215,12 +217,15 @@ impl Scrubber {
             Ok(BuildOutcome::SwappedIn) => {}
             Ok(BuildOutcome::NothingToCopy) => return Ok(None),
             // A later attempt with a source may repair a segment that cannot be rewritten from local data.
-            Err(_) if sources.is_empty() && self.registration(target.place)?.replicas.len() > 1 => return Ok(None),
+            Err(_) if sources.is_empty() && self.registration(target.partition_id)?.replicas.len() > 1 => {
+                return Ok(None);
+            }
             Err(error) => return Err(error),
         }
 
         let RepairSummary { offsets, copied_bytes, quarantined_bytes } = repair.lock().summary().clone();
-        self.host().change_findings(target.place, |it| it.integrity.corrupt.retain(|base, _| !offsets.contains(base)));
+        self.host()
+            .change_findings(target.partition_id, |it| it.integrity.corrupt.retain(|base, _| !offsets.contains(base)));
 
         let replaced = match quarantined_bytes {
             0 => String::new(),
@@ -262,7 +267,7 @@ impl Scrubber {
         }
         let mut largest = 0;
         for broker in sources {
-            let status = self.status_of(&Party::Replica(*broker), target.place).await;
+            let status = self.status_of(&Party::Replica(*broker), target.partition_id).await;
             largest = largest.max(status.map_or(0, |it| it.size_in_bytes));
         }
         largest.saturating_sub(target.reader.size_in_bytes())
@@ -316,9 +321,9 @@ impl Scrubber {
     async fn fetch(&self, target: &Target, wanted: &Wanted, sources: &[i32]) -> Result<Option<Piece>, RepairError> {
         let mut failure = None;
         for broker in sources {
-            match self.call_remote(*broker, target.place, Operation::Piece(wanted.clone())).await {
+            match self.call_remote(*broker, target.partition_id, Operation::Piece(wanted.clone())).await {
                 Ok(CheckResponse::Piece(piece)) if piece.end_offset > wanted.offsets.start => {
-                    self.throttle(target.place, piece.batches.len()).await?;
+                    self.throttle(target.partition_id, piece.batches.len()).await?;
                     self.check_space(target, piece.batches.len() as u64).await?;
                     return Ok(Some(piece));
                 }

@@ -54,12 +54,12 @@ impl Scrubber {
         let mut copying = Copying { scrubber: self, target, source, hold, copy: None, next_offset: 0, keys_end: 0 };
         self.check_space(target, copying.status().await?.size_in_bytes).await?;
         let blames_disk =
-            self.host().integrity.of(target.place, |it| !it.corrupt.is_empty() || !it.lost_head.is_empty());
+            self.host().integrity.of(target.partition_id, |it| !it.corrupt.is_empty() || !it.lost_head.is_empty());
 
         events::emit(Event::RebuildStarted(target.name.clone()));
         tracing::info!(target: TARGET, "Rebuilding {} from the log of broker {source}, because {reason}", target.name);
         let note = format!("this log was replaced by a copy of the log of broker {source}, because {reason}");
-        let (old, status) = self.holding(target.place, &[source], hold, Box::pin(copying.run(&note))).await?;
+        let (old, status) = self.holding(target.partition_id, &[source], hold, Box::pin(copying.run(&note))).await?;
         events::emit(Event::Rebuilt(target.name.clone(), divergence));
 
         let message = format!(
@@ -74,12 +74,14 @@ impl Scrubber {
     /// Returns `None` unless a divergence from the leader is the log's only defect.
     fn divergence(&self, target: &Target) -> Option<Divergence> {
         let findings = &self.host().integrity;
-        if !findings.of(target.place, |it| !it.may_replicate() && it.corrupt.is_empty() && it.lost_head.is_empty()) {
+        if !findings
+            .of(target.partition_id, |it| !it.may_replicate() && it.corrupt.is_empty() && it.lost_head.is_empty())
+        {
             return None;
         }
 
         let image = self.node.image();
-        let registration = image.topics.partition_by_id(target.place.0, target.place.1);
+        let registration = image.topics.partition_by_id(target.partition_id.topic_id, target.partition_id.partition);
         Some(Divergence {
             last_epoch: target.reader.epoch_for_offset(target.reader.log_end_offset() - 1),
             partial_election_epoch: registration.map(|it| it.partial_election_epoch),
@@ -87,7 +89,7 @@ impl Scrubber {
     }
 
     pub(super) fn to_rebuild(&self, target: &Target) -> Result<(OpenLog, Uuid), RepairError> {
-        let open = self.node.replicas.to_rebuild(target.place, target.log_dir);
+        let open = self.node.replicas.to_rebuild(target.partition_id, target.log_dir);
         Ok((open.ok_or_else(|| RepairError::cheap("its log dir is offline"))?, Uuid::from_u128(rand::random())))
     }
 
@@ -102,7 +104,7 @@ impl Scrubber {
         note: &str,
     ) -> Result<PathBuf, RepairError> {
         let replicas = &self.node.replicas;
-        let registration = self.registration(target.place)?;
+        let registration = self.registration(target.partition_id)?;
         let Some(partition) = &target.partition else {
             if leader_epoch.is_some_and(|epoch| epoch != registration.leader_epoch) {
                 return Err(RepairError::costly("the leader changed during the repair"));
@@ -123,7 +125,7 @@ impl Scrubber {
 
     /// Clears the findings that belonged to the old log.
     pub(super) async fn after_log_swap(&self, target: &Target, keeps_divergence: bool) {
-        self.host().change_findings(target.place, |findings| {
+        self.host().change_findings(target.partition_id, |findings| {
             let integrity = &mut findings.integrity;
             if !keeps_divergence || integrity.may_replicate() {
                 integrity.difference = None;
@@ -164,7 +166,7 @@ impl Copying<'_> {
 
         // The replica acknowledges nothing more, so the end of the leader's log is beyond all that it has acknowledged.
         let _paused = target.partition.as_ref().map(|partition| partition.pause_fetches());
-        let registration = scrubber.registration(target.place)?;
+        let registration = scrubber.registration(target.partition_id)?;
         let (last, _) = self.catch_up().await?;
         let has_all = if registration.has_leader() {
             last.leads_in == Some(registration.leader_epoch)
@@ -219,7 +221,7 @@ impl Copying<'_> {
 
             copied += bytes;
             if is_throttled {
-                scrubber.throttle(self.target.place, bytes).await?;
+                scrubber.throttle(self.target.partition_id, bytes).await?;
             }
         }
         Ok(copied)
@@ -248,7 +250,7 @@ impl Copying<'_> {
     }
 
     async fn status(&self) -> Result<Status, RepairError> {
-        let status = self.scrubber.status_of(&Party::Replica(self.source), self.target.place).await;
+        let status = self.scrubber.status_of(&Party::Replica(self.source), self.target.partition_id).await;
         let status = status.map_err(RepairError::cheap)?;
         if status.may_give_log {
             Ok(status)
@@ -258,7 +260,7 @@ impl Copying<'_> {
     }
 
     async fn call(&self, operation: Operation) -> Result<CheckResponse, RepairError> {
-        self.scrubber.call(self.source, self.target.place, operation).await.map_err(RepairError::costly)
+        self.scrubber.call(self.source, self.target.partition_id, operation).await.map_err(RepairError::costly)
     }
 }
 

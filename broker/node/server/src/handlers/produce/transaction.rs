@@ -13,11 +13,10 @@ use kafka_protocol::ResponseError;
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::Partitions;
 use milena_metadata::image::TopicImage;
-use milena_protocol::BatchHeader;
+use milena_protocol::{BatchHeader, TopicIdPartition};
 use milena_replica::replica::partition::AppendFailure;
 use milena_storage::{AppendOrigin, TransactionalWriter};
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use super::super::context::Context;
 use super::super::support::partitions::hosted;
@@ -33,7 +32,7 @@ const ADDS_PARTITION: i16 = 12;
 const FIRST_BACKOFF: Duration = Duration::from_millis(1);
 
 /// How each transactional batch of a request may be appended.
-pub(super) type Admissions = BTreeMap<(Uuid, i32), Result<AppendOrigin, ProduceError>>;
+pub(super) type Admissions = BTreeMap<TopicIdPartition, Result<AppendOrigin, ProduceError>>;
 
 /// A transactional batch and its partition.
 pub(super) struct Batch<'a> {
@@ -109,7 +108,7 @@ async fn admit_once(
         if let Ok(Some(_)) = begun {
             unverified.entry(Arc::clone(&topic.name)).or_default().insert(*index);
         }
-        admissions.insert((topic.id, *index), begun.map(AppendOrigin::Verified));
+        admissions.insert(TopicIdPartition::new(topic.id, *index), begun.map(AppendOrigin::Verified));
     }
     if unverified.is_empty() {
         return (admissions, false);
@@ -119,7 +118,7 @@ async fn admit_once(
     let is_ending = errors.values().any(|error| *error == ResponseError::ConcurrentTransactions);
     for Batch { topic, index, .. } in batches {
         if let Some(error) = errors.get(&(Arc::clone(&topic.name), *index)) {
-            admissions.insert((topic.id, *index), Err(error_of_coordinator(*error, support)));
+            admissions.insert(TopicIdPartition::new(topic.id, *index), Err(error_of_coordinator(*error, support)));
         }
     }
     (admissions, is_ending)

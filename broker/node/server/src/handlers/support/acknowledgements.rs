@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataImage;
+use milena_protocol::TopicIdPartition;
 use milena_protocol::messages::share_fetch::{AcknowledgementBatch, LeaderIdAndEpoch, NodeEndpoint, RequestedTopic};
-use milena_share::{Member, PartitionId, ShareConfig, are_well_formed};
+use milena_share::{Member, ShareConfig, are_well_formed};
 
 use super::endpoints::{current_leader, endpoint};
 use super::errors::UNKNOWN_TOPIC;
@@ -44,7 +45,7 @@ pub(crate) fn check_partition(
     context: &Context<'_>,
     image: &MetadataImage,
     read: OnTopic,
-    (topic_id, index): PartitionId,
+    TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
 ) -> Result<(), ResponseError> {
     let topic = image.topics.by_id(topic_id).ok_or(ResponseError::UnknownTopicId)?;
     read.check(context, &topic.name)?;
@@ -54,7 +55,7 @@ pub(crate) fn check_partition(
 /// Acknowledgements that were accepted or rejected locally. The result of the accepted ones waits for the share
 /// coordinator.
 #[derive(Default)]
-pub(crate) struct Acknowledged(BTreeMap<PartitionId, Result<Stored, Verdict>>);
+pub(crate) struct Acknowledged(BTreeMap<TopicIdPartition, Result<Stored, Verdict>>);
 
 impl Acknowledged {
     /// Applies the acknowledgements of a request to the share-partitions. If a partition is named twice, its last entry
@@ -69,9 +70,12 @@ impl Acknowledged {
     ) -> Self {
         let (image, shares) = (context.node.image(), &context.node.shares);
         let by_partition = topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| ((topic.topic_id, it.partition_index), &it.acknowledgement_batches[..]))
+            topic
+                .partitions
+                .iter()
+                .map(|it| (TopicIdPartition::new(topic.topic_id, it.partition_index), &it.acknowledgement_batches[..]))
         });
-        let by_partition: BTreeMap<PartitionId, &[AcknowledgementBatch]> = by_partition.collect();
+        let by_partition: BTreeMap<TopicIdPartition, &[AcknowledgementBatch]> = by_partition.collect();
 
         let (mut acknowledged, mut has_batches) = (BTreeMap::new(), false);
         for (&partition, batches) in &by_partition {
@@ -98,7 +102,7 @@ impl Acknowledged {
     }
 
     /// Waits until each partition's acknowledgements are stored or have failed.
-    pub(crate) async fn verdicts(self) -> BTreeMap<PartitionId, Verdict> {
+    pub(crate) async fn verdicts(self) -> BTreeMap<TopicIdPartition, Verdict> {
         let mut verdicts = BTreeMap::new();
         for (partition, outcome) in self.0 {
             let verdict = match outcome {
@@ -126,7 +130,7 @@ impl Leaders {
     pub(crate) fn name(
         &mut self,
         context: &Context<'_>,
-        (topic_id, index): PartitionId,
+        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
         error_code: i16,
     ) -> LeaderIdAndEpoch {
         if ![ResponseError::NotLeaderOrFollower.code(), ResponseError::FencedLeaderEpoch.code()].contains(&error_code) {

@@ -20,7 +20,7 @@ use kafka_protocol::ResponseError::{
     UnknownTopicOrPartition,
 };
 use milena_partition_core::is_after;
-use milena_protocol::ProducerId;
+use milena_protocol::{ProducerId, TopicIdPartition};
 use uuid::Uuid;
 
 /// How long the error of a rejected batch affects later batches.
@@ -47,9 +47,9 @@ pub(crate) type Sequence = Option<(ProducerId, i32)>;
 /// Remembers the last retriable Produce error of each partition on one connection.
 #[derive(Debug, Default)]
 pub(crate) struct RecentProduceErrors {
-    last: BTreeMap<(Uuid, i32), (i16, Duration)>,
+    last: BTreeMap<TopicIdPartition, (i16, Duration)>,
     /// The producer and the base sequence of the refused batch, until it or an earlier one is sent again.
-    awaited: BTreeMap<(Uuid, i32), (ProducerId, i32)>,
+    awaited: BTreeMap<TopicIdPartition, (ProducerId, i32)>,
     next_sweep: Duration,
 }
 
@@ -57,7 +57,7 @@ impl RecentProduceErrors {
     /// Returns an error code if an earlier batch of this producer was refused and has not been sent again.
     pub(crate) fn overtaking(
         &mut self,
-        partition: (Uuid, i32),
+        partition: TopicIdPartition,
         sequence: Sequence,
         now: impl FnOnce() -> Duration,
     ) -> Option<i16> {
@@ -73,7 +73,7 @@ impl RecentProduceErrors {
     }
 
     /// Remembers a Produce error, and returns the code to send. `now` is the monotonic clock.
-    pub(crate) fn code(&mut self, partition: (Uuid, i32), sequence: Sequence, code: i16, now: Duration) -> i16 {
+    pub(crate) fn code(&mut self, partition: TopicIdPartition, sequence: Sequence, code: i16, now: Duration) -> i16 {
         if now >= self.next_sweep {
             self.last.retain(|_, (_, until)| now < *until);
             self.awaited.retain(|partition, _| self.last.contains_key(partition));
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn no_batch_overtakes_a_first_one_until_that_is_sent_again_or_given_up() {
-        let partition = (Uuid::nil(), 0);
+        let partition = TopicIdPartition::new(Uuid::nil(), 0);
         let codes = [NotLeaderOrFollower, UnknownTopicOrPartition, UnknownTopicId].map(|error| error.code());
         for (code, number, ms) in codes.into_iter().flat_map(|code| [(code, 0, 0), (code, 1, 1000)]) {
             let mut refusals = RecentProduceErrors::default();
@@ -117,7 +117,7 @@ mod tests {
     /// A producer continues its sequence in a topic that is created again.
     #[test]
     fn a_refused_batch_holds_back_later_ones_whatever_its_sequence() {
-        let (partition, unknown) = ((Uuid::nil(), 0), UnknownTopicOrPartition.code());
+        let (partition, unknown) = (TopicIdPartition::new(Uuid::nil(), 0), UnknownTopicOrPartition.code());
         for (number, expected) in [(51, Some(unknown)), (50, None), (49, None), (0, None)] {
             let mut refusals = RecentProduceErrors::default();
             refusals.code(partition, Some((7, 50)), unknown, Duration::ZERO);
@@ -129,7 +129,12 @@ mod tests {
     fn invented_partitions_take_bounded_memory() {
         let mut refusals = RecentProduceErrors::default();
         for index in 0..2 * PARTITIONS_MAX as i32 {
-            refusals.code((Uuid::nil(), index), Some((7, 0)), UnknownTopicOrPartition.code(), Duration::ZERO);
+            refusals.code(
+                TopicIdPartition::new(Uuid::nil(), index),
+                Some((7, 0)),
+                UnknownTopicOrPartition.code(),
+                Duration::ZERO,
+            );
         }
         assert_eq!([refusals.last.len(), refusals.awaited.len()], [PARTITIONS_MAX; 2]);
     }
@@ -138,7 +143,9 @@ mod tests {
     fn only_a_gap_that_this_broker_has_just_made_is_hidden() {
         let (gap, too_few) = (OutOfOrderSequenceNumber.code(), NotEnoughReplicas.code());
         let mut refusals = RecentProduceErrors::default();
-        let mut code = |index, code, ms| refusals.code((Uuid::nil(), index), None, code, Duration::from_millis(ms));
+        let mut code = |index, code, ms| {
+            refusals.code(TopicIdPartition::new(Uuid::nil(), index), None, code, Duration::from_millis(ms))
+        };
         assert_eq!([code(0, gap, 0), code(0, too_few, 500)], [gap, too_few]);
         assert_eq!([code(0, gap, 1499), code(1, gap, 1499), code(0, -1, 1499)], [too_few, gap, -1]);
         assert_eq!(code(0, gap, 1500), gap);

@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 use milena_metadata::image::MetadataImage;
 use milena_metadata::mirror::MirrorState;
 use milena_mirror::failback::{copies, follows_back};
-use milena_mirror::offsets::{End, Partition};
-use milena_protocol::Offset;
+use milena_mirror::offsets::End;
+use milena_protocol::{Offset, TopicIdPartition};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -20,15 +20,15 @@ use crate::node::Node;
 const BROKER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The stopped partitions that the source mirrors from this cluster, each with the epoch of its stop.
-pub(super) type FollowedBack = BTreeSet<(Partition, Option<i32>)>;
+pub(super) type FollowedBack = BTreeSet<(TopicIdPartition, Option<i32>)>;
 
 /// Finds the end of each partition.
 /// Call it after reading the group offsets: if the source then still has the same topic id, the offsets belong to that topic.
 pub(super) async fn find(
     link: &Link,
-    mut partitions: BTreeSet<Partition>,
+    mut partitions: BTreeSet<TopicIdPartition>,
     errors: &RoundErrors,
-) -> BTreeMap<Partition, End> {
+) -> BTreeMap<TopicIdPartition, End> {
     let image = link.node.image();
     skip_followed_back(link, &image, &mut partitions, errors).await;
     if partitions.is_empty() {
@@ -39,13 +39,17 @@ pub(super) async fn find(
 
     // A partition that has stopped meanwhile may have a high watermark above the source's records.
     let (image, mut ends) = (link.node.image(), BTreeMap::new());
-    for (id, index) in partitions {
+    for TopicIdPartition { topic_id: id, partition: index } in partitions {
         let (Some(topic), Some(mirrored)) = (image.topics.by_id(id), image.mirrors.topic(id)) else { continue };
-        let (partition, high_watermark) = (image.mirrors.partition(id, index), high_watermarks.get(&(id, index)));
+        let (partition, high_watermark) =
+            (image.mirrors.partition(id, index), high_watermarks.get(&TopicIdPartition::new(id, index)));
         if high_watermark.is_none() && partition.stop_offset.is_none() && mirrored.state != MirrorState::Failed {
             errors.of_topic(&topic.name, "a partition of this topic has no responding leader in this cluster");
         }
-        ends.insert((id, index), End::new(mirrored, partition, source_ids.get(&id).copied(), high_watermark.copied()));
+        ends.insert(
+            TopicIdPartition::new(id, index),
+            End::new(mirrored, partition, source_ids.get(&id).copied(), high_watermark.copied()),
+        );
     }
     ends
 }
@@ -55,11 +59,11 @@ pub(super) async fn find(
 async fn skip_followed_back(
     link: &Link,
     image: &MetadataImage,
-    partitions: &mut BTreeSet<Partition>,
+    partitions: &mut BTreeSet<TopicIdPartition>,
     errors: &RoundErrors,
 ) {
-    let stored = |&(id, index): &Partition| image.mirrors.partition(id, index);
-    let key = |partition: &Partition| (*partition, stored(partition).stop_epoch);
+    let stored = |id: &TopicIdPartition| image.mirrors.partition(id.topic_id, id.partition);
+    let key = |partition: &TopicIdPartition| (*partition, stored(partition).stop_epoch);
     let mut followed = std::mem::take(&mut *link.groups.followed_back.lock());
     followed.retain(|known| stored(&known.0).stop_offset.is_some() && key(&known.0) == *known);
 
@@ -67,11 +71,11 @@ async fn skip_followed_back(
         match Box::pin(link.source.mirrors()).await {
             Ok(mirrors) => {
                 let copies: BTreeMap<_, _> = copies(&mirrors).collect();
-                let is_followed = |partition: &&Partition| {
+                let is_followed = |partition: &&TopicIdPartition| {
                     let ours = stored(partition);
-                    let both = copies.get(&partition.0).zip(ours.stop_offset);
+                    let both = copies.get(&partition.topic_id).zip(ours.stop_offset);
                     both.is_some_and(|(copy, stop)| {
-                        follows_back(copy, partition.1, stop, ours.parting.map(|it| it.at_ms))
+                        follows_back(copy, partition.partition, stop, ours.parting.map(|it| it.at_ms))
                     })
                 };
                 followed.extend(partitions.iter().filter(is_followed).map(key));
@@ -92,11 +96,11 @@ async fn skip_followed_back(
 async fn source_ids(
     link: &Link,
     image: &MetadataImage,
-    partitions: &BTreeSet<Partition>,
+    partitions: &BTreeSet<TopicIdPartition>,
     errors: &RoundErrors,
 ) -> BTreeMap<Uuid, Uuid> {
     let mut topics: BTreeMap<&str, Uuid> = BTreeMap::new();
-    for (id, _) in partitions {
+    for TopicIdPartition { topic_id: id, .. } in partitions {
         let is_sound = image.mirrors.topic(*id).is_some_and(|topic| topic.state != MirrorState::Failed);
         if let Some(topic) = image.topics.by_id(*id).filter(|_| is_sound) {
             topics.insert(&topic.name, *id);
@@ -121,14 +125,14 @@ async fn source_ids(
 async fn high_watermarks(
     node: &Node,
     image: &MetadataImage,
-    partitions: &BTreeSet<Partition>,
-) -> BTreeMap<Partition, Offset> {
-    let mut by_leader: BTreeMap<i32, Vec<Partition>> = BTreeMap::new();
-    for &(id, index) in partitions {
+    partitions: &BTreeSet<TopicIdPartition>,
+) -> BTreeMap<TopicIdPartition, Offset> {
+    let mut by_leader: BTreeMap<i32, Vec<TopicIdPartition>> = BTreeMap::new();
+    for &TopicIdPartition { topic_id: id, partition: index } in partitions {
         if let Some(partition) = image.topics.partition_by_id(id, index).filter(|partition| partition.has_leader())
             && image.mirrors.partition(id, index).stop_offset.is_none()
         {
-            by_leader.entry(partition.leader).or_default().push((id, index));
+            by_leader.entry(partition.leader).or_default().push(TopicIdPartition::new(id, index));
         }
     }
 
@@ -139,9 +143,9 @@ async fn high_watermarks(
     join_all(calls).await.into_iter().flatten().collect()
 }
 
-async fn call_leader(node: &Node, leader: i32, partitions: Vec<Partition>) -> Vec<(Partition, Offset)> {
+async fn call_leader(node: &Node, leader: i32, partitions: Vec<TopicIdPartition>) -> Vec<(TopicIdPartition, Offset)> {
     let offsets: Vec<Option<Offset>> = if leader == node.id {
-        partitions.iter().map(|(id, index)| node.led_high_watermark(*id, *index)).collect()
+        partitions.iter().map(|id| node.led_high_watermark(id.topic_id, id.partition)).collect()
     } else {
         let response = timeout(BROKER_TIMEOUT, node.brokers.high_watermarks(leader, &partitions)).await;
         response.ok().and_then(Result::ok).unwrap_or_default()

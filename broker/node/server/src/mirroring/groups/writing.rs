@@ -9,8 +9,8 @@ use milena_coordinator::group::request::{
     Copied, CopiedOffset, GroupReply, GroupRequest, ShareStateRequest, ShareStateStep,
 };
 use milena_coordinator::share_state::SharePartitionKey;
-use milena_mirror::offsets::{Partition, Step};
-use milena_protocol::Offset;
+use milena_mirror::offsets::Step;
+use milena_protocol::{Offset, TopicIdPartition};
 
 use crate::coordinators::StateError;
 use crate::node::Node;
@@ -51,8 +51,8 @@ pub(super) async fn write(
 
 async fn commit(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, ResponseError> {
     let copied = |step: &Step| CopiedOffset {
-        topic_id: step.partition.0,
-        partition: step.partition.1,
+        topic_id: step.partition.topic_id,
+        partition: step.partition.partition,
         offset: step.offset,
         leader_epoch: step.leader_epoch,
         metadata: Arc::clone(&step.metadata),
@@ -75,7 +75,7 @@ async fn set_start_offsets(node: &Node, name: &Arc<str>, steps: &[Step]) -> Resu
     let mut present = start_offsets(node, name, steps).await?;
 
     let raised = |step: &Step| Some((step.partition, step.start_offset(present.get(&step.partition).copied())?));
-    let start_offsets: BTreeMap<Partition, Offset> = steps.iter().filter_map(raised).collect();
+    let start_offsets: BTreeMap<TopicIdPartition, Offset> = steps.iter().filter_map(raised).collect();
     if !has_members && !start_offsets.is_empty() {
         let groups = &node.coordinators.share_groups;
         let begun = groups.call(name, ShareStateRequest::Copy { epoch, start_offsets }).await?;
@@ -95,12 +95,13 @@ async fn start_offsets(
     node: &Node,
     name: &Arc<str>,
     steps: &[Step],
-) -> Result<BTreeMap<Partition, Offset>, StateError> {
+) -> Result<BTreeMap<TopicIdPartition, Offset>, StateError> {
     let mut present = BTreeMap::new();
     let listed = node.coordinators.share_groups.call(name, ShareStateRequest::List).await?;
     let ShareStateStep::Partitions(initialized) = listed else { return Ok(present) };
-    let initialized: BTreeSet<Partition> = initialized.into_iter().collect();
-    let key = |&(topic_id, partition): &Partition| SharePartitionKey { group: Arc::clone(name), topic_id, partition };
+    let initialized: BTreeSet<TopicIdPartition> = initialized.into_iter().collect();
+    let key =
+        |&TopicIdPartition { topic_id, partition }| SharePartitionKey { group: Arc::clone(name), topic_id, partition };
     let keys: Vec<_> = steps.iter().filter_map(|step| initialized.get(&step.partition)).map(key).collect();
 
     for some in keys.chunks(CONCURRENCY_MAX) {
@@ -110,7 +111,7 @@ async fn start_offsets(
         }
         let summaries = try_join_all(calls).await?;
         for (key, summary) in some.iter().zip(summaries).filter(|(_, summary)| summary.start_offset >= 0) {
-            present.insert((key.topic_id, key.partition), summary.start_offset);
+            present.insert(TopicIdPartition::new(key.topic_id, key.partition), summary.start_offset);
         }
     }
     Ok(present)

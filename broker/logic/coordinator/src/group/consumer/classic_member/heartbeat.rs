@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::HeartbeatRequest;
+use milena_protocol::TopicIdPartition;
 
 use super::ClassicCaller;
 use crate::group::classic::heartbeat_reply;
@@ -65,7 +66,8 @@ impl ClassicCaller<'_> {
         let target = self.group.target_assignment(self.id).into_iter().flat_map(|target| target.iter());
         let mut target = target.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)));
         target.any(|(topic, partition)| {
-            !self.member.assigned.contains_key(&(topic, partition)) && self.group.owner(topic, partition).is_some()
+            !self.member.assigned.contains_key(&TopicIdPartition::new(topic, partition))
+                && self.group.owner(topic, partition).is_some()
         })
     }
 }

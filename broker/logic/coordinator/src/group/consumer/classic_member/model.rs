@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_protocol::TopicIdPartition;
 use proptest::prelude::*;
 
 use super::super::member::JOIN_EPOCH;
@@ -186,7 +187,11 @@ impl World {
             Client::Classic(client) => client.owned.clone(),
             Client::Consumer(client) => {
                 let name = |topic_id| self.groups.image.topics.by_id(topic_id).expect("a topic").name.to_string();
-                client.owned.iter().map(|(topic_id, partition)| (name(*topic_id), *partition)).collect()
+                client
+                    .owned
+                    .iter()
+                    .map(|TopicIdPartition { topic_id, partition }| (name(*topic_id), *partition))
+                    .collect()
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Consumers of both protocols in one group, and groups that change theirs.
 
 use bytes::Bytes;
+use milena_protocol::TopicIdPartition;
 
 use super::super::migration::to_consumer_protocol;
 use super::super::test_client::{Consumer, Groups};
@@ -95,7 +96,8 @@ fn a_group_whose_assignments_overlap_stays_classic() {
     for (member, ticket) in members.iter_mut().zip(tickets) {
         member.joined(&groups.take_join(ticket).unwrap());
     }
-    let part = to_consumer_protocol([(topic_id("a"), 0)].into_iter(), &Bytes::new(), &groups.image);
+    let part =
+        to_consumer_protocol([TopicIdPartition::new(topic_id("a"), 0)].into_iter(), &Bytes::new(), &groups.image);
     let parts: Vec<_> = members.iter().map(|member| (member.id.as_str(), &part[..])).collect();
     groups.submit(members.iter().find(|member| member.leads).unwrap().sync(&parts));
 

@@ -4,6 +4,7 @@ use kafka_protocol::messages::{
     GroupId, TopicName, TxnOffsetCommitRequest,
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
 };
+use milena_protocol::TopicIdPartition;
 
 use super::*;
 use crate::group::membership::Committer;
@@ -31,7 +32,10 @@ fn only_the_present_epoch_passes_or_the_one_before_if_an_answer_may_have_been_lo
 
     assert_eq!(groups.beat(stale.full_request()).member_epoch, 3, "it owns a part of its assignment");
     assert_eq!(groups.refusal(stale.request()), fenced("smaller", 2, 3), "it does not say what it owns");
-    let greedy = Consumer { owned: [(crate::group::test_support::topic_id("b"), 0)].into(), ..stale.clone() };
+    let greedy = Consumer {
+        owned: [TopicIdPartition::new(crate::group::test_support::topic_id("b"), 0)].into(),
+        ..stale.clone()
+    };
     assert_eq!(groups.refusal(greedy.full_request()), fenced("smaller", 2, 3));
     assert_eq!(groups.refusal(one.request().with_member_epoch(1)), fenced("smaller", 1, 3));
     assert_eq!(groups.refusal(one.request().with_member_epoch(9)), fenced("greater", 9, 3));
@@ -59,7 +63,7 @@ fn offsets_are_committed_with_the_present_epoch_or_for_partitions_owned_since_an
     two.beat(&mut groups);
     let (kept, moved) = (*one.owned.first().expect("one partition"), *two.owned.first().expect("the other"));
     let group = &groups.shard.groups["group"];
-    let check = |member_id: &str, generation, version, (topic_id, partition)| {
+    let check = |member_id: &str, generation, version, TopicIdPartition { topic_id, partition }| {
         let committer = Committer { member_id, instance_id: None, generation, is_transactional: false, version };
         let may_commit = group.check_offset_commit(&committer).map_err(|error| error.code())?;
         may_commit.check("a", topic_id, partition).map_err(|error| error.code())

@@ -10,6 +10,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_protocol_subscription::TopicPartition as OwnedPartition;
 use kafka_protocol::messages::{ConsumerProtocolSubscription, TopicName};
 use kafka_protocol::protocol::Encodable;
+use milena_protocol::TopicIdPartition;
 
 use super::*;
 use crate::group::consumer_protocol::assignment;
@@ -32,7 +33,7 @@ fn beat(groups: &mut Groups, request: &[&str]) -> String {
     let is_full_request = names != "-";
     let parse = |partition: &str| {
         let (topic, index) = partition.split_once('-').expect("topic-partition");
-        (topic_id(topic), index.parse().expect("a partition"))
+        TopicIdPartition::new(topic_id(topic), index.parse().expect("a partition"))
     };
     let consumer = Consumer {
         epoch: epoch.parse().expect("an epoch"),

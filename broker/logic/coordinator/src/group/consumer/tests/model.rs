@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_protocol::TopicIdPartition;
 use proptest::prelude::*;
 
 use super::super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
@@ -203,7 +204,7 @@ impl World {
             from_scratch.update(id, std::iter::empty(), member.partitions());
             for partition in member.partitions() {
                 assert_eq!(owners.insert(*partition, id), None, "two members own {partition:?}");
-                assert_eq!(group.owner(partition.0, partition.1), Some(id));
+                assert_eq!(group.owner(partition.topic_id, partition.partition), Some(id));
             }
             let is_back =
                 self.member_epochs.insert(id.to_string(), member.epoch).is_some_and(|before| before > member.epoch);
@@ -243,12 +244,17 @@ impl World {
         for client in &self.clients {
             // Who subscribes to nothing may have no part at all.
             let target = group.target_assignment(&client.id).into_iter().flat_map(|target| target.iter());
-            let target = target.flat_map(|(topic, partitions)| partitions.iter().map(|index| (*topic, *index)));
+            let target = target
+                .flat_map(|(topic, partitions)| partitions.iter().map(|index| TopicIdPartition::new(*topic, *index)));
             assert_eq!(client.owned, target.collect());
             read.extend(client.owned.iter().copied());
         }
         for topic in self.groups.image.topics.iter().filter(|topic| group.subscribes_to(&topic.name)) {
-            assert!(topic.partitions.keys().all(|partition| read.contains(&(topic.id, *partition))), "{}", topic.name);
+            assert!(
+                topic.partitions.keys().all(|partition| read.contains(&TopicIdPartition::new(topic.id, *partition))),
+                "{}",
+                topic.name
+            );
         }
     }
 }

@@ -1,7 +1,9 @@
+use milena_protocol::TopicIdPartition;
+
 use super::*;
 
 fn copy(groups: &mut Groups, epoch: Option<i32>) -> Result<Vec<i64>, ResponseError> {
-    let start_offsets = BTreeMap::from([((topic_id("a"), 0), 7)]);
+    let start_offsets = BTreeMap::from([(TopicIdPartition::new(topic_id("a"), 0), 7)]);
     let step = call(groups, ShareStateRequest::Copy { epoch, start_offsets })?;
     let ShareStateStep::Initialize(step) = step else { panic!("nothing to initialize") };
     groups.effects.push(step);

@@ -14,11 +14,11 @@ use std::fmt::Write as _;
 
 use milena_integrity::{Integrity, Stale};
 use milena_metadata::PartitionRegistration;
+use milena_protocol::TopicIdPartition;
 use milena_protocol::kafka_uuid;
 use serde::{Deserialize, Serialize};
 
 use crate::replica::Replicas;
-use crate::store_access::Place;
 
 /// The file that lists the replicas with a known defect.
 pub const INTEGRITY: &str = "milena-logs.integrity";
@@ -50,8 +50,8 @@ impl Replicas {
                 Some(text)
             };
             returned.extend(read(DOUBTED).map(|_| log_dir));
-            for place in read(OLDER).iter().flat_map(|text| text.lines()).filter_map(parse_older) {
-                self.restore(place, unconfirmed());
+            for partition_id in read(OLDER).iter().flat_map(|text| text.lines()).filter_map(parse_older) {
+                self.restore(partition_id, unconfirmed());
             }
 
             let lines = read(INTEGRITY).unwrap_or_default().lines().map(parse).collect::<Vec<_>>();
@@ -64,22 +64,25 @@ impl Replicas {
                      disk, and run \"milena doctor\"", path.display()
                 );
                 for topic in self.image().topics.iter() {
-                    topic.partitions.keys().for_each(|index| self.restore((topic.id, *index), unconfirmed()));
+                    topic
+                        .partitions
+                        .keys()
+                        .for_each(|index| self.restore(TopicIdPartition::new(topic.id, *index), unconfirmed()));
                 }
             }
-            lines.into_iter().flatten().for_each(|(place, stored)| self.restore(place, stored));
+            lines.into_iter().flatten().for_each(|(partition_id, stored)| self.restore(partition_id, stored));
         }
         returned
     }
 
-    fn restore(&self, place: Place, mut stored: Integrity) {
+    fn restore(&self, partition_id: TopicIdPartition, mut stored: Integrity) {
         let image = self.image();
-        let registration = image.topics.partition_by_id(place.0, place.1);
+        let registration = image.topics.partition_by_id(partition_id.topic_id, partition_id.partition);
         let Some(registration) = registration.filter(|it| it.replicas.contains(&self.host.id)) else { return };
         stored.stale = stored.stale.filter(|_| self.must_catch_up(registration));
         // Nothing would end a divergence that an earlier release has noted. The next fetch finds it again.
         stored.difference = stored.difference.filter(|_| image.features.rebuilds_diverged_logs());
-        self.host.change_findings(place, |findings| findings.integrity.restore(stored));
+        self.host.change_findings(partition_id, |findings| findings.integrity.restore(stored));
     }
 
     /// Whether the partition has other replicas, and this broker's replica is not in sync with a leader.
@@ -92,9 +95,10 @@ impl Replicas {
         // Held until the files are written, so that the newer text wins.
         let mut stored = self.host.integrity.stored.lock();
         let (mut lines, mut older, mut returned) = (String::new(), String::new(), BTreeSet::new());
-        for (place, findings) in self.host.integrity.all() {
-            let (mut integrity, topic_id) = (findings.integrity, kafka_uuid::encode(place.0));
-            let log_dir = self.of_topic(place.0).and_then(|it| Some(it.get(&place.1)?.log_dir()));
+        for (partition_id, findings) in self.host.integrity.all() {
+            let (mut integrity, topic_id) = (findings.integrity, kafka_uuid::encode(partition_id.topic_id));
+            let log_dir =
+                self.of_topic(partition_id.topic_id).and_then(|it| Some(it.get(&partition_id.partition)?.log_dir()));
             // A missing log needs no line: the next startup sees that it is missing, or finds it again.
             if log_dir.is_none() && integrity.has_no_log() {
                 integrity.stale = None;
@@ -109,10 +113,10 @@ impl Replicas {
             }
 
             if integrity.stale.is_some() || !integrity.may_replicate() {
-                _ = writeln!(older, "{topic_id} {}", place.1);
+                _ = writeln!(older, "{topic_id} {}", partition_id.partition);
             }
             returned.extend(log_dir.or(findings.refused_in).filter(|_| integrity.stale == Some(Stale::ReturnedDisk)));
-            let line = Line { topic_id, partition: place.1, integrity };
+            let line = Line { topic_id, partition: partition_id.partition, integrity };
             _ = writeln!(lines, "{}", serde_json::to_string(&line).unwrap_or_default());
         }
         if self.image().features.reads_integrity_file() {
@@ -142,16 +146,16 @@ impl Replicas {
 }
 
 /// The topic id and index of each replica that this text of the file [`INTEGRITY`] lists. `None` if a line is corrupt.
-pub fn listed_replicas(text: &str) -> Option<Vec<(uuid::Uuid, i32)>> {
+pub fn listed_replicas(text: &str) -> Option<Vec<TopicIdPartition>> {
     text.lines().map(|line| Some(parse(line)?.0)).collect()
 }
 
-fn parse(line: &str) -> Option<(Place, Integrity)> {
+fn parse(line: &str) -> Option<(TopicIdPartition, Integrity)> {
     let Line { topic_id, partition, integrity } = serde_json::from_str(line).ok()?;
-    Some(((kafka_uuid::decode(&topic_id)?, partition), integrity))
+    Some((TopicIdPartition::new(kafka_uuid::decode(&topic_id)?, partition), integrity))
 }
 
-fn parse_older(line: &str) -> Option<Place> {
+fn parse_older(line: &str) -> Option<TopicIdPartition> {
     let (topic_id, index) = line.split_once(' ')?;
-    Some((kafka_uuid::decode(topic_id)?, index.parse().ok()?))
+    Some(TopicIdPartition::new(kafka_uuid::decode(topic_id)?, index.parse().ok()?))
 }
