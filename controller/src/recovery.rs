@@ -130,7 +130,7 @@ impl Recovery {
 
     /// The running controllers that belong to a quorum, at the addresses from the log and the configuration. A new node
     /// that waits to join does not count.
-    pub async fn answering(&self, env: &Env) -> Result<BTreeSet<String>, RecoveryError> {
+    pub async fn running_controllers(&self, env: &Env) -> Result<BTreeSet<String>, RecoveryError> {
         let starts = Starts::open(&self.config, Arc::clone(&self.disk), env)?;
         let peers = Peers::new(&self.config, Arc::new(Published::new(Arc::new(MetadataImage::empty()))), starts);
         let notes = self.membership.nodes.iter().map(|(node, member)| (node.id, MemberNote::parse(&member.note)));

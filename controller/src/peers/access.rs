@@ -125,11 +125,11 @@ async fn authenticate(
                 again = Some(frame);
             }
             ServerStep::ApiVersions => return Err(io::ErrorKind::InvalidData.into()),
-            ServerStep::Done { answer: None, session } => return Ok(session.principal),
-            ServerStep::Done { answer: Some(response), session } => {
+            ServerStep::Done { response: None, session } => return Ok(session.principal),
+            ServerStep::Done { response: Some(response), session } => {
                 return stream.send(&response).await.map(|()| session.principal);
             }
-            ServerStep::Failed { answer: response, reason } => {
+            ServerStep::Failed { response, reason } => {
                 tokio::time::sleep(server.failure_delay()).await;
                 if let Some(response) = response {
                     // The failure is logged also if the peer has left.

@@ -103,10 +103,10 @@ async fn a_survivor_begins_a_new_quorum_that_refuses_the_old_disks() {
 
     let open = || Recovery::open(nodes.config(1), Arc::new(nodes.disks[0].clone())).unwrap();
     let env = Env { clock: Arc::new(ManualClock::new(0)), disk_threads: Arc::new(InlineThreads), seed: 0 };
-    assert_eq!(open().answering(&env).await.unwrap().len(), 2);
+    assert_eq!(open().running_controllers(&env).await.unwrap().len(), 2);
     end_all(controllers).await;
     let recovery = open();
-    assert!(recovery.answering(&env).await.unwrap().is_empty());
+    assert!(recovery.running_controllers(&env).await.unwrap().is_empty());
     let image = recover(recovery.image(), &[2, 3].into(), Uuid::from_u128(77), Origin::Current).image;
     recovery.found(&image).unwrap();
 

@@ -53,14 +53,14 @@ pub enum ServerStep {
     /// The peer has authenticated.
     Done {
         /// The last frame to send. GSSAPI has none if the frames are bare.
-        answer: Option<Bytes>,
+        response: Option<Bytes>,
         /// The authenticated session.
         session: Session,
     },
     /// Wait for [`Server::failure_delay`], send the response and close the connection.
     Failed {
         /// The error response, if the protocol has one for this case.
-        answer: Option<Bytes>,
+        response: Option<Bytes>,
         /// For the log. It may contain text of the peer, but no secret.
         reason: String,
     },
@@ -156,7 +156,7 @@ impl ServerExchange {
             let frame =
                 frames::response(head, &response.with_error_code(ResponseError::UnsupportedSaslMechanism.code()));
             let reason = format!("Unsupported SASL mechanism {:.100}", &*mechanism);
-            return ServerStep::Failed { answer: Some(frame), reason };
+            return ServerStep::Failed { response: Some(frame), reason };
         };
         // Clients that send bare frames are older than re-authentication.
         let is_bare = head.api_version == 0 && self.previous.is_none();
@@ -240,14 +240,14 @@ impl ServerExchange {
             }
             Ok((message, Progress::Done(session))) => {
                 let has_response = head.is_some() || enabled.mechanism != Mechanism::Gssapi;
-                ServerStep::Done { answer: has_response.then(|| framed(message, session.lifetime)), session }
+                ServerStep::Done { response: has_response.then(|| framed(message, session.lifetime)), session }
             }
             Err(refusal) => {
                 let (reason, told) = self.texts(enabled.mechanism, refusal);
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ResponseError::SaslAuthenticationFailed.code())
                     .with_error_message(Some(told.into()));
-                ServerStep::Failed { answer: head.map(|head| frames::response(head, &response)), reason }
+                ServerStep::Failed { response: head.map(|head| frames::response(head, &response)), reason }
             }
         }
     }
@@ -287,7 +287,7 @@ fn illegal_state(head: &RequestHead) -> Option<Bytes> {
 fn unexpected(head: &RequestHead, phase: &str, response: Option<Bytes>) -> ServerStep {
     let Some(api) = api::find(head.api_key) else { return malformed() };
     ServerStep::Failed {
-        answer: response,
+        response,
         reason: format!("Unexpected Kafka request of type {} during SASL {phase}.", api.name),
     }
 }
@@ -297,5 +297,5 @@ fn malformed() -> ServerStep {
 }
 
 fn closed(reason: &str) -> ServerStep {
-    ServerStep::Failed { answer: None, reason: reason.to_owned() }
+    ServerStep::Failed { response: None, reason: reason.to_owned() }
 }

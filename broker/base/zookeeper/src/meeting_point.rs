@@ -85,7 +85,7 @@ impl MeetingPoint {
     }
 
     /// The znode or the file that holds the roster, for a message.
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         self.store.describe(&self.roster_path)
     }
 
@@ -230,7 +230,7 @@ impl MeetingPoint {
                      instead, use another chroot, or delete {}",
                     roster.cluster_id,
                     silent.unwrap_or_default().join(", "),
-                    self.place()
+                    self.location()
                 );
                 logged_at = Some(Instant::now());
             }
@@ -260,7 +260,7 @@ impl MeetingPoint {
                 (Some(roster), _) => roster,
                 (None, Some(other)) if !self.are_deleted(&other.members) => {
                     let (ours, theirs) = (copy.cluster_id.clone(), other.cluster_id.clone());
-                    return Err(Error::OtherCluster { ours, theirs, roster: self.place() });
+                    return Err(Error::OtherCluster { ours, theirs, roster: self.location() });
                 }
                 (None, _) => copy.with(me),
             };
@@ -325,7 +325,7 @@ impl MeetingPoint {
     /// The roster and the version of its znode, if there is one.
     async fn read(&mut self) -> Result<(Option<Roster>, Option<i32>), Error> {
         let Some(znode) = self.store.get(&self.roster_path).await? else { return Ok((None, None)) };
-        let roster = serde_json::from_slice(&znode.data).map_err(|_| Error::Unreadable(self.place()))?;
+        let roster = serde_json::from_slice(&znode.data).map_err(|_| Error::Unreadable(self.location()))?;
         Ok((Some(roster), Some(znode.version)))
     }
 

@@ -97,7 +97,7 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
     }
     gone.retain(|voter| *voter != id && !arguments.keep.contains(voter));
 
-    let running = recovery.answering(env).await?;
+    let running = recovery.running_controllers(env).await?;
     if !running.is_empty() {
         return Err(format!(
             "Other controllers are running: {}. If they form a majority with node {id}, no recovery is needed: start \

@@ -98,8 +98,8 @@ fn over(mut server: ServerExchange, login: &Login, mut wire: impl FnMut(Bytes) -
         };
         let (response, session) = match step {
             ServerStep::AwaitKeys => panic!("it waits twice"),
-            ServerStep::Send(response) | ServerStep::Failed { answer: Some(response), .. } => (response, None),
-            ServerStep::Done { answer: response, session } => (response.unwrap(), Some(session)),
+            ServerStep::Send(response) | ServerStep::Failed { response: Some(response), .. } => (response, None),
+            ServerStep::Done { response, session } => (response.unwrap(), Some(session)),
             ServerStep::ApiVersions | ServerStep::Failed { .. } => return Err("closed".to_owned()),
         };
         match client.receive(wire(response)).map_err(|error| error.to_string())? {
@@ -143,7 +143,8 @@ fn the_newest_api_versions_is_refused_after_the_handshake() {
     let mut exchange = server(&[]);
     let (_, handshake) = ClientExchange::start(&login(Mechanism::Plain, ALICE), "", Opening::Handshake, NOW_MS);
     assert!(matches!(exchange.receive(handshake, &KNOWN, NOW_MS), ServerStep::Send(_)));
-    let ServerStep::Failed { answer: Some(response), .. } = exchange.receive(api_versions_5(-1), &KNOWN, NOW_MS) else {
+    let ServerStep::Failed { response: Some(response), .. } = exchange.receive(api_versions_5(-1), &KNOWN, NOW_MS)
+    else {
         panic!("no answer")
     };
     assert_eq!(&response[..], [0, 0, 0, 7, 0, 34, 1, 0, 0, 0, 0, 0]);

@@ -89,11 +89,11 @@ impl Authentication<'_> {
                     drop(frame);
                     self.send(&response).await?;
                 }
-                ServerStep::Done { answer: None, session } => return Ok(session),
-                ServerStep::Done { answer: Some(response), session } => {
+                ServerStep::Done { response: None, session } => return Ok(session),
+                ServerStep::Done { response: Some(response), session } => {
                     return self.send(&response).await.map(|()| session);
                 }
-                ServerStep::Failed { answer: response, reason } => {
+                ServerStep::Failed { response, reason } => {
                     drop(frame);
                     tokio::time::sleep(self.server.failure_delay()).await;
                     if let Some(response) = response {

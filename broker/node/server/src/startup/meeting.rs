@@ -138,7 +138,7 @@ impl Meeting {
                 target: LOG,
                 "Node {} {verb} the cluster {}; its controller is at {} and the list of the cluster's nodes is stored \
                  at {}",
-                me.node_id, roster.cluster_id, me.controller, entered_at.place()
+                me.node_id, roster.cluster_id, me.controller, entered_at.location()
             );
             (point, note.roster) = (Some(entered_at), Some(roster));
         }
