@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use crate::small_map::SmallMap;
 
-/// An entry may grow to at most its current weight plus the free memory, divided by this number. So a few large entries
-/// cannot lock others out, and the response that describes one group is bounded too.
+/// An entry may grow to at most `(its weight + free memory) / MEMORY_DIVISOR`. So a few large entries cannot lock
+/// others out, and the response that describes one group has the same bound.
 const MEMORY_DIVISOR: usize = 16;
 
 /// Whether an entry's weight may change from `before` to `after`. Shrinking is always allowed.

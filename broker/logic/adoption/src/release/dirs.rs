@@ -63,7 +63,7 @@ pub(crate) fn check_entries(survey: &Survey<'_>, findings: &mut Findings) {
         "Move them out of the log dir",
     );
 
-    // Milena restarts such a copy, but Kafka would trust it.
+    // Milena would begin such a copy again from scratch, but Kafka would trust it.
     let futures = survey.renamed.iter().filter(|(_, found)| found.kind == PartitionDirKind::Future);
     let unfinished =
         futures.filter(|(dir, found)| dir.disk().exists(&found.path.join(UNFINISHED_MOVE)).unwrap_or(true));

@@ -14,9 +14,9 @@
 //! | CompleteAbort | same reply | ends | invalid | invalid |
 //! | CompleteCommit | invalid | ends | same reply | invalid |
 //!
-//! While markers are being written, requests get CONCURRENT_TRANSACTIONS before any other check. The producer already
-//! has its next epoch or its next producer id from the response, and may end its next transaction before these markers
-//! are written.
+//! While markers are being written, an EndTxn of `transaction.version` 2 gets CONCURRENT_TRANSACTIONS before its
+//! producer id and epoch are checked. The producer already has its next epoch or its next producer id from the
+//! response, and may end its next transaction before these markers are written.
 //!
 //! Source: `TransactionCoordinator.endTransaction`, `endTransactionWithTV1`, `TransactionMetadata`.
 

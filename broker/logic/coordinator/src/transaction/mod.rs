@@ -8,8 +8,8 @@
 //! ```
 //!
 //! The Prepare record fixes a transaction's result. From then on, this coordinator or its successor writes markers
-//! until every partition has one. Decisions read only state that is in the log, so no transition is pending and none is
-//! undone.
+//! until every partition has one. A transition takes effect when its record is appended, so no transition is pending
+//! and none is undone.
 //!
 //! Source: `TransactionCoordinator`, `TransactionMetadata`, `TransactionStateManager`, KIP-98, KIP-360, KIP-890. Absent: two-phase
 //! commit (KIP-939), which Kafka 4.3 does not serve either.

@@ -44,7 +44,7 @@ impl Memory {
         self.parsed.load(Relaxed)
     }
 
-    /// Reserves memory for a parsed schema. `None` if the budget is exhausted.
+    /// Reserves memory for a parsed schema. `None` if that would exceed the budget or `PARSED_BYTES_MAX`.
     pub(super) fn charge(&self, bytes: usize) -> Option<Charge> {
         let limit = PARSED_BYTES_MAX.min(self.budget - self.stored.min(self.stored_max()));
         (self.parsed() + bytes <= limit).then(|| {

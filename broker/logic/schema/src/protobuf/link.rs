@@ -1,6 +1,6 @@
 //! Resolves the names of a file, and gives everything one spelling.
 //!
-//! It refuses only a file that cannot be printed or decoded. `check` has the other rules.
+//! It refuses only a file that exceeds a limit, or cannot be printed or decoded. `check` has the other rules.
 
 use std::collections::BTreeSet;
 use std::mem;

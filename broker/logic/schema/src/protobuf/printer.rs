@@ -246,7 +246,7 @@ fn keyword(visibility: Visibility) -> &'static str {
     }
 }
 
-/// Sorts the members of a value. The Wire library groups members with the same name.
+/// Sorts the members of a value by name, because the Wire library reorders them: it groups those with the same name.
 fn by_names(value: &Literal) -> Literal {
     let Literal::Message(members) = value else { return value.clone() };
     let mut members: Vec<_> = members.iter().map(|(name, value)| (name.clone(), by_names(value))).collect();

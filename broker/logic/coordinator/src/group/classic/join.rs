@@ -72,8 +72,8 @@ pub(in crate::group) fn join(
             group_tombstones(Some(group), name, &mut outcome.records);
             if matches!(group, Group::Streams(_)) {
                 // In a compacted log, an offset that is followed by a member's tombstone makes Kafka assume a live
-                // streams group. Kafka then fails at the records of another protocol. So no offset may precede the end
-                // of a streams group.
+                // streams group. Kafka then fails at the records of another protocol. So the offsets are written again
+                // after the tombstones, and compaction removes their earlier records.
                 shard.offsets.rewrite(name, &mut outcome.records);
                 outcome.is_divisible = true;
             }

@@ -26,7 +26,8 @@ pub struct ClassicMember {
     pub protocols: Arc<[Protocol]>,
     /// The member's assignment in the current generation.
     pub assignment: Bytes,
-    /// Whether the member still waits for its first JoinGroup response. Until then it cannot send heartbeats.
+    /// Whether the member still waits for its first JoinGroup response. Until then it may not know its id, and cannot
+    /// send heartbeats.
     pub(super) is_new: bool,
     pub(super) session_ends: Millis,
     pub(super) parked: Parked,

@@ -16,7 +16,7 @@ const POSTPONED_MS_MIN: Millis = 100;
 
 impl ClassicGroup {
     /// Call it after a change that affects the assignment. Begins a rebalance, or completes the join phase if all
-    /// members have joined.
+    /// members have joined and there is no initial delay.
     pub(super) fn rebalance(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
         match self.state {
             State::PreparingRebalance { initial, .. } => {

@@ -76,7 +76,7 @@ fn shown_offset(at: At<'_>, topic_id: Uuid, partition: i32, Committed { value, .
 struct Visible<'a> {
     offsets: &'a Offsets,
     require_stable: bool,
-    /// The replicated offsets that unreplicated commits have replaced. The response uses these.
+    /// For each key with an unreplicated commit: its last replicated offset, if any. The response uses that one.
     replaced: BTreeMap<Key, Option<&'a Committed>>,
 }
 

@@ -1,8 +1,8 @@
 //! Committed offsets: of groups, of simple consumers, and those that wait for their transaction.
 //!
-//! One ordered map holds all offsets of a shard. Its key is three small numbers; each name is stored once. A group that
-//! never had members exists only through its offsets (Kafka's simple group). After its last offset is gone, it remains
-//! as an empty group for a while.
+//! One ordered map holds all committed offsets of a shard. Its key is three small numbers; each name is stored once. A
+//! group that never had members exists only through its offsets (Kafka's simple group). After its last offset is gone,
+//! it remains as an empty group for a while.
 //!
 //! Source: `OffsetMetadataManager`.
 

@@ -1,9 +1,9 @@
 //! Takes a member one step towards its part of the target assignment.
 //!
 //! A member first revokes the tasks that it must not keep. Then it gets the target epoch, and each new task once that
-//! task is free. A task is free when no other member of the same process has it. For an active task, no member may have
-//! it active either. A member's own task changes its role without being closed, so that it keeps its state. Source:
-//! `CurrentAssignmentBuilder`.
+//! task is free. A task is free when no other member of the same process has it. For an active task, no other member
+//! may have it active either. A member's own task changes its role without being closed, so that it keeps its state.
+//! Source: `CurrentAssignmentBuilder`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
