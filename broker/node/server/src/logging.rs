@@ -1,9 +1,9 @@
 //! Kafka's console log: `[2026-08-22 10:00:00,123] INFO message (logger.name)` on stdout, in local time.
 //!
-//! The pattern is `[%d] %p %m (%c)%n` of Kafka's log4j2.yaml. A logger's name is the event's target; Kafka's own names
-//! stand in the source where tools wait for a line, and a Rust path is written with dots. Levels are inherited along
-//! the dots: `KAFKA_LOG4J_ROOT_LOGLEVEL` for the root, `KAFKA_LOG4J_LOGGERS=kafka=INFO,kafka.request.logger=WARN` for
-//! what is below it. A call site whose level is shut costs one load.
+//! The pattern is `[%d] %p %m (%c)%n` of Kafka's log4j2.yaml. A logger's name is the event's target, with dots for
+//! `::`. Lines that tools wait for use the names of Kafka's loggers. A logger inherits the level of its parent:
+//! `KAFKA_LOG4J_ROOT_LOGLEVEL` sets the root's level, and `KAFKA_LOG4J_LOGGERS=kafka=INFO,kafka.request.logger=WARN`
+//! sets others. A disabled log line costs one memory load.
 
 pub(crate) mod isr;
 pub(crate) mod leaders;
@@ -37,15 +37,15 @@ use tracing_subscriber::{
 pub use loggers::{alter_loggers, describe_loggers};
 use raft::RaftErrors;
 
-/// The levels in force; changed while the broker runs by [`alter_loggers`].
+/// The current levels. [`alter_loggers`] changes them while the broker runs.
 static LEVELS: LazyLock<ArcSwap<Levels>> = LazyLock::new(|| ArcSwap::from_pointee(Levels::from_environment(&[])));
 
 static RAFT_ERRORS: LazyLock<Mutex<RaftErrors>> = LazyLock::new(Mutex::default);
 
-/// Loggers that speak of a library's inner life below this level.
+/// The default levels of libraries, whose more detailed lines mean nothing to an operator.
 const LIBRARIES: [(&str, LevelFilter); 2] = [(raft::LOGGER, LevelFilter::ERROR), ("object_store", LevelFilter::WARN)];
 
-/// What is let through: a level for the root, and for loggers by name.
+/// The levels of the root logger and of named loggers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Levels {
     root: LevelFilter,
@@ -53,7 +53,7 @@ pub struct Levels {
 }
 
 impl Levels {
-    /// The levels that an environment asks for; what it spells wrong is passed over, as log4j does.
+    /// Reads the levels from environment variables. Ignores invalid entries, as log4j does.
     pub fn from_environment(environment: &[(String, String)]) -> Self {
         let value = |name: &str| environment.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
         let root = value("KAFKA_LOG4J_ROOT_LOGLEVEL").and_then(parse_level).unwrap_or(LevelFilter::INFO);
@@ -69,7 +69,7 @@ impl Levels {
         Self { root, loggers }
     }
 
-    /// The level of the nearest logger at or above this one.
+    /// The level of this target's logger, or else of its nearest parent that has one.
     fn of(&self, target: &str) -> LevelFilter {
         let target = logger(target);
         let covers = |name: &str| {
@@ -84,14 +84,14 @@ impl Levels {
     }
 }
 
-/// An event's target. Operators know the modules of the broker's crates as those of one crate, `milena`.
+/// The logger's name for an event's target. The node's crates all log under the name `milena`.
 fn logger(target: &str) -> Cow<'_, str> {
     let crates = [("milena_config", "milena::config"), ("milena_replica", "milena"), ("milena_server", "milena")];
     let renamed = crates.iter().find_map(|(name, known)| Some(format!("{known}{}", target.strip_prefix(name)?)));
     renamed.map_or(Cow::Borrowed(target), Cow::Owned)
 }
 
-/// log4j's levels; FATAL is our ERROR.
+/// Parses a level of log4j. FATAL means ERROR.
 fn parse_level(text: &str) -> Option<LevelFilter> {
     Some(match text.trim().to_ascii_uppercase().as_str() {
         "OFF" => LevelFilter::OFF,
@@ -136,7 +136,7 @@ impl<S: Subscriber> Layer<S> for Log4j {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let Some(level) = level_of(event.metadata()) else { return };
         let line = line(Timestamp::now(), &self.time_zone, level, event);
-        // Nobody is left to tell when stdout is gone.
+        // If stdout is closed, there is no way to report that.
         let _ = std::io::stdout().lock().write_all(line.as_bytes());
     }
 }
@@ -160,7 +160,7 @@ fn line(now: Timestamp, time_zone: &TimeZone, level: Level, event: &Event<'_>) -
     let mut fields = Fields { message: String::new(), others: String::new() };
     event.record(&mut fields);
 
-    // Names come from clients. A line break in one must not begin a line of its own.
+    // Clients choose names. A line break in a name must not start a new log line.
     for character in fields.message.chars().chain(fields.others.chars()) {
         if character.is_control() && character != '\t' {
             line.extend(character.escape_default());

@@ -7,7 +7,7 @@
 //! | DescribeActivity | DESCRIBE on the cluster | none | JSON (`milena_metrics::activity`) |
 //! | HighWatermarks | CLUSTER_ACTION | topic ids and partitions | an offset for each, or -1 where this broker does not lead |
 //! | ClusterMirrors | DESCRIBE or ALTER on the cluster | JSON (`milena_mirror::api`) | JSON, or a message after an error |
-//! | SchemaLog | CLUSTER_ACTION | JSON and a batch (`schemas/api.rs`) | JSON and batches |
+//! | SchemaLog | CLUSTER_ACTION | JSON and a batch (`registry/api.rs`) | JSON and batches |
 //! | ReplicaCheck | CLUSTER_ACTION | JSON (`milena_replica::scrubbing`) | JSON and batches |
 //! | VerifyPartition | ALTER on the cluster, DESCRIBE on the topic | JSON (`milena_metrics::verification`) | JSON, or a message after an error |
 //! | RecoverPartitions | ALTER on the cluster, DESCRIBE on the topic | JSON (`milena_integrity::recovery::api`) | JSON, or a message after an error |
