@@ -31,12 +31,12 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
     (
         "SpareCopy",
         &[
-            "node/replica/src/replica/loading/duplicates.rs",
             "node/replica/src/replica/loading/discovery.rs",
+            "node/replica/src/replica/loading/duplicates.rs",
             "node/replica/src/replica/log_dirs/moves.rs",
-            "storage/src/quarantine.rs",
             "storage/src/log/future_log.rs",
             "storage/src/log/rebuild.rs",
+            "storage/src/quarantine.rs",
             "storage/src/segment/stage.rs",
         ],
     ),
