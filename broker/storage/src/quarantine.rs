@@ -3,7 +3,7 @@
 //! ```text
 //! <topic>-<partition>.<id>-stray/                        a whole log
 //! <topic>-<partition>.<id>-stray/own-from-<offset>       an empty file: another cluster has the records below that offset
-//! <topic>-<partition>.<id>-stray/kept-because.tmp        why a reassignment or a rebuild has kept it; a start of the log removes this
+//! <topic>-<partition>.<id>-stray/kept-because.tmp        why the log was kept; removed when the log is opened again
 //! <base offset>.<topic>-<partition>.<time>.aside.log     batches that a recovery or a truncation has cut from a log
 //! <base offset>.<topic>-<partition>.<time>.damaged       bad bytes that a repair has taken from a segment
 //! ```

@@ -32,7 +32,7 @@ impl RaftNode {
             return Response::NotLeader { leader: watch.leader() };
         }
         let (members, is_changing) = self.members();
-        // Also a voter that has lost the controller role: it votes until it is removed.
+        // This includes a voter that has lost the controller role: it votes until it is removed.
         if members.voters.contains(&newcomer) && !is_changing {
             return self.forget_observers(newcomer).await.map_or_else(Response::Refused, |()| Response::Joined);
         }

@@ -31,8 +31,8 @@ impl Log {
     /// have them.
     ///
     /// # Errors
-    /// A disk operation fails. If neither part of the segment that holds `offset` fits on the disk, the log is
-    /// unchanged.
+    /// A disk operation fails. An `offset` inside a segment needs a copy of the batches before or after it. If the disk
+    /// has no space for either, the log is unchanged.
     pub fn truncate_and_quarantine(
         &mut self,
         offset: Offset,

@@ -164,7 +164,8 @@ impl SegmentRepair {
         self.steps.iter().any(|step| matches!(step, Step::Lost(offsets) if is_needed(offsets)))
     }
 
-    /// Copies the log's own batches up to the next offsets that it lacks, and returns these. `None` at the end.
+    /// Copies this replica's intact batches up to the next missing offsets, and returns those offsets. `None` at the
+    /// end.
     ///
     /// # Errors
     /// [`ScrubError`].

@@ -155,8 +155,8 @@ macro_rules! operations {
             CordonLogDirs { broker_id: i32, broker_epoch: i64, cordoned: Vec<Uuid> },
             /// Fences a broker whose session has expired; decided by the controller itself.
             FenceBroker { broker_id: i32, broker_epoch: i64 },
-            /// Fences several brokers, each given with its epoch. They leave each ISR in one change. It is never
-            /// forwarded.
+            /// Fences several brokers, given by id and epoch, so that they leave each ISR in one change. No other node
+            /// sends this operation to the controller.
             FenceBrokers(Vec<(i32, i64)>),
             /// Removes expired delegation tokens; decided by the controller itself.
             RemoveExpiredTokens,

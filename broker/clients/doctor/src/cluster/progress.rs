@@ -139,8 +139,8 @@ fn stall_timeout_ms(pace: Option<Pace>) -> i64 {
     })
 }
 
-/// Whether a group must be examined. A group that commits too rarely to be watched counts as healthy while it commits
-/// at its usual interval.
+/// Whether a group must be examined. The doctor waits for commits for the time `watch`. A group whose commits are too
+/// rare for that counts as healthy while it commits at its usual interval.
 fn is_worth_a_look(pace: Option<Pace>, has_members: bool, watch: Duration) -> bool {
     match pace {
         None => has_members && !watch.is_zero(),

@@ -51,8 +51,8 @@ pub(super) async fn unless_contradicted(
     }
 }
 
-/// Stops a controller whose metadata conflicts with the active controller's, and quarantines its log in `dir`. The next
-/// controller then receives the leader's log.
+/// Stops this node's controller, whose metadata conflicts with the active controller's, and quarantines its log in
+/// `dir`. When it starts again, it receives the leader's log.
 pub(super) async fn quarantine_own_metadata(
     controller: &Controller,
     disk: &dyn Disk,
