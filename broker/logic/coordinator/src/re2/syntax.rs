@@ -189,9 +189,11 @@ impl<'a> Translator<'a> {
         if self.skip(":") {
             self.output.extend(["(?", &on, &off, ":"]);
             self.open_groups += 1;
-        } else if !flags.is_empty() {
+        } else {
             self.skip(")");
-            self.output.extend(["(?", &on, &off, ")"]);
+            if !flags.is_empty() {
+                self.output.extend(["(?", &on, &off, ")"]);
+            }
         }
         Ok(())
     }
