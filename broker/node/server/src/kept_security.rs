@@ -83,7 +83,8 @@ fn kept(config: &ServerConfig, image: &MetadataImage) -> Keys {
     kept.map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
-/// Updates the copy from the metadata, and warns of dynamic configs that have no effect or need a restart.
+/// Updates this node's saved copy of the dynamic security configs. Warns of those that have no effect or need a
+/// restart.
 pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataImage) {
     hide_mirrors(disk, config, image);
     let path = path(config);

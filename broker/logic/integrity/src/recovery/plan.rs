@@ -205,7 +205,7 @@ impl PartitionState {
         candidates
     }
 
-    /// Whether the leader's defects are resolved without an operator.
+    /// Whether the followers can make up for the defects of the leader's log, so that no operator needs to act.
     fn is_repaired_by_followers(&self, of_leader: &ReplicaLog) -> bool {
         if !of_leader.corrupt.is_empty() {
             let has_all = |log: &ReplicaLog| of_leader.corrupt.iter().all(|it| log.has_intact(it, of_leader));

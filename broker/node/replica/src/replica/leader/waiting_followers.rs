@@ -71,7 +71,8 @@ struct State {
     throttled: Option<(Instant, Vec<TopicIdPartition>)>,
     /// An entry stays while the records for its partition are being read.
     streams: BTreeMap<TopicIdPartition, OpenStream>,
-    /// Whether the request waits until its idle deadline. If so, a new high watermark must wake it.
+    /// Whether the follower's Fetch waits with the deadline for idle followers. If so, a new high watermark must wake
+    /// it.
     is_idle: bool,
 }
 

@@ -24,7 +24,8 @@ const MEMBER_ID_MAX: usize = 36;
 /// An error code and its message.
 pub(crate) type Verdict = (i16, Option<Arc<str>>);
 
-/// The member that sent a request, if share groups are enabled and it may read its group.
+/// Returns the share group member that sent the request. Fails if share groups are disabled, or if the client may not
+/// read the group.
 pub(crate) fn member(
     context: &Context<'_>,
     read: OnGroup,
