@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::*;
 use crate::alter_partition::InSyncReplica;
 use crate::follower::FetchedBatches;
+use crate::{AlterPartitionOutcome, FollowerLog, ReadPosition};
 
 const LAG_MS: i64 = 1_000;
 
