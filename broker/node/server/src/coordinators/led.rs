@@ -4,24 +4,20 @@
 //! The shard's lock is taken before the partition's append lock. Nothing is awaited between appending records and
 //! applying them, so a cancelled request leaves the shard consistent with the log.
 
+mod append;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use milena_controller::Change;
-use milena_coordinator::{
-    CoordinatorRecord, Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket, ValueVersions,
-};
+use milena_coordinator::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket, ValueVersions};
 use milena_protocol::control_record::EndTransactionMarker;
-use milena_protocol::record_batch::BATCH_HEADER_BYTES;
-use milena_protocol::records::BatchBuilder;
-use milena_protocol::{Codec, LeaderEpoch, Level, Offset, Timestamp};
-use milena_replica::replica::partition::{AccessError, AckWait, AppendFailure, Partition, PartitionError};
-use milena_storage::error::ProducerStateError;
-use milena_storage::{AppendError, AppendOrigin, Reason};
+use milena_protocol::{LeaderEpoch, Offset};
+use milena_replica::replica::partition::{AccessError, AckWait, AppendFailure, Partition};
+use milena_storage::{AppendOrigin, Reason};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng as _};
@@ -33,6 +29,7 @@ use super::deferred::Deferred;
 use super::loader::{LoadError, load};
 use super::memory::ShardUsage;
 use super::runtime::ShardContext;
+use append::{committed, encode, is_too_large, to_response_error};
 
 /// Delay before a shard retries a failed load, or a write that the disk or the replicas refused.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
@@ -533,77 +530,6 @@ impl<S: Shard> LedShard<S> {
             }
         }
         Ok(())
-    }
-}
-
-/// One batch with all records.
-fn encode<R: CoordinatorRecord>(
-    records: &[R],
-    versions: ValueVersions,
-    producer: Option<ProducerIdAndEpoch>,
-    now: Timestamp,
-    codec: Codec,
-) -> Result<BytesMut, ResponseError> {
-    let mut batch =
-        BatchBuilder::with_capacity(BATCH_HEADER_BYTES + 128 * records.len()).compression(codec, Level::DEFAULT);
-    if let Some(ProducerIdAndEpoch { producer_id, producer_epoch }) = producer {
-        // Nothing checks the sequence. But Kafka's cleaner cannot rewrite a producer's batch that has none.
-        batch = batch.producer(producer_id, producer_epoch, 0).transactional(true);
-    }
-
-    let mut key = BytesMut::new();
-    let mut value = BytesMut::new();
-    for record in records {
-        key.clear();
-        value.clear();
-        let written = record.write_key(&mut key).and_then(|()| record.write_value(versions, &mut value));
-        let has_value = written.map_err(|error| {
-            tracing::warn!(target: "kafka.coordinator", "A coordinator cannot store a record, so a request failed: {error}");
-            ResponseError::UnknownServerError
-        })?;
-        batch.append(now, Some(&key), has_value.then_some(&value), []);
-    }
-    batch.build().map_err(|_| ResponseError::UnknownServerError)
-}
-
-async fn committed(wait: AckWait, deadline: Instant) -> Result<(), ResponseError> {
-    match tokio::time::timeout_at(deadline, wait.done()).await {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(_)) => Err(ResponseError::NotCoordinator),
-        Err(_) => Err(ResponseError::CoordinatorNotAvailable),
-    }
-}
-
-/// Whether the error is MESSAGE_TOO_LARGE or RECORD_LIST_TOO_LARGE.
-fn is_too_large(error: &AppendFailure) -> bool {
-    matches!(error, AppendFailure::Log(AppendError::Validation(error)) if matches!(error.code(), 10 | 18))
-}
-
-/// The client's error for a failed append to the coordinator's partition (`CoordinatorOperationExceptionHelper`).
-fn to_response_error(error: &AppendFailure) -> ResponseError {
-    match error {
-        AppendFailure::Partition(PartitionError::Refused(AccessError::NotEnoughReplicas))
-        | AppendFailure::Log(AppendError::DiskFull(_)) => ResponseError::CoordinatorNotAvailable,
-        AppendFailure::Partition(_)
-        | AppendFailure::Log(AppendError::Disk(_) | AppendError::Offline | AppendError::Corrupt(_)) => {
-            ResponseError::NotCoordinator
-        }
-        // The producer was fenced during the call to its transaction coordinator.
-        AppendFailure::Log(AppendError::Producer(ProducerStateError::InvalidProducerEpoch(_))) => {
-            ResponseError::InvalidProducerEpoch
-        }
-        // The transaction ended meanwhile.
-        AppendFailure::Log(AppendError::Producer(ProducerStateError::InvalidTxnState(_))) => {
-            ResponseError::InvalidTxnState
-        }
-        AppendFailure::Log(error) => {
-            tracing::error!(
-                target: "kafka.coordinator",
-                "An internal topic's log rejected a coordinator's records, so a request failed: {error}. If the \
-                 records are too large, raise max.message.bytes of the internal topic"
-            );
-            ResponseError::UnknownServerError
-        }
     }
 }
 

@@ -14,6 +14,8 @@ use milena_protocol::BatchView;
 use milena_storage::SimDisk;
 use tokio::sync::mpsc;
 
+use milena_protocol::Codec;
+
 use super::*;
 use crate::Broker;
 use crate::coordinators::Memory;
