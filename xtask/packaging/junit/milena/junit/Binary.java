@@ -9,11 +9,16 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
 import java.nio.file.StandardOpenOption;
+import java.nio.file.attribute.PosixFilePermission;
 import java.nio.file.attribute.PosixFilePermissions;
 import java.util.Locale;
+import java.util.Set;
 
 /** Unpacks Milena's binary from the platform's jar into the user's cache directory, once for each release. */
 final class Binary {
+    /** Other users must not be able to replace the binary, whatever the umask is. */
+    private static final Set<PosixFilePermission> PERMISSIONS = PosixFilePermissions.fromString("rwxr-xr-x");
+
     private Binary() {}
 
     static synchronized Path path() {
@@ -41,17 +46,29 @@ final class Binary {
 
     /** Several JVMs may unpack at the same time, so the binary gets its name only when it is complete. */
     private static void unpack(String platform, Path binary) throws IOException {
-        Path partial = Files.createTempFile(Files.createDirectories(binary.getParent()), "milena", ".partial");
+        Path dir = Files.createDirectories(binary.getParent(), PosixFilePermissions.asFileAttribute(PERMISSIONS));
+        Path partial = Files.createTempFile(dir, "milena", ".partial");
         try {
             try (InputStream packed = resource(platform, "milena");
                     FileChannel file = FileChannel.open(partial, StandardOpenOption.WRITE)) {
                 packed.transferTo(Channels.newOutputStream(file));
                 file.force(false);
             }
-            Files.setPosixFilePermissions(partial, PosixFilePermissions.fromString("rwxr-xr-x"));
-            Files.move(partial, binary, StandardCopyOption.ATOMIC_MOVE);
+            Files.setPosixFilePermissions(partial, PERMISSIONS);
+            publish(partial, binary);
         } finally {
             Files.deleteIfExists(partial);
+        }
+    }
+
+    /** Keeps the binary of a faster JVM, because a launcher cannot start nodes once its file has been replaced. */
+    private static void publish(Path partial, Path binary) throws IOException {
+        try {
+            Files.createLink(binary, partial);
+        } catch (IOException existsOrHasNoHardLinks) {
+            if (!Files.isExecutable(binary)) {
+                Files.move(partial, binary, StandardCopyOption.ATOMIC_MOVE);
+            }
         }
     }
 

@@ -59,6 +59,18 @@ final class Launcher {
     void stop() {
         // Process.destroy would also close the pipes, which another thread may be reading.
         process.toHandle().destroy();
-        process.onExit().join();
+
+        // Process.onExit needs a thread of the common pool, and the code under test may occupy all of them.
+        boolean wasInterrupted = false;
+        while (process.isAlive()) {
+            try {
+                process.waitFor();
+            } catch (InterruptedException interrupt) {
+                wasInterrupted = true;
+            }
+        }
+        if (wasInterrupted) {
+            Thread.currentThread().interrupt();
+        }
     }
 }

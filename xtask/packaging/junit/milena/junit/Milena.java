@@ -55,7 +55,7 @@ public @interface Milena {
 
     /**
      * Sets this system property, such as {@code spring.kafka.bootstrap-servers}, before the test instance is created. It
-     * implies {@link #shared}, because Spring reuses an application context for later tests.
+     * implies {@link #shared}, because Spring reuses an application context for later tests. It must be on a class.
      */
     String bootstrapServersProperty() default "";
 }

@@ -10,11 +10,14 @@ import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
+import org.junit.jupiter.api.extension.DynamicTestInvocationContext;
 import org.junit.jupiter.api.extension.ExtensionContext;
+import org.junit.jupiter.api.extension.InvocationInterceptor;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
 import org.junit.jupiter.api.extension.TestInstanceFactoryContext;
 import org.junit.jupiter.api.extension.TestInstancePreConstructCallback;
+import org.junit.jupiter.api.extension.TestWatcher;
 import org.junit.platform.commons.support.AnnotationSupport;
 import org.opentest4j.TestAbortedException;
 
@@ -24,7 +27,9 @@ final class MilenaExtension
                 BeforeAllCallback,
                 BeforeEachCallback,
                 ParameterResolver,
+                InvocationInterceptor,
                 AfterEachCallback,
+                TestWatcher,
                 AfterAllCallback {
     /** These are not in JUnit's store, which would stop them before Spring closes its clients in a shutdown hook. */
     private static final Map<Milena, Cluster> SHARED = new HashMap<>();
@@ -42,9 +47,21 @@ final class MilenaExtension
         options(context).filter(MilenaExtension::isShared).ifPresent(MilenaExtension::shared);
     }
 
+    /** Only this method starts a test's own cluster, because only then will JUnit call {@link #afterEach}. */
     @Override
     public void beforeEach(ExtensionContext context) {
-        cluster(context);
+        Milena options = options(context).orElseThrow();
+        boolean isAsOnClass = context.getParent().flatMap(MilenaExtension::options).equals(Optional.of(options));
+        if (!options.bootstrapServersProperty().isEmpty() && !isAsOnClass) {
+            throw new MilenaException("put a @Milena with bootstrapServersProperty on the class, because the test instance"
+                    + " is created before the annotation of a method takes effect");
+        }
+
+        if (isShared(options)) {
+            shared(options);
+        } else {
+            store(context).put(Cluster.class, start(options));
+        }
     }
 
     @Override
@@ -54,36 +71,49 @@ final class MilenaExtension
 
     @Override
     public Cluster resolveParameter(ParameterContext parameter, ExtensionContext context) {
-        return cluster(context);
+        Cluster cluster = cluster(context);
+        if (cluster == null) {
+            throw new MilenaException("a constructor or a static method needs @Milena(shared = true) on its class");
+        }
+        return cluster;
+    }
+
+    /** JUnit calls no other method of an extension when a test of a {@code @TestFactory} fails. */
+    @Override
+    public void interceptDynamicTest(Invocation<Void> test, DynamicTestInvocationContext dynamic, ExtensionContext context)
+            throws Throwable {
+        try {
+            test.proceed();
+        } catch (Throwable failure) {
+            addLogs(failure, cluster(context));
+            throw failure;
+        }
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
         try (Cluster own = store(context).remove(Cluster.class, Cluster.class)) {
-            addLogsToFailure(context, own == null ? runningShared(context) : own);
+            context.getExecutionException().ifPresent(failure -> addLogs(failure, own));
         }
+    }
+
+    /** Unlike {@link #afterEach}, this also runs if the constructor has failed, or Spring's application context. */
+    @Override
+    public void testFailed(ExtensionContext context, Throwable failure) {
+        addLogs(failure, runningShared(context));
     }
 
     @Override
     public void afterAll(ExtensionContext context) {
-        addLogsToFailure(context, runningShared(context));
+        context.getExecutionException().ifPresent(failure -> addLogs(failure, runningShared(context)));
     }
 
+    /** Returns null outside a test, unless the cluster is shared. */
     private static Cluster cluster(ExtensionContext context) {
-        Milena options = options(context).orElseThrow();
-        if (isShared(options)) {
-            return shared(options);
-        }
-        if (context.getTestMethod().isEmpty()) {
-            throw new MilenaException("a constructor or a @BeforeAll method needs @Milena(shared = true) on its class");
-        }
-
-        Cluster cluster = store(context).get(Cluster.class, Cluster.class);
-        if (cluster == null) {
-            cluster = start(options);
-            store(context).put(Cluster.class, cluster);
-        }
-        return cluster;
+        return options(context)
+                .filter(MilenaExtension::isShared)
+                .map(MilenaExtension::shared)
+                .orElseGet(() -> store(context).get(Cluster.class, Cluster.class));
     }
 
     private static synchronized Cluster shared(Milena options) {
@@ -106,9 +136,8 @@ final class MilenaExtension
         return options(context).map(SHARED::get).orElse(null);
     }
 
-    private static void addLogsToFailure(ExtensionContext context, Cluster cluster) {
-        Throwable failure = context.getExecutionException().orElse(null);
-        if (cluster == null || failure == null || failure instanceof TestAbortedException) {
+    private static void addLogs(Throwable failure, Cluster cluster) {
+        if (cluster == null || failure instanceof TestAbortedException) {
             return;
         }
 
