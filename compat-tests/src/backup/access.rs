@@ -20,6 +20,7 @@ use crate::{
         topics::{self, ORDERS, PAYMENTS, Payer},
     },
     moving::site::{Side, Site},
+    testbed::nodes::until,
     tiering::store::SECRET,
     zookeeper::setup::require,
 };
@@ -64,6 +65,26 @@ pub(super) fn least_acls(pair: &mut Pair, backup: &Backup<'_>) -> Outcome {
     backup.succeeds(&format!("{} --acls", command::restore(&pair.target)))?;
     let acls = tool(&pair.target, "acls --list")?;
     require(acls.contains("User:alice"), &format!("the saved ACLs, not {acls}"))
+}
+
+/// A saved group is deleted together with its ACL. Later points drop the group, and stay atomic.
+pub(super) fn retired_group(pair: &mut Pair, backup: &Backup<'_>) -> Outcome {
+    let run = format!("run {}", secure(&pair.source)?);
+    start_with_orders(pair)?;
+    let (source, target) = (&pair.source, &pair.target);
+    groups::commit(source, GROUP, ORDERS, 7)?;
+    allow(source, &format!("--operation Read --operation DescribeConfigs --topic {ORDERS}"))?;
+    allow(source, &format!("--operation Describe --group {GROUP}"))?;
+    backup.new_point(&run)?;
+
+    tool(source, &format!("consumer-groups --delete --group {GROUP}"))?;
+    tool(source, &format!("acls --remove --force --group {GROUP}"))?;
+    let point = backup.new_point(&run)?;
+    require(point.atomic, &format!("an atomic point, not {point:?}"))?;
+    backup.restore(target, &point)?;
+    until("the target has no offset of the group", || {
+        require(groups::committed(target, GROUP)?.offsets.is_empty(), "none")
+    })
 }
 
 /// Adds a listener with TLS and SASL before the first start. Returns the options with which the user `alice` connects to it.

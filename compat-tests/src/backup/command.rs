@@ -48,13 +48,19 @@ impl<'a> Backup<'a> {
 
     /// Starts the command with a changed `--store` file.
     pub(super) fn launch_with(&self, words: &str, change: impl Fn(&str) -> String) -> Outcome<Running> {
+        Running::start(&mut self.command(words, change)?)
+    }
+
+    pub(super) fn command(&self, words: &str, change: impl Fn(&str) -> String) -> Outcome<Command> {
         let mut settings = format!("rsm.config.key.prefix={}\n", self.prefix);
         for (key, value) in self.store.settings(1).iter().filter(|(key, _)| key.starts_with("rsm.config.")) {
             writeln!(settings, "{key}={value}")?;
         }
         let file = self.store.dir.path().join(format!("{}.properties", rand::random::<u64>()));
         fs::write(&file, change(&settings))?;
-        Running::start(Command::new(&self.tools.milena).args(["backup", "--store"]).arg(file).args(words.split(' ')))
+        let mut command = Command::new(&self.tools.milena);
+        command.args(["backup", "--store"]).arg(file).args(words.split(' '));
+        Ok(command)
     }
 
     /// Starts the command behind a proxy, which holds the requests whose first lines match.

@@ -8,6 +8,7 @@ mod bank;
 mod command;
 mod damage;
 mod histories;
+mod neighbours;
 mod proxy;
 mod records;
 mod restores;
@@ -68,6 +69,10 @@ const CASES: &[(&str, Case)] = &[
     ("schemas", (Milena, ONE, ONE, S3, restores::schemas)),
     ("paused-backup", (Milena, ONE, ONE, S3, damage::paused_backup)),
     ("paused-prune", (Milena, ONE, ONE, S3, damage::paused_prune)),
+    ("created-topic", (Milena, ONE, ONE, S3, neighbours::created_topic)),
+    ("mirrored-topic", (Milena, ONE, ONE, S3, neighbours::mirrored_topic)),
+    ("paused-restore", (Milena, ONE, ONE, S3, neighbours::paused_restore)),
+    ("retired-group", (Milena, ONE, ONE, S3, access::retired_group)),
     ("store-errors", (Milena, ONE, ONE, S3, access::store_errors)),
 ];
 

@@ -104,7 +104,7 @@ pub(crate) fn create(site: &Site, topic: &str, partitions: i32, configs: &[(&str
 }
 
 /// Creates topics with one request.
-pub(super) fn create_all(site: &Site, names: &[String], partitions: i32, configs: &[(&str, &str)]) -> Outcome {
+pub(crate) fn create_all(site: &Site, names: &[String], partitions: i32, configs: &[(&str, &str)]) -> Outcome {
     let configs = configs
         .iter()
         .map(|(key, value)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
