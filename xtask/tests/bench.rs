@@ -80,9 +80,9 @@ fn a_smoke_run_reads_every_workload_on_both_brokers() {
 
 #[test]
 #[ignore = "needs librdkafka, kafka, root and time"]
-fn a_slow_log_dir_a_journal_and_kafkas_own_tools_are_read_on_both_brokers() {
-    let (_, rows) = smoke_run(&["--only", "slow-log-dir,perf-tools,journal"]);
-    for workload in ["W93/leader", "W93/follower", "W94", "W94/synced", "W95"] {
+fn the_further_workloads_on_three_nodes_are_read_on_both_brokers() {
+    let (_, rows) = smoke_run(&["--only", "slow-log-dir,perf-tools,journal,sizing"]);
+    for workload in ["W93/leader", "W93/follower", "W94", "W94/synced", "W95", "W96"] {
         let is_read = |row: &Value| ["milena", "kafka_warm"].iter().all(|it| row[it]["median"].is_f64());
         assert!(rows.iter().any(|row| row["workload"] == workload && is_read(row)), "{workload}");
     }

@@ -1,9 +1,12 @@
 //! W90: three nodes under a load that people run. Brokers and Java's clients share both cores.
 //!
 //! Each program gets one cluster with two listeners and three topics. The loads take turns, and the replicas fetch without TLS.
-//! W95 repeats the synced load on ext4 with a journal.
+//! W95 repeats the synced load on ext4 with a journal, and W96 the plain load at ten times the rate.
 
-use std::time::{Duration, Instant};
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use super::{
     brokers::Broker,
@@ -56,6 +59,7 @@ const PLAIN: Load = Load {
 const ENCRYPTED: Load = Load { id: "W90/tls", topic: "encrypted", settings: &[STICKY, TLS], ..PLAIN };
 const SYNCED: Load = Load { id: "W90/synced", topic: "synced", configs: &[SMALL_SEGMENTS, EACH_RECORD], ..PLAIN };
 const JOURNALED: Load = Load { id: "W95", ..SYNCED };
+const TENFOLD: Load = Load { id: "W96", rate: 10 * PLAIN.rate, configs: &[("segment.bytes", "20971520")], ..PLAIN };
 const LOADS: [Load; 3] = [PLAIN, ENCRYPTED, SYNCED];
 /// The id of each reading, its place in [`LOADS`], and its rate.
 const READINGS: [(&str, usize, u32); 5] = [
@@ -81,10 +85,7 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
         read?;
         let metric = Metric { workload, name: "longest pause of the machine", unit: "ms" };
         runs.report.add(*contender, None, metric, pause.as_secs_f64() * 1e3);
-
-        let resident = nodes.iter().map(|node| Ok(measure::footprint_of(node.pid())?.resident_megabytes));
-        let metric = Metric { workload, name: "memory of all brokers", unit: "MB resident" };
-        runs.report.add(*contender, None, metric, resident.sum::<Outcome<f64>>()?);
+        record_memory(runs, *contender, workload, &nodes)?;
     }
     let metric = Metric { workload: SYNCED.id, name: "a bare fdatasync", unit: "ms" };
     runs.report.add(*contender, None, metric, syncs::bare_sync_ms(&runs.dir)?);
@@ -105,22 +106,39 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
 }
 
 pub(super) fn with_a_journal(growth: &mut Growth<'_>) -> Outcome {
-    let Growth { runs, contender, program, rounds } = growth;
     let disk = LoopDisk::create(JOURNAL_DISK_MEBIBYTES)?;
-    let dir = disk.log_dir()?;
-    let nodes = Broker::start_on_both_cores(program, &dir, NODES, RETENTION)?;
-    let mut clients = [Clients::start(runs, &nodes, &JOURNALED)?];
-    warm_up(runs, *contender, &nodes, &[JOURNALED], &mut clients)?;
+    one_load(growth, &disk.log_dir()?, JOURNALED)
+}
+
+pub(super) fn at_ten_times_the_rate(growth: &mut Growth<'_>) -> Outcome {
+    let dir = growth.runs.dir.join(format!("{:?}", growth.contender));
+    one_load(growth, &dir, TENFOLD)
+}
+
+fn one_load(growth: &mut Growth<'_>, dir: &Path, load: Load) -> Outcome {
+    let Growth { runs, contender, program, rounds } = growth;
+    let (workload, rate) = (load.id, load.rate);
+    let nodes = Broker::start_on_both_cores(program, dir, NODES, RETENTION)?;
+    let mut clients = [Clients::start(runs, &nodes, &load)?];
+    warm_up(runs, *contender, &nodes, &[load], &mut clients)?;
 
     for _ in 0..*rounds {
-        prepare(runs, JOURNALED.rate, READING_SECONDS)?;
-        clients[0].step(JOURNALED.rate, READING_SECONDS)?.record(runs, *contender, JOURNALED.id);
+        prepare(runs, rate, READING_SECONDS)?;
+        clients[0].step(rate, READING_SECONDS)?.record(runs, *contender, workload);
+        record_memory(runs, *contender, workload, &nodes)?;
     }
-    let metric = Metric { workload: JOURNALED.id, name: "a bare fdatasync", unit: "ms" };
-    runs.report.add(*contender, None, metric, syncs::bare_sync_ms(&dir)?);
+    let metric = Metric { workload, name: "a bare fdatasync", unit: "ms" };
+    runs.report.add(*contender, None, metric, syncs::bare_sync_ms(dir)?);
 
     drop(clients);
     nodes.into_iter().try_for_each(Broker::kill)
+}
+
+fn record_memory(runs: &mut Runs, contender: Contender, workload: &'static str, nodes: &[Broker]) -> Outcome {
+    let resident = nodes.iter().map(|node| Ok(measure::footprint_of(node.pid())?.resident_megabytes));
+    let metric = Metric { workload, name: "memory of all brokers", unit: "MB resident" };
+    runs.report.add(contender, None, metric, resident.sum::<Outcome<f64>>()?);
+    Ok(())
 }
 
 fn warm_up(

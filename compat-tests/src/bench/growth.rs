@@ -1,5 +1,5 @@
 //! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them,
-//! and so do W19, W36 and W50 to W95.
+//! and so do W19, W36 and W50 to W96.
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{Outcome, bench::shell::say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 28] = [
+pub(crate) const ALL: [(&str, &str, Measure); 29] = [
     ("W19", "time from startup to a group's first record, on one and three nodes", super::first_record::run),
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
@@ -46,6 +46,7 @@ pub(crate) const ALL: [(&str, &str, Measure); 28] = [
     ("W92", "a synced topic while another topic receives gigabytes", super::syncs::beside_a_writer),
     ("W93", "a healthy log dir beside one whose writes take 300 ms", super::slow_log_dir::run),
     ("W95", "three nodes sync each write on ext4 with a journal", super::comparison::with_a_journal),
+    ("W96", "three nodes take 50 MB a second", super::comparison::at_ten_times_the_rate),
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.

@@ -54,6 +54,7 @@ pub(super) const WORKLOADS: &[(&str, &str)] = &[
     ("slow-log-dir", "W93"),
     ("perf-tools", "W94"),
     ("journal", "W95"),
+    ("sizing", "W96"),
     ("tls", "W-TLS"),
 ];
 
