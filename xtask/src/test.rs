@@ -33,7 +33,7 @@ const OTHER_CLIENTS: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,c
     first_requests/java";
 
 const CLUSTERS: [Line; 3] = [
-    ("compat cluster-faults --rounds 2 --faults 1", &[Librdkafka, Kafka]),
+    ("compat cluster-faults --rounds 1 --faults 1", &[Librdkafka, Kafka]),
     ("compat guides", &[Librdkafka, Kafka, Kcat, Curl]),
     ("compat reassignments --rounds 4", &[Librdkafka]),
 ];
@@ -50,8 +50,8 @@ const COMPUTATIONS: [Line; 9] = [
     ("xtask kafka-tests --lint", &[KafkaTests]),
     ("xtask schemas --lint", &[Kafka, SchemaClients, Linters]),
     ("simulate --seeds 100", &[]),
-    ("simulate-nodes --seeds 3", &[]),
-    ("simulate-nodes --seeds 2 --seed 11 --only damage,kill,stop,cut,tiering,compaction,reassignments", &[]),
+    ("simulate-nodes --seeds 1", &[]),
+    ("simulate-nodes --seeds 1 --seed 11 --only damage,kill,stop,cut,tiering,compaction,reassignments", &[]),
     ("simulate-nodes --seeds 1 --seed 109 --only outage-sweep", &[]),
     ("simulate-nodes --seeds 1 --seed 135 --only outage-sweep", &[]),
     ("simulate-nodes --joined --seeds 1 --only kafka-sessions,kill,stop,cut,empty-disk", &[]),

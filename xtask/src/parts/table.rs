@@ -64,6 +64,7 @@ pub(crate) const PARTS: &[Part] = &[
                 "compat share-failover --rounds 3",
                 "compat streams-failover",
                 "simulate-nodes --seeds 5",
+                "simulate-nodes --seeds 2 --seed 11 --only damage,kill,stop,cut,tiering,compaction,reassignments",
                 "simulate-nodes --seeds 36 --only outage-table",
                 "simulate-nodes --seeds 4 --only late-pre-votes",
             ]),
