@@ -1,6 +1,6 @@
 //! DescribeClientQuotas (key 48): the quotas of the entities that a filter selects (KIP-546).
 //!
-//! Versions 0-1: v1 flexible. Source: `ClientQuotasImage.describe`.
+//! Versions 0-1: v1 flexible. Source: `ClientQuotasImage.describe`, and `ClientQuotaDelta.apply` for the order of values.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
+use milena_metadata::quota::QuotaKind::{ConnectionRate, ControllerMutation, Fetch, Produce, Request};
 use milena_metadata::quota::{QuotaEntity, QuotaKind, QuotaValue};
 
 use super::context::Context;
@@ -18,6 +19,12 @@ use super::support::wire::text;
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
+
+/// The order of Kafka's hash map with up to three keys. `Request` and `Produce` share a bucket: they have this order
+/// unless an earlier request has set `Produce` first.
+const ORDER: [QuotaKind; 5] = [ConnectionRate, Fetch, ControllerMutation, Request, Produce];
+/// The fourth key makes the map grow.
+const ORDER_OF_FOUR: [QuotaKind; 5] = [ConnectionRate, Produce, Fetch, ControllerMutation, Request];
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -82,6 +89,8 @@ fn entry(entity: &QuotaEntity, quotas: &BTreeMap<QuotaKind, QuotaValue>) -> Entr
     let parts = entity.parts().map(|(entity_type, name)| {
         EntityData::default().with_entity_type(text(entity_type)).with_entity_name(name.map(text))
     });
-    let values = quotas.iter().map(|(kind, value)| ValueData::default().with_key(text(kind.key())).with_value(value.0));
+    let order = if quotas.len() < 4 { ORDER } else { ORDER_OF_FOUR };
+    let values = order.iter().filter_map(|kind| quotas.get_key_value(kind));
+    let values = values.map(|(kind, value)| ValueData::default().with_key(text(kind.key())).with_value(value.0));
     EntryData::default().with_entity(parts.collect()).with_values(values.collect())
 }
