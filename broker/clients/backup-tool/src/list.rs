@@ -2,10 +2,11 @@
 
 use clap::Args;
 use milena_backup::catalog::Point;
+use milena_client::amounts::counted;
 use serde_json::json;
 
 use crate::error::Error;
-use crate::output::{counted, say, time, warn};
+use crate::output::{say, time, warn};
 use crate::repository::Repository;
 
 #[derive(Debug, Args)]

@@ -43,17 +43,6 @@ pub(crate) fn time(time_ms: Timestamp) -> String {
     jiff::Timestamp::from_millisecond(time_ms).map_or_else(|_| time_ms.to_string(), |time| format!("{time:.3}"))
 }
 
-pub(crate) fn size(bytes: u64) -> String {
-    let power = (bytes.max(1).ilog10() / 3).min(4);
-    let unit = ["B", "kB", "MB", "GB", "TB"][power as usize];
-    format!("{:.*} {unit}", usize::from(power > 0), bytes as f64 / 1000_u64.pow(power) as f64)
-}
-
-/// "1 topic", or "2 topics".
-pub(crate) fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// The first items of a list, with commas.
 pub(crate) fn some(items: impl IntoIterator<Item = impl Display>) -> String {
     let mut items = items.into_iter();

@@ -11,10 +11,11 @@ use clap::Args;
 use milena_backup::catalog::{Catalog, Prune, Refusal};
 use milena_backup::manifest::Needs;
 use milena_backup::object::{Kind, Name, ObjectRef, seal};
+use milena_client::amounts::{counted, size};
 
 use crate::error::Error;
 use crate::options::duration;
-use crate::output::{Progress, counted, now, say, size, time};
+use crate::output::{Progress, now, say, time};
 use crate::repository::{Listed, Repository};
 
 #[derive(Debug, Args)]

@@ -16,13 +16,14 @@ use milena_backup::manifest::{Manifest, Needs};
 use milena_backup::object::Name;
 use milena_backup::restore::Replay;
 use milena_client::Client;
+use milena_client::amounts::counted;
 use milena_client::restore::{self, State};
 use milena_protocol::Timestamp;
 
 use crate::acls;
 use crate::error::Error;
 use crate::options::{Cluster, ReadProperties, time};
-use crate::output::{self, Progress, counted, say};
+use crate::output::{self, Progress, say};
 use crate::repository::Repository;
 use plan::Plan;
 

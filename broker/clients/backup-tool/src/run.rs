@@ -16,12 +16,13 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_client::Client;
+use milena_client::amounts::{counted, size};
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::Error;
 use crate::list::state;
 use crate::options::{Cluster, ReadProperties, duration, patterns};
-use crate::output::{counted, say, size, time, warn};
+use crate::output::{say, time, warn};
 use crate::repository::Repository;
 pub(crate) use groups::fetch_offsets;
 use metrics::Metrics;

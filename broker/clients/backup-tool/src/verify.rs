@@ -7,10 +7,11 @@ use milena_backup::catalog::Catalog;
 use milena_backup::chunk::Chunk;
 use milena_backup::manifest::{Manifest, Needs};
 use milena_backup::object::{Kind, Name, ObjectError, ObjectRef};
+use milena_client::amounts::{counted, size};
 
 use crate::error::Error;
 use crate::list::state;
-use crate::output::{Progress, counted, offsets_in, say, size, time, warn};
+use crate::output::{Progress, offsets_in, say, time, warn};
 use crate::repository::Repository;
 use crate::restore::replays;
 

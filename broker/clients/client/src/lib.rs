@@ -7,6 +7,7 @@
 //! Absent: options, printing and exit codes. Warnings go to a function of the caller.
 
 pub mod activity;
+pub mod amounts;
 pub mod brokers;
 mod client;
 pub mod consumer;

@@ -14,15 +14,14 @@ use std::{
 };
 
 use clap::Args;
-use milena_client::{Address, Client, Error, Servers, Settings, defaults};
+use milena_client::{Address, Client, Error, Servers, Settings, amounts::counted, defaults};
 
 pub use guard::Guard;
 pub use replicate::Replicate;
 
 use crate::{
-    KEEP_FREE_PERCENT, Outcome, Progress, execute,
-    plan::{Plan, counted},
-    plan_cancellation, plan_decommission, plan_rebalance, refusal,
+    KEEP_FREE_PERCENT, Outcome, Progress, execute, plan::Plan, plan_cancellation, plan_decommission, plan_rebalance,
+    refusal,
 };
 use terminal::{Meter, say};
 

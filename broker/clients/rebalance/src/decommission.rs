@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use kafka_protocol::messages::describe_quorum_response::ReplicaState;
 use milena_client::{
-    Client, Error, To, brokers,
+    Client, Error, To,
+    amounts::{counted, size},
+    brokers,
     error::code::VOTER_NOT_FOUND,
     quorum,
     throttles::{Resource, alter},
@@ -18,7 +20,7 @@ use uuid::Uuid;
 use crate::{
     execute::{Outcome, Progress, execute},
     layout::{Layout, State},
-    plan::{Plan, counted, size, some},
+    plan::{Plan, some},
     planner, refusal,
     survey::{CORDONED_LOG_DIRS, survey},
     throttle,

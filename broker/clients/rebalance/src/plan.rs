@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::TopicPartition;
+use milena_client::amounts::{counted, size};
 
 use crate::{
     layout::{Layout, State},
@@ -163,22 +164,10 @@ fn loads<'a>(partitions: impl Iterator<Item = (&'a Vec<i32>, u64)>) -> BTreeMap<
     loads
 }
 
-/// Formats a count with a noun, such as `1 replica` or `2 replicas`.
-pub(crate) fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// Lists the first three names, and counts the others.
 pub(crate) fn some(names: &[impl ToString]) -> String {
     let first = names.iter().take(3).map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if names.len() > 3 { format!("{first} and {} more", names.len() - 3) } else { first }
-}
-
-/// Formats a number of bytes with a unit, such as `1.5 GB`.
-pub(crate) fn size(bytes: u64) -> String {
-    let power = (bytes.max(1).ilog10() / 3).min(4);
-    let unit = ["B", "kB", "MB", "GB", "TB"][power as usize];
-    format!("{:.*} {unit}", usize::from(power > 0), bytes as f64 / 1000_u64.pow(power) as f64)
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! The plan of `milena rebalance`.
 
-use milena_client::{Client, Error, reassignments};
+use milena_client::{Client, Error, amounts::counted, reassignments};
 
 use crate::{
     layout::{Layout, State},
-    plan::{Plan, counted, some},
+    plan::{Plan, some},
     planner, refusal,
     survey::survey,
     throttle,

@@ -6,11 +6,12 @@ use milena_backup::chunk::Chunk;
 use milena_backup::object::Kind;
 use milena_backup::restore::{Batches, Request};
 use milena_client::Client;
+use milena_client::amounts::size;
 use milena_client::restore::{self, Append, Seal};
 
 use super::plan::PlannedTopic;
 use crate::error::Error;
-use crate::output::{Progress, offsets_in, size};
+use crate::output::{Progress, offsets_in};
 use crate::repository::Repository;
 
 /// Small chunks share a request, up to these limits.

@@ -8,12 +8,12 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use milena_backup::manifest::GroupOffsets;
 use milena_client::restore::State;
-use milena_client::{Client, Coordinated, To, check, groups, text, topic_name};
+use milena_client::{Client, Coordinated, To, amounts::counted, check, groups, text, topic_name};
 
 use super::Options;
 use super::plan::PlannedTopic;
 use crate::error::Error;
-use crate::output::{Progress, counted, say, some};
+use crate::output::{Progress, say, some};
 use crate::run::fetch_offsets;
 
 /// The last version with names of topics.

@@ -8,7 +8,11 @@ use milena_backup::object::Name;
 use milena_backup::restore::{NO_LIMIT, Replay, restore_id};
 use milena_client::error::code::TOPIC_ALREADY_EXISTS;
 use milena_client::restore::{self, NewTopic, State, Status, Target};
-use milena_client::{Client, pattern::Pattern};
+use milena_client::{
+    Client,
+    amounts::{counted, size},
+    pattern::Pattern,
+};
 use milena_protocol::Timestamp;
 
 use super::groups::Groups;
@@ -17,7 +21,7 @@ use crate::acls;
 use crate::error::Error;
 use crate::list::state;
 use crate::options::{Cluster, patterns};
-use crate::output::{Progress, counted, now, say, size, some, time};
+use crate::output::{Progress, now, say, some, time};
 use crate::repository::Repository;
 
 /// How many earlier points are tried as the one of an interrupted restore.

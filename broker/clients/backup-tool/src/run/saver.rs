@@ -14,6 +14,7 @@ use milena_backup::manifest::Manifest;
 use milena_backup::object::Name;
 use milena_backup::partition::{FAILURE_TIMEOUT_MS, Partition};
 use milena_client::Client;
+use milena_client::amounts::size;
 use milena_client::hold::{self, NotHeld};
 use milena_protocol::LeaderEpoch;
 use tokio::time::{Instant, sleep};
@@ -27,7 +28,7 @@ use super::topics::{Layout, Selection, read_configs};
 use super::writer::{Moment, Start, Writer};
 use crate::acls;
 use crate::error::Error;
-use crate::output::{Progress, now, size, some, warn};
+use crate::output::{Progress, now, some, warn};
 use crate::repository::Repository;
 
 const CHECKPOINT_INTERVAL: Duration = Duration::from_mins(1);

@@ -7,9 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use milena_client::amounts::size;
+
 use crate::{
     execute::Progress,
-    plan::{Load, Plan, size, some},
+    plan::{Load, Plan, some},
 };
 
 pub(super) const MOVES_SHOWN: usize = 10;

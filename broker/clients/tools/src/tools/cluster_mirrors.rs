@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{
     Error,
+    amounts::counted,
     mirrors::{Change, Request, State},
 };
 use milena_mirror::secrets::{FILE_KEYS, embed};
@@ -20,9 +21,9 @@ use crate::{
     shell::{End, Shell},
 };
 use session::{Patterns, Session, refusal};
-pub(super) use session::{counted, printable, section};
+pub(super) use session::{printable, section};
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["mirror"], "name", "The name of the mirror. Without it, --list and --describe show all mirrors."),

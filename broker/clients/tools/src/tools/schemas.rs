@@ -9,11 +9,12 @@ mod verify;
 use std::collections::BTreeSet;
 
 use milena_client::{
+    amounts::counted,
     defaults,
     registry::{Registry, RegistryError, URL},
 };
 
-use super::cluster_mirrors::{counted, printable, section};
+use super::cluster_mirrors::{printable, section};
 use crate::{
     options::{Opt, Options, value},
     shell::{End, Shell},
@@ -21,7 +22,7 @@ use crate::{
 use contents::Contents;
 use copy::Step;
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     value(&["url"], "url", "The new registry; http://localhost:8081 by default."),
     value(&["command-config"], "file", "Properties file for the new registry, with keys such as basic.auth.user.info."),
     value(

@@ -4,10 +4,11 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use milena_client::{
     Error,
+    amounts::counted,
     mirrors::{Comparison, Group, Mirror, Partition, Progress, State, Topic, Unseen},
 };
 
-use super::session::{Session, counted, refusal, section};
+use super::session::{Session, refusal, section};
 use crate::{
     options::Options,
     table::{columns, columns_without},

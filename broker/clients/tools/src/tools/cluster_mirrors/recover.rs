@@ -8,7 +8,9 @@ use std::{
 };
 
 use milena_client::{
-    Client, Error, GroupKind, TopicPartition, groups,
+    Client, Error, GroupKind, TopicPartition,
+    amounts::counted,
+    groups,
     mirrors::{Change, Mirror, Request, State},
     timestamp,
 };
@@ -17,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     describe::problems,
-    session::{Session, counted, refusal},
+    session::{Session, refusal},
     verify::{group_offsets, log_ranges},
 };
 use crate::options::Options;

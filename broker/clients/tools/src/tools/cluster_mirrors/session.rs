@@ -132,11 +132,6 @@ pub(crate) fn printable(line: &str) -> String {
     )
 }
 
-/// Such as `1 topic` or `2 topics`.
-pub(crate) fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// Returns the title, the first `LINES_MAX` lines, and a line that counts the rest. Returns nothing if there are no
 /// lines.
 pub(crate) fn section(title: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {

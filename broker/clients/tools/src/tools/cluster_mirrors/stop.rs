@@ -7,6 +7,7 @@ use std::{
 
 use milena_client::{
     Error,
+    amounts::counted,
     mirrors::{Change, Comparison, Mirror, State, Topic, Transaction},
 };
 use milena_mirror::cutover::{CutOver, Step, ending};
@@ -14,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     describe::{group, is_copied, not_seen, problems, rows, seconds, servers},
-    session::{Session, counted, is_retriable_or_timeout, refusal, section},
+    session::{Session, is_retriable_or_timeout, refusal, section},
 };
 
 /// The pause between two polls of the mirror's state.

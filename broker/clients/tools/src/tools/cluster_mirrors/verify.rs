@@ -15,6 +15,7 @@ use std::{
 use futures_util::future::join_all;
 use milena_client::{
     Client, Error, Servers, Settings, TopicPartition, Topics, addresses,
+    amounts::counted,
     mirrors::{Mirror, State, Topic},
     timestamp,
 };
@@ -24,7 +25,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     describe,
-    session::{Session, counted, is_retriable_or_timeout, printable, refusal, section},
+    session::{Session, is_retriable_or_timeout, printable, refusal, section},
 };
 pub(super) use metadata::offsets as group_offsets;
 use metadata::{Comparison, Findings};

@@ -10,7 +10,9 @@ use kafka_protocol::messages::{
     describe_configs_response::DescribeConfigsResourceResult, metadata_request::MetadataRequestTopic,
 };
 use milena_client::{
-    Client, Error, GroupKind, To, TopicPartition, check,
+    Client, Error, GroupKind, To, TopicPartition,
+    amounts::counted,
+    check,
     error::code,
     groups,
     mirrors::{Mirror, State, Topic},
@@ -33,7 +35,7 @@ use milena_mirror::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::tools::cluster_mirrors::session::{Patterns, counted, is_retriable_or_timeout, refusal};
+use crate::tools::cluster_mirrors::session::{Patterns, is_retriable_or_timeout, refusal};
 
 const TOPIC_RESOURCE: i8 = 2;
 const SECURITY_DISABLED: i16 = 54;
