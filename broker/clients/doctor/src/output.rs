@@ -11,7 +11,7 @@ pub(crate) fn text(diagnosis: &Diagnosis) -> String {
     let report = &diagnosis.report;
     let mut lines: Vec<String> = report.findings.iter().flat_map(paragraph).collect();
 
-    lines.push(format!("Checked: {}", list(&report.checked)));
+    lines.push(format!("Checked: {}", list(report.checked.iter().map(|check| subject(check)))));
     if let Some((partition, time)) = report.verified.iter().min_by_key(|(_, time)| **time) {
         lines.push(format!(
             "Verified partitions: {}; least recently verified: {partition} at {time:.0}",
@@ -21,7 +21,7 @@ pub(crate) fn text(diagnosis: &Diagnosis) -> String {
     for (is_needed, heading) in [(true, "Not checked:"), (false, "Does not apply:")] {
         let mut skipped = report.skipped.iter().filter(|skipped| skipped.is_needed == is_needed).peekable();
         lines.extend(skipped.peek().map(|_| heading.to_owned()));
-        lines.extend(skipped.map(|skipped| format!("  {}: {}", skipped.check, skipped.reason)));
+        lines.extend(skipped.map(|skipped| format!("  {}: {}", subject(skipped.check), skipped.reason)));
     }
 
     lines.push(summary(&report.findings));
@@ -54,6 +54,25 @@ pub(crate) fn json(diagnosis: &Diagnosis) -> String {
         "verified": verified.collect::<Value>(),
     });
     format!("{whole:#}")
+}
+
+/// What a check examines, in plain words. The JSON report has the names of the checks, which must not change.
+fn subject(check: &str) -> &str {
+    match check {
+        "addresses" => "advertised addresses",
+        "aside" => "quarantined records",
+        "dead-letters" => "dead-letter topics",
+        "groups" => "the client's groups",
+        "growth" => "disk growth",
+        "health" => "broker health",
+        "keys" => "the client's properties",
+        "offsets" => "committed offsets",
+        "progress" => "consumer progress",
+        "quorum" => "controller quorum",
+        "refusals" => "rejected clients",
+        "store" => "remote storage",
+        plain => plain,
+    }
 }
 
 fn paragraph(finding: &Finding) -> Vec<String> {
