@@ -1,14 +1,15 @@
 //! The command line: `milena [server.properties] [--override key=value]…` as `kafka-server-start.sh` takes it,
 //! `milena stop` as `kafka-server-stop.sh`, `milena storage …` as `kafka-storage.sh`, and so on for Kafka's other tools.
 //!
-//! An error is printed as one line on stderr, with exit code 1. Options may be abbreviated and written with one dash,
-//! as Kafka's tools allow.
+//! An error is printed as one line on stderr, with exit code 1; the doctor has its own codes. Options may be abbreviated
+//! and written with one dash, as Kafka's tools allow.
 
 mod addresses;
 mod advice;
 mod backup;
 mod check;
 mod cluster;
+mod completions;
 mod daemon;
 mod dev;
 mod docker;
@@ -20,8 +21,10 @@ mod repair;
 mod run_class;
 mod serve;
 mod signals;
+mod spelling;
 mod stop;
 mod storage;
+mod syntax;
 mod tools;
 mod zookeeper;
 
@@ -140,6 +143,14 @@ enum Command {
         #[arg(value_name = "DIR")]
         dir: PathBuf,
     },
+    /// Print the script that completes commands and options in a shell
+    Completions { shell: completions::Shell },
+    /// What the scripts of milena completions run: it prints the completions of the last word
+    #[command(hide = true)]
+    Complete {
+        #[arg(last = true, required = true)]
+        words: Vec<OsString>,
+    },
     /// Print the version
     Version,
     /// Start a broker like the Docker images of Apache, Confluent, bitnami and wurstmeister
@@ -184,13 +195,7 @@ pub fn run(
     }
     let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,
-        Err(error) => {
-            if let Some(advice) = advice::on(&error, &arguments) {
-                return fail(&advice);
-            }
-            let _ = error.print();
-            return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
-        }
+        Err(error) => return explain(&error, &arguments),
     };
     let environment: Vec<(String, String)> = environment
         .into_iter()
@@ -217,6 +222,8 @@ pub fn run(
         Some(Command::Guard(arguments)) => arguments.run(tools::client_properties),
         Some(Command::Repair(arguments)) => repair::run(&arguments),
         Some(Command::InstallScripts { dir }) => tools::install_scripts(&dir),
+        Some(Command::Completions { shell }) => completions::print_script(shell),
+        Some(Command::Complete { words }) => completions::print_candidates(&words),
         Some(Command::Version) => {
             say(Cli::command().render_version().trim_end());
             ExitCode::SUCCESS
@@ -248,6 +255,25 @@ pub fn run(
             let notes = is_closed_by_key.then(|| note.to_owned()).into_iter().collect();
             serve::run(&sources, &mode, serve::Extras { notes, scram_users, ports, ..serve::Extras::default() })
         }
+    }
+}
+
+/// Prints the help, the version, or what is wrong with the arguments. Returns the exit code.
+fn explain(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
+    if let Some(advice) = advice::on(error, arguments) {
+        return fail(&advice);
+    }
+    let _ = error.print();
+    if let Some(suggestion) = advice::on_misspelling(error, arguments) {
+        warn(&suggestion);
+    }
+
+    if !error.use_stderr() {
+        ExitCode::SUCCESS
+    } else if arguments.get(1).is_some_and(|command| command == "doctor") {
+        milena_doctor::INVALID_OPTIONS.into()
+    } else {
+        ExitCode::FAILURE
     }
 }
 
@@ -287,7 +313,7 @@ fn normalized(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
             let script = tools::OTHER_SCRIPTS.iter().find(|(script, _)| name.starts_with(script));
             normalized.push(argument);
             normalized.extend(script.and_then(|(_, command)| *command).map(OsString::from));
-        } else if is_storage(&normalized) || is_command_of_dev(&normalized) {
+        } else if is_storage(&normalized) || is_passed_on(&normalized) {
             normalized.push(argument);
         } else if normalized[1..].iter().all(|word| word == "help")
             && let Some((_, command)) =
@@ -308,9 +334,10 @@ fn is_storage(arguments: &[OsString]) -> bool {
     arguments.get(1).is_some_and(|command| command == "storage")
 }
 
-/// The words after `milena dev --` belong to another program.
-fn is_command_of_dev(arguments: &[OsString]) -> bool {
-    arguments.get(1).is_some_and(|command| command == "dev") && arguments.iter().any(|word| word == "--")
+/// The words after `milena dev --` and `milena complete --` are another command line.
+fn is_passed_on(arguments: &[OsString]) -> bool {
+    arguments.get(1).is_some_and(|command| command == "dev" || command == "complete")
+        && arguments.iter().any(|word| word == "--")
 }
 
 /// Prints an error as one line, and returns the exit code for a failure.

@@ -14,9 +14,12 @@ use crate::{
 };
 
 /// Files of the workspace, their places in the package, and their modes.
-const FILES: [(&str, &str, &str); 7] = [
+const FILES: [(&str, &str, &str); 10] = [
     ("xtask/packaging/server.properties", "etc/milena/server.properties", "644"),
     ("xtask/packaging/milena.service", "lib/systemd/system/milena.service", "644"),
+    ("broker/src/cli/completions/bash.sh", "usr/share/bash-completion/completions/milena", "644"),
+    ("broker/src/cli/completions/milena.zsh", "usr/share/zsh/vendor-completions/_milena", "644"),
+    ("broker/src/cli/completions/milena.fish", "usr/share/fish/vendor_completions.d/milena.fish", "644"),
     ("LICENSE", "usr/share/doc/milena/copyright", "644"),
     ("xtask/packaging/debian/conffiles", "DEBIAN/conffiles", "644"),
     ("xtask/packaging/debian/postinst", "DEBIAN/postinst", "755"),

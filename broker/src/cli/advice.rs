@@ -1,15 +1,23 @@
-//! Advice for common mistakes in the command line that starts a broker.
+//! Advice for common mistakes in the command line.
 
-use std::{collections::BTreeSet, ffi::OsString, path::Path};
+use std::{ffi::OsString, path::Path};
 
 use clap::{
     CommandFactory as _,
     error::{ContextKind, ContextValue, ErrorKind},
 };
-use milena_config::{distance, of_option};
-use milena_tools::TOOLS;
+use milena_config::of_option;
 
-use super::{Cli, property};
+use super::{Cli, property, spelling, syntax};
+
+/// Words that users try as commands, and the commands that they mean.
+const SYNONYMS: [(&str, &str); 5] = [
+    ("consume", "console-consumer"),
+    ("consumer", "console-consumer"),
+    ("produce", "console-producer"),
+    ("producer", "console-producer"),
+    ("status", "doctor"),
+];
 
 /// Returns one line of advice for an invalid argument, or `None` if clap's own message is as good.
 pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
@@ -43,6 +51,24 @@ pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> 
     unexpected_argument(unexpected, &arguments)
 }
 
+/// Returns a line to print after clap's message, if an unknown option or subcommand resembles a known one.
+pub(super) fn on_misspelling(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
+    let unknown = match error.kind() {
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand),
+        _ => None,
+    };
+    let Some(ContextValue::String(unknown)) = unknown else { return None };
+
+    let words: Vec<&str> = arguments.iter().skip(1).filter_map(|argument| argument.to_str()).collect();
+    let root = syntax::with_tools();
+    let position = syntax::Position::after(&root, &words);
+    match unknown.strip_prefix("--") {
+        Some(option) => spelling::question("--", option, position.options().map(|(name, _)| name)),
+        None => spelling::question("", unknown, position.commands().map(clap::Command::get_name)),
+    }
+}
+
 /// Returns one line of advice for a missing file whose name does not look like a file name.
 pub(super) fn on_missing_file(name: &str) -> Option<String> {
     let similar = similar(name);
@@ -60,18 +86,15 @@ pub(super) fn on_missing_file(name: &str) -> Option<String> {
     }
 }
 
-/// The commands and tools that differ from `word` by a letter or two, or else those that have it as a part.
+/// The commands and tools that `word` may mean.
 fn similar(word: &str) -> Vec<String> {
     let word = word.trim_start_matches("kafka-").trim_end_matches(".sh").to_ascii_lowercase();
-    let cli = Cli::command();
-    let commands = cli.get_subcommands().filter(|command| !command.is_hide_set()).map(clap::Command::get_name);
-    let names: BTreeSet<String> = commands.chain(TOOLS.iter().map(|(tool, _)| *tool)).map(str::to_owned).collect();
-    let has_part = |name: &String| word.len() > 3 && name.split('-').any(|part| part.starts_with(&word));
-    let nearest = names.iter().min_by_key(|name| distance(&word, name));
-    match nearest.filter(|name| distance(&word, name) <= (name.len() / 3).min(2)) {
-        Some(name) => vec![name.clone()],
-        None => names.into_iter().filter(has_part).collect(),
+    if let Some((_, command)) = SYNONYMS.iter().find(|(synonym, _)| *synonym == word) {
+        return vec![(*command).to_owned()];
     }
+    let root = syntax::with_tools();
+    let names = syntax::Position::after(&root, &[]).commands().map(clap::Command::get_name);
+    spelling::similar(&word, names).into_iter().map(str::to_owned).collect()
 }
 
 fn unexpected_argument(unexpected: &str, arguments: &[&str]) -> Option<String> {
@@ -146,7 +169,7 @@ mod tests {
             ("topic", Some("topic is neither a command nor a file: did you mean milena topics?")),
             ("kafka-topic.sh", Some("kafka-topic.sh is neither a command nor a file: did you mean milena topics?")),
             ("stroage", Some("stroage is neither a command nor a file: did you mean milena storage?")),
-            ("produce", Some("produce is neither a command nor a file: did you mean milena console-producer or ")),
+            ("perf", Some("perf is neither a command nor a file: did you mean milena consumer-perf-test or ")),
             ("server.properties", None),
             ("config/server", None),
         ] {

@@ -12,6 +12,8 @@ use super::fail;
 
 /// The name of the tool.
 pub(super) const NAME: &str = "run-class";
+/// Its line in the help.
+pub(super) const PURPOSE: &str = "Run one of Kafka's tools by the name of its Java class";
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
 

@@ -13,9 +13,9 @@ use std::{
 
 use milena_client::defaults;
 use milena_config::{providers, read_client_properties};
-use milena_tools::{PropertyRules, TOOLS, tool_named};
+use milena_tools::{PropertyRules, TOOLS, commands_of, tool_named};
 
-use super::{fail, run_class, say};
+use super::{fail, run_class, say, spelling, warn};
 
 /// Scripts that are commands of their own, with these commands.
 pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [
@@ -28,11 +28,8 @@ pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [
 
 /// Kafka has no scripts for these tools, so they get no links.
 const WITHOUT_SCRIPT: [&str; 3] = ["recover-partitions", "schemas", "verify"];
-/// Both a command of Milena and a tool of Kafka. The help lists it with the commands.
+/// Both a command of Milena and a tool of Kafka. Without a command of `kafka-cluster.sh`, it starts brokers.
 const CLUSTER: &str = "cluster";
-/// Commands of `kafka-cluster.sh`: `milena cluster` without one of them starts brokers.
-const CLUSTER_COMMANDS: [&str; 5] =
-    ["cluster-id", "unregister", "unregister-controller", "list-endpoints", "api-versions"];
 
 /// These tools need no broker, or may find it in a file or in a word without an option.
 const WITHOUT_DEFAULT_SERVER: [&str; 5] =
@@ -61,7 +58,7 @@ pub(super) fn meant(line: &[OsString]) -> Option<(&'static str, Vec<String>)> {
     if command == "help" {
         return Some((tool_named(arguments.first().filter(|name| *name != CLUSTER)?)?, vec!["--help".to_owned()]));
     }
-    let is_for_brokers = || command == CLUSTER && !arguments.iter().any(|it| CLUSTER_COMMANDS.contains(&&**it));
+    let is_for_brokers = || command == CLUSTER && !arguments.iter().any(|it| commands_of(CLUSTER).contains(&&**it));
     let tool = tool_named(command).filter(|_| !is_for_brokers())?;
     // Without any argument, Kafka's tools print their options.
     let needs_no_argument = matches!(tool, "verify" | "recover-partitions");
@@ -101,7 +98,11 @@ fn names_server(word: &str) -> bool {
 
 /// Runs a tool.
 pub(super) fn run(tool: &str, arguments: &[String]) -> ExitCode {
-    milena_tools::run(tool, arguments, PROPERTY_RULES)
+    let (exit_code, unknown) = milena_tools::run(tool, arguments, PROPERTY_RULES);
+    if let Some(suggestion) = unknown.and_then(|unknown| spelling::for_tool(tool, &unknown)) {
+        warn(&suggestion);
+    }
+    exit_code
 }
 
 /// Exports quarantined records.
@@ -121,7 +122,7 @@ pub(super) fn help() -> String {
     let others = [
         ("server-start", "Start a broker; the same as running milena with no command"),
         ("server-stop", "The same as milena stop"),
-        (run_class::NAME, "Run one of these tools by the name of its Java class"),
+        (run_class::NAME, run_class::PURPOSE),
     ];
     let lines = TOOLS
         .iter()

@@ -11,6 +11,7 @@ mod cli;
 #[expect(dead_code, reason = "each test program uses another part of the client")]
 #[path = "../client/mod.rs"]
 mod client;
+mod completions;
 #[path = "../data_path/main.rs"]
 mod data_path;
 mod dev;
@@ -33,3 +34,4 @@ mod support;
 mod tiered_upgrade;
 #[path = "../tls/main.rs"]
 mod tls;
+mod tools;

@@ -13,13 +13,16 @@ use crate::{
     output,
 };
 
+/// The exit code for an invalid option or file. A script must not take it for an error in the cluster.
+pub const INVALID_OPTIONS: u8 = NO_CONNECTION;
+
 /// Parses the bytes of a properties file into keys and values.
 pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
 
 /// Finds out why a client cannot connect, and what is wrong with a cluster
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The doctor changes nothing.\n\
-        Exit codes: 0 no errors, 1 errors found, 2 no connection, 3 a check could not run.")]
+        Exit codes: 0 no errors, 1 errors found, 2 no connection or invalid options, 3 a check could not run.")]
 pub struct Arguments {
     /// The addresses that the client uses
     #[arg(long, default_value = milena_client::defaults::bootstrap_servers(), value_name = "host:port,…")]
@@ -56,7 +59,7 @@ pub fn run(arguments: &Arguments, read_properties: ReadProperties) -> ExitCode {
         }
         Err(message) => {
             let _ = writeln!(io::stderr(), "{message}");
-            NO_CONNECTION.into()
+            INVALID_OPTIONS.into()
         }
     }
 }

@@ -18,7 +18,7 @@ mod report;
 mod way;
 
 pub use cluster::examine;
-pub use command::{Arguments, ReadProperties, run};
+pub use command::{Arguments, INVALID_OPTIONS, ReadProperties, run};
 pub use diagnosis::{Diagnosis, diagnose};
 pub use report::{Finding, Report, Severity, Skipped};
 

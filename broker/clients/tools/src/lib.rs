@@ -10,6 +10,7 @@
 #[cfg(test)]
 mod accepted;
 mod csv;
+mod end;
 mod export;
 pub mod feature_versions;
 mod group_tools;
@@ -29,10 +30,12 @@ mod topic_filter;
 
 use std::process::ExitCode;
 
+pub use end::Unknown;
 pub use export::{Destination, Export};
+pub use options::Opt;
 pub use shell::PropertyRules;
 pub use signals::unless_ignored;
-pub use tools::TOOLS;
+pub use tools::{TOOLS, commands_of, options_of};
 
 use shell::{End, Shell};
 
@@ -57,25 +60,25 @@ pub fn tool_of_class(class: &str) -> Option<&'static str> {
     tools::CLASSES.iter().find(|(known, _)| *known == name).map(|(_, tool)| *tool)
 }
 
-/// Runs a tool of [`TOOLS`] and returns the exit code of the process.
-pub fn run(tool: &str, arguments: &[String], rules: PropertyRules) -> ExitCode {
-    in_shell(rules, async |shell| tools::start(tool, arguments, shell).await)
+/// Runs a tool of [`TOOLS`]. Returns the exit code of the process, and the unknown name if one made the tool fail.
+pub fn run(tool: &str, arguments: &[String], rules: PropertyRules) -> (ExitCode, Option<Unknown>) {
+    let ended = in_shell(rules, async |shell| tools::start(tool, arguments, shell).await);
+    ended.map_or_else(|end| (end.print(), end.unknown), |()| (ExitCode::SUCCESS, None))
 }
 
 /// Exports quarantined records, and returns the exit code of the process.
 pub fn export(export: &Export, rules: PropertyRules) -> ExitCode {
-    in_shell(rules, async |shell| Box::pin(export.run(shell)).await)
+    let ended = in_shell(rules, async |shell| Box::pin(export.run(shell)).await);
+    ended.map_or_else(|end| end.print(), |()| ExitCode::SUCCESS)
 }
 
-fn in_shell(rules: PropertyRules, work: impl AsyncFnOnce(&mut Shell) -> Result<(), End>) -> ExitCode {
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return End::failed(error.to_string()).print(),
-    };
+fn in_shell(rules: PropertyRules, work: impl AsyncFnOnce(&mut Shell) -> Result<(), End>) -> Result<(), End> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| End::failed(error.to_string()))?;
     let mut shell = Shell::new(rules);
     let ended = runtime.block_on(work(&mut shell));
     shell.flush();
-    ended.map_or_else(|end| end.print(), |()| ExitCode::SUCCESS)
+    ended
 }
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
-//! The environment of a tool: standard output, the client that its options describe, and its exit.
+//! The environment of a tool: standard output, and the client that its options describe.
 
 use std::{
     collections::BTreeMap,
     fmt::Display,
     io::{self, BufWriter, StdoutLock, Write},
-    process::ExitCode,
 };
 
-use milena_client::{Client, Error, Servers, Settings, addresses, properties::Properties};
+use milena_client::{Client, Servers, Settings, addresses, properties::Properties};
 
+pub(crate) use crate::end::End;
 use crate::{
     options::{Deprecation, Options},
     progress::Progress,
@@ -155,51 +155,4 @@ fn new_client(options: &Options, properties: &Properties, list: &str, servers: S
 /// Prints the warning of a client.
 pub(crate) fn warn(line: &str) {
     let _ = writeln!(io::stderr(), "WARN {line}");
-}
-
-/// The early exit of a tool: its exit code and its final messages.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct End {
-    pub(crate) exit_code: u8,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
-}
-
-impl End {
-    /// A message on standard error and exit code 1.
-    pub(crate) fn failed(message: impl Into<String>) -> Self {
-        Self { exit_code: 1, stdout: String::new(), stderr: message.into() }
-    }
-
-    /// An error with the name of its class on standard error and exit code 1.
-    pub(crate) fn of_class(error: Error) -> Self {
-        Self::failed(error.with_class())
-    }
-
-    /// A message on standard output and exit code 1.
-    pub(crate) fn failed_aloud(message: impl Into<String>) -> Self {
-        Self { exit_code: 1, stdout: message.into(), stderr: String::new() }
-    }
-
-    /// A message on standard output and exit code 0.
-    pub(crate) fn said(message: impl Into<String>) -> Self {
-        Self { exit_code: 0, stdout: message.into(), stderr: String::new() }
-    }
-
-    /// Prints the final messages, and returns the exit code.
-    pub(crate) fn print(&self) -> ExitCode {
-        if !self.stdout.is_empty() {
-            let _ = writeln!(io::stdout(), "{}", self.stdout);
-        }
-        if !self.stderr.is_empty() {
-            let _ = writeln!(io::stderr(), "{}", self.stderr);
-        }
-        self.exit_code.into()
-    }
-}
-
-impl From<Error> for End {
-    fn from(error: Error) -> Self {
-        Self::failed(error.message)
-    }
 }

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, ffi::OsString, path::PathBuf};
 
 use clap::Args;
-use milena_config::{distance, is_known_key, of_option};
+use milena_config::{is_known_key, of_option};
 use milena_metadata::{decide::validate_topic_name, topic_config::TOPIC_CONFIGS};
 
 use super::security::Security;
 use crate::cli::{
     local::{Layout, Setup, Topic, is_chosen_by_launcher},
-    property, provision,
+    property, provision, spelling,
 };
 
 /// Kafka's defaults for these keys would be most of a test's time.
@@ -159,11 +159,10 @@ fn add_config(config: &str, topics: &mut [Topic]) -> Result<(), String> {
     let (name, (key, value)) = parts.ok_or("expected TOPIC:KEY=VALUE")?;
     let topic = topics.iter_mut().find(|topic| is_named(topic, name)).ok_or_else(|| format!("add --topic {name}"))?;
 
-    let nearest = TOPIC_CONFIGS.iter().map(|known| (distance(&key, known.name), known.name)).min();
-    match nearest {
-        Some((0, _)) => {}
-        Some((1..=2, meant)) => return Err(format!("unknown topic config; did you mean {meant}?")),
-        _ => return Err("unknown topic config".to_owned()),
+    match spelling::similar(&key, TOPIC_CONFIGS.iter().map(|known| known.name))[..] {
+        [known] if known == key => {}
+        [] => return Err("unknown topic config".to_owned()),
+        ref meant => return Err(format!("unknown topic config; did you mean {}?", meant.join(" or "))),
     }
     let is_in_entry =
         key == "cleanup.policy" && provision::topic(&topic.entry).is_some_and(|it| !it.configs.is_empty());

@@ -10,15 +10,23 @@ mod usage;
 
 use std::{fmt::Display, str::FromStr};
 
-use crate::End;
+use crate::end::{End, Unknown};
 
 /// One option of a tool.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Opt {
+pub struct Opt {
     /// The long name, followed by the aliases.
-    names: &'static [&'static str],
+    pub names: &'static [&'static str],
     value: Value,
-    description: &'static str,
+    /// The text in `--help`.
+    pub description: &'static str,
+}
+
+impl Opt {
+    /// Whether the option always takes the next word.
+    pub fn needs_value(&self) -> bool {
+        matches!(self.value, Value::Required(_))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +72,12 @@ pub(crate) const NEW_CONSUMER: Opt = flag(&["new-consumer"], "Has no effect; acc
 const ZOOKEEPER: Opt = value(&["zookeeper"], "host:port,…/chroot", "Find the brokers through this ZooKeeper ensemble.");
 const HELP: Opt = flag(&["help", "h"], "Print this text.");
 const VERSION: Opt = flag(&["version"], "Print the version of Kafka that this tool is compatible with.");
+
+/// The options of a tool, followed by those that the parser adds.
+pub(crate) fn with_common(known: &[Opt]) -> Vec<Opt> {
+    let zookeeper = known.iter().any(|option| option.names[0] == "bootstrap-server").then_some(ZOOKEEPER);
+    known.iter().copied().chain(zookeeper).chain([HELP, VERSION]).collect()
+}
 
 /// Options of tools before Kafka 4, and their replacements.
 const OLD_NAMES: [(&str, &str); 2] = [("broker-list", "bootstrap-server"), ("whitelist", "include")];
@@ -115,7 +129,7 @@ impl Options {
     /// As [`parse`](Self::parse), with the rules of either library.
     pub(crate) fn parse_as(library: Library, purpose: &str, known: &[Opt], arguments: &[String]) -> Result<Self, End> {
         let bootstrap_server = known.iter().position(|option| option.names[0] == "bootstrap-server");
-        let known = known.iter().copied().chain(bootstrap_server.map(|_| ZOOKEEPER)).chain([HELP, VERSION]).collect();
+        let known = with_common(known);
         let mut options = Self { library, known, found: Vec::new(), words: Vec::new(), names_ensemble: false };
         options.read(arguments)?;
         if arguments.is_empty() || options.has("help") {
@@ -156,7 +170,9 @@ impl Options {
                 None => (option.trim_start_matches('-'), None),
             };
             let found = self.find(name).map(|index| (index, given)).or_else(|| self.short_with_value(option));
-            let (index, given) = found.ok_or_else(|| End::failed(format!("{name} is not a recognized option")))?;
+            let (index, given) = found.ok_or_else(|| {
+                End::failed(format!("{name} is not a recognized option")).about(Unknown::Option(name.to_owned()))
+            })?;
             let value = match self.known[index].value {
                 Value::None => None,
                 Value::Optional(_) if given.is_some() => given.filter(|value| !value.is_empty()),
@@ -267,6 +283,14 @@ impl Options {
     /// The arguments that belong to no option.
     pub(crate) fn words(&self) -> impl Iterator<Item = &str> {
         self.words.iter().map(String::as_str)
+    }
+
+    /// Refuses an argument that belongs to no option. Kafka's tools ignore it, so only Milena's own tools call this.
+    pub(crate) fn refuse_words(&self) -> Result<(), End> {
+        match self.words.first() {
+            Some(word) => Err(self.usage(format!("'{word}' does not belong to any option."))),
+            None => Ok(()),
+        }
     }
 
     /// The command of a tool that has several.

@@ -11,7 +11,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 2] = [BOOTSTRAP_SERVER, COMMAND_CONFIG];
+pub(super) const OPTIONS: [Opt; 2] = [BOOTSTRAP_SERVER, COMMAND_CONFIG];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let options = Options::parse("This tool helps to retrieve broker version information.", &OPTIONS, arguments)?;

@@ -9,7 +9,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 11] = [
+pub(super) const OPTIONS: [Opt; 11] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["alter"], "Create or change a subscription."),

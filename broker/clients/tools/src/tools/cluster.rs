@@ -12,7 +12,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 6] = [
+pub(super) const OPTIONS: [Opt; 6] = [
     BOOTSTRAP_SERVER,
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
@@ -21,7 +21,8 @@ const OPTIONS: [Opt; 6] = [
     flag(&["include-fenced-brokers"], "list-endpoints: show fenced brokers, too."),
 ];
 
-const COMMANDS: [&str; 5] = ["cluster-id", "unregister", "unregister-controller", "list-endpoints", "api-versions"];
+pub(super) const COMMANDS: [&str; 5] =
+    ["cluster-id", "unregister", "unregister-controller", "list-endpoints", "api-versions"];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = format!("The Kafka cluster tool. Commands: {}", COMMANDS.join(", "));

@@ -15,12 +15,13 @@ use kafka_protocol::messages::{
 use milena_client::{Client, Error, Servers, To, check, groups, text};
 
 use crate::{
+    end::Unknown,
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
 };
 pub(super) use entity::{Entity, Kind};
 
-const OPTIONS: [Opt; 25] = [
+pub(super) const OPTIONS: [Opt; 25] = [
     BOOTSTRAP_SERVER,
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
@@ -73,7 +74,9 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let mut client = shell.client_of_either(&options)?;
     let failed = |error: Error| {
         let arguments = arguments.iter().map(|argument| without_secret(argument)).collect::<Vec<_>>().join(" ");
+        let unknown = Unknown::topic_config(&error.message);
         End::failed(format!("Error while executing config command with args '{arguments}'\n{}", error.with_class()))
+            .about(unknown)
     };
     let first = &entities[0];
     match (action, first.kind) {

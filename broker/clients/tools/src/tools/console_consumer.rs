@@ -6,7 +6,7 @@ mod decoder;
 mod formatter;
 pub(super) mod printer;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::LazyLock};
 
 use milena_client::{
     consumer::{Consumer, Subscription},
@@ -23,7 +23,8 @@ use crate::{
 };
 use printer::{Printer, Reader};
 
-const OPTIONS: &[Opt] = &[
+pub(super) static OPTIONS: LazyLock<Vec<Opt>> = LazyLock::new(|| [OWN_OPTIONS, printer::OPTIONS].concat());
+const OWN_OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     COMMAND_PROPERTY,
@@ -59,7 +60,7 @@ const PROTOCOL_HINT: &str = "The consumer rebalance protocol (KIP-848) is produc
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool helps to read data from Kafka topics and outputs it to standard output.";
-    let mut options = Options::parse(purpose, &[OPTIONS, printer::OPTIONS].concat(), arguments)?;
+    let mut options = Options::parse(purpose, &OPTIONS, arguments)?;
     let subscription = subscription(&options)?;
     options.required("bootstrap-server")?;
     shell.rename(&mut options, &RENAMED, DEPRECATION)?;

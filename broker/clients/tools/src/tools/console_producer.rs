@@ -25,7 +25,7 @@ use crate::{
 };
 use reader::LineReader;
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     COMMAND_PROPERTY,

@@ -2,6 +2,8 @@
 //!
 //! As with Kafka's tool, `--timeout-ms` and errors of brokers end it with a message and exit code 0.
 
+use std::sync::LazyLock;
+
 use milena_client::consumer::{Acknowledge, ShareConsumer};
 
 use super::console_consumer::{
@@ -14,7 +16,8 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: &[Opt] = &[
+pub(super) static OPTIONS: LazyLock<Vec<Opt>> = LazyLock::new(|| [OWN_OPTIONS, printer::OPTIONS].concat());
+const OWN_OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     COMMAND_PROPERTY,
@@ -35,7 +38,7 @@ const RENAMED: [(&str, &str); 3] = [
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose =
         "This tool helps to read data from Kafka topics using share groups and outputs it to standard output.";
-    let mut options = Options::parse(purpose, &[OPTIONS, printer::OPTIONS].concat(), arguments)?;
+    let mut options = Options::parse(purpose, &OPTIONS, arguments)?;
     if !options.has("topic") {
         return Err(options.usage("--topic is a required argument"));
     }

@@ -5,6 +5,8 @@
 mod describe;
 mod reset;
 
+use std::sync::LazyLock;
+
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use milena_client::{Client, Error, GroupKind, groups::GROUP_TYPES};
 use regex::Regex;
@@ -18,7 +20,9 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 22] = [
+pub(super) static OPTIONS: LazyLock<Vec<Opt>> =
+    LazyLock::new(|| [&OWN_OPTIONS, RESET_TARGET_OPTIONS, &[TO_CURRENT]].concat());
+const OWN_OPTIONS: [Opt; 22] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     NEW_CONSUMER,
@@ -61,7 +65,7 @@ const ACTIONS: [&str; 6] = ["list", "describe", "delete", "reset-offsets", "dele
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool helps to list, describe, delete and manage the offsets of consumer groups.";
-    let options = Options::parse(purpose, &[&OPTIONS, RESET_TARGET_OPTIONS, &[TO_CURRENT]].concat(), arguments)?;
+    let options = Options::parse(purpose, &OPTIONS, arguments)?;
     let Some(action) = options.only_one_of(&ACTIONS) else {
         let actions = ACTIONS.map(|action| format!("--{action}")).join(", ");
         return Err(options.usage(format!("Command must include exactly one action: {actions}")));

@@ -16,7 +16,7 @@ use crate::{
     table, topic_filter,
 };
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     COMMAND_PROPERTY,

@@ -25,7 +25,7 @@ const MAX_LIFE: &str = "max-life-time-period";
 const RENEW_PERIOD: &str = "renew-time-period";
 const EXPIRY_PERIOD: &str = "expiry-time-period";
 
-const OPTIONS: [Opt; 12] = [
+pub(super) const OPTIONS: [Opt; 12] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["create"], "Create a token."),

@@ -14,7 +14,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 3] = [
+pub(super) const OPTIONS: [Opt; 3] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(

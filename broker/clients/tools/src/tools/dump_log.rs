@@ -20,7 +20,7 @@ use crate::{
 };
 use decoder::Decoder;
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     value(&["files"], "file,…", "Files that end in .log, .index, .timeindex, .txnindex, .snapshot or .checkpoint."),
     flag(&["deep-iteration"], "Print a line for each record, too."),
     flag(&["print-data-log"], "Print keys and values, too. Any decoder option implies this option."),

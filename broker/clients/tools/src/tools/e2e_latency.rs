@@ -24,7 +24,7 @@ use crate::{
     topic_changes,
 };
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["topic"], "topic", "The topic; it is created if it is missing. No other producer may write to it."),

@@ -11,7 +11,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 9] = [
+pub(super) const OPTIONS: [Opt; 9] = [
     BOOTSTRAP_SERVER,
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
@@ -27,7 +27,8 @@ const OPTIONS: [Opt; 9] = [
     flag(&["dry-run"], "Only check whether the change is possible."),
 ];
 
-const COMMANDS: [&str; 6] = ["describe", "upgrade", "downgrade", "disable", "version-mapping", "feature-dependencies"];
+pub(super) const COMMANDS: [&str; 6] =
+    ["describe", "upgrade", "downgrade", "disable", "version-mapping", "feature-dependencies"];
 
 /// Values of `upgrade_type`.
 const UPGRADE: i8 = 1;

@@ -11,7 +11,7 @@ use crate::{
     topic_filter::{TopicFilter, is_internal},
 };
 
-const OPTIONS: [Opt; 8] = [
+pub(super) const OPTIONS: [Opt; 8] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(

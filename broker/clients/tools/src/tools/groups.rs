@@ -8,7 +8,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 8] = [
+pub(super) const OPTIONS: [Opt; 8] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["list"], "List the groups."),

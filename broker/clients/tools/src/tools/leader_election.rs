@@ -12,7 +12,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 8] = [
+pub(super) const OPTIONS: [Opt; 8] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["admin.config"], "file", "Deprecated: use --command-config."),

@@ -11,7 +11,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 5] = [
+pub(super) const OPTIONS: [Opt; 5] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["describe"], "Describe the log directories."),

@@ -17,7 +17,7 @@ use crate::{
     table::tabbed,
 };
 
-const OPTIONS: [Opt; 10] = [
+pub(super) const OPTIONS: [Opt; 10] = [
     BOOTSTRAP_SERVER,
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
@@ -30,11 +30,12 @@ const OPTIONS: [Opt; 10] = [
     flag(&["dry-run"], "Only print what would be done."),
 ];
 
+pub(super) const COMMANDS: [&str; 3] = ["describe", "add-controller", "remove-controller"];
+
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let purpose =
-        "This tool describes kraft metadata quorum status. Commands: describe, add-controller, remove-controller";
-    let options = Options::parse_with_commands(purpose, &OPTIONS, arguments)?;
-    let command = options.command(&["describe", "add-controller", "remove-controller"])?;
+    let purpose = format!("This tool describes kraft metadata quorum status. Commands: {}", COMMANDS.join(", "));
+    let options = Options::parse_with_commands(&purpose, &OPTIONS, arguments)?;
+    let command = options.command(&COMMANDS)?;
     if let Some(file) = options.value("command-config")?.filter(|file| !Path::new(file).exists()) {
         return Err(End::failed(format!("Properties file {file} does not exist.")));
     }

@@ -1,5 +1,6 @@
-//! All tools. To add one, write `tools/<name>.rs` with `async fn run(&[String], &mut Shell) -> Result<(), End>` and add a
-//! `mod` line and a line of the table. The macro does not declare the modules, because rustfmt would not find them.
+//! All tools. To add one, write `tools/<name>.rs` with `OPTIONS` and
+//! `async fn run(&[String], &mut Shell) -> Result<(), End>`, and add a `mod` line and a line of the table. The macro does
+//! not declare the modules, because rustfmt would not find them.
 
 mod acls;
 mod broker_api_versions;
@@ -34,17 +35,36 @@ mod topics;
 mod transactions;
 mod verify;
 
-use crate::shell::{End, Shell};
+use crate::{
+    options::{self, Opt},
+    shell::{End, Shell},
+};
 
-/// A line for each tool: its name, which is that of Kafka's script without `kafka-`, its module, Kafka's class, and
-/// what it does.
+/// A line for each tool: its name, which is that of Kafka's script without `kafka-`, its module, Kafka's class, what
+/// it does, and the list of its commands if it has any.
 macro_rules! tools {
-    ($($name:literal => $module:ident, $class:ident, $purpose:literal;)*) => {
+    ($($name:literal => $module:ident, $class:ident, $purpose:literal $(, $commands:ident)?;)*) => {
         /// Names and purposes of all tools.
         pub const TOOLS: &[(&str, &str)] = &[$(($name, $purpose)),*];
 
         /// Kafka's classes without their packages, and the names of their tools.
         pub(crate) const CLASSES: &[(&str, &str)] = &[$((stringify!($class), $name)),*];
+
+        /// All options of the tool of this name.
+        pub fn options_of(name: &str) -> Vec<Opt> {
+            match name {
+                $($name => options::with_common(&$module::OPTIONS[..]),)*
+                _ => Vec::new(),
+            }
+        }
+
+        /// The commands of the tool of this name, such as `describe` of `features`.
+        pub fn commands_of(name: &str) -> &'static [&'static str] {
+            match name {
+                $($($name => &$module::$commands,)?)*
+                _ => &[],
+            }
+        }
 
         /// Runs the tool of this name.
         pub(crate) async fn start(name: &str, arguments: &[String], shell: &mut Shell) -> Result<(), End> {
@@ -71,9 +91,9 @@ tools! {
     "streams-application-reset" => streams_application_reset, StreamsResetter, "Reset a Kafka Streams application to reprocess its input";
     "groups" => groups, GroupsCommand, "List groups of all types";
     "acls" => acls, AclCommand, "List, add and remove ACLs";
-    "cluster" => cluster, ClusterTool, "Show the cluster's id and its nodes; unregister a broker or a controller";
-    "features" => features, FeatureCommand, "Describe, upgrade and downgrade feature levels";
-    "metadata-quorum" => metadata_quorum, MetadataQuorumCommand, "Describe the quorum of controllers; add and remove controllers";
+    "cluster" => cluster, ClusterTool, "Show the cluster's id and its nodes; unregister a broker or a controller", COMMANDS;
+    "features" => features, FeatureCommand, "Describe, upgrade and downgrade feature levels", COMMANDS;
+    "metadata-quorum" => metadata_quorum, MetadataQuorumCommand, "Describe the quorum of controllers; add and remove controllers", COMMANDS;
     "broker-api-versions" => broker_api_versions, BrokerApiVersionsCommand, "Show the API versions that brokers support";
     "log-dirs" => log_dirs, LogDirsCommand, "Show the sizes and log directories of partitions";
     "leader-election" => leader_election, LeaderElectionCommand, "Elect preferred leaders, or replicas that are not in sync";
@@ -83,7 +103,7 @@ tools! {
     "replica-verification" => replica_verification, ReplicaVerificationTool, "Compare the records of replicas";
     "verify" => verify, VerifyCommand, "Check, compare and repair the replicas on the brokers now";
     "recover-partitions" => recover_partitions, RecoverPartitionsCommand, "Show and take the way out that loses least for partitions that wait";
-    "transactions" => transactions, TransactionsCommand, "List, describe and abort transactions, and find hanging transactions";
+    "transactions" => transactions, TransactionsCommand, "List, describe and abort transactions, and find hanging transactions", COMMANDS;
     "delete-records" => delete_records, DeleteRecordsCommand, "Delete the records before an offset";
     "dump-log" => dump_log, DumpLogSegments, "Print segments, indexes and producer snapshots";
     "e2e-latency" => e2e_latency, EndToEndLatency, "Measure the time from a producer to a consumer";

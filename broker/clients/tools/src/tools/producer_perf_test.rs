@@ -24,7 +24,7 @@ use crate::{
 use load::Load;
 use statistics::Statistics;
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["command-property"], "key=value …", "Producer configs; they override --command-config."),

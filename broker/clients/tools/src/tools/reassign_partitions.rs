@@ -30,7 +30,7 @@ use crate::{
 use dirs::{Locations, start_moves};
 use plan::{Plan, duplicates, joined, plural, replicas};
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,

@@ -16,7 +16,7 @@ use milena_protocol::TopicPartition;
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value};
 use crate::shell::{End, Shell};
 
-const OPTIONS: [Opt; 6] = [
+pub(super) const OPTIONS: [Opt; 6] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["topic"], "name", "Only the partitions of this topic."),
@@ -41,6 +41,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let purpose = "Shows each partition that has no leader or an incomplete replica, with the way out that loses least. \
         Exits with 0 only if no partition waits, or if all were recovered. Requires the Alter permission on the cluster.";
     let options = Options::parse(purpose, &OPTIONS, arguments)?;
+    options.refuse_words()?;
     let topic = options.value("topic")?;
     let index: Option<i32> = options.parsed("partition")?;
     if index.is_some() && topic.is_none() {

@@ -25,7 +25,7 @@ use crate::{
     topic_filter::TopicFilter,
 };
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     value(
         &["bootstrap-server", "broker-list"],
         "host:port,…",

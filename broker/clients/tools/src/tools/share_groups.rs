@@ -22,7 +22,7 @@ use crate::{
     table::{columns, columns_without},
 };
 
-const OPTIONS: &[Opt] = &[
+pub(super) const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["list"], "List all share groups."),

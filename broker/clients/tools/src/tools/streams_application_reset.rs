@@ -1,7 +1,7 @@
 //! `kafka-streams-application-reset.sh` (`org.apache.kafka.tools.StreamsResetter`): resets the offsets of an application's
 //! input topics, and deletes its internal topics. It finds these by their names, so it serves both group protocols.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::LazyLock};
 
 use kafka_protocol::messages::{LeaveGroupRequest, leave_group_request::MemberIdentity};
 use milena_client::{
@@ -22,7 +22,8 @@ use crate::{
     topic_filter::is_internal,
 };
 
-const OPTIONS: &[Opt] = &[
+pub(super) static OPTIONS: LazyLock<Vec<Opt>> = LazyLock::new(|| [OWN_OPTIONS, reset::OPTIONS].concat());
+const OWN_OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["application-id"], "id", "The application.id of the application."),
@@ -51,7 +52,7 @@ const TARGET_OPTIONS: [&str; 7] =
 const UNKNOWN_MEMBER_ID: i16 = 25;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let mut options = Options::parse(PURPOSE, &[OPTIONS, reset::OPTIONS].concat(), arguments)?;
+    let mut options = Options::parse(PURPOSE, &OPTIONS, arguments)?;
     if !options.has("application-id") {
         return Err(options.usage("Missing required option(s) [application-id]"));
     }

@@ -5,7 +5,10 @@
 mod describe;
 mod topology;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use milena_client::{
     Client, Error, GroupKind, TopicPartition,
@@ -25,7 +28,9 @@ use crate::{
     topic_changes,
 };
 
-const OPTIONS: &[Opt] = &[
+pub(super) static OPTIONS: LazyLock<Vec<Opt>> =
+    LazyLock::new(|| [OWN_OPTIONS, reset::OPTIONS, &[reset::TO_CURRENT]].concat());
+const OWN_OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["list"], "List all streams groups."),
@@ -64,9 +69,8 @@ const VIEWS: &[&str] = &["members", "offsets", "state", "topology"];
 const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let known = [OPTIONS, reset::OPTIONS, &[reset::TO_CURRENT]].concat();
     let purpose = "This tool helps to list, describe, delete and manage the offsets of streams groups.";
-    let options = Options::parse(purpose, &known, arguments)?;
+    let options = Options::parse(purpose, &OPTIONS, arguments)?;
     check_options(&options)?;
     let Some(action) = options.only_one_of(&ACTIONS) else {
         let actions = "--list, --describe, --delete, --reset-offsets, or --delete-offsets";

@@ -8,8 +8,10 @@ use kafka_protocol::messages::{
     create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
 };
 use milena_client::{Client, To, check, error::code, text, topic_name};
+use serde_json::{Value, json};
 
 use crate::{
+    end::Unknown,
     java,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
@@ -17,7 +19,7 @@ use crate::{
     topic_filter::{TopicFilter, is_internal},
 };
 
-const OPTIONS: [Opt; 23] = [
+pub(super) const OPTIONS: [Opt; 24] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["list"], "List all available topics."),
@@ -43,6 +45,7 @@ const OPTIONS: [Opt; 23] = [
     flag(&["if-exists"], "Do nothing if the topic does not exist."),
     flag(&["if-not-exists"], "Do nothing if the topic to create exists."),
     flag(&["exclude-internal"], "Exclude internal topics."),
+    flag(&["json"], "With --list or --describe: print JSON."),
     value(
         &["partition-size-limit-per-response"],
         "number",
@@ -82,7 +85,14 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         "alter" => alter(&mut client, &options).await,
         _ => delete(&mut client, &options).await,
     };
-    done.map_err(|end| End::failed_aloud(format!("Error while executing topic command : {}", end.stderr)))
+    if options.has("json") {
+        // A script reads only JSON from standard output.
+        return done;
+    }
+    done.map_err(|end| {
+        End::failed_aloud(format!("Error while executing topic command : {}", end.stderr))
+            .about(Unknown::topic_config(&end.stderr))
+    })
 }
 
 /// With `--zookeeper`, Kafka before 3.0 changed configs here. These arguments of `kafka-configs` do the same.
@@ -125,6 +135,7 @@ fn check_options(options: &Options, action: &str) -> Result<(), End> {
         ("if-exists", &["alter", "delete", "describe"]),
         ("if-not-exists", &["create"]),
         ("exclude-internal", &["list", "describe"]),
+        ("json", &["list", "describe"]),
     ] {
         if !actions.contains(&action) {
             options.excludes(option, &[action])?;
@@ -166,7 +177,13 @@ async fn existing(client: &mut Client, options: &Options) -> Result<Vec<String>,
 }
 
 async fn list(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
-    shell.say(names(client, options).await?.join("\n"));
+    let names = names(client, options).await?;
+    if options.has("json") {
+        let topics: Value = names.iter().map(|name| json!({"name": name, "internal": is_internal(name)})).collect();
+        shell.say(format_args!("{topics:#}"));
+    } else {
+        shell.say(names.join("\n"));
+    }
     Ok(())
 }
 

@@ -20,7 +20,7 @@ use crate::{
     table::tabbed,
 };
 
-const OPTIONS: [Opt; 14] = [
+pub(super) const OPTIONS: [Opt; 14] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["duration-filter"], "ms", "list: only transactions that have run longer than this."),
@@ -45,7 +45,7 @@ const OPTIONS: [Opt; 14] = [
     ),
 ];
 
-const COMMANDS: [&str; 6] =
+pub(super) const COMMANDS: [&str; 6] =
     ["list", "describe", "describe-producers", "abort", "find-hanging", "forceTerminateTransaction"];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {

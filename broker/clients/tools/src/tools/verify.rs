@@ -13,7 +13,7 @@ use crate::{
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 5] = [
+pub(super) const OPTIONS: [Opt; 5] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["topic"], "name", "Verify only this topic. May be repeated."),
@@ -36,6 +36,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         and repairs corruption. Exits with 0 only if everything was verified and is equal. Requires the Alter \
         permission on the cluster.";
     let options = Options::parse(purpose, &OPTIONS, arguments)?;
+    options.refuse_words()?;
     let number = |name: &str| -> Result<Option<i32>, End> {
         let parse = |text: &str| text.parse().map_err(|_| options.usage(format!("--{name} needs a number.")));
         options.value(name)?.map(parse).transpose()

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 };
 use milena_client::{Client, Error, To, check, text, topic_name};
 use milena_protocol::kafka_uuid;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::existing;
@@ -68,6 +69,9 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
         client.operation("describeTopics", async |client| by_name(client, &names, limit).await).await?
     };
     if topics.is_empty() {
+        if options.has("json") {
+            shell.say("[]");
+        }
         return Ok(());
     }
     client.operation("describeConfigs", async |client| add_configs(client, &mut topics).await).await?;
@@ -83,8 +87,11 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
         at_min_isr: options.has("at-min-isr-partitions"),
         overridden: options.has("topics-with-overrides"),
     };
-    for line in topics.iter().flat_map(|topic| lines(topic, report, &living)) {
-        shell.say(line);
+    if options.has("json") {
+        let topics: Value = topics.iter().filter_map(|topic| as_json(topic, report, &living)).collect();
+        shell.say(format_args!("{topics:#}"));
+    } else {
+        topics.iter().flat_map(|topic| lines(topic, report, &living)).for_each(|line| shell.say(line));
     }
     Ok(())
 }
@@ -247,6 +254,24 @@ async fn add_changes(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
     Ok(())
 }
 
+impl Topic {
+    /// The configs that are set explicitly, and their values.
+    fn overrides(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.configs.iter().filter(|(.., is_set)| *is_set).map(|(name, value, _)| (name.as_str(), value.as_str()))
+    }
+
+    fn replication_factor(&self) -> usize {
+        self.partitions.first().map_or(0, Partition::replication_factor)
+    }
+
+    /// The partitions that a report shows.
+    fn reported(&self, report: Report, living: &[i32]) -> Vec<&Partition> {
+        let min_in_sync = self.configs.iter().find(|(name, ..)| name == "min.insync.replicas");
+        let min_in_sync = min_in_sync.and_then(|(_, value, _)| value.parse().ok()).unwrap_or(1);
+        self.partitions.iter().filter(|partition| report.wants(partition, min_in_sync, living)).collect()
+    }
+}
+
 impl Partition {
     /// The replicas without those that a reassignment adds.
     fn replication_factor(&self) -> usize {
@@ -273,11 +298,10 @@ impl Report {
 
 fn lines(topic: &Topic, report: Report, living: &[i32]) -> Vec<String> {
     let mut lines = Vec::new();
-    let set: Vec<String> =
-        topic.configs.iter().filter(|(.., is_set)| *is_set).map(|(name, value, _)| format!("{name}={value}")).collect();
+    let set: Vec<String> = topic.overrides().map(|(name, value)| format!("{name}={value}")).collect();
     if !(report.is_about_partitions() || report.overridden && set.is_empty()) {
         let id = if topic.id.is_nil() { String::new() } else { format!("\tTopicId: {}", kafka_uuid::encode(topic.id)) };
-        let replicas = topic.partitions.first().map_or(0, Partition::replication_factor);
+        let replicas = topic.replication_factor();
         let (name, partitions, configs) = (&topic.name, topic.partitions.len(), set.join(","));
         lines.push(format!(
             "Topic: {name}{id}\tPartitionCount: {partitions}\tReplicationFactor: {replicas}\tConfigs: {configs}"
@@ -286,11 +310,40 @@ fn lines(topic: &Topic, report: Report, living: &[i32]) -> Vec<String> {
     if report.overridden {
         return lines;
     }
-    let min_in_sync = topic.configs.iter().find(|(name, ..)| name == "min.insync.replicas");
-    let min_in_sync = min_in_sync.and_then(|(_, value, _)| value.parse().ok()).unwrap_or(1);
-    let wanted = topic.partitions.iter().filter(|partition| report.wants(partition, min_in_sync, living));
-    lines.extend(wanted.map(|partition| partition_line(&topic.name, partition)));
+    lines.extend(topic.reported(report, living).into_iter().map(|partition| partition_line(&topic.name, partition)));
     lines
+}
+
+/// Returns `None` for a topic that the report does not show.
+fn as_json(topic: &Topic, report: Report, living: &[i32]) -> Option<Value> {
+    let partitions = topic.reported(report, living);
+    if report.is_about_partitions() && partitions.is_empty() || report.overridden && topic.overrides().next().is_none()
+    {
+        return None;
+    }
+
+    let partitions = partitions.into_iter().map(|partition| {
+        let (adding, removing) = partition.changing.clone().unwrap_or_default();
+        json!({
+            "partition": partition.index,
+            "leader": partition.leader,
+            "replicas": partition.replicas,
+            "isr": partition.in_sync,
+            "adding_replicas": adding,
+            "removing_replicas": removing,
+            "elr": partition.eligible_leaders,
+            "last_known_elr": partition.last_known_eligible_leaders,
+        })
+    });
+    Some(json!({
+        "name": topic.name,
+        "internal": is_internal(&topic.name),
+        "id": (!topic.id.is_nil()).then(|| kafka_uuid::encode(topic.id)),
+        "partition_count": topic.partitions.len(),
+        "replication_factor": topic.replication_factor(),
+        "configs": topic.overrides().collect::<Value>(),
+        "partitions": partitions.collect::<Value>(),
+    }))
 }
 
 fn partition_line(topic: &str, partition: &Partition) -> String {

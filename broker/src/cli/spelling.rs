@@ -1,0 +1,58 @@
+//! Finds the commands, options and topic configs that a misspelt name may mean.
+
+use std::collections::BTreeSet;
+
+use milena_config::distance;
+use milena_metadata::topic_config::TOPIC_CONFIGS;
+use milena_tools::{Unknown, options_of};
+
+/// The names nearest to `word`, if they differ by at most two letters. Otherwise those with a part that begins with it.
+pub(super) fn similar<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+    let names: BTreeSet<&str> = names.into_iter().collect();
+    let distance_of = |name: &str| Some(distance(word, name)).filter(|letters| *letters <= (name.len() / 3).min(2));
+    if let Some(least) = names.iter().filter_map(|name| distance_of(name)).min() {
+        return names.into_iter().filter(|name| distance_of(name) == Some(least)).collect();
+    }
+    let has_part = |name: &&str| name.starts_with(word) || name.contains(&format!("-{word}"));
+    names.into_iter().filter(|name| word.len() > 3 && has_part(name)).collect()
+}
+
+/// A line such as `Did you mean --topic?`, where `dashes` precede each name.
+pub(super) fn question<'a>(dashes: &str, word: &str, names: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    let meant = similar(word, names);
+    // An older broker rejects configs that are spelt correctly.
+    let is_misspelt = !meant.is_empty() && meant != [word];
+    is_misspelt.then(|| format!("Did you mean {dashes}{}?", meant.join(&format!(" or {dashes}"))))
+}
+
+/// The line to print after a tool's own message about an unknown name.
+pub(super) fn for_tool(tool: &str, unknown: &Unknown) -> Option<String> {
+    match unknown {
+        Unknown::Option(name) => question("--", name, options_of(tool).iter().map(|option| option.names[0])),
+        Unknown::TopicConfig(name) => question("", name, TOPIC_CONFIGS.iter().map(|config| config.name)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_that_resembles_another_gets_a_question() {
+        let names =
+            ["list", "max.bytes", "min.bytes", "partitions", "partition-size", "under-min-isr", "under-replicated"];
+        for (word, expected) in [
+            ("lst", Some("Did you mean --list?")),
+            ("partition", Some("Did you mean --partitions?")),
+            ("mix.bytes", Some("Did you mean --max.bytes or --min.bytes?")),
+            ("under", Some("Did you mean --under-min-isr or --under-replicated?")),
+            ("replicated", Some("Did you mean --under-replicated?")),
+            ("list", None),
+            ("lost-it", None),
+            ("m", None),
+            ("", None),
+        ] {
+            assert_eq!(question("--", word, names).as_deref(), expected, "{word}");
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! What the tools print and return, where Kafka's tools are no model: mistakes of the user, JSON and plain words.
+
+use milena_test_nodes::{Nodes, Voters, run, until};
+use serde_json::{Value, json};
+
+use crate::support::{self, milena};
+
+fn node() -> Nodes {
+    let mut nodes = support::nodes(1, Voters::Fixed, "");
+    nodes.start_all();
+    nodes
+}
+
+/// The doctor exited with 1 for an invalid option, so a typo in a monitoring job reported a broken cluster.
+#[test]
+fn invalid_options_give_the_exit_code_of_the_manual() {
+    let node = node();
+    for (words, expected) in [
+        ("doctor --bogus", 2),
+        ("doctor --min-free-disk abc", 2),
+        ("doctor --min-free-disk 101", 2),
+        ("doctor --watch -1", 2),
+        ("doctor stray", 2),
+        ("doctor --command-config /no/such/file", 2),
+        ("doctor --help", 0),
+        ("rebalance --bogus", 1),
+        ("decommission abc", 1),
+        ("cluster-mirrors --bogus", 1),
+        // These two ignored the word, and acted on all topics.
+        ("verify orders", 1),
+        ("recover-partitions orders --yes", 1),
+    ] {
+        let ran = node.try_run(words);
+        assert_eq!((ran.code, ran.stdout.is_empty()), (Some(expected), expected != 0), "{words}: {ran:?}");
+    }
+    for command in ["backup", "check", "dev", "health"] {
+        assert_eq!(run(milena().args([command, "--bogus"])).code, Some(1), "{command}");
+    }
+}
+
+#[test]
+fn a_misspelt_name_gets_a_suggestion_that_works() {
+    let node = node();
+    let unknown_config = "Unknown topic config name: retention.mss\n";
+    for (words, wrong, right, message) in [
+        (
+            "topics --create --topic a --partition 2",
+            "--partition",
+            "--partitions",
+            "partition is not a recognized option\n",
+        ),
+        ("topics --create --topic b --config retention.mss=9", "retention.mss", "retention.ms", unknown_config),
+        ("configs --alter --topic a --add-config retention.mss=9", "retention.mss", "retention.ms", unknown_config),
+        ("rebalance --dry-rum", "--dry-rum", "--dry-run", "try '--help'.\n"),
+    ] {
+        let ran = node.try_run(words);
+        let before = ran.stderr.strip_suffix(&format!("Did you mean {right}?\n")).unwrap_or_else(|| panic!("{ran:?}"));
+        assert!(ran.code == Some(1) && (ran.stdout.clone() + before).ends_with(message), "{ran:?}");
+        node.run(&words.replace(wrong, right));
+    }
+
+    for command in ["topics", "doctor"] {
+        let ran = node.try_run(&format!("{command} --bootstrap-servers a:1"));
+        assert!(
+            ran.stderr.ends_with(
+                "
+Did you mean --bootstrap-server?
+"
+            ),
+            "{ran:?}"
+        );
+    }
+    assert!(run(milena().args(["backup", "lst"])).stderr.ends_with("\nDid you mean list?\n"));
+    assert_eq!(node.try_run("topics --bogus").stderr, "bogus is not a recognized option\n");
+    assert_eq!(node.try_run("topics --create --topic c --config no.such=1").stderr, "");
+    assert_eq!(node.try_run("topics --lis --excl").stderr, "", "an abbreviation is no mistake");
+}
+
+/// `milena consume` pointed to `milena console`, which is the web console.
+#[test]
+fn words_that_are_no_commands_point_to_the_right_one() {
+    let dir = tempfile::tempdir().unwrap();
+    for (words, meant) in [
+        (&["consume"][..], "console-consumer"),
+        (&["consume", "--topic", "a"], "console-consumer"),
+        (&["produce", "a"], "console-producer"),
+        (&["status"], "doctor"),
+    ] {
+        let ran = run(milena().current_dir(dir.path()).args(words));
+        assert_eq!(ran.stderr, format!("{} is neither a command nor a file: did you mean milena {meant}?\n", words[0]));
+    }
+}
+
+#[test]
+fn topics_prints_json() {
+    let node = node();
+    let printed = |words: &str| serde_json::from_str::<Value>(&node.run(&format!("topics --json {words}"))).unwrap();
+    assert_eq!([printed("--list"), printed("--describe")], [json!([]), json!([])]);
+
+    node.run("topics --create --topic a --config retention.ms=9");
+    until("the topic is listed", || (printed("--list") == json!([{"name": "a", "internal": false}])).then_some(()));
+    let described = printed("--describe");
+    let id = described[0]["id"].as_str().unwrap();
+    assert!(node.run("topics --describe").contains(&format!("TopicId: {id}\t")));
+    let partition = json!({
+        "partition": 0, "leader": 1, "replicas": [1], "isr": [1],
+        "adding_replicas": [], "removing_replicas": [], "elr": [], "last_known_elr": [],
+    });
+    let topic = json!({
+        "name": "a", "internal": false, "id": id, "partition_count": 1, "replication_factor": 1,
+        "configs": {"min.insync.replicas": "1", "retention.ms": "9"}, "partitions": [partition],
+    });
+    assert_eq!(described, json!([topic]));
+    assert_eq!(printed("--describe --at-min-isr-partitions"), described);
+    assert_eq!(printed("--describe --under-replicated-partitions"), json!([]));
+
+    for words in ["--describe --topic missing", "--delete --topic a"] {
+        let ran = node.try_run(&format!("topics --json {words}"));
+        assert!(ran.code == Some(1) && ran.stdout.is_empty() && !ran.stderr.is_empty(), "{ran:?}");
+    }
+}
+
+#[test]
+fn the_doctor_names_its_checks_in_plain_words() {
+    let report = node().try_run("doctor").stdout;
+    let expected = "Checked: connection, advertised addresses, permissions, brokers, controller quorum, partitions, \
+        configs, disks, transactions, committed offsets, certificates, rejected clients, quarantined records, \
+        broker health, remote storage, consumer progress, disk growth";
+    assert!(report.lines().any(|line| line == expected), "{report}");
+}
+
+/// The tests of `@platformatic/kafka` depend on this order. It is that of Kafka 4.4.0.
+#[test]
+fn quotas_are_described_in_the_order_of_kafka() {
+    let node = node();
+    for (user, keys) in [
+        ("three", "consumer_byte_rate=1.0, request_percentage=1.0, producer_byte_rate=1.0"),
+        (
+            "four",
+            "producer_byte_rate=1.0, consumer_byte_rate=1.0, controller_mutation_rate=1.0, request_percentage=1.0",
+        ),
+    ] {
+        node.run(&format!("configs --alter --user {user} --add-config {}", keys.replace(' ', "")));
+        let describe = || Some(node.run(&format!("configs --describe --user {user}"))).filter(|it| !it.is_empty());
+        let described = until("the quotas are set", describe);
+        assert_eq!(described, format!("Quota configs for user-principal '{user}' are {keys}\n"));
+    }
+}
