@@ -4,12 +4,15 @@
 import { adapt, moveFocus, toggleLocalTime } from "./reading.js";
 
 const REFRESH_MS = 5000;
+/** A refresh that takes longer marks the page as out of date. */
+const LATE_MS = 20000;
 const TAIL_MS = 1000;
 const TYPING_MS = 200;
 const TAIL_ROWS_MAX = 500;
 
 const main = document.querySelector("main");
 const dialog = document.querySelector("dialog");
+const stale = document.querySelector(".stale");
 
 /** @param {number} milliseconds */
 const pause = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
@@ -24,7 +27,7 @@ const parse = async (response) => adapt(new DOMParser().parseFromString(await re
  */
 async function load(url, options) {
   const response = await fetch(url, options).catch(() => null);
-  document.querySelector(".stale")?.toggleAttribute("hidden", response !== null);
+  stale?.toggleAttribute("hidden", response !== null);
   if (response?.status === 401) location.reload();
   return response?.status === 401 ? null : response;
 }
@@ -54,10 +57,29 @@ function morph(old, fresh) {
   while (old.childNodes.length > wanted.length) old.lastChild?.remove();
 }
 
+/**
+ * Fetches a newer version of a page, and updates the notices of an outage. Returns null if the console does not answer.
+ * @param {string | URL} url
+ */
+async function reload(url) {
+  const late = setTimeout(() => stale?.removeAttribute("hidden"), LATE_MS);
+  const response = await load(url, { headers: { "x-refresh": "1" }, signal: AbortSignal.timeout(3 * LATE_MS) });
+  const page = response && (await parse(response).catch(() => null));
+  clearTimeout(late);
+
+  // The error page of a proxy has no such element.
+  const [shown, outage] = [main?.querySelector(".outage"), page?.querySelector(".outage")];
+  stale?.toggleAttribute("hidden", Boolean(outage));
+  if (!page || !outage) return null;
+  if (shown) morph(shown, /** @type {Element} */ (outage.cloneNode(true)));
+  const time = page.querySelector(".stale time");
+  if (time) stale?.querySelector("time")?.replaceWith(time);
+  return page;
+}
+
 async function refresh() {
   const url = location.href;
-  const response = await load(url, { headers: { "x-refresh": "1" } });
-  const fresh = response && (await parse(response)).querySelector("main");
+  const fresh = (await reload(url))?.querySelector("main");
   if (main && fresh && url === location.href) morph(main, fresh);
 }
 
@@ -118,7 +140,7 @@ async function showRecord(row, url) {
 }
 
 /**
- * Appends pages of records until one has a match. A second click stops it.
+ * Appends pages of records until one has a match, or only unreadable partitions are left. A second click stops it.
  * @param {HTMLElement} link
  */
 async function showMore(link) {
@@ -131,6 +153,8 @@ async function showMore(link) {
     if (!rows || !progress) break;
 
     const hasMatches = rows.childElementCount > 0;
+    const hasStalled = progress.textContent === document.querySelector(".progress")?.textContent;
+    const hasFailed = hasStalled && page?.querySelector(".failure, .unread");
     document.querySelector(".rows")?.append(...rows.children);
     document.querySelector(".progress")?.replaceWith(progress);
     document.querySelectorAll("main > .notice, .records .empty").forEach((old) => old.remove());
@@ -138,7 +162,7 @@ async function showMore(link) {
     document.querySelector(".rows")?.after(...(page?.querySelectorAll(".records .empty") ?? []));
     if (next) link.setAttribute("href", next.getAttribute("href") ?? "");
     else link.remove();
-    if (hasMatches || !next) break;
+    if (hasMatches || hasFailed || !next) break;
   }
   link.removeAttribute("data-running");
   link.textContent = "More";
@@ -167,8 +191,7 @@ async function follow(button) {
     if (button.ariaPressed === "true" && !document.hidden) {
       const url = new URL(button.dataset.tail ?? "", location.href);
       url.searchParams.set("rest", button.dataset.rest ?? "");
-      const response = await load(url, { headers: { "x-refresh": "1" } });
-      const fresh = response && (await parse(response)).querySelector(".rows");
+      const fresh = (await reload(url))?.querySelector(".rows");
       if (fresh) {
         button.dataset.rest = fresh.getAttribute("data-rest") ?? "";
         rows.prepend(...fresh.children);
@@ -188,7 +211,9 @@ document.addEventListener("click", async (event) => {
 
   if (target.matches("[data-dialog]")) {
     event.preventDefault();
+    target.ariaBusy = "true";
     const response = await load(href);
+    target.ariaBusy = null;
     if (response) await showDialog(response);
   } else if (target.matches("dialog [data-close]")) {
     event.preventDefault();

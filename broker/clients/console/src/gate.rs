@@ -121,6 +121,9 @@ impl Gate {
         if let Some(asset) = view::asset(route) {
             return asset;
         }
+        if route.contains('/') {
+            return view::html(404, frame::not_found(route));
+        }
 
         if route != "produce" && request.body.len() > SMALL_FORM_BYTES_MAX {
             return Response::text(413, "The form is too large.\n");
@@ -252,11 +255,20 @@ impl Gate {
         password: &str,
         peer: IpAddr,
     ) -> Result<Option<Pool>, Error> {
+        let mut last: Option<Pool> = None;
         for (refusals, mechanism) in mechanisms.iter().enumerate() {
-            let pool = self.shared.pool.of_user(mechanism, user, password)?;
-            match pool.read(async |client| client.metadata(Some(&[])).await).await {
+            // The last attempt has found an address that responds.
+            let pool = last.as_ref().unwrap_or(&self.shared.pool).of_user(mechanism, user, password)?;
+            let log_in = || pool.read(async |client| client.metadata(Some(&[])).await);
+            let mut outcome = log_in().await;
+            // If the first address hangs, the check finds another one.
+            if outcome.as_ref().is_err_and(|error| error.class.ends_with("TimeoutException")) {
+                pool.check_brokers().await;
+                outcome = log_in().await;
+            }
+            match outcome {
                 Ok(_) => return Ok(Some(pool)),
-                Err(_) if pool.is_refused() => {}
+                Err(_) if pool.is_refused() => last = Some(pool),
                 Err(error) => {
                     // During an outage no broker has checked the password, so the attempt does not count as failed.
                     if refusals == 0 {

@@ -24,6 +24,7 @@ mod registry;
 mod rights;
 mod service;
 mod sessions;
+mod traffic;
 mod view;
 mod visit;
 

@@ -2,6 +2,8 @@
 //!
 //! A pooled client is reused for at most a minute, so a session authenticates again each minute.
 
+mod presence;
+
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
@@ -17,8 +19,11 @@ use milena_sasl::{JvmOptions, Login, Opening};
 use tokio::time::timeout;
 
 use crate::rights::Known;
+use presence::Presence;
+pub(crate) use presence::{Broker, State};
 
 const CLIENT_ID: &str = "milena-console";
+const NO_RESPONSE: &str = "The request to the broker timed out.";
 const CLIENT_AGE_MAX: Duration = Duration::from_mins(1);
 const IDLE_CLIENTS_MAX: usize = 6;
 /// Time limit for a read. The cells of a slower broker stay blank.
@@ -34,13 +39,14 @@ pub(crate) struct Pool {
     pub(crate) known: Cell<Known>,
     /// The reads that a broker has denied since the user's last click, by their names.
     denials: RefCell<BTreeMap<String, Error>>,
+    presence: Presence,
 }
 
 impl Pool {
     pub(crate) fn new(bootstrap: Vec<Address>, mut settings: Settings) -> Self {
         CLIENT_ID.clone_into(&mut settings.client_id);
-        let (idle, is_refused, known, denials) = Default::default();
-        Self { bootstrap: RefCell::new(bootstrap), settings, idle, is_refused, known, denials }
+        let (idle, is_refused, known, denials, presence) = Default::default();
+        Self { bootstrap: RefCell::new(bootstrap), settings, idle, is_refused, known, denials, presence }
     }
 
     /// Creates a pool for the same cluster whose clients log in as this user.
@@ -59,7 +65,7 @@ impl Pool {
         let mut settings = self.settings.clone();
         settings.connector.sasl =
             Some(SaslClient { login, client_id: CLIENT_ID.to_owned(), opening: Opening::ApiVersions });
-        Self::new(self.bootstrap.borrow().clone(), settings)
+        Self::new(self.addresses(), settings)
     }
 
     /// Creates a pool with the same credentials and separate clients.
@@ -73,7 +79,7 @@ impl Pool {
     }
 
     /// Adds bootstrap addresses, so that the console keeps working when its first broker stops.
-    pub(crate) fn learn(&self, brokers: impl Iterator<Item = Address>) {
+    fn learn(&self, brokers: impl Iterator<Item = Address>) {
         let mut bootstrap = self.bootstrap.borrow_mut();
         for address in brokers {
             if bootstrap.len() < 8 && !bootstrap.contains(&address) {
@@ -85,24 +91,25 @@ impl Pool {
     /// Closes the clients that are too old.
     pub(crate) fn expire(&self, now: Instant) {
         self.idle.borrow_mut().retain(|(made, _)| now.duration_since(*made) < CLIENT_AGE_MAX);
+        self.presence.expire(now);
     }
 
     /// Creates a client that has no connections yet.
     pub(crate) fn client(&self) -> Client {
-        Client::new(self.settings.clone(), self.bootstrap.borrow().clone(), Servers::Brokers, |_| ())
+        Client::new(self.settings.clone(), self.addresses(), Servers::Brokers, |_| ())
     }
 
     /// Like [`Self::client`], but its client id ends with the address of a browser.
     pub(crate) fn client_for(&self, browser: IpAddr) -> Client {
         let settings =
             Settings { client_id: format!("{CLIENT_ID}@{}", browser.to_canonical()), ..self.settings.clone() };
-        Client::new(settings, self.bootstrap.borrow().clone(), Servers::Brokers, |_| ())
+        Client::new(settings, self.addresses(), Servers::Brokers, |_| ())
     }
 
     /// Like [`Self::client`], but with the short time limit of a read.
     pub(crate) fn client_with_read_timeout(&self) -> Client {
         let settings = Settings { request_timeout: READ_TIME, operation_timeout: READ_TIME, ..self.settings.clone() };
-        Client::new(settings, self.bootstrap.borrow().clone(), Servers::Brokers, |_| ())
+        Client::new(settings, self.addresses(), Servers::Brokers, |_| ())
     }
 
     /// Runs requests that change nothing. Retries on a new client if the connection of a reused client fails.
@@ -129,7 +136,7 @@ impl Pool {
                 return outcome;
             }
         };
-        self.note(timeout(READ_TIME, attempts).await.unwrap_or_else(|_| Err(timed_out("The broker does not respond."))))
+        self.note(timeout(READ_TIME, attempts).await.unwrap_or_else(|_| Err(timed_out(NO_RESPONSE))))
     }
 
     /// Runs `read`, unless a broker has denied the read of this name since the user's last click. Brokers log each denial.
@@ -164,19 +171,25 @@ impl Pool {
         send_request: impl AsyncFn(&mut Client, i32) -> Result<T, Error>,
     ) -> BTreeMap<i32, Result<T, Error>> {
         let send_request = &send_request;
-        let one = |broker| async move { (broker, self.read(async |client| send_request(client, broker).await).await) };
+        let one = |broker| async move {
+            if self.presence.hangs(broker) {
+                return (broker, Err(timed_out(NO_RESPONSE)));
+            }
+            (broker, self.read(async |client| send_request(client, broker).await).await)
+        };
         stream::iter(brokers).map(one).buffer_unordered(IDLE_CLIENTS_MAX).collect().await
     }
 
-    /// Runs requests once, on a newly authenticated client.
+    /// Runs requests that change nothing once, on a newly authenticated client.
     pub(crate) async fn once<T>(
         &self,
         send_request: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.once_on(self.client(), send_request).await
+        let outcome = timeout(CHANGE_TIME * 2, Box::pin(send_request(&mut self.client()))).await;
+        self.note(outcome.unwrap_or_else(|_| Err(timed_out(NO_RESPONSE))))
     }
 
-    /// Like [`Self::once`], on a new client of this pool.
+    /// Makes a change, on a new client of this pool.
     pub(crate) async fn once_on<T>(
         &self,
         mut client: Client,
@@ -195,6 +208,11 @@ impl Pool {
         }
         outcome
     }
+}
+
+/// Whether a request has failed without a response.
+pub(crate) fn is_unanswered(error: &Error) -> bool {
+    error.code.is_none() && (error.is_retriable || error.class.ends_with("TimeoutException"))
 }
 
 fn timed_out(message: &str) -> Error {

@@ -4,7 +4,6 @@ use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, VecDeque},
     rc::Rc,
-    time::Instant,
 };
 
 use milena_client::{Client, Error, registry::Registry};
@@ -16,9 +15,10 @@ use crate::{
     connect::{Connect, State},
     decoder::{Budget, Decoder},
     oidc::Grant,
-    pool::Pool,
+    pool::{self, Pool},
     rights::Rights,
     sessions::LOGGER,
+    traffic::Traffic,
     view::text::Text,
 };
 
@@ -31,9 +31,11 @@ pub(crate) struct Account {
     /// The tokens of a user who has signed in at the identity provider.
     pub(crate) grant: Option<Rc<Grant>>,
     /// The result of the overview's last checks.
-    pub(crate) report: RefCell<Option<(Instant, Rc<Health>)>>,
+    pub(crate) report: RefCell<Option<Rc<Health>>>,
     /// Whether these checks are running.
     pub(crate) is_examined: Cell<bool>,
+    /// The traffic samples that the user has seen.
+    pub(crate) traffic: RefCell<Traffic>,
     /// The lag history of each group that the user has viewed, as pairs of time and lag.
     pub(crate) lags: RefCell<BTreeMap<String, VecDeque<(i64, f64)>>>,
     /// The last rebalance plan that was shown to the user, with the share of each disk that it leaves free.
@@ -44,6 +46,10 @@ pub(crate) struct Account {
 
 /// The results of the overview's health checks. `report.skipped` lists the checks that could not run.
 pub(crate) struct Health {
+    pub(crate) began_ms: i64,
+    pub(crate) ended_ms: i64,
+    /// The brokers that were absent when the checks began.
+    pub(crate) absent: BTreeMap<i32, pool::State>,
     pub(crate) report: milena_doctor::Report,
     /// The names of the connectors that have failed or lack a worker.
     pub(crate) connectors: Vec<(String, State)>,
@@ -73,6 +79,7 @@ impl Account {
             grant: None,
             report: RefCell::default(),
             is_examined: Cell::default(),
+            traffic: RefCell::default(),
             lags: RefCell::default(),
             plan: RefCell::default(),
             last_job: RefCell::default(),

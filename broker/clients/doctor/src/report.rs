@@ -1,6 +1,9 @@
 //! Findings, and the report that collects them.
 
-use std::{collections::BTreeMap, fmt::Display};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
 
 use jiff::Timestamp;
 
@@ -78,6 +81,8 @@ pub struct Report {
     pub checked: Vec<&'static str>,
     /// When a scrub last found the replicas of each partition equal. A partition that was never verified is absent.
     pub verified: BTreeMap<String, Timestamp>,
+    /// The groups that have members, but make no progress. The findings name only the first ones.
+    pub stuck_groups: BTreeSet<String>,
 }
 
 impl Report {
@@ -116,6 +121,7 @@ impl Report {
         self.skipped.extend(other.skipped);
         self.checked.extend(other.checked);
         self.verified.extend(other.verified);
+        self.stuck_groups.extend(other.stuck_groups);
     }
 
     /// Records that a check could not run.

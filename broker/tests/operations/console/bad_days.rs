@@ -20,13 +20,13 @@ use super::{
 };
 
 /// An HTTP server. `answer` gets the first line of each request. Without an answer, the connection stays open and silent.
-struct Mock {
+pub(crate) struct Mock {
     port: u16,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Mock {
-    fn start(answer: impl Fn(&str) -> Option<(u16, Value)> + Send + 'static) -> Self {
+    pub(crate) fn start(answer: impl Fn(&str) -> Option<(u16, Value)> + Send + 'static) -> Self {
         let (listener, requests) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<Mutex<Vec<String>>>::default());
         let mock = Self { port: listener.local_addr().unwrap().port(), requests: Arc::clone(&requests) };
         thread::spawn(move || {
@@ -55,11 +55,11 @@ impl Mock {
         mock
     }
 
-    fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    fn count(&self, start: &str) -> usize {
+    pub(crate) fn count(&self, start: &str) -> usize {
         self.requests.lock().unwrap().iter().filter(|line| line.starts_with(start)).count()
     }
 }
@@ -68,12 +68,18 @@ fn properties(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-fn with_workers(urls: &str) -> Keys {
+pub(crate) fn with_workers(urls: &str) -> Keys {
     Keys { connect: Connect::read(&properties(&[("connect.url", urls)]), &JvmOptions::default()).unwrap(), ..keys() }
 }
 
+/// The settings for a registry in which users may change schemas.
+pub(crate) fn changeable(registry: &Mock) -> Option<Schemas> {
+    let settings = [("schema.registry.url", &*registry.url()), ("schema.registry.allow.changes", "true")];
+    Schemas::read(properties(&settings), &JvmOptions::default()).unwrap()
+}
+
 /// A worker of another cluster. Connect calls both connectors running, although the only task of `second` has failed.
-fn worker() -> Mock {
+pub(crate) fn worker() -> Mock {
     let connector = |task| {
         let status = json!({"connector": {"state": "RUNNING"}, "tasks": [{"id": 0, "state": task}]});
         json!({"status": status, "info": {"config": {"connector.class": "A", "table": "orders"}}})
@@ -138,8 +144,7 @@ fn a_registry_without_a_verdict_still_registers() {
     let registry = Mock::start(|line| {
         Some(if line.starts_with("POST /subjects") { (200, json!({"id": 1})) } else { (404, json!({})) })
     });
-    let keys_of_registry = [("schema.registry.url", &*registry.url()), ("schema.registry.allow.changes", "true")];
-    let schemas = Schemas::read(properties(&keys_of_registry), &JvmOptions::default()).unwrap();
+    let schemas = changeable(&registry);
     let console = start(&keys(), None, Cluster { schemas, ..cluster(&nodes.bootstrap(), Protection::Open) }).unwrap();
 
     Http::to(&console).act("register-schema", &[("subject", "t-value"), ("schema", "\"int\"")]).expect(303, "");

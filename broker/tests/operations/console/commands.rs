@@ -150,5 +150,5 @@ fn the_command_of_each_form_does_what_the_form_does() {
     pair.compare(&http, "cancel-moves", &[("confirm", "cancel")]);
 
     let untried: Vec<_> = routes("ACTIONS").into_iter().filter(|route| !pair.tried.contains(*route)).collect();
-    assert_eq!(untried, [&["send-again"][..], &OF_OTHER_SERVERS].concat());
+    assert_eq!(untried, [&["send-again"][..], &OF_OTHER_SERVERS.map(|it| it.0)].concat());
 }

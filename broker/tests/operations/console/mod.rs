@@ -9,6 +9,7 @@ mod groups;
 mod hard_logs;
 mod http;
 mod mirrors;
+mod outages;
 mod reading;
 mod rights;
 mod safety;

@@ -114,13 +114,13 @@ fn a_dead_broker_blanks_only_its_own_cells() {
     until("the broker is down", || http.get("").body.contains("1 partition offline").then_some(()));
     until("the coordinator has moved", || (http.get("group?id=readers").status == 200).then_some(()));
     http.get("topic?name=t").expect(200, "survivor");
-    http.get("topic?name=t").expect(200, "Partition 1: No partition leader");
+    http.get("topic?name=t").expect(200, "Partition 1: The partition has no leader");
     for (view, text) in [("topics?all=1&kind=unwell", "1 offline"), ("brokers?all=1", ">down<")] {
         until(text, || http.get(view).body.contains(text).then_some(()));
     }
     let more =
         http.get("topic?name=t").between("<nav class=\"pager\"><a class=\"button small\" href=\"", "\"").remove(0);
-    http.get("export?name=t").expect(502, "No partition leader");
+    http.get("export?name=t").expect(502, "has no leader");
     for view in views().iter().filter(|view| !view.starts_with("rebalance")) {
         assert!(http.get(view).status < 500, "{view}");
     }

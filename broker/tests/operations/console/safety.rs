@@ -13,15 +13,17 @@ use std::{
 
 use clap::Parser;
 use milena_client::Settings;
-use milena_console::{Console, Keys, Protection, start};
+use milena_console::{Cluster, Console, Keys, Protection, start};
 use milena_test_nodes::{Nodes, free_port, until};
 use milena_tls::Tls;
+use serde_json::json;
 
 use super::{
+    bad_days::{Mock, changeable, with_workers, worker},
     http::Http,
     setup::{
-        CHANGES, OF_OTHER_SERVERS, PARAMETERS, PASSWORD, Secured, cluster, consume, fill, kcat, keys, open_console,
-        produce, routes, state, views,
+        CHANGES, Change, OF_OTHER_SERVERS, OF_SEVERAL_NODES, PARAMETERS, PASSWORD, Secured, cluster, consume,
+        every_change, fill, kcat, keys, open_console, produce, routes, state, views,
     },
 };
 
@@ -42,10 +44,37 @@ impl Write for Log {
 /// Tries every action, and expects one of these statuses.
 #[track_caller]
 fn try_all(http: &Http, statuses: &[u16]) {
-    assert_eq!(CHANGES.len() + OF_OTHER_SERVERS.len() + 2, routes("ACTIONS").len());
-    for (route, fields) in CHANGES {
+    try_each(http, &every_change(), statuses);
+}
+
+#[track_caller]
+fn try_each(http: &Http, changes: &[Change], statuses: &[u16]) {
+    for (route, fields) in changes {
         let answer = http.act(&format!("{route}?{PARAMETERS}"), fields);
         assert!(statuses.contains(&answer.status), "{route}: {answer:?}");
+    }
+}
+
+/// The tests below need more tools, so this one reports a new action first.
+#[test]
+fn a_read_only_console_refuses_every_action() {
+    let unused = cluster(&format!("127.0.0.1:{}", free_port()), Protection::Open);
+    let console = start(&Keys { read_only: true, ..keys() }, None, unused).unwrap();
+    let http = Http::to(&console);
+    for (route, fields) in every_change() {
+        http.get(&format!("{route}?{PARAMETERS}")).expect(403, "read-only");
+        http.act(&format!("{route}?{PARAMETERS}"), fields).expect(403, "read-only");
+    }
+}
+
+/// The page linked its style sheet in the folder of the wrong path.
+#[test]
+fn the_page_of_an_unknown_path_finds_its_style_sheet() {
+    let unused = cluster(&format!("127.0.0.1:{}", free_port()), Protection::Open);
+    let keys = Keys { url: "https://proxy.test/kafka".to_owned(), anonymous_access: "read".to_owned(), ..keys() };
+    let console = start(&keys, None, unused).unwrap();
+    for (path, root) in [("a", ""), ("topics/orders", "../"), ("kafka/topics/", "../"), ("kafka/a/b/c", "../../")] {
+        Http::to(&console).get(path).expect(404, &format!("href=\"{root}console.css\""));
     }
 }
 
@@ -87,10 +116,20 @@ fn only_a_user_with_a_login_and_acls_reads_or_changes_anything() {
         assert!(!nobody.get(list).body.contains(name), "{list}");
     }
 
+    // These servers accept everything, so only the console can refuse.
+    let registry = Mock::start(|line| {
+        Some((200, if line.starts_with("POST") { json!({"is_compatible": true}) } else { json!([1]) }))
+    });
+    let worker = worker();
+    let start_with_servers = |read_only| {
+        let cluster = Cluster { schemas: changeable(&registry), ..secured.cluster() };
+        start(&Keys { read_only, ..with_workers(&worker.url()) }, None, cluster).unwrap()
+    };
+    let console = start_with_servers(false);
+    let stranger = Http::to(&console);
+    let [admin, nobody] = ["admin", "nobody"].map(|user| stranger.after(&stranger.log_in(user, PASSWORD)));
+
     try_all(&stranger, &[401]);
-    for route in routes("ACTIONS") {
-        stranger.post(&format!("{route}?{PARAMETERS}"), &[]).expect(401, "Log in");
-    }
     try_all(&nobody, &[403, 404]);
     for origin in ["", "null", "http://other.test", "http://127.0.0.1:1", "http://127.0.0.1"] {
         try_all(&admin.with("origin", origin), &[403]);
@@ -98,18 +137,23 @@ fn only_a_user_with_a_login_and_acls_reads_or_changes_anything() {
             admin.with("origin", origin).post(route, &[("user", "admin"), ("password", PASSWORD)]).expect(403, "page");
         }
     }
-    for (route, fields) in CHANGES {
+    for (route, fields) in every_change() {
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
         assert_ne!(admin.get(&format!("{route}?{query}&{PARAMETERS}")).status, 303);
     }
-    let read_only = start(&Keys { read_only: true, ..keys() }, None, secured.cluster()).unwrap();
+    let read_only = start_with_servers(true);
     let reader = Http::to(&read_only).after(&Http::to(&read_only).log_in("admin", PASSWORD));
     try_all(&reader, &[403]);
     assert!(!reader.get("topic?name=orders").body.contains("data-dialog"));
     assert_eq!(state(nodes), before);
+    let changes = || registry.count("POST /subjects") + registry.count("DELETE") + worker.count("P");
+    assert_eq!(changes(), 0);
 
     // The same requests succeed for the admin, and the log has them without their secrets.
-    try_all(&admin, &[303]);
+    try_each(&admin, &OF_OTHER_SERVERS, &[303]);
+    assert_eq!(changes(), OF_OTHER_SERVERS.len());
+    try_each(&admin, &OF_SEVERAL_NODES, &[422]);
+    try_each(&admin, &CHANGES, &[303]);
     let log = String::from_utf8(LOG.lock().unwrap().clone()).unwrap();
     assert!(log.contains("User admin at 127.0.0.1 asks to delete topic orders"), "{log}");
     assert!(log.contains("User nobody at 127.0.0.1 failed to create topic new"), "{log}");

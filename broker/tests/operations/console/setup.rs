@@ -81,8 +81,11 @@ pub(crate) fn fill(nodes: &Nodes) {
 /// Query parameters that give every route something to show or to change.
 pub(crate) const PARAMETERS: &str = "name=orders&id=readers&partition=0&offset=0&user=carol&rest=0.0.9&all=1";
 
-/// Valid form fields for every action except the rebalance and the decommission, with [`PARAMETERS`].
-pub(crate) const CHANGES: [(&str, &[(&str, &str)]); 18] = [
+/// The route of an action, and valid form fields for it with [`PARAMETERS`].
+pub(crate) type Change = (&'static str, &'static [(&'static str, &'static str)]);
+
+/// The actions that succeed in this order on one node.
+pub(crate) const CHANGES: [Change; 18] = [
     ("create-topic", &[("topic", "new")]),
     ("configure-topic", &[("key", "retention.ms"), ("value", "999999999"), ("confirm", "orders")]),
     ("add-partitions", &[("total", "2"), ("confirm", "orders")]),
@@ -115,22 +118,39 @@ pub(crate) const CHANGES: [(&str, &[(&str, &str)]); 18] = [
     ("cancel-moves", &[("confirm", "cancel")]),
 ];
 
-/// The actions that need a schema registry or a worker of Connect. They have tests of their own, and no command.
-pub(crate) const OF_OTHER_SERVERS: [&str; 5] =
-    ["register-schema", "delete-schema", "pause-connector", "resume-connector", "restart-connector"];
+/// The actions that have nothing to do on one node.
+pub(crate) const OF_SEVERAL_NODES: [Change; 2] =
+    [("rebalance", &[("confirm", "rebalance")]), ("decommission", &[("node", "1"), ("confirm", "decommission")])];
+
+/// The actions that need a schema registry or a worker of Connect. They have no command.
+pub(crate) const OF_OTHER_SERVERS: [Change; 5] = [
+    ("register-schema", &[("subject", "orders"), ("schema", "\"int\"")]),
+    ("delete-schema", &[("confirm", "orders")]),
+    ("pause-connector", &[("name", "first")]),
+    ("resume-connector", &[("name", "first")]),
+    ("restart-connector", &[("name", "first")]),
+];
+
+/// Returns a change for each action that the console has a route for. Fails if one has no entry above.
+pub(crate) fn every_change() -> Vec<Change> {
+    let entries = [&CHANGES[..], &OF_SEVERAL_NODES, &OF_OTHER_SERVERS].concat();
+    let entry = |route| entries.iter().find(|it| it.0 == route).unwrap_or_else(|| panic!("{route} has no test entry"));
+    routes("ACTIONS").into_iter().map(|route| *entry(route)).collect()
+}
 
 /// Returns every route of the list `PAGES` or `ACTIONS` in the source.
 pub(crate) fn routes(list: &str) -> Vec<&'static str> {
     let source =
         include_str!("../../../clients/console/src/pages/mod.rs").split_once(&format!("const {list}")).unwrap().1;
-    let routes: Vec<_> = source
-        .split_once("};")
-        .unwrap()
-        .0
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix('"')?.split('"').next())
+    let table = source.split_once("routes! {").unwrap().1.split_once("\n};").unwrap().0;
+    let routes: Vec<_> = table
+        .split('"')
+        .collect::<Vec<_>>()
+        .windows(2)
+        .filter(|it| it[1].trim_start().starts_with("=>"))
+        .map(|it| it[0])
         .collect();
-    assert!(routes.len() > 10);
+    assert!(routes.len() > 10 && routes.len() == table.matches("=>").count());
     routes
 }
 

@@ -18,7 +18,7 @@ use milena_client::{
 use uuid::Uuid;
 
 use super::rights::may_describe_cluster;
-use crate::pool::Pool;
+use crate::pool::{Pool, State};
 
 /// An offset for each partition whose leader returned one.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
@@ -49,14 +49,14 @@ pub(crate) struct Partition {
     pub(crate) leader: Option<i32>,
     pub(crate) replicas: Vec<i32>,
     pub(crate) in_sync_replicas: Vec<i32>,
+    /// The in-sync replicas that do not respond to the console.
+    pub(crate) silent: Vec<i32>,
 }
 
 impl Layout {
     /// Describes these topics, or all that the user may see.
     pub(crate) async fn read(pool: &Pool, topics: Option<&[&str]>) -> Result<Self, Error> {
-        let layout = Self::of(pool.read(async |client| client.metadata(topics).await).await?);
-        pool.learn(layout.brokers.values().map(|broker| broker.address.clone()));
-        Ok(layout)
+        Ok(Self::of(pool.read(async |client| client.metadata(topics).await).await?, &pool.absent()))
     }
 
     /// Describes the topics of these partitions.
@@ -65,7 +65,7 @@ impl Layout {
         Self::read(pool, Some(&names)).await
     }
 
-    fn of(response: MetadataResponse) -> Self {
+    fn of(response: MetadataResponse, absent: &BTreeMap<i32, State>) -> Self {
         let brokers = response.brokers.iter().map(|broker| {
             let address = Address { host: broker.host.to_string(), port: broker.port.try_into().unwrap_or_default() };
             let (id, rack) = (broker.node_id.0, broker.rack.as_ref().map(ToString::to_string));
@@ -76,7 +76,8 @@ impl Layout {
             let partitions = topic.partitions.iter().map(|entry| {
                 let leader = Some(entry.leader_id.0).filter(|id| *id >= 0);
                 let (replicas, in_sync_replicas) = (ids(&entry.replica_nodes), ids(&entry.isr_nodes));
-                (entry.partition_index, Partition { leader, replicas, in_sync_replicas })
+                let silent = entry.isr_nodes.iter().map(|id| id.0).filter(|id| absent.get(id) == Some(&State::Silent));
+                (entry.partition_index, Partition { leader, replicas, in_sync_replicas, silent: silent.collect() })
             });
             let (name, partitions) = (topic.name.as_ref()?.to_string(), partitions.collect());
             Some((name.clone(), Topic { name, id: topic.topic_id, is_internal: topic.is_internal, partitions }))
@@ -163,6 +164,12 @@ impl Topic {
         self.partitions.keys().map(|index| TopicPartition::new(&self.name, *index))
     }
 
+    /// Picks this topic's entry from the result of [`rates`]. Returns `None` if a leader does not respond.
+    pub(crate) fn rates(&self, rates: Option<&BTreeMap<String, TopicRates>>) -> Option<TopicRates> {
+        let is_complete = !self.partitions.values().any(Partition::is_unreachable);
+        is_complete.then_some(rates?.get(&self.name).cloned().unwrap_or_default())
+    }
+
     pub(crate) fn replication_factor(&self) -> usize {
         self.partitions.values().map(|partition| partition.replicas.len()).min().unwrap_or_default()
     }
@@ -171,6 +178,11 @@ impl Topic {
 impl Partition {
     pub(crate) fn is_under_replicated(&self) -> bool {
         self.in_sync_replicas.len() < self.replicas.len()
+    }
+
+    /// Whether the metadata names a leader that does not respond to the console.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.leader.is_some_and(|id| self.silent.contains(&id))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::{OptionFuture, join, join4};
+use futures_util::future::{OptionFuture, join, join3};
 use kafka_protocol::messages::{describe_log_dirs_response::DescribeLogDirsResult, describe_quorum_response};
 use maud::{Markup, html};
 use milena_client::{Error, activity::Activity, error::code, quorum, verification::Scrubbing};
@@ -14,18 +14,21 @@ use crate::{
         configs::Owner,
         rights::may_describe_cluster,
     },
+    pool::{Broker, State},
     view::{
         self, badge, cell,
         frame::heading,
-        text::{Lines, Text, age, byte_rate, bytes, count, time},
+        text::{Lines, Text, age, byte_rate, bytes, count, moment, time},
     },
     visit::{Visit, link, missing},
 };
 
-/// The data about the nodes. All fields except `registered` are loaded only if [`Visit::wants_all`] is true.
+/// The data about the nodes. The quorum, the log dirs and the activities are loaded only if [`Visit::wants_all`] is true.
 pub(super) struct Nodes {
     /// Whether each broker is alive, by id.
     registered: BTreeMap<i32, bool>,
+    /// The result of the check before this page.
+    checked: BTreeMap<i32, Broker>,
     quorum: Option<describe_quorum_response::PartitionData>,
     /// Whether the broker has reported that the quorum has no leader.
     pub(super) is_quorum_lost: bool,
@@ -36,8 +39,7 @@ pub(super) struct Nodes {
 impl Nodes {
     pub(super) async fn read(visit: &Visit<'_>, layout: &Layout) -> Self {
         let (pool, wants_all) = (visit.pool(), visit.wants_all());
-        let (cluster, quorum, log_dirs, activities) = join4(
-            pool.read(async |client| client.describe_cluster(true).await),
+        let (quorum, log_dirs, activities) = join3(
             OptionFuture::from((wants_all && may_describe_cluster(pool).is_ok()).then(|| pool.read(quorum::describe))),
             OptionFuture::from(wants_all.then(|| layout.log_dirs(pool, None))),
             OptionFuture::from(wants_all.then(|| layout.activities(pool))),
@@ -45,11 +47,12 @@ impl Nodes {
         .await;
 
         // Older brokers do not list fenced brokers, but the replica lists still contain their ids.
-        let fenced = cluster.iter().flat_map(|cluster| &cluster.brokers).map(|broker| broker.broker_id.0);
-        let ids = fenced.chain(layout.partitions().flat_map(|partition| partition.replicas.iter().copied()));
+        let checked = pool.brokers();
+        let ids = checked.keys().chain(layout.partitions().flat_map(|partition| &partition.replicas)).copied();
         let ids = ids.chain(layout.brokers.keys().copied());
         Self {
             registered: ids.map(|id| (id, layout.brokers.contains_key(&id))).collect(),
+            checked,
             is_quorum_lost: matches!(&quorum, Some(Err(error)) if error.is(code::NOT_LEADER_OR_FOLLOWER)),
             quorum: quorum.and_then(|response| response.ok()?.topics.pop()?.partitions.pop()),
             log_dirs: log_dirs.unwrap_or_default(),
@@ -57,17 +60,36 @@ impl Nodes {
         }
     }
 
+    /// Returns the ids of the registered brokers.
+    pub(super) fn ids(&self) -> impl Iterator<Item = i32> {
+        self.registered.keys().copied()
+    }
+
     pub(super) fn down(&self) -> usize {
         self.registered.values().filter(|is_alive| !**is_alive).count()
     }
 
-    /// Counts the registered brokers that do not respond to the console.
+    /// Counts the brokers that are not fenced, but do not respond to the console.
     pub(super) fn silent(&self) -> usize {
-        self.registered.keys().filter(|id| self.is_silent(**id)).count()
+        self.registered.iter().filter(|(id, is_alive)| **is_alive && self.is_silent(**id)).count()
     }
 
     fn is_silent(&self, id: i32) -> bool {
-        matches!(self.log_dirs.get(&id), Some(Err(error)) if view::status_of(error) == 502)
+        self.checked.get(&id).is_some_and(|broker| broker.state == State::Silent)
+            || matches!(self.log_dirs.get(&id), Some(Err(error)) if view::status_of(error) == 502)
+    }
+
+    /// Renders since when a broker is absent. The quorum's leader knows that better than the console, unless it was
+    /// elected afterwards.
+    fn absence(&self, id: i32) -> Markup {
+        let Some(broker) = self.checked.get(&id).filter(|broker| broker.state != State::Up) else { return html! {} };
+        let mut replicas = self.quorum.iter().flat_map(|quorum| quorum.current_voters.iter().chain(&quorum.observers));
+        let fetched_ms =
+            replicas.find(|replica| replica.replica_id.0 == id).map(|replica| replica.last_fetch_timestamp);
+        html! { small { @match fetched_ms.filter(|time| (0..broker.noticed_ms).contains(time)) {
+            Some(time) => { "since " (moment(time)) },
+            None => { "noticed at " (moment(broker.noticed_ms)) },
+        } } }
     }
 
     pub(super) fn table(&self, visit: &Visit<'_>, layout: &Layout) -> Markup {
@@ -100,11 +122,14 @@ impl Nodes {
                     Some(true) => (badge("good", "up")),
                     Some(false) => (badge("bad", "down")),
                     None => (badge("plain", "controller")),
-                } }
-                td { @if let Some(broker) = layout.brokers.get(&id) {
-                    code { (Text(&broker.address.to_string())) }
-                    @if let Some(rack) = &broker.rack { " " (badge("plain", Text(rack))) }
-                } }
+                } (self.absence(id)) }
+                td {
+                    @let node = layout.brokers.get(&id);
+                    @if let Some(address) = node.map(|it| &it.address).or(self.checked.get(&id).map(|it| &it.address)) {
+                        code { (Text(&address.to_string())) }
+                    }
+                    @if let Some(rack) = node.and_then(|it| it.rack.as_ref()) { " " (badge("plain", Text(rack))) }
+                }
                 td { (cell(visit, self.quorum_role(id))) }
                 td.number { (count(layout.partitions().filter(|it| it.leader == Some(id)).count())) }
                 td.number { (count(layout.partitions().filter(|it| it.replicas.contains(&id)).count())) }

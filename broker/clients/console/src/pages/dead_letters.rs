@@ -75,7 +75,7 @@ async fn list(visit: &Visit<'_>, topic: &Topic, id: &str) -> Markup {
     query.filter = Filter::DeadLetters(id.to_owned());
     let page = Page::read(visit, topic, &mut query).await;
 
-    let none = match page.failures.values().next() {
+    let none = match page.failure() {
         Some(error) => view::failure(error),
         None if page.next.is_some() => view::empty("No dead letters of this group found so far", ""),
         None => view::empty("No dead letters of this group", ""),

@@ -1,8 +1,11 @@
 //! The list of groups, and one group with its members and its lag.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use futures_util::future::join;
+use futures_util::future::{join, join3};
 use maud::{Markup, html};
 use milena_client::{
     Error, GroupKind, TopicPartition, by_topic,
@@ -10,7 +13,7 @@ use milena_client::{
     lag, timestamp,
 };
 
-use super::{Outcome, dead_letters, live};
+use super::{Outcome, dead_letters, health, live};
 use crate::{
     kafka::{
         cluster::{Layout, Offsets},
@@ -20,9 +23,9 @@ use crate::{
         self, action, badge, cell,
         chart::{Series, chart},
         frame::heading,
-        text::{self, Lines, Text, age, count, counted, now_ms},
+        text::{self, Lines, Text, age, count, counted, moment, now_ms},
     },
-    visit::{Visit, link},
+    visit::{Health, Visit, link},
 };
 
 /// Maximum groups whose lag history is kept for one user.
@@ -45,7 +48,7 @@ pub(super) async fn table(visit: &Visit<'_>, topic: Option<&str>) -> Result<Mark
         (None, false) => &[],
         _ => &wanted,
     };
-    let summaries = groups::summaries(visit.pool(), requested, topic).await;
+    let (summaries, health) = join(groups::summaries(visit.pool(), requested, topic), health::last(visit)).await;
     let unavailable = if topic.is_some() || is_by_lag { requested.len() - summaries.len() } else { 0 };
     if let Some(topic) = topic {
         wanted.retain(|group| {
@@ -57,23 +60,36 @@ pub(super) async fn table(visit: &Visit<'_>, topic: Option<&str>) -> Result<Mark
     }
 
     let (shown, pager) = view::paged(visit, &wanted);
+    let summarised = shown.iter().filter_map(|group| summaries.get_key_value(group.group_id.as_str()));
+    let summarised: Vec<_> = summarised.map(|(id, summary)| (id.as_str(), summary)).collect();
+    let oldest =
+        if visit.wants_all() { Box::pin(groups::oldest(visit.pool(), &summarised)).await } else { BTreeMap::new() };
     let rows = html! {
         @for group in shown { tr {
             @let summary = summaries.get(group.group_id.as_str());
             td.wrap { a.name href=(link("group", &[("id", &group.group_id)])) { (Text(&group.group_id)) } }
-            td { (state(&group.group_state)) }
+            @let lag = summary.and_then(|summary| summary.lag);
+            @let stuck = stuck_at(health.as_deref(), &group.group_id, lag);
+            td { (state(&group.group_state, stuck.is_some())) @if let Some(time) = stuck { small { "checked at " (moment(time)) } } }
             td { (Text(&group.group_type.to_lowercase())) }
             td.wrap { (cell(visit, summary.map(|summary| topic_links(&summary.topics)))) }
             td.number { (cell(visit, summary.and_then(|summary| summary.members).map(count))) }
-            td.number { (cell(visit, summary.and_then(|summary| summary.lag).map(count))) }
+            td.number { (cell(visit, lag.map(count))) }
+            td.number { (cell(visit, match oldest.get(group.group_id.as_str()) {
+                Some(oldest) => Some(age(oldest.time_ms) + if oldest.is_exact { "" } else { " or more" }),
+                None => (lag == Some(0)).then(|| "0 s".to_owned()),
+            })) }
         } }
     };
-    let none = if listing.groups.is_empty() {
+    let none = if !listing.failures.is_empty() || !visit.pool().absent().is_empty() {
+        view::empty("No group found", "A group is not listed while its coordinator is unavailable.")
+    } else if listing.groups.is_empty() {
         view::empty("No groups yet", "A group appears when a consumer joins it or commits an offset.")
     } else {
         view::empty("No group matches", "")
     };
-    let table = view::table(&["Group", "State", "Protocol", "Topics", ">Members", ">Lag"], rows, none);
+    let table =
+        view::table(&["Group", "State", "Protocol", "Topics", ">Members", ">Lag", ">Oldest unread"], rows, none);
     Ok(html! {
         (view::filter(visit, "Filter groups", view::select(visit, "sort", &[("", "By name"), ("lag", "By lag")])))
         @if unavailable > 0 { p.notice.warn { "The console could not read " (counted(unavailable, "group")) ", so this list may be inaccurate." } }
@@ -87,7 +103,8 @@ pub(super) async fn table(visit: &Visit<'_>, topic: Option<&str>) -> Result<Mark
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let (pool, id) = (visit.pool(), visit.text("id"));
     let listed = groups::find(pool, id).await?;
-    let (described, standing) = join(groups::describe(pool, &listed), groups::standing(pool, &listed)).await;
+    let (described, standing, health) =
+        join3(groups::describe(pool, &listed), groups::standing(pool, &listed), health::last(visit)).await;
     let (kind, standing) = (GroupKind::of(&listed), standing?);
     // The members of other group types, such as Connect's, cannot be described.
     let group = described.as_ref().ok().cloned().unwrap_or_default();
@@ -136,6 +153,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         if kind == GroupKind::Share { Box::pin(dead_letters::summary(visit, id)).await } else { Markup::default() };
     let coordinator = described.as_ref().ok().map(|group| format!("Node {}", group.coordinator));
     let total = standing.total_lag(&ends);
+    let stuck = stuck_at(health.as_deref(), id, total);
     let to = |route| link(route, &[("id", id)]);
     let actions = html! {
         (action(visit, "risky", "Delete group", &to("delete-group")))
@@ -145,15 +163,19 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let columns = ["Topic", ">Partition", position, ">End", ">Lag", ">Oldest unread", "Consumer"];
     let table = view::table(&columns, rows, view::empty("No offsets", "The group has not committed any offsets."));
     let content = html! {
-        (heading(Some(("./groups", "Groups")), html! { (Text(id)) " " (state(&listed.group_state)) }, actions))
+        (heading(Some(("./groups", "Groups")), html! { (Text(id)) " " (state(&listed.group_state, stuck.is_some())) }, actions))
+        div { @if let Some(time) = stuck { p.notice.bad {
+            "At " (moment(time)) ", the doctor found that this group makes no progress. "
+            a href="./" { "See its findings" } "."
+        } } }
         section.card.figures {
             (view::figure("Lag", cell(visit, total.map(count))))
-            (view::figure("Members", count(group.members.len())))
+            (view::figure("Members", cell(visit, described.as_ref().ok().map(|group| count(group.members.len())))))
             (view::figure("Partitions", count(progress.len())))
             (view::figure("Assignor", Text(if group.assignor.is_empty() { "–" } else { &group.assignor })))
             (view::figure("Coordinator", cell(visit, coordinator)))
         }
-        (chart("Lag while this page is open", &[Series("records", history(visit, id, total))], text::amount))
+        (chart("Lag while this page is open", &[Series("records", history(visit, id, total))], text::amount, now_ms() - SAMPLE_MS))
         (letters)
         (view::card("Partitions", html! { (table) (pager) }))
         (view::card("Members", described.as_ref().map_or_else(view::failure, |group| members(group, kind))))
@@ -226,11 +248,17 @@ fn topic_links(topics: &[String]) -> Markup {
     }
 }
 
-fn state(name: &str) -> Markup {
+/// Returns the time of the checks that found the group stuck, unless the group has caught up since.
+fn stuck_at(health: Option<&Health>, id: &str, lag: Option<i64>) -> Option<i64> {
+    health.filter(|health| health.report.stuck_groups.contains(id) && lag != Some(0)).map(|health| health.began_ms)
+}
+
+fn state(name: &str, is_stuck: bool) -> Markup {
     let tone = match name {
-        "Stable" => "good",
+        // Green would suggest that the group is healthy, but a stuck group is stable, too.
+        "Stable" => "accent",
         "Empty" | "Dead" | "" => "plain",
         _ => "warn",
     };
-    badge(tone, Text(name))
+    html! { (badge(tone, Text(name))) @if is_stuck { " " (badge("bad", "stuck")) } }
 }

@@ -34,6 +34,7 @@ use milena_http::Response;
 use crate::{
     audit::Auditing::{self, ByBroker, ByConsole},
     kafka::rights,
+    pool::is_unanswered,
     view::{self, frame},
     visit::{Visit, missing},
 };
@@ -113,6 +114,7 @@ pub(crate) async fn respond(visit: &Visit<'_>) -> Response {
         (Some(_), _) if visit.is_post() => return Response::text(405, "Use GET.\n").with_header("allow", "GET, HEAD"),
         (_, Some(_)) if !visit.may_change => Err(Error::local("AuthorizationException", "This console is read-only.")),
         (Some(handler), _) | (_, Some(handler)) => {
+            Box::pin(visit.pool().check_brokers()).await;
             rights::renew(visit.pool(), visit.is_refresh()).await;
             handler(visit).await
         }
@@ -122,8 +124,14 @@ pub(crate) async fn respond(visit: &Visit<'_>) -> Response {
     outcome.unwrap_or_else(|error| {
         let status = view::status_of(&error);
         // This error page refreshes itself, so the content returns when the cluster responds again.
-        let frame = if status == 502 && is_page(visit.route) { frame::live } else { frame::still };
-        view::html(status, frame(visit, "Error", view::card("", view::failure(&error))))
+        let may_pass = status == 502 || (status == 404 && !visit.pool().absent().is_empty());
+        let frame = if may_pass && is_page(visit.route) { frame::live } else { frame::still };
+        let failure = if is_unanswered(&error) && visit.pool().is_cut_off() {
+            view::failure_titled("The cluster does not respond", &error)
+        } else {
+            view::failure(&error)
+        };
+        view::html(status, frame(visit, "Error", view::card("", failure)))
     })
 }
 

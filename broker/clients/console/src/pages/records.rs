@@ -30,6 +30,7 @@ use crate::{
     view::{
         self, badge,
         decoded::Snippet,
+        frame,
         text::{self, Lines, TIME_FORMS, Text, count, now_ms, parse_time},
     },
     visit::{Account, Visit, link},
@@ -83,7 +84,7 @@ impl Query {
 
         let range = |index: &i32| Some((*index, *starts.get(index).min(ends.get(index))?..*ends.get(index)?));
         let ranges: Ranges = partitions.iter().filter_map(range).collect();
-        let silent = || Error::new(code::LEADER_NOT_AVAILABLE, Some("No partition leader responds."));
+        let silent = || Error::new(code::LEADER_NOT_AVAILABLE, Some("The partition has no leader that responds."));
         let failures = partitions.iter().filter(|index| !ranges.contains_key(index)).map(|index| (*index, silent()));
         let order = if from.is_empty() { Order::NewestFirst } else { Order::OldestFirst };
         Ok(Self { filter, order, failures: failures.collect(), ranges })
@@ -106,7 +107,9 @@ impl Query {
 /// One page of the results of a query.
 pub(super) struct Page {
     pub(super) rows: Vec<Row>,
-    pub(super) failures: BTreeMap<i32, Error>,
+    failures: BTreeMap<i32, Error>,
+    /// The number of partitions that the query covers.
+    partitions: usize,
     /// Why records are shown and searched without their schemas.
     undecoded: Option<String>,
     /// The link to the next page, if offsets are left.
@@ -137,6 +140,7 @@ impl Page {
         let rest = visit.fields.get("rest").map(read_ranges);
         let unread = |index| rest.as_ref().map_or(Some(0..i64::MAX), |rest| rest.get(index).cloned());
         left.extend(query.failures.keys().filter_map(|index| Some((*index, unread(index)?))));
+        let partitions = query.ranges.len() + query.failures.len();
         failures.append(&mut query.failures);
 
         // The script replaces the notes with those of the next page, so the link to that page carries the `undecoded` note.
@@ -147,14 +151,20 @@ impl Page {
             let (rest, read, seen) = (write_ranges(&left), searched.to_string(), census::write(&census));
             visit.link_with(&[("rest", &rest), ("read", &read), ("seen", &seen), ("undecoded", mark)])
         });
-        Self { rows, failures, undecoded, next, searched, all, census }
+        Self { rows, failures, partitions, undecoded, next, searched, all, census }
     }
 
-    /// Renders a note if the page has rows although some partitions cannot be read, and one if schemas are missing.
+    /// Returns the error that the page shows instead of rows. An outage of only some partitions gets a note instead.
+    pub(super) fn failure(&self) -> Option<&Error> {
+        let is_total = self.failures.len() >= self.partitions;
+        self.failures.values().find(|error| self.rows.is_empty() && (is_total || view::status_of(error) != 502))
+    }
+
+    /// Renders a note if some partitions cannot be read, and one if schemas are missing.
     pub(super) fn warning(&self) -> Markup {
         html! {
-            @if let Some((index, error)) = self.failures.first_key_value().filter(|_| !self.rows.is_empty()) {
-                p.notice.warn {
+            @if let Some((index, error)) = self.failures.first_key_value().filter(|_| self.failure().is_none()) {
+                p.notice.warn.unread {
                     (count(self.failures.len())) " of the partitions cannot be read. "
                     "Partition " (index) ": " (Lines(&error.message))
                 }
@@ -178,8 +188,9 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
     let other =
         |route: &str| visit.link_with(&[("rest", ""), ("read", ""), ("seen", "")]).replacen("./topic", route, 1);
     let tail = (query.order == Order::NewestFirst).then(|| other("./tail"));
-    let none = match page.failures.values().next() {
+    let none = match page.failure() {
         Some(error) => view::failure(error),
+        None if page.all == 0 && !page.failures.is_empty() => view::empty("No records in the other partitions", ""),
         None if page.all == 0 => {
             view::empty("No records here", "Produce a record, or turn on Live and wait for new records.")
         }
@@ -230,6 +241,8 @@ pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
     let mut rest = read_ranges(visit.text("rest"));
     rest.extend(read_ranges(&query.future()).into_iter().filter(|(index, _)| !found.failures.contains_key(index)));
     let rows = html! {
+        (frame::outage(&visit.pool().brokers()))
+        (frame::stale())
         .rows data-rest=(write_ranges(&rest)) {
             @for it in &found.rows { (row(&topic, it)) }
             @if let Some(reason) = &decoder.problem { p.gap { (UNDECODED) (Lines(reason)) } }

@@ -66,7 +66,7 @@ async fn partitions(visit: &Visit<'_>, layout: &Layout, topic: &Topic) -> Markup
     );
     let (sizes, starts, ends, activities) = if visit.wants_all() { slow.await } else { Default::default() };
     let tiers = cluster::tiers(&activities).remove(topic.name.as_str());
-    let rates = cluster::rates(&activities).map(|rates| rates.get(&topic.name).cloned().unwrap_or_default());
+    let rates = topic.rates(cluster::rates(&activities).as_ref());
     let scrubbed = activities.values().flatten().flat_map(|activity| &activity.scrubbing.partitions);
     let scrubbed: BTreeMap<i32, _> =
         scrubbed.filter(|it| it.topic == topic.name).map(|it| (it.partition, it)).collect();
@@ -80,9 +80,14 @@ async fn partitions(visit: &Visit<'_>, layout: &Layout, topic: &Topic) -> Markup
         @for (index, partition) in shown { tr {
             @let records_link = link("topic", &[("name", &topic.name), ("partition", &index.to_string())]);
             td { a.name href=(records_link) { "Partition " (index) } }
-            td { @match partition.leader { Some(id) => { "Node " (id) }, None => (badge("bad", "offline")), } }
+            td {
+                @match partition.leader { Some(id) => { "Node " (id) }, None => (badge("bad", "offline")), }
+                @if partition.is_unreachable() { " " (badge("bad", "unreachable")) }
+            }
             td { @for id in &partition.replicas {
-                @if partition.in_sync_replicas.contains(id) {
+                @if partition.silent.contains(id) {
+                    (badge("warn", format!("node {id} does not respond")))
+                } @else if partition.in_sync_replicas.contains(id) {
                     (badge("plain", id))
                 } @else {
                     (badge("warn", format!("node {id} is out of sync")))

@@ -23,7 +23,10 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let is_wanted = |topic: &&Topic| {
         let is_of_kind = match visit.text("kind") {
             "all" => true,
-            "unwell" => topic.partitions.values().any(|it| it.leader.is_none() || it.is_under_replicated()),
+            "unwell" => topic
+                .partitions
+                .values()
+                .any(|it| it.leader.is_none() || it.is_under_replicated() || !it.silent.is_empty()),
             _ => !topic.is_internal,
         };
         is_of_kind && view::is_wanted(visit, &[&topic.name])
@@ -58,7 +61,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
 
     let rows = html! {
         @for topic in topics { tr id={ "topic-" (topic.name) } {
-            @let rates = rates.as_ref().map(|rates| rates.get(&topic.name).cloned().unwrap_or_default());
+            @let rates = topic.rates(rates.as_ref());
             td.wrap {
                 a.name href=(link("topic", &[("name", &topic.name)])) { (Text(&topic.name)) } " " (health(topic))
             }
@@ -100,15 +103,16 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(live(visit, "Topics", content))
 }
 
-/// Renders badges for a topic that is internal, offline or under-replicated.
+/// Renders badges for a topic that is internal, offline, unreachable or under-replicated.
 pub(super) fn health(topic: &Topic) -> Markup {
     let offline = topic.partitions.values().filter(|partition| partition.leader.is_none()).count();
+    let unreachable = topic.partitions.values().filter(|partition| partition.is_unreachable()).count();
     let under_replicated = topic.partitions.values().filter(|partition| partition.is_under_replicated()).count();
     html! {
         @if topic.is_internal { (badge("plain", "internal")) " " }
-        @if offline > 0 {
-            (badge("bad", format!("{offline} offline")))
-        } @else if under_replicated > 0 {
+        @if offline > 0 { (badge("bad", format!("{offline} offline"))) " " }
+        @if unreachable > 0 { (badge("bad", format!("{unreachable} unreachable"))) }
+        @if offline + unreachable == 0 && under_replicated > 0 {
             (badge("warn", format!("{under_replicated} under-replicated")))
         }
     }

@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
-use jiff::Timestamp;
 use maud::{Markup, html};
+
+use super::text::{clock, moment};
 
 /// Width and height of the drawing in SVG units.
 const SIZE: f64 = 1000.0;
@@ -12,8 +13,9 @@ const TIPS_MAX: usize = 60;
 /// A named line. Each point is a time in milliseconds since 1970 and a value, oldest first.
 pub(crate) struct Series<'a>(pub(crate) &'a str, pub(crate) Vec<(i64, f64)>);
 
-/// Renders a card with one or two lines, their last values, and an axis that starts at 0.
-pub(crate) fn chart(title: &str, series: &[Series<'_>], unit: fn(f64) -> String) -> Markup {
+/// Renders a card with one or two lines, their last values, and an axis that starts at 0. A last value that is
+/// older than `now_ms` has its time.
+pub(crate) fn chart(title: &str, series: &[Series<'_>], unit: fn(f64) -> String, now_ms: i64) -> Markup {
     let points = || series.iter().flat_map(|series| &series.1);
     let first = points().map(|point| point.0).min().unwrap_or_default();
     let last = points().map(|point| point.0).max().unwrap_or_default();
@@ -40,7 +42,9 @@ pub(crate) fn chart(title: &str, series: &[Series<'_>], unit: fn(f64) -> String)
             header {
                 h2 { (title) }
                 @for (Series(name, points), class) in series.iter().zip(["one", "two"]) {
-                    @if let Some((_, value)) = points.last() { span.legend.(class) { (name) " " b { (unit(*value)) } } }
+                    @if let Some((time, value)) = points.last() { span.legend.(class) {
+                        (name) " " b { (unit(*value)) } @if *time < now_ms { " at " (moment(*time)) }
+                    } }
                 }
             }
             @if last > first {
@@ -62,7 +66,7 @@ pub(crate) fn chart(title: &str, series: &[Series<'_>], unit: fn(f64) -> String)
                     }
                     .times {
                         time title=(first) { (clock(first)) }
-                        span { time title=(last) { (clock(last)) } " " span.zone { "UTC" } }
+                        span { (moment(last)) }
                     }
                 }
             } @else {
@@ -70,10 +74,6 @@ pub(crate) fn chart(title: &str, series: &[Series<'_>], unit: fn(f64) -> String)
             }
         }
     }
-}
-
-fn clock(milliseconds: i64) -> String {
-    Timestamp::from_millisecond(milliseconds).map(|time| time.strftime("%H:%M:%S").to_string()).unwrap_or_default()
 }
 
 /// Rounds the maximum of an axis up to a round number whose half is also round.

@@ -1,9 +1,17 @@
-//! The frame of every page: the head, the navigation, and the message after an action.
+//! The frame of every page: the head, the navigation, the notice of an outage, and the message after an action.
+
+use std::collections::BTreeMap;
 
 use maud::{DOCTYPE, Markup, Render, html};
 
-use super::text::{Lines, Text};
-use crate::visit::{Visit, link};
+use super::text::{Lines, Text, counted, moment, now_ms};
+use crate::{
+    pool::{Broker, State},
+    visit::{Visit, link},
+};
+
+/// Maximum brokers that the notice of an outage names.
+const ABSENT_BROKERS_MAX: usize = 5;
 
 /// The navigation entries: route, label, child routes, and an icon as an SVG path in a 24 by 24 box.
 const SECTIONS: [(&str, &str, &[&str], &str); 8] = [
@@ -59,12 +67,34 @@ pub(crate) fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Markup {
             p.without-script.faint { a href=(visit.link_with(&[("all", "1")])) { "Load all values" } }
         }
     };
-    page(visit, title, html! { main data-refresh { (content) (everything) } })
+    page(visit, title, html! { main data-refresh { (outage(&visit.pool().brokers())) (content) (everything) } })
 }
 
 /// Renders a page that is not refreshed.
 pub(crate) fn still(visit: &Visit<'_>, title: &str, content: Markup) -> Markup {
-    page(visit, title, html! { main { (content) } })
+    page(visit, title, html! { main { (outage(&visit.pool().brokers())) (content) } })
+}
+
+/// Renders a notice that names the absent brokers, and says what that means for the figures of any page.
+pub(crate) fn outage(brokers: &BTreeMap<i32, Broker>) -> Markup {
+    let absent: Vec<_> = brokers.iter().filter(|(_, broker)| broker.state != State::Up).collect();
+    let others = absent.len().saturating_sub(ABSENT_BROKERS_MAX);
+    html! { .outage { @if !absent.is_empty() { p.notice.warn {
+        @for (id, broker) in absent.iter().take(ABSENT_BROKERS_MAX) {
+            b { "Node " (id) @if broker.state == State::Down { " is down" } @else { " does not respond" } }
+            " (" (Text(&broker.address.to_string())) ", noticed at " (moment(broker.noticed_ms)) "). "
+        }
+        @if others > 0 { "The Brokers page lists " (counted(others, "more absent node")) ". " }
+        "Lists and totals may be incomplete."
+        @if absent.iter().any(|(_, broker)| broker.state == State::Silent) {
+            " Leaders and in-sync replicas may be out of date."
+        }
+    } } } }
+}
+
+/// Renders the alert that the script shows if a refresh fails.
+pub(crate) fn stale() -> Markup {
+    html! { p.toast.stale role="alert" hidden { "The console does not respond. This page is from " (moment(now_ms())) "." } }
 }
 
 /// Renders the title of a page, with a link to its parent page and its buttons.
@@ -120,10 +150,10 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
             (report)
             @if let [partition, offset] = location[..] { " It has offset " (offset) " in partition " (partition) "." }
         } }
-        p.toast.stale role="alert" hidden { "The console does not respond. This page is out of date." }
+        (stale())
         dialog {}
     };
-    document(title, "console", body)
+    document("", title, "console", body)
 }
 
 /// Renders the login page. `user` is `None` if the cluster accepts no passwords.
@@ -147,7 +177,7 @@ pub(crate) fn login(next: &str, user: Option<&str>, has_provider: bool, problem:
             @if user.is_some() { button.button.primary[!has_provider] { "Log in" } }
         }
     };
-    document("Log in", "entrance", form)
+    document("", "Log in", "entrance", form)
 }
 
 /// Renders a page that sends the browser to the identity provider's sign-out URL. A proxy may reject a `Location`
@@ -156,15 +186,23 @@ pub(crate) fn signed_out(url: &str) -> Markup {
     let content =
         html! { .empty { strong { "You have logged out" } a href=(url) { "Sign out at your provider, too" } } };
     let refresh = html! { meta http-equiv="refresh" content={ "0; url=" (url) }; };
-    document("Logged out", "entrance", html! { (refresh) (super::card("", content)) })
+    document("", "Logged out", "entrance", html! { (refresh) (super::card("", content)) })
 }
 
 pub(crate) fn token_needed() -> Markup {
     let advice = super::empty("This console needs an access token", "Open the link that milena console has printed.");
-    document("Token needed", "entrance", super::card("", advice))
+    document("", "Token needed", "entrance", super::card("", advice))
 }
 
-fn document(title: &str, class: &str, body: Markup) -> Markup {
+/// Renders the page for a route with slashes. The console has no such route, and its relative links would not work there.
+pub(crate) fn not_found(route: &str) -> Markup {
+    let root = "../".repeat(route.matches('/').count());
+    let content = html! { .empty { strong { "The console has no such page" } a href=(root) { "Open the overview" } } };
+    document(&root, "Not found", "entrance", super::card("", content))
+}
+
+/// `root` leads from the page to the folder of the console.
+fn document(root: &str, title: &str, class: &str, body: Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -172,9 +210,9 @@ fn document(title: &str, class: &str, body: Markup) -> Markup {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (Text(title)) " · Milena" }
-                link rel="icon" href="icon.svg";
-                link rel="stylesheet" href="console.css";
-                script type="module" src="console.js" {}
+                link rel="icon" href={ (root) "icon.svg" };
+                link rel="stylesheet" href={ (root) "console.css" };
+                script type="module" src={ (root) "console.js" } {}
             }
             body class=(class) { (body) }
         }

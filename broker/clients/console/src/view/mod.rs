@@ -8,10 +8,10 @@ pub(crate) mod payload;
 pub(crate) mod text;
 
 use maud::{Markup, Render, html};
-use milena_client::Error;
+use milena_client::{Error, error::code};
 use milena_http::Response;
 
-use crate::visit::Visit;
+use crate::{pool::is_unanswered, visit::Visit};
 use text::{Lines, count};
 
 const ROWS_PER_PAGE: usize = 50;
@@ -57,9 +57,16 @@ pub(crate) fn failure(error: &Error) -> Markup {
         404 => "Not found",
         502 if error.class.ends_with("SchemaRegistryException") => "The schema registry cannot be read",
         502 if error.class.ends_with("WorkerException") => "Kafka Connect cannot be read",
-        502 => "The cluster does not respond",
+        502 if error.is(code::LEADER_NOT_AVAILABLE) => "The records cannot be read now",
+        502 if error.class.contains("Coordinator") => "The coordinator is not available",
+        502 if is_unanswered(error) => "A node does not respond",
+        502 => "This is not available now",
         _ => "This is not available",
     };
+    failure_titled(title, error)
+}
+
+pub(crate) fn failure_titled(title: &str, error: &Error) -> Markup {
     html! { .empty.failure { strong { (title) } span { (Lines(&error.message)) } } }
 }
 

@@ -129,6 +129,20 @@ pub(crate) fn time(milliseconds: i64) -> Markup {
     }
 }
 
+/// Formats the time of day in UTC.
+pub(crate) fn clock(milliseconds: i64) -> String {
+    Timestamp::from_millisecond(milliseconds).map(|time| time.strftime("%H:%M:%S").to_string()).unwrap_or_default()
+}
+
+/// Renders a time with its zone. A time in the last twelve hours has no date.
+pub(crate) fn moment(milliseconds: i64) -> Markup {
+    let is_recent = now_ms().saturating_sub(milliseconds) < 12 * 3_600_000;
+    html! {
+        @if is_recent { time title=(milliseconds) { (clock(milliseconds)) } } @else { (time(milliseconds)) }
+        " " span.zone { "UTC" }
+    }
+}
+
 /// Parses a time in UTC or with an offset, milliseconds since 1970, or an age such as `15m`.
 pub(crate) fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
     // Times before 1970 are invalid here, and jiff panics on some negative years.

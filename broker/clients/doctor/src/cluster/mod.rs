@@ -117,8 +117,10 @@ async fn run_checks(client: &mut Client, scope: &Scope<'_>, report: &mut Report)
     let unfit = dead_letters::examine(client, &layout, &configs, report).await;
     let brokers = activity::examine(client, &layout, &unfit, report).await;
 
-    let progress = async { progress::examine(client, &layout, &offsets?, &brokers, scope).await };
-    report.add_outcome("progress", within(LONG + scope.watch, progress).await);
+    let progress =
+        async { progress::examine(client, &layout, &offsets?, &brokers, scope, &mut report.stuck_groups).await };
+    let progress = within(LONG + scope.watch, progress).await;
+    report.add_outcome("progress", progress);
     report.add_outcome("growth", within(LONG, growth::examine(client, &layout, &configs, &sample, scope)).await);
 }
 

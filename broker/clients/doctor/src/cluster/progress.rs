@@ -4,7 +4,10 @@
 //! watches its offsets. A member is cleared as soon as it advances in one suspected partition, because it reads a backlog
 //! one partition after the other.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use jiff::Timestamp;
 use milena_client::{
@@ -66,6 +69,7 @@ pub(super) async fn examine(
     offsets: &Offsets,
     brokers: &[(i32, Activity)],
     scope: &Scope<'_>,
+    stuck_groups: &mut BTreeSet<String>,
 ) -> Result<Vec<Finding>, Error> {
     let (now, mut seen, mut suspects) = (Timestamp::now().as_millisecond(), Observations::default(), Vec::new());
     judge_expulsions(&mut seen, brokers);
@@ -118,6 +122,7 @@ pub(super) async fn examine(
 
     watch(client, &mut suspects, scope).await?;
     for Suspect { group, waiting, .. } in &suspects {
+        stuck_groups.insert(group.id.clone());
         for waiting in waiting {
             judge(client, &mut seen, group, waiting, now).await;
         }
