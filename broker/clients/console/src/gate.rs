@@ -264,7 +264,9 @@ impl Gate {
             // If the first address hangs, the check finds another one.
             if outcome.as_ref().is_err_and(|error| error.class.ends_with("TimeoutException")) {
                 pool.check_brokers().await;
-                outcome = log_in().await;
+                if !pool.is_cut_off() {
+                    outcome = log_in().await;
+                }
             }
             match outcome {
                 Ok(_) => return Ok(Some(pool)),

@@ -31,6 +31,9 @@ const READ_TIME: Duration = Duration::from_secs(5);
 pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(30);
 
 pub(crate) struct Pool {
+    /// The addresses that the operator has given.
+    configured: Vec<Address>,
+    /// Those, and the addresses of some running brokers.
     bootstrap: RefCell<Vec<Address>>,
     settings: Settings,
     /// The idle clients, each with its creation time.
@@ -46,7 +49,16 @@ impl Pool {
     pub(crate) fn new(bootstrap: Vec<Address>, mut settings: Settings) -> Self {
         CLIENT_ID.clone_into(&mut settings.client_id);
         let (idle, is_refused, known, denials, presence) = Default::default();
-        Self { bootstrap: RefCell::new(bootstrap), settings, idle, is_refused, known, denials, presence }
+        Self {
+            configured: bootstrap.clone(),
+            bootstrap: RefCell::new(bootstrap),
+            settings,
+            idle,
+            is_refused,
+            known,
+            denials,
+            presence,
+        }
     }
 
     /// Creates a pool for the same cluster whose clients log in as this user.
@@ -65,12 +77,15 @@ impl Pool {
         let mut settings = self.settings.clone();
         settings.connector.sasl =
             Some(SaslClient { login, client_id: CLIENT_ID.to_owned(), opening: Opening::ApiVersions });
-        Self::new(self.addresses(), settings)
+        Self { configured: self.configured.clone(), ..Self::new(self.addresses(), settings) }
     }
 
     /// Creates a pool with the same credentials and separate clients.
     pub(crate) fn twin(&self) -> Self {
-        Self::new(self.bootstrap.borrow().clone(), self.settings.clone())
+        Self {
+            configured: self.configured.clone(),
+            ..Self::new(self.bootstrap.borrow().clone(), self.settings.clone())
+        }
     }
 
     /// Whether a broker has refused the user's password or token.

@@ -14,6 +14,7 @@ use crate::{
     audit::{Audit, Auditing},
     connect::{Connect, State},
     decoder::{Budget, Decoder},
+    kafka::oldest::Timestamps,
     oidc::Grant,
     pool::{self, Pool},
     rights::Rights,
@@ -38,6 +39,8 @@ pub(crate) struct Account {
     pub(crate) traffic: RefCell<Traffic>,
     /// The lag history of each group that the user has viewed, as pairs of time and lag.
     pub(crate) lags: RefCell<BTreeMap<String, VecDeque<(i64, f64)>>>,
+    /// The timestamps of the unread records that the list of groups has shown.
+    pub(crate) timestamps: RefCell<Timestamps>,
     /// The last rebalance plan that was shown to the user, with the share of each disk that it leaves free.
     pub(crate) plan: RefCell<Option<(u8, Rc<milena_rebalance::Plan>)>>,
     /// How the last rebalance or decommission of this user has ended: its notes, or the reason why it failed.
@@ -81,6 +84,7 @@ impl Account {
             is_examined: Cell::default(),
             traffic: RefCell::default(),
             lags: RefCell::default(),
+            timestamps: RefCell::default(),
             plan: RefCell::default(),
             last_job: RefCell::default(),
         }

@@ -38,9 +38,9 @@ fn the_pages_stay_true_while_one_node_dies_and_then_another() {
 
     // Only node 3 has had traffic, and it vanished from the past.
     nodes.kill(3);
-    let page = until_page(&http, "", "The charts lack the traffic of node 3 from");
+    let page = until_page(&http, "", "The charts have no samples of node 3 from");
     assert!(peak(&page) >= before, "{page}");
-    until_page(&Http::to(&open_console(&nodes, &keys())), "", "The charts lack the traffic of node 3 from");
+    until_page(&Http::to(&open_console(&nodes, &keys())), "", "The charts have no samples of node 3 from");
 
     // The findings from before the failure stayed, and the row had neither an address nor a time.
     let page = until_page(&http, "", "Node 3 is down");
@@ -112,7 +112,7 @@ fn a_stuck_group_is_marked_and_the_list_has_the_age_of_its_lag() {
     let console = open_console(&nodes, &keys());
     let http = Http::to(&console);
     let page = until_page(&http, "groups", ">stuck<");
-    assert!(!page.contains("badge good"), "{page}");
+    assert!(!page.contains("badge good") && !page.contains("has no complete result"), "{page}");
     let age = http.get("groups?all=1").between("<td class=\"number\">", "<").pop().unwrap();
     assert!(age != "0 s" && (age.ends_with(" s") || age.ends_with(" min")), "{age}");
     until_page(&http, "group?id=readers", "this group makes no progress");

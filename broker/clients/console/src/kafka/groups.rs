@@ -27,9 +27,6 @@ use super::{
 };
 use crate::{pool::Pool, visit::missing};
 
-/// Maximum partitions of one group from which the list of groups reads a record.
-const OLDEST_PARTITIONS_MAX: usize = 8;
-
 /// The groups of the brokers that respond.
 pub(crate) struct Listing {
     /// The groups, sorted by id.
@@ -107,14 +104,7 @@ pub(crate) struct Summary {
     /// The total lag. `None` if the group has no committed offsets or an end offset is unknown.
     pub(crate) lag: Option<i64>,
     /// The offsets from the group's position to the end, for each partition with a lag.
-    behind: Vec<(TopicPartition, Range<i64>)>,
-}
-
-/// The timestamp of a group's oldest unread record.
-pub(crate) struct Oldest {
-    pub(crate) time_ms: i64,
-    /// Whether all partitions with a lag were read. Otherwise there may be an older record.
-    pub(crate) is_exact: bool,
+    pub(super) behind: Vec<(TopicPartition, Range<i64>)>,
 }
 
 /// Returns a summary of each group whose coordinator responds in time. With a `topic`, only that topic's lag counts.
@@ -151,38 +141,6 @@ pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup], topic: Optio
         (id, Summary { members, topics, lag, behind })
     };
     found.into_iter().flatten().map(summary).collect()
-}
-
-/// Finds the oldest unread record of each group. It reads only a few partitions of a group, those with the largest lag.
-pub(crate) async fn oldest<'a>(pool: &Pool, groups: &[(&'a str, &Summary)]) -> BTreeMap<&'a str, Oldest> {
-    let largest = |summary: &Summary| {
-        let mut behind = summary.behind.clone();
-        behind.sort_by_key(|(_, range)| range.start.saturating_sub(range.end));
-        behind.truncate(OLDEST_PARTITIONS_MAX);
-        behind
-    };
-    let partitions: BTreeSet<_> = groups.iter().flat_map(|(_, summary)| largest(summary)).map(|it| it.0).collect();
-    if partitions.is_empty() {
-        return BTreeMap::new();
-    }
-    let Ok(layout) = Layout::around(pool, &partitions).await else { return BTreeMap::new() };
-    let starts = layout.offsets(pool, &partitions, timestamp::EARLIEST).await;
-
-    let one = async |(id, summary): &(&'a str, &Summary)| {
-        let retained = |(it, range): (TopicPartition, Range<i64>)| {
-            starts.get(&it).map(|start| (it, range.start.max(*start)..range.end))
-        };
-        let found = Box::pin(unread(pool, &layout, &largest(summary).into_iter().filter_map(retained).collect())).await;
-        let times = found.values().filter_map(|unread| match unread {
-            Unread::Since(time) => Some(*time).filter(|time| *time >= 0),
-            Unread::Markers => None,
-        });
-        let is_exact = summary.lag.is_some() && found.len() == summary.behind.len();
-        Some((*id, Oldest { time_ms: times.min()?, is_exact }))
-    };
-    let time_is_over = tokio::time::sleep(Duration::from_secs(3));
-    let found: Vec<_> = stream::iter(groups).map(one).buffer_unordered(4).take_until(time_is_over).collect().await;
-    found.into_iter().flatten().collect()
 }
 
 /// The unread part of a partition.

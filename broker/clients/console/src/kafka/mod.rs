@@ -6,6 +6,7 @@ pub(crate) mod dead_letter;
 pub(crate) mod filter;
 pub(crate) mod groups;
 pub(crate) mod log;
+pub(crate) mod oldest;
 pub(crate) mod produce;
 pub(crate) mod rights;
 pub(crate) mod search;

@@ -23,6 +23,8 @@ use crate::{
     visit::{Visit, link, missing},
 };
 
+const CONTACT_LOST_MS: i64 = 10_000;
+
 /// The data about the nodes. The quorum, the log dirs and the activities are loaded only if [`Visit::wants_all`] is true.
 pub(super) struct Nodes {
     /// Whether each broker is alive, by id.
@@ -121,7 +123,12 @@ impl Nodes {
                     Some(true) if self.is_silent(id) => (badge("warn", "no response")),
                     Some(true) => (badge("good", "up")),
                     Some(false) => (badge("bad", "down")),
-                    None => (badge("plain", "controller")),
+                    None => {
+                        (badge("plain", "controller"))
+                        @if let Some(time) = self.quorum.as_ref().and_then(|quorum| lost_contact(quorum, id)) {
+                            " " (badge("bad", "no contact")) @if time >= 0 { small { "since " (moment(time)) } }
+                        }
+                    },
                 } (self.absence(id)) }
                 td {
                     @let node = layout.brokers.get(&id);
@@ -152,6 +159,14 @@ impl Nodes {
             None => "observer".to_owned(),
         })
     }
+}
+
+/// Returns when the quorum's leader last heard of a voter, if that is long ago. It is negative if the leader never did.
+fn lost_contact(quorum: &describe_quorum_response::PartitionData, id: i32) -> Option<i64> {
+    let heard_ms = |id| quorum.current_voters.iter().find(|it| it.replica_id.0 == id).map(|it| it.last_fetch_timestamp);
+    // The leader reports its current time for itself.
+    let now_ms = heard_ms(quorum.leader_id.0)?;
+    heard_ms(id).filter(|time| now_ms.saturating_sub(*time) > CONTACT_LOST_MS)
 }
 
 pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
@@ -257,4 +272,22 @@ fn disk(dir: &DescribeLogDirsResult) -> Markup {
 
 fn broker_link(id: i32) -> String {
     link("broker", &[("id", &id.to_string())])
+}
+
+#[cfg(test)]
+mod tests {
+    use describe_quorum_response::{PartitionData, ReplicaState};
+
+    use super::*;
+
+    /// A dead controller without the role of a broker looked like a living one.
+    #[test]
+    fn a_voter_is_marked_if_the_leader_has_not_heard_of_it() {
+        let voter =
+            |(id, time): (i32, i64)| ReplicaState::default().with_replica_id(id.into()).with_last_fetch_timestamp(time);
+        let voters = [(1, 60_000), (2, 59_000), (3, 15_000), (4, -1)].map(voter);
+        let quorum = PartitionData::default().with_leader_id(1.into()).with_current_voters(voters.into());
+
+        assert_eq!([1, 2, 3, 4].map(|id| lost_contact(&quorum, id)), [None, None, Some(15_000), Some(-1)]);
+    }
 }

@@ -18,6 +18,7 @@ use crate::{
     kafka::{
         cluster::{Layout, Offsets},
         groups::{self, Unread},
+        oldest,
     },
     view::{
         self, action, badge, cell,
@@ -62,8 +63,11 @@ pub(super) async fn table(visit: &Visit<'_>, topic: Option<&str>) -> Result<Mark
     let (shown, pager) = view::paged(visit, &wanted);
     let summarised = shown.iter().filter_map(|group| summaries.get_key_value(group.group_id.as_str()));
     let summarised: Vec<_> = summarised.map(|(id, summary)| (id.as_str(), summary)).collect();
-    let oldest =
-        if visit.wants_all() { Box::pin(groups::oldest(visit.pool(), &summarised)).await } else { BTreeMap::new() };
+    let oldest = if visit.wants_all() {
+        Box::pin(oldest::find(visit.pool(), &visit.account.timestamps, &summarised)).await
+    } else {
+        BTreeMap::new()
+    };
     let rows = html! {
         @for group in shown { tr {
             @let summary = summaries.get(group.group_id.as_str());
@@ -92,6 +96,7 @@ pub(super) async fn table(visit: &Visit<'_>, topic: Option<&str>) -> Result<Mark
         view::table(&["Group", "State", "Protocol", "Topics", ">Members", ">Lag", ">Oldest unread"], rows, none);
     Ok(html! {
         (view::filter(visit, "Filter groups", view::select(visit, "sort", &[("", "By name"), ("lag", "By lag")])))
+        (stuck_unknown(health.as_deref()))
         @if unavailable > 0 { p.notice.warn { "The console could not read " (counted(unavailable, "group")) ", so this list may be inaccurate." } }
         @for (broker, error) in &listing.failures {
             p.notice.warn { "The groups of node " (broker) " are missing: " (Lines(&error.message)) }
@@ -168,6 +173,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             "At " (moment(time)) ", the doctor found that this group makes no progress. "
             a href="./" { "See its findings" } "."
         } } }
+        (stuck_unknown(health.as_deref()))
         section.card.figures {
             (view::figure("Lag", cell(visit, total.map(count))))
             (view::figure("Members", cell(visit, described.as_ref().ok().map(|group| count(group.members.len())))))
@@ -251,6 +257,12 @@ fn topic_links(topics: &[String]) -> Markup {
 /// Returns the time of the checks that found the group stuck, unless the group has caught up since.
 fn stuck_at(health: Option<&Health>, id: &str, lag: Option<i64>) -> Option<i64> {
     health.filter(|health| health.report.stuck_groups.contains(id) && lag != Some(0)).map(|health| health.began_ms)
+}
+
+fn stuck_unknown(health: Option<&Health>) -> Markup {
+    html! { div { @if !health.is_some_and(|health| health.report.checked.contains(&"progress")) {
+        p.faint { "The check for stuck groups has no complete result." }
+    } } }
 }
 
 fn state(name: &str, is_stuck: bool) -> Markup {

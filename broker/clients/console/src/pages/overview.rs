@@ -171,7 +171,7 @@ fn charts(visit: &Visit<'_>, nodes: &Nodes) -> Markup {
     html! {
         div { @if is_mixed(activities) { p.notice { "The charts show only the brokers that run Milena." } } }
         div { @if !gaps.is_empty() { p.notice.warn {
-            "The charts lack the traffic of "
+            "The charts have no samples of "
             @for (index, (id, gap)) in gaps.iter().take(GAPS_MAX).enumerate() {
                 @if index > 0 { ", and of " }
                 "node " (id) " from " (moment(*gap.start()))

@@ -114,6 +114,9 @@ impl Pool {
         join_all(known.iter().map(|address| self.probe(address))).await;
 
         let listed = if self.is_cut_off() { None } else { self.read(read_registered).await.ok() };
+        if let Some(listed) = &listed {
+            self.forget_all_but(listed);
+        }
         let registered = listed.unwrap_or_else(|| self.presence.registered());
         let current = with_bootstrap(&registered);
         join_all(current.difference(&known).map(|address| self.probe(address))).await;
@@ -121,6 +124,13 @@ impl Pool {
         self.learn(current.iter().filter(|address| self.presence.reach(address) == Reach::Responds).cloned());
         self.presence.probes.borrow_mut().retain(|address, _| current.contains(address));
         self.presence.update(registered, Timestamp::now().as_millisecond());
+    }
+
+    /// Drops the learned addresses of brokers that no longer run. Another server may get such an address, and must not
+    /// get the user's password.
+    fn forget_all_but(&self, registered: &Registered) {
+        let runs = |address: &Address| registered.values().any(|(it, is_fenced)| it == address && !is_fenced);
+        self.bootstrap.borrow_mut().retain(|address| self.configured.contains(address) || runs(address));
     }
 
     /// Returns the registered brokers. Before Kafka 4.0, brokers do not list the fenced ones.
@@ -185,7 +195,20 @@ async fn read_registered(client: &mut Client) -> Result<Registered, Error> {
 
 #[cfg(test)]
 mod tests {
+    use milena_client::Settings;
+
     use super::*;
+
+    #[test]
+    fn only_given_addresses_and_those_of_running_brokers_are_kept() {
+        let address = |port| Address { host: "a".to_owned(), port };
+        let first = Pool::new(vec![address(1)], Settings::read(&BTreeMap::new()).unwrap());
+        first.learn([2, 3, 4].map(address).into_iter());
+
+        let pool = first.twin();
+        pool.forget_all_but(&[(2, (address(2), false)), (3, (address(3), true))].into());
+        assert_eq!(pool.addresses(), [address(1), address(2)]);
+    }
 
     #[test]
     fn a_failure_keeps_its_time_while_the_checks_follow_each_other() {
