@@ -202,7 +202,10 @@ fn check_other_log_dir_is_served(stuck_replicas: &[i32], healthy_replicas: &[i32
     for mut client in waiting {
         client.receive_bytes();
     }
-    [&stuck, &healthy].into_iter().for_each(until_served);
+    until_served(&stuck);
+    // The blocked move goes on. If it ends while the log dir still counts as hanging, node 2 becomes the leader.
+    node.cluster.produce("moved");
+    node.until_readable(&healthy);
 }
 
 /// DescribeLogDirs blocked a thread of the runtime, and each read took another thread.
