@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use milena_config::distance;
 use milena_metadata::topic_config::TOPIC_CONFIGS;
 use milena_tools::{Unknown, options_of};
+use strsim::osa_distance;
 
-/// The names nearest to `word`, if they differ by at most two letters. Otherwise those with a part that begins with it.
+/// The names nearest to `word`, if at most two letters are wrong or swapped. Otherwise those with a part that begins with it.
 pub(super) fn similar<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let names: BTreeSet<&str> = names.into_iter().collect();
-    let distance_of = |name: &str| Some(distance(word, name)).filter(|letters| *letters <= (name.len() / 3).min(2));
+    let distance_of = |name: &str| Some(osa_distance(word, name)).filter(|edits| *edits <= (name.len() / 3).min(2));
     if let Some(least) = names.iter().filter_map(|name| distance_of(name)).min() {
         return names.into_iter().filter(|name| distance_of(name) == Some(least)).collect();
     }
@@ -43,6 +43,7 @@ mod tests {
             ["list", "max.bytes", "min.bytes", "partitions", "partition-size", "under-min-isr", "under-replicated"];
         for (word, expected) in [
             ("lst", Some("Did you mean --list?")),
+            ("lsit", Some("Did you mean --list?")),
             ("partition", Some("Did you mean --partitions?")),
             ("mix.bytes", Some("Did you mean --max.bytes or --min.bytes?")),
             ("under", Some("Did you mean --under-min-isr or --under-replicated?")),

@@ -1,5 +1,7 @@
 //! Finds the intended key for a misspelt name.
 
+use strsim::osa_distance;
+
 use super::{broker_keys::broker_keys, key_classes};
 
 /// Returns the known key that this name clearly means: the name differs only in case, in quotes, or in characters that
@@ -15,7 +17,7 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
     let plain = name.to_ascii_lowercase().replace(['_', '-'], ".");
     let (distance, nearest) = broker_keys()
         .filter(|key| !key.internal)
-        .map(|key| (distance(&plain, key.definition.name), key.definition.name))
+        .map(|key| (osa_distance(&plain, key.definition.name), key.definition.name))
         .min()?;
     (distance <= 1 + plain.len() / 10).then_some(nearest)
 }
@@ -24,20 +26,6 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
 pub fn of_option(option: &str) -> Option<String> {
     let name = option.trim_start_matches('-').to_ascii_lowercase().replace(['_', '-'], ".");
     if key_classes::is_known(&name) { Some(name) } else { nearest(&name).map(str::to_owned) }
-}
-
-/// The edit distance: how many letters must be inserted, removed or replaced to turn one name into the other.
-pub fn distance(one: &str, other: &str) -> usize {
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (index, letter) in one.bytes().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], index + 1);
-        for (column, found) in other.bytes().enumerate() {
-            let replaced = diagonal + usize::from(letter != found);
-            diagonal = row[column + 1];
-            row[column + 1] = replaced.min(diagonal + 1).min(row[column] + 1);
-        }
-    }
-    row[other.len()]
 }
 
 #[cfg(test)]
@@ -71,6 +59,7 @@ mod tests {
             ("advertised.listener", Some("advertised.listeners")),
             ("num.partition", Some("num.partitions")),
             ("node_id", Some("node.id")),
+            ("log.dris", Some("log.dirs")),
             ("log.retension.hours", Some("log.retention.hours")),
             ("auto.create.topic.enable", Some("auto.create.topics.enable")),
             ("my.own.key", None),

@@ -56,7 +56,7 @@ pub use file::read_client_properties;
 pub use initial_controllers::{INITIAL_CONTROLLERS, InitialController, parse_initial_controllers};
 pub use key_classes::STRIMZIS_REPORTER;
 pub use key_classes::{documentation, is_known as is_known_key};
-pub use key_names::{distance, of_option};
+pub use key_names::of_option;
 pub use listeners::{Advertised, Bind, Endpoint, Listener, SecurityProtocol, of_listener};
 pub use load::{Loaded, Sources, load, load_without_tls};
 pub use load::{explain, given};
