@@ -19,6 +19,7 @@ mod fail_closed;
 #[path = "../limits/main.rs"]
 mod limits;
 mod local_cluster;
+mod min_isr;
 mod other_setups;
 mod producers;
 #[path = "../replication/main.rs"]

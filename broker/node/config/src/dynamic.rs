@@ -76,6 +76,19 @@ impl LiveConfig {
             Err(error) => tracing::error!("The changed broker configs were not applied: {error}"),
         }
     }
+
+    /// Returns a warning if the file asks for a higher `min.insync.replicas` than the one in effect. A cluster stores
+    /// the value when it is created, so an operator may not know that it overrides the file.
+    pub fn lowered_min_isr(&self, file: &ServerConfig) -> Option<String> {
+        let (wanted, effective) = (file.settings.min_insync_replicas, self.settings().min_insync_replicas);
+        (effective < wanted).then(|| {
+            format!(
+                "min.insync.replicas={wanted} in the configuration file is ignored, because the cluster has stored \
+                 the value {effective}. To change that, run kafka-configs.sh --alter --entity-type brokers \
+                 --entity-default --add-config min.insync.replicas={wanted}"
+            )
+        })
+    }
 }
 
 impl ServerConfig {

@@ -284,6 +284,9 @@ impl Opened {
         }
         addresses::warn_of_acls(&config, &image);
         live.on_image(&image);
+        if let Some(warning) = live.lowered_min_isr(&config) {
+            tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");
+        }
         kept_security::update(&*disk, &config, &image);
         // This check needs the dynamic configs, which may name newer keystores and truststores than the configuration
         // file.
