@@ -25,6 +25,7 @@ mod rights;
 mod service;
 mod sessions;
 mod traffic;
+mod unread;
 mod view;
 mod visit;
 

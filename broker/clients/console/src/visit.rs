@@ -14,12 +14,12 @@ use crate::{
     audit::{Audit, Auditing},
     connect::{Connect, State},
     decoder::{Budget, Decoder},
-    kafka::oldest::Timestamps,
     oidc::Grant,
     pool::{self, Pool},
     rights::Rights,
     sessions::LOGGER,
     traffic::Traffic,
+    unread::Timestamps,
     view::text::Text,
 };
 

@@ -25,7 +25,7 @@ use super::{
     cluster::{Layout, Offsets},
     log::{Flow, Reader},
 };
-use crate::{pool::Pool, visit::missing};
+use crate::{pool::Pool, unread::Unread, visit::missing};
 
 /// The groups of the brokers that respond.
 pub(crate) struct Listing {
@@ -141,15 +141,6 @@ pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup], topic: Optio
         (id, Summary { members, topics, lag, behind })
     };
     found.into_iter().flatten().map(summary).collect()
-}
-
-/// The unread part of a partition.
-#[derive(Clone, Copy)]
-pub(crate) enum Unread {
-    /// The timestamp of the first unread record.
-    Since(i64),
-    /// Only transaction markers are unread. Consumers do not see them.
-    Markers,
 }
 
 /// Reads the first record of each range. Omits partitions that cannot be read in time.

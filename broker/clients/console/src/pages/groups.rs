@@ -17,9 +17,9 @@ use super::{Outcome, dead_letters, health, live};
 use crate::{
     kafka::{
         cluster::{Layout, Offsets},
-        groups::{self, Unread},
-        oldest,
+        groups, oldest,
     },
+    unread::Unread,
     view::{
         self, action, badge, cell,
         chart::{Series, chart},
