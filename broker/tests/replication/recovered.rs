@@ -20,9 +20,10 @@ impl Cluster {
     }
 }
 
-/// The options with which a run without `--yes` ends.
+/// The options that a run without `--yes` offers. Warnings about the dead broker may follow them.
 fn offered(plan: &str) -> &str {
-    plan.split_once("repeat this command with: ").unwrap_or_else(|| panic!("{plan}")).1.trim()
+    let options = plan.lines().find_map(|line| line.split_once("repeat this command with: "));
+    options.unwrap_or_else(|| panic!("{plan}")).1
 }
 
 fn check_says(said: &str, texts: &[&str]) {

@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn a_refresh_reads_few_positions_and_none_twice() {
         let timestamps = &mut Timestamps::default();
-        assert_eq!(read(timestamps, 0..20, 100, Unread::Since(1)), Vec::from_iter(0..16));
+        assert_eq!(read(timestamps, 0..20, 100, Unread::Since(1)), (0..16).collect::<Vec<_>>());
         assert_eq!(read(timestamps, 0..20, 200, Unread::Since(1)), [16, 17, 18, 19]);
         assert!(read(timestamps, 0..20, 300, Unread::Since(1)).is_empty());
     }
