@@ -6,6 +6,7 @@
 mod failure;
 mod message;
 pub(crate) mod rule;
+mod share;
 
 use std::{
     collections::BTreeMap,
@@ -32,11 +33,9 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use message::{Head, Request, Value};
+use message::{Head, Request, Struct, Value};
 use rule::{Effect, Rule};
 
-/// The client id of the web console, which is a part of the node.
-const CONSOLE: &str = "milena-console";
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Asks the launcher which of these rules fires, by their ids.
@@ -100,7 +99,9 @@ impl Faults {
 
     async fn serve(&self, node: &Arc<Node>, info: &ConnectionInfo, frame: BytesMut) -> Reply {
         let is_client = || info.endpoint_type == EndpointType::Broker && !info.state.is_from_broker();
-        let Some(head) = Head::read(&frame).filter(|head| is_client() && head.client_id != CONSOLE) else {
+        let Some(head) =
+            Head::read(&frame).filter(|head| is_client() && !milena_console::is_own_client_id(head.client_id))
+        else {
             return execute(node, info, frame).await;
         };
         if head.key == api::API_VERSIONS {
@@ -123,10 +124,7 @@ impl Faults {
                 execute(node, info, frame).await
             }
             Some(Verdict::LoseResponse) => {
-                let mut reply = execute(node, info, frame).await;
-                while let Reply::Later(later) = reply {
-                    reply = later.await;
-                }
+                execute_to_end(node, info, frame).await;
                 closed_by_rule()
             }
         }
@@ -139,7 +137,10 @@ impl Faults {
         if rules.is_empty() {
             return None;
         }
-        let request = Request::read(head, frame)?;
+        let mut request = Request::read(head, frame)?;
+        if let Some((group, member)) = share::fetching_member(&request) {
+            share::add_partitions(&mut request, &node.shares.partitions_of_session(group, member));
+        }
 
         // A Fetch within a session omits partitions. After this error, the client sends all of them.
         if request.continues_fetch_session() && rules.iter().any(Rule::needs_partitions) {
@@ -183,6 +184,14 @@ fn closed_by_rule() -> Reply {
     Reply::Close("a rule of milena dev has fired".to_owned())
 }
 
+async fn execute_to_end(node: &Arc<Node>, info: &ConnectionInfo, frame: BytesMut) -> Reply {
+    let mut reply = execute(node, info, frame).await;
+    while let Reply::Later(later) = reply {
+        reply = later.await;
+    }
+    reply
+}
+
 /// The reply with which a request fails.
 async fn fail(node: &Arc<Node>, info: &ConnectionInfo, request: &Request<'_>, code: i16) -> Option<Reply> {
     if request.head.key == ApiKey::Produce as i16 && request.body.get("Acks") == Some(&Value::Number(0)) {
@@ -190,9 +199,13 @@ async fn fail(node: &Arc<Node>, info: &ConnectionInfo, request: &Request<'_>, co
         return Some(closed_by_rule());
     }
 
+    if let Some(body) = share::session_update(request) {
+        execute_to_end(node, info, request.with_body(&body)?).await;
+    }
+
     // Clients ignore a Metadata response without brokers, so the handler supplies them.
     let cluster = if request.head.key == ApiKey::Metadata as i16 {
-        Some(execute(node, info, request.with_default_body()?).await)
+        Some(execute(node, info, request.with_body(&Struct::default())?).await)
     } else {
         None
     };

@@ -28,6 +28,13 @@ fn is_innermost_only(key: i16, code: i16) -> bool {
         Ok(ApiKey::Fetch) => {
             !matches!(error, E::FetchSessionIdNotFound | E::InvalidFetchSessionEpoch | E::FetchSessionTopicIdError)
         }
+        Ok(ApiKey::ShareFetch | ApiKey::ShareAcknowledge) => !matches!(
+            error,
+            E::ShareSessionNotFound
+                | E::InvalidShareSessionEpoch
+                | E::ShareSessionLimitReached
+                | E::GroupAuthorizationFailed
+        ),
         Ok(ApiKey::Metadata) => error != E::RebootstrapRequired,
         Ok(ApiKey::OffsetFetch) => matches!(
             error,
@@ -47,12 +54,15 @@ struct Failure {
 impl Failure {
     /// Sets the errors and the arrays of one struct of the response. `asked` is the matching struct of the request.
     fn fill<'a>(&mut self, fields: &[Field], asked_fields: &[Field], asked: &Struct<'a>) -> Struct<'a> {
-        let asked_array = in_version(asked_fields, self.version).find(|field| field.is_array);
-        let has_error = !self.is_innermost_only || asked_array.is_none();
+        let version = self.version;
+        let asked_array = in_version(asked_fields, version).find(|field| field.is_array);
+        let has_entries = |field: &Field| field.is_array && has_error_code(&field.fields, version);
+        let is_innermost = asked_array.is_none() || !in_version(fields, version).any(has_entries);
+        let has_error = !self.is_innermost_only || is_innermost;
         let mut values = Vec::new();
-        for field in in_version(fields, self.version) {
-            let value = if field.is_array && has_error_code(&field.fields, self.version) {
-                let (entry_fields, entries) = asked_entries(field, asked_array, asked);
+        for field in in_version(fields, version) {
+            let value = if has_entries(field) {
+                let (entry_fields, entries) = asked_entries(field, version, asked_array, asked);
                 Value::Array(entries.into_iter().map(|entry| self.entry(&field.fields, entry_fields, entry)).collect())
             } else if has_error && is_error_code(field) {
                 self.errors += 1;
@@ -61,6 +71,8 @@ impl Failure {
                 Value::Bytes(errors::of_code(self.code).message.as_bytes())
             } else if is_unknown_after_error(field) {
                 Value::Number(-1)
+            } else if field.name == "CurrentLeader" {
+                Value::Struct(Struct(vec![("LeaderId", Value::Number(-1)), ("LeaderEpoch", Value::Number(-1))]))
             } else {
                 continue;
             };
@@ -93,6 +105,7 @@ impl Failure {
 /// those of `first_array`.
 fn asked_entries<'f, 'v, 'a>(
     array: &Field,
+    version: i16,
     first_array: Option<&'f Field>,
     asked: &'v Struct<'a>,
 ) -> (&'f [Field], Vec<&'v Value<'a>>) {
@@ -100,8 +113,9 @@ fn asked_entries<'f, 'v, 'a>(
     let elements = |asked: &'v Struct<'a>, name: &str| asked.get(name).map(Value::elements).unwrap_or_default();
     let entries = elements(asked, first.name).iter();
     match array.struct_name {
-        // The response lists log dirs, which the request does not name.
-        Some("DescribeLogDirsResult") => (&[], vec![&Value::Bytes(&[])]),
+        // Before version 3, only a log dir has an error code. Java's client ignores the later one if there is a log dir.
+        Some("DescribeLogDirsResult") if version < 3 => (&[], vec![&Value::Bytes(&[])]),
+        Some("DescribeLogDirsResult") => (&[], Vec::new()),
         Some("AlterUserScramCredentialsResult") => {
             (&first.fields, entries.chain(elements(asked, "Upsertions")).collect())
         }

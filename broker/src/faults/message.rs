@@ -93,10 +93,10 @@ impl<'a> Request<'a> {
         has_topic(self.schema.fields(), &self.body, &is_wanted)
     }
 
-    /// A frame with the same header, and the default of each field.
-    pub(super) fn with_default_body(&self) -> Option<BytesMut> {
+    /// A frame with the same header, and another body.
+    pub(super) fn with_body(&self, body: &Struct<'_>) -> Option<BytesMut> {
         let mut frame = BytesMut::from(self.header);
-        Codec::of(self.schema, self.head.version).write(&Struct::default(), &mut frame)?;
+        Codec::of(self.schema, self.head.version).write(body, &mut frame)?;
         Some(frame)
     }
 

@@ -57,14 +57,14 @@ impl Rule {
         if name.contains("ShareGroupState") {
             return Err(format!("rules apply only to clients, and only brokers send {name}"));
         }
-        if self.client_id.as_deref() == Some(super::CONSOLE) {
+        if self.client_id.as_deref().is_some_and(milena_console::is_own_client_id) {
             return Err("rules do not apply to the web console".to_owned());
         }
 
         let Some(topic) = &self.topic else { return Ok(()) };
         validate_topic_name(topic).map_err(|error| error.to_string())?;
         // These requests name a topic only when something about it changes.
-        let omits_topics = name.ends_with("Heartbeat") || name.starts_with("StreamsGroup") || name == "ShareFetch";
+        let omits_topics = name.ends_with("Heartbeat") || name.starts_with("StreamsGroup");
         if omits_topics || !definitions::request(self.api_key).is_some_and(|it| has_topic_field(it.fields())) {
             return Err(format!("a rule for {name} cannot select a topic"));
         }
@@ -157,7 +157,7 @@ mod tests {
             ("DeleteTopics", true),
             ("EndTxn", false),
             ("ConsumerGroupHeartbeat", false),
-            ("ShareFetch", false),
+            ("ShareFetch", true),
         ] {
             assert_eq!(rule(api, Some("orders")).check().is_ok(), is_accepted, "{api}");
         }

@@ -12,6 +12,9 @@ mod cli;
 #[path = "../client/mod.rs"]
 mod client;
 mod completions;
+#[expect(dead_code, reason = "only the console's own tests use all of it")]
+#[path = "../operations/console/http.rs"]
+mod console_http;
 #[path = "../data_path/main.rs"]
 mod data_path;
 mod dev;

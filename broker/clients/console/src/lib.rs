@@ -40,6 +40,7 @@ pub use command::{Arguments, run};
 pub use connect::Connect;
 pub use oidc::Oidc;
 pub use policy::{Keys, Protection};
+pub use pool::is_own_client_id;
 pub use registry::Schemas;
 
 use gate::Gate;

@@ -30,6 +30,11 @@ const IDLE_CLIENTS_MAX: usize = 6;
 const READ_TIME: Duration = Duration::from_secs(5);
 pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(30);
 
+/// Whether a client id is one that the console sends, with or without the address of a browser.
+pub fn is_own_client_id(client_id: &str) -> bool {
+    client_id.split('@').next() == Some(CLIENT_ID)
+}
+
 pub(crate) struct Pool {
     /// The addresses that the operator has given.
     configured: Vec<Address>,

@@ -88,6 +88,11 @@ impl Sessions {
         Ok(())
     }
 
+    /// The partitions of a member's session, if it has one.
+    pub fn partitions(&self, member: &Member) -> Vec<TopicIdPartition> {
+        self.by_member.get(member).into_iter().flat_map(|session| session.partitions.keys().copied()).collect()
+    }
+
     /// Returns the `named` partitions that are not in the member's session.
     pub fn lacking(&self, member: &Member, named: impl Iterator<Item = TopicIdPartition>) -> Vec<TopicIdPartition> {
         let session = self.by_member.get(member);

@@ -2,12 +2,18 @@
 
 use std::io::Write as _;
 use std::process::Stdio;
+use std::sync::Arc;
 
 use kafka_protocol::messages::{
-    ApiKey, FetchRequest, FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdRequest,
-    InitProducerIdResponse, MetadataRequest, MetadataResponse, ProduceResponse,
+    ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse, FetchRequest, FetchResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, MetadataRequest, MetadataResponse,
+    ProduceResponse,
     fetch_request::{FetchPartition, FetchTopic},
     metadata_request::MetadataRequestTopic,
+};
+use milena_protocol::messages::share_fetch::{
+    AcknowledgementBatch, RequestedPartition, RequestedTopic, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
+    ShareFetchRequest, ShareFetchResponse,
 };
 use milena_test_nodes::{Nodes, run, try_until, until};
 use serde_json::{Value, json};
@@ -15,6 +21,7 @@ use serde_json::{Value, json};
 use super::{Fixture, beside};
 use crate::client::requests::{one_record, produce_to};
 use crate::client::{Client, PATIENCE, encoded, frame, text, topic_name};
+use crate::console_http::Http;
 use crate::support::milena;
 
 impl Fixture {
@@ -158,6 +165,85 @@ fn an_error_reaches_a_consumer_with_a_session_and_a_topic_id() {
         let response = fixture.call(command);
         assert!(response["error"].as_str().is_some_and(|error| error.contains(reason)), "{command}: {response}");
     }
+    fixture.stop();
+}
+
+/// A rule broke the session, so the retry lost its acknowledgements. And the error of a ShareFetch reached no partition.
+#[test]
+fn a_share_session_gets_its_errors_and_goes_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::start(dir.path(), "--topic orders:1");
+    fixture.tool("share-groups --reset-offsets --group shop --topic orders --to-earliest --execute");
+    fixture.produce();
+    let mut client = fixture.connect(1);
+    let topic_id = client.metadata_of("orders").topics[0].topic_id;
+    let topics = |acknowledgement_batches| {
+        vec![RequestedTopic {
+            topic_id,
+            partitions: vec![RequestedPartition { partition_index: 0, acknowledgement_batches }],
+        }]
+    };
+    let (group_id, member_id) = (Some(Arc::from("shop")), Some(Arc::from("member")));
+    let mut epochs = 0..;
+    let mut fetch = |topics| {
+        let request = ShareFetchRequest {
+            group_id: group_id.clone(),
+            member_id: member_id.clone(),
+            share_session_epoch: epochs.next().unwrap(),
+            max_wait_ms: 100,
+            max_records: 1,
+            batch_size: 1,
+            topics,
+            ..Default::default()
+        };
+        client.send(ApiKey::ShareFetch, 2, &request);
+        let response: ShareFetchResponse = client.receive(ApiKey::ShareFetch, 2);
+        assert_eq!(response.error_code, 0);
+        response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default()
+    };
+
+    fixture.rule("fail api=ShareFetch error=NOT_LEADER_OR_FOLLOWER topic=orders count=2");
+    for failed in [fetch(topics(vec![])), fetch(vec![])] {
+        assert_eq!((failed.error_code, failed.current_leader.leader_id, failed.acquired_records.len()), (6, -1, 0));
+    }
+    assert_eq!(until("the record arrives", || fetch(vec![]).acquired_records.pop()).delivery_count, 1);
+
+    // A second acknowledgement would fail with INVALID_RECORD_STATE.
+    fixture.rule("fail api=ShareAcknowledge error=REQUEST_TIMED_OUT");
+    let accepted = vec![AcknowledgementBatch { first_offset: 0, last_offset: 0, acknowledge_types: vec![1] }];
+    let mut request = ShareAcknowledgeRequest { group_id, member_id, topics: topics(accepted), ..Default::default() };
+    for expected in [7, 0] {
+        request.share_session_epoch = epochs.next().unwrap();
+        client.send(ApiKey::ShareAcknowledge, 2, &request);
+        let response: ShareAcknowledgeResponse = client.receive(ApiKey::ShareAcknowledge, 2);
+        assert_eq!((response.error_code, response.responses[0].partitions[0].error_code), (0, expected));
+    }
+    fixture.stop();
+}
+
+/// Java's client reports the error only if the response has no log dir.
+#[test]
+fn a_failed_description_has_no_log_dir() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::start(dir.path(), "");
+    fixture.rule("fail api=DescribeLogDirs error=CLUSTER_AUTHORIZATION_FAILED");
+    let mut client = fixture.connect(1);
+    client.send(ApiKey::DescribeLogDirs, 4, &DescribeLogDirsRequest::default());
+    let response: DescribeLogDirsResponse = client.receive(ApiKey::DescribeLogDirs, 4);
+    assert_eq!((response.error_code, response.results.len()), (31, 0));
+    fixture.stop();
+}
+
+/// The console's changes have another client id than its reads, and used up a test's rule.
+#[test]
+fn rules_spare_the_changes_of_the_console() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::start(dir.path(), "");
+    let rule = fixture.rule("fail api=CreateTopics error=POLICY_VIOLATION count=all");
+    let url = fixture.ready["nodes"][0]["console_url"].as_str().unwrap();
+    let port = url.trim_end_matches('/').rsplit_once(':').unwrap().1.parse().unwrap();
+    Http::at(port).act("create-topic", &[("topic", "orders")]).expect(303, "");
+    assert_eq!(fixture.fired(&rule), 0);
     fixture.stop();
 }
 

@@ -164,6 +164,11 @@ impl Shares {
         MutexGuard::map(self.tables.lock(), |tables| &mut tables.sessions)
     }
 
+    /// The partitions that a member fetches from this broker.
+    pub fn partitions_of_session(&self, group: &str, member: &str) -> Vec<TopicIdPartition> {
+        self.sessions().partitions(&Member { group: group.into(), id: member.into() })
+    }
+
     /// The owner for the sessions of a connection.
     pub fn session_owner(self: &Arc<Self>) -> SessionOwner {
         SessionOwner { shares: Arc::clone(self), id: self.last_connection.fetch_add(1, Ordering::Relaxed) }
