@@ -108,7 +108,6 @@ impl Cluster {
 
         let mut cluster = Self { nodes, variables, has_rules: setup.rules.is_some(), rules: Arc::default(), directory };
         for node in &mut cluster.nodes {
-            File::create(&node.log)?;
             node.spawn(&setup, &cluster.rules, &cluster.variables)?;
         }
         cluster.until_serving().await?;

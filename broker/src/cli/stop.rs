@@ -13,6 +13,7 @@ use std::{
 };
 
 use clap::{Args, Parser as _};
+use milena_client::defaults;
 use milena_config::given;
 use milena_system::{Process, describe, processes};
 use rustix::process::{Pid, Signal, kill_process};
@@ -48,6 +49,12 @@ pub(super) fn run(arguments: &Arguments, environment: &[(String, String)]) -> Ex
         return fail("cannot determine the name of this executable, so running brokers cannot be identified");
     };
     let log_dir = daemon::log_dir(environment);
+    if log_dir.is_none() && defaults::is_under_dev() {
+        return fail(
+            "under milena dev, milena stop would stop only other brokers. Use milena dev --send stop NODE, or set LOG_DIR \
+             to the log directory of the broker that you mean",
+        );
+    }
     let only = log_dir.map(|dir| fs::canonicalize(dir).unwrap_or_else(|_| dir.to_path_buf()));
     let broker = |pid: Pid| {
         describe(pid).filter(|it| {

@@ -62,12 +62,15 @@ pub(super) fn meant(line: &[OsString]) -> Option<(&'static str, Vec<String>)> {
     let tool = tool_named(command).filter(|_| !is_for_brokers())?;
     // Without any argument, Kafka's tools print their options.
     let needs_no_argument = matches!(tool, "verify" | "recover-partitions");
-    let lacks_server = (needs_no_argument || !arguments.is_empty()) && !arguments.iter().any(|word| names_server(word));
+    // In these tools, `--broker-list` has ids instead of addresses.
+    let lists_ids = |word: &str| matches!(tool, "log-dirs" | "reassign-partitions") && word.starts_with("--broker-l");
+    let others: Vec<String> = arguments.iter().filter(|word| !lists_ids(word)).cloned().collect();
+    let lacks_server = (needs_no_argument || !arguments.is_empty()) && !others.iter().any(|word| names_server(word));
     let is_script = command.starts_with("kafka-");
     let default = (lacks_server && !is_script && !WITHOUT_DEFAULT_SERVER.contains(&tool))
         .then(|| format!("--bootstrap-server={}", defaults::bootstrap_servers()));
     let has_own_default = !arguments.is_empty() && matches!(tool, "schemas" | "streams-application-reset");
-    let login = if default.is_some() || has_own_default { login_of_dev(arguments) } else { None };
+    let login = if default.is_some() || has_own_default { login_of_dev(&others) } else { None };
     Some((tool, default.into_iter().chain(login).chain(arguments.iter().cloned()).collect()))
 }
 
@@ -91,9 +94,8 @@ fn names_server(word: &str) -> bool {
     let name = word.trim_start_matches('-').split('=').next().unwrap_or_default();
     let is_abbreviation =
         ["bootstrap-server", "bootstrap-controller", "zookeeper"].iter().any(|it| it.starts_with(name));
-    word.starts_with('-') && (is_abbreviation || name.starts_with("broker-l"))
-        || word.starts_with("-b")
-        || word.starts_with("-C")
+    let is_broker_list = name.starts_with("broker-l") && "broker-list".starts_with(name);
+    word.starts_with('-') && (is_abbreviation || is_broker_list) || word.starts_with("-b") || word.starts_with("-C")
 }
 
 /// Runs a tool.
@@ -178,6 +180,10 @@ mod tests {
         for option in ["--bootstrap-server a:1", "--boot=a:1", "-ba:1", "-C a:1", "--zookeeper a", "--broker-list a:1"]
         {
             assert_eq!(meant(&format!("milena topics {option}")), Some(format!("topics {option}")));
+        }
+        for (tool, option) in [("log-dirs", "--broker-list 1"), ("configs", "--broker-logger 1")] {
+            let expected = format!("{tool} --bootstrap-server=localhost:9092 {option}");
+            assert_eq!(meant(&format!("milena {tool} {option}")), Some(expected));
         }
         for line in ["milena kafka-topics --list", "/usr/bin/kafka-topics.sh --list", "kafka-topics --list"] {
             assert_eq!(meant(line).as_deref(), Some("topics --list"), "{line}");

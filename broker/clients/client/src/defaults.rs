@@ -12,6 +12,11 @@ pub const DEV_REGISTRY_URL: &str = "MILENA_DEV_SCHEMA_REGISTRY_URL";
 /// The variable with the path of a properties file for clients of `milena dev`.
 pub const DEV_CLIENT_CONFIG: &str = "MILENA_DEV_CLIENT_CONFIG";
 
+/// Whether `milena dev` runs this process.
+pub fn is_under_dev() -> bool {
+    variable(DEV_BOOTSTRAP_SERVERS).is_some()
+}
+
 /// The default of `--bootstrap-server`.
 pub fn bootstrap_servers() -> &'static str {
     static OF_DEV: LazyLock<Option<String>> = LazyLock::new(|| variable(DEV_BOOTSTRAP_SERVERS));
@@ -25,7 +30,7 @@ pub fn registry_url() -> String {
 
 /// The properties file that belongs to the default addresses. `None` outside `milena dev`.
 pub fn client_config() -> Option<String> {
-    variable(DEV_BOOTSTRAP_SERVERS).and(variable(DEV_CLIENT_CONFIG))
+    if is_under_dev() { variable(DEV_CLIENT_CONFIG) } else { None }
 }
 
 fn variable(name: &str) -> Option<String> {

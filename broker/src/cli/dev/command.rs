@@ -113,18 +113,27 @@ async fn add_rule(cluster: &Cluster, effect: Effect, fields: RuleFields) -> io::
     Ok(json!({"rule": cluster.add_rule(Rule { id: 0, effect, api_key, node, topic, client_id }, count).await?}))
 }
 
+/// The line for the arguments of `--send`. One argument is a whole line. Of several, each is a word, even with spaces.
+pub(super) fn line_of(arguments: &[String]) -> Result<String, String> {
+    match arguments {
+        [command, _, ..] if !command.trim_start().starts_with('{') => {
+            Ok(object_of_words(arguments.iter().map(String::as_str))?.to_string())
+        }
+        _ => Ok(arguments.join(" ").replace('\n', " ")),
+    }
+}
+
 fn parse(line: &str) -> Result<Command, String> {
     let parsed = if line.trim_start().starts_with('{') {
         serde_json::from_str(line)
     } else {
-        serde_json::from_value(object_of_words(line)?)
+        serde_json::from_value(object_of_words(line.split_whitespace())?)
     };
     parsed.map_err(|error| error.to_string().replace("unknown variant", "unknown command"))
 }
 
 /// Reads `COMMAND FIELD=VALUE…`. A value without a field is the id of a node, or of a rule.
-fn object_of_words(line: &str) -> Result<Value, String> {
-    let mut words = line.split_whitespace();
+fn object_of_words<'a>(mut words: impl Iterator<Item = &'a str>) -> Result<Value, String> {
     let command = words.next().unwrap_or_default();
     let mut object = Map::from_iter([("command".to_owned(), command.into())]);
     for word in words {
@@ -158,5 +167,16 @@ mod tests {
         ] {
             assert_eq!(parse(words).unwrap(), parse(object).unwrap());
         }
+    }
+
+    /// `"client_id=app 1"` selected the client `app` on node 1.
+    #[test]
+    fn a_quoted_argument_stays_one_word() {
+        let sent = |arguments: &[&str]| {
+            parse(&line_of(&arguments.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>()).unwrap()).unwrap()
+        };
+        let client_id = Some("app 1".to_owned());
+        assert_eq!(sent(&["disconnect", "client_id=app 1"]), Command::Disconnect { node: None, client_id });
+        assert_eq!(sent(&["kill 2"]), Command::Kill { node: 2 });
     }
 }

@@ -33,7 +33,8 @@ impl Description {
         for keys in [&mut librdkafka, &mut java] {
             keys.insert("bootstrap.servers".to_owned(), servers.clone());
         }
-        let file = dir.join("client.properties");
+        // With `--dir`, the user may have a `client.properties` there.
+        let file = dir.join("milena-client.properties");
         let mut in_file = java.clone();
         in_file.extend(security.registry_keys());
         fs::write(&file, properties::write(&in_file) + "\n")?;

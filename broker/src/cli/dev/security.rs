@@ -22,7 +22,7 @@ use super::HOST;
 const ADMIN: &str = "admin";
 const USERS: [&str; 3] = [ADMIN, "alice", "bob"];
 const MODULES: &str = "org.apache.kafka.common.security";
-const KEYSTORE: &str = "node.pem";
+const KEYSTORE: &str = "milena-node.pem";
 
 type Keys = BTreeMap<String, String>;
 
@@ -114,7 +114,7 @@ impl Security {
 }
 
 pub(super) fn ca_file(dir: &Path) -> String {
-    dir.join("ca.pem").display().to_string()
+    dir.join("milena-ca.pem").display().to_string()
 }
 
 fn keys<const N: usize>(applies: bool, pairs: [(&str, &str); N]) -> Keys {

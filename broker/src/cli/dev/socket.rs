@@ -16,6 +16,7 @@ use tokio::{
     time::sleep,
 };
 
+use super::command;
 use crate::cli::{fail, local::Directory, say};
 
 /// The variable with the socket's path.
@@ -87,9 +88,13 @@ pub(super) fn send(words: &[String]) -> ExitCode {
         return fail(&format!("{VARIABLE} is not set: use --send in a command that milena dev runs"));
     };
     let exchange = || -> io::Result<Value> {
+        let line = match command::line_of(words) {
+            Ok(line) => line,
+            Err(error) => return Ok(json!({"ok": false, "error": error})),
+        };
         let mut stream = std::os::unix::net::UnixStream::connect(&path)?;
         stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-        writeln!(stream, "{}", words.join(" ").replace('\n', " "))?;
+        writeln!(stream, "{line}")?;
         let line = io::BufReader::new(stream).lines().next().ok_or(io::ErrorKind::UnexpectedEof)??;
         Ok(serde_json::from_str(&line)?)
     };

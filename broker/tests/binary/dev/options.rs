@@ -28,6 +28,8 @@ fn the_tools_use_the_cluster_of_their_launcher() {
         export KAFKA_BOOTSTRAP_SERVERS=ignored SCHEMA_REGISTRY_URL=ignored
         "$0" topics --list
         "$0" rebalance --dry-run
+        "$0" log-dirs --describe --broker-list 1
+        "$0" stop --node-id none 2>&1 | grep -F "milena dev --send stop"
         "$0" streams-application-reset --application-id shop --input-topics orders --dry-run
         "$0" schemas --verify "$MILENA_DEV_SCHEMA_REGISTRY_URL" 2>&1 | grep "same address""#;
     for options in ["", "--sasl"] {
@@ -54,6 +56,20 @@ fn the_logs_are_kept_after_a_failure() {
     assert!(report.lines().count() == 3 && report.contains(&second), "{report}");
     fixture.stop();
     assert_eq!([names_in(&kept), names_in(Path::new(&second))], [["node-1.log"]; 2]);
+}
+
+/// The next start emptied the log of a failed test, and replaced the user's files.
+#[test]
+fn a_kept_directory_keeps_earlier_logs_and_other_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = ["node-1.log", "client.properties", "ca.pem", "node.pem"].map(|name| dir.path().join(name));
+    for file in &files {
+        fs::write(file, "earlier\n").unwrap();
+    }
+    Fixture::start(dir.path(), &format!("--tls --dir {}", dir.path().display())).stop();
+    for file in &files {
+        assert!(fs::read_to_string(file).unwrap().starts_with("earlier\n"), "{}", file.display());
+    }
 }
 
 /// A second launcher took the port of a killed node, and the first test's clients reached the wrong cluster.
