@@ -82,7 +82,9 @@ pub(crate) fn api_key(name: &str) -> Result<i16, String> {
 /// Finds an error by Kafka's name for it, or by its code.
 pub(crate) fn error_code(name: &str) -> Result<i16, String> {
     let error = errors::all().iter().find(|it| it.name.eq_ignore_ascii_case(name) || name.parse() == Ok(it.code));
-    error.map(|it| it.code).ok_or_else(|| format!("unknown error {name}; expected a name such as REQUEST_TIMED_OUT"))
+    error.map(|it| it.code).ok_or_else(|| {
+        format!("unknown error {name}; expected Kafka's name, such as REQUEST_TIMED_OUT, or its code, such as 7")
+    })
 }
 
 /// All rules that a launcher has ever had, the oldest first.

@@ -71,7 +71,8 @@ pub(in crate::cli) struct Arguments {
     /// Print one line of JSON when the cluster is ready, and stop when standard input is closed
     #[arg(long, conflicts_with = "command")]
     pub(super) json: bool,
-    /// Start nothing, and send a command to the milena dev that runs this process, as in --send kill 2
+    /// Start nothing, and send a command to the milena dev that runs this process, as in --send kill 2 or
+    /// --send fail api=Produce error=MESSAGE_TOO_LARGE
     #[arg(long, value_name = "WORD", num_args = 1.., exclusive = true)]
     pub(super) send: Vec<String>,
     /// Run this command with KAFKA_BOOTSTRAP_SERVERS and SCHEMA_REGISTRY_URL, and exit with its code

@@ -132,12 +132,16 @@ fn parse(line: &str) -> Result<Command, String> {
     parsed.map_err(|error| error.to_string().replace("unknown variant", "unknown command"))
 }
 
-/// Reads `COMMAND FIELD=VALUE…`. A value without a field is the id of a node, or of a rule.
+/// Reads `COMMAND FIELD=VALUE…`. A number without a field is the id of a node, or of a rule.
 fn object_of_words<'a>(mut words: impl Iterator<Item = &'a str>) -> Result<Value, String> {
     let command = words.next().unwrap_or_default();
     let mut object = Map::from_iter([("command".to_owned(), command.into())]);
     for word in words {
-        let (field, value) = word.split_once('=').unwrap_or((if command == "fired" { "rule" } else { "node" }, word));
+        let (field, value) = match word.split_once('=') {
+            Some(pair) => pair,
+            None if word.parse::<u64>().is_ok() => (if command == "fired" { "rule" } else { "node" }, word),
+            None => return Err(format!("{word}: expected FIELD=VALUE, as in api=Produce or topic=orders")),
+        };
         let value = match (field, value) {
             ("count", "all") => Value::Null,
             _ if NUMBERS.contains(&field) => {

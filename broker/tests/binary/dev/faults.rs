@@ -145,6 +145,8 @@ fn an_error_reaches_a_consumer_with_a_session_and_a_topic_id() {
         ("fail api=Produse error=CORRUPT_MESSAGE", "unknown API Produse"),
         ("fail api=Produce error=NONE", "unknown error NONE"),
         ("fail api=Produce error=0", "unknown error 0"),
+        ("fail api=Produce error=MSG_SIZE_TOO_LARGE", "or its code"),
+        ("fail Produce MESSAGE_TOO_LARGE", "Produce: expected FIELD=VALUE"),
         ("fail api=Produce", "missing field `error`"),
         ("delay api=Produce ms=0", "nonzero"),
         ("lose_request api=Produce count=0", "nonzero"),
