@@ -280,8 +280,12 @@ fn rolled_protocol(place: &Place<'_>) -> Outcome {
     for index in 0..nodes.len() {
         let node = &mut nodes[index];
         node.add_settings("security.inter.broker.protocol=SASL_PLAINTEXT\n")?;
-        let checked = place.tool(&format!("check {}", node.properties().display()))?;
-        let lines = checked.lines().find_map(|line| line.split_once("For a rolling restart")).ok_or("no warning")?.1;
+        // The first node stores the other nodes only when it next reads ZooKeeper.
+        let lines = until(|| {
+            let checked = place.tool(&format!("check {}", node.properties().display()))?;
+            let warning = checked.lines().find_map(|line| line.split_once("For a rolling restart"));
+            Ok(warning.ok_or("no warning")?.1.to_owned())
+        })?;
         lines.split('"').skip(1).step_by(2).try_for_each(|line| node.add_settings(&format!("{line}\n")))?;
         node.stop()?;
         place.launch(node)?;
