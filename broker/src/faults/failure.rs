@@ -113,7 +113,7 @@ fn asked_entries<'f, 'v, 'a>(
     let elements = |asked: &'v Struct<'a>, name: &str| asked.get(name).map(Value::elements).unwrap_or_default();
     let entries = elements(asked, first.name).iter();
     match array.struct_name {
-        // Before version 3, only a log dir has an error code. Java's client ignores the later one if there is a log dir.
+        // Version 3 adds a top-level error code. Java's client reads it only if the response has no log dir.
         Some("DescribeLogDirsResult") if version < 3 => (&[], vec![&Value::Bytes(&[])]),
         Some("DescribeLogDirsResult") => (&[], Vec::new()),
         Some("AlterUserScramCredentialsResult") => {

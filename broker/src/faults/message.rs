@@ -93,7 +93,7 @@ impl<'a> Request<'a> {
         has_topic(self.schema.fields(), &self.body, &is_wanted)
     }
 
-    /// A frame with the same header, and another body.
+    /// Encodes a request with this request's header and the given body.
     pub(super) fn with_body(&self, body: &Struct<'_>) -> Option<BytesMut> {
         let mut frame = BytesMut::from(self.header);
         Codec::of(self.schema, self.head.version).write(body, &mut frame)?;

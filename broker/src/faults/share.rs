@@ -11,7 +11,7 @@ use super::message::{Request, Struct, Value};
 /// Without these fields, a request neither acknowledges nor acquires records, and does not wait.
 const FIELDS_FOR_RECORDS: [&str; 3] = ["AcknowledgementBatches", "MaxRecords", "MaxWaitMs"];
 
-/// The group and the member of a ShareFetch that continues a session.
+/// Returns the group id and the member id if the request is a ShareFetch in an existing session.
 pub(super) fn fetching_member<'a>(request: &Request<'a>) -> Option<(&'a str, &'a str)> {
     let continues_session = matches!(request.body.get("ShareSessionEpoch"), Some(Value::Number(1..)));
     if request.head.key != ApiKey::ShareFetch as i16 || !continues_session {
@@ -35,7 +35,7 @@ pub(super) fn add_partitions(request: &mut Request<'_>, partitions: &[TopicIdPar
     }
 }
 
-/// The body that changes the session as this request would, and nothing else. `None` for other APIs.
+/// Returns a copy of a share request that only updates the session. Returns `None` for other APIs.
 pub(super) fn session_update<'a>(request: &Request<'a>) -> Option<Struct<'a>> {
     request.body.get("ShareSessionEpoch")?;
     let mut body = request.body.clone();
@@ -43,7 +43,7 @@ pub(super) fn session_update<'a>(request: &Request<'a>) -> Option<Struct<'a>> {
     Some(body)
 }
 
-/// Returns the entry of an array whose first field is that of `new`. Adds `new` if there is none.
+/// Looks up `new` in an array by its first field, and appends it if it is missing. Returns the entry.
 fn find_or_add<'s, 'a>(parent: &'s mut Struct<'a>, array: &str, new: Struct<'a>) -> Option<&'s mut Struct<'a>> {
     let (_, Value::Array(entries)) = parent.0.iter_mut().find(|(name, _)| *name == array)? else { return None };
     let found = entries.iter().position(|entry| matches!(entry, Value::Struct(it) if it.0.first() == new.0.first()));

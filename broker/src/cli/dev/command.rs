@@ -113,7 +113,8 @@ async fn add_rule(cluster: &Cluster, effect: Effect, fields: RuleFields) -> io::
     Ok(json!({"rule": cluster.add_rule(Rule { id: 0, effect, api_key, node, topic, client_id }, count).await?}))
 }
 
-/// The line for the arguments of `--send`. One argument is a whole line. Of several, each is a word, even with spaces.
+/// Builds the command line from the arguments of `--send`. A single argument is the whole line. With several
+/// arguments, a quoted value keeps its spaces.
 pub(super) fn line_of(arguments: &[String]) -> Result<String, String> {
     match arguments {
         [command, _, ..] if !command.trim_start().starts_with('{') => {
@@ -173,7 +174,7 @@ mod tests {
         }
     }
 
-    /// `"client_id=app 1"` selected the client `app` on node 1.
+    /// `--send` split `"client_id=app 1"` at the space, so the rule selected the client `app` on node 1.
     #[test]
     fn a_quoted_argument_stays_one_word() {
         let sent = |arguments: &[&str]| {

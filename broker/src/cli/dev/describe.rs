@@ -33,7 +33,7 @@ impl Description {
         for keys in [&mut librdkafka, &mut java] {
             keys.insert("bootstrap.servers".to_owned(), servers.clone());
         }
-        // With `--dir`, the user may have a `client.properties` there.
+        // The prefix keeps us from overwriting a user's `client.properties` in `--dir`.
         let file = dir.join("milena-client.properties");
         let mut in_file = java.clone();
         in_file.extend(security.registry_keys());
