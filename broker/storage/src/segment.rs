@@ -374,14 +374,6 @@ impl Segment {
         Ok(first)
     }
 
-    /// Largest timestamp, or the file's last change where the records have none.
-    pub(crate) fn retention_timestamp(&self) -> Result<Timestamp, DiskError> {
-        if let Some((timestamp, _)) = self.largest_timestamp()? {
-            return Ok(timestamp);
-        }
-        self.last_modified()
-    }
-
     /// Sets the modification time of the .log. Retention uses it if the records have no timestamps.
     pub(crate) fn set_last_modified(&self, modified: Timestamp) -> Result<(), DiskError> {
         try_set_modified(&*self.log_file()?, modified).map_err(|error| DiskError::new("date", &self.path(LOG))(error))
@@ -413,7 +405,7 @@ impl Segment {
             state.time_entries_written = 0;
             // The last entry is the largest timestamp of all.
             let last = recovered.time_entries.last();
-            state.times = Some(last.map_or(NO_TIMES, |&largest| Times { largest, last_entry: largest.timestamp }));
+            state.times = Some(last.copied().map_or(NO_TIMES, Times::up_to));
             state.pending_offsets = recovered.offset_entries;
             state.pending_times = recovered.time_entries;
         }

@@ -8,6 +8,7 @@ mod arbitrary_directories;
 mod compaction;
 mod compaction_golden;
 mod compaction_model;
+mod corrupt_timestamps;
 mod crash;
 mod disk_faults;
 mod kafka_directories;

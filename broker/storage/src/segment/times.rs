@@ -4,6 +4,9 @@
 //! entry must name a batch with that timestamp, and the batches after the last entry may have a larger one. If the last
 //! entry does not match, the index is emptied. So a lost, swapped or stale index costs a scan of the headers, but never
 //! gives a wrong result. Source: `TimeIndex`, `LogSegment.findOffsetByTimestamp`, which trust the index.
+//!
+//! A corrupt batch must not make its segment look older, or retention on the leader would delete it from all replicas.
+//! So only a segment with valid checksums can overrule its index.
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
@@ -11,7 +14,7 @@ use parking_lot::MutexGuard;
 
 use super::{LOG, Segment, TIME_INDEX};
 use crate::error::{DiskError, ReadError};
-use crate::scan::{HeaderScan, ScanError};
+use crate::scan::{BatchScan, HeaderScan, ScanError};
 use crate::time_index::{self, TimeIndexEntry};
 
 /// The largest timestamps of a segment and of its time index.
@@ -21,10 +24,18 @@ pub(super) struct Times {
     pub(super) largest: TimeIndexEntry,
     /// Timestamp of the last entry of the time index, -1 if none.
     pub(super) last_entry: Timestamp,
+    /// A corrupt batch may hide a larger timestamp.
+    pub(super) is_corrupt: bool,
 }
 
-pub(super) const NO_TIMES: Times =
-    Times { largest: TimeIndexEntry { timestamp: NO_TIMESTAMP, relative_offset: 0 }, last_entry: NO_TIMESTAMP };
+impl Times {
+    /// The times of an intact segment whose time index ends with its largest timestamp.
+    pub(super) const fn up_to(largest: TimeIndexEntry) -> Times {
+        Times { largest, last_entry: largest.timestamp, is_corrupt: false }
+    }
+}
+
+pub(super) const NO_TIMES: Times = Times::up_to(TimeIndexEntry { timestamp: NO_TIMESTAMP, relative_offset: 0 });
 
 impl Segment {
     pub(super) fn times(&self) -> Result<Times, DiskError> {
@@ -36,21 +47,7 @@ impl Segment {
             }
         };
 
-        let mut times = NO_TIMES;
-        let mut entries = 0;
-        let mut walk_from = 0;
-        if entries_written > 0 {
-            let (first, bytes) = self.time_index_around(&|_| true)?;
-            let count = time_index::valid_entries(&bytes);
-            if let Some(entry) = count.checked_sub(1).and_then(|last| time_index::entry(&bytes, last))
-                && let Some(position) = self.batch_of(entry)?
-            {
-                times = Times { largest: entry, last_entry: entry.timestamp };
-                entries = first + count;
-                walk_from = position;
-            }
-        }
-        self.walk_for_largest(walk_from, size, &mut times.largest)?;
+        let (times, entries) = self.read_times(entries_written, size)?;
 
         // Another thread may have read the times while the lock was free.
         let _truncation = self.time_index_truncation.lock();
@@ -69,6 +66,36 @@ impl Segment {
         Ok(times)
     }
 
+    /// Returns the times, and how many entries of the time index to keep.
+    fn read_times(&self, entries_written: usize, size: u64) -> Result<(Times, usize), DiskError> {
+        let last = if entries_written > 0 { self.last_time_entry()? } else { None };
+        let position = match last {
+            Some((entry, _)) => self.batch_of(entry)?,
+            None => None,
+        };
+
+        let mut walked = NO_TIMES.largest;
+        let is_readable = self.walk_for_largest(position.unwrap_or(0), size, &mut walked)?;
+        let is_corrupt = !is_readable || (position.is_none() && !self.has_valid_checksums(size)?);
+
+        let (mut times, entries) = match last {
+            Some((entry, entries)) if position.is_some() || is_corrupt => (Times::up_to(entry), entries),
+            _ => (NO_TIMES, 0),
+        };
+        if walked.timestamp > times.largest.timestamp {
+            times.largest = walked;
+        }
+        Ok((Times { is_corrupt, ..times }, entries))
+    }
+
+    /// The last valid entry of the time index, and the number of entries up to its end.
+    fn last_time_entry(&self) -> Result<Option<(TimeIndexEntry, usize)>, DiskError> {
+        let (first, bytes) = self.time_index_around(&|_| true)?;
+        let count = time_index::valid_entries(&bytes);
+        let entry = count.checked_sub(1).and_then(|last| time_index::entry(&bytes, last));
+        Ok(entry.map(|entry| (entry, first + count)))
+    }
+
     /// Where the batch that an entry names begins, if there is one of that timestamp.
     fn batch_of(&self, entry: TimeIndexEntry) -> Result<Option<u64>, DiskError> {
         let size = self.size();
@@ -85,21 +112,38 @@ impl Segment {
         Ok(header.filter(|header| header.max_timestamp == entry.timestamp).map(|_| found.position))
     }
 
-    /// Updates `largest` with the batches from `position` on.
-    fn walk_for_largest(&self, position: u64, size: u64, largest: &mut TimeIndexEntry) -> Result<(), DiskError> {
+    /// Updates `largest` with the batches from `position` on. Returns whether all their headers can be read.
+    fn walk_for_largest(&self, mut position: u64, size: u64, largest: &mut TimeIndexEntry) -> Result<bool, DiskError> {
         if position >= size {
-            return Ok(());
+            return Ok(true);
         }
         let file = self.log_file()?;
         let mut scan = HeaderScan::new(&*file, position, size);
         while let Some(header) = self.next_header(&mut scan)? {
+            position += header.size_in_bytes() as u64;
             if header.max_timestamp > largest.timestamp
                 && let Ok(relative_offset) = u32::try_from(header.last_offset() - self.base_offset)
             {
                 *largest = TimeIndexEntry { timestamp: header.max_timestamp, relative_offset };
             }
         }
-        Ok(())
+        Ok(position == size)
+    }
+
+    fn has_valid_checksums(&self, size: u64) -> Result<bool, DiskError> {
+        if size == 0 {
+            return Ok(true);
+        }
+        let file = self.log_file()?;
+        let mut scan = BatchScan::new(&*file, size);
+        loop {
+            match scan.next() {
+                Ok(Some(_)) => {}
+                Ok(None) => return Ok(true),
+                Err(ScanError::Bad { .. }) => return Ok(false),
+                Err(ScanError::Disk(error)) => return Err(DiskError::new("read", &self.path(LOG))(error)),
+            }
+        }
     }
 
     /// The next header. `None` if the log is corrupt there; a later read reports that.
@@ -116,6 +160,15 @@ impl Segment {
         let largest = self.times()?.largest;
         let offset = self.base_offset + i64::from(largest.relative_offset);
         Ok((largest.timestamp >= 0).then_some((largest.timestamp, offset)))
+    }
+
+    /// The largest timestamp. The file's last change counts too if the records have no timestamps, or some are corrupt.
+    pub(crate) fn retention_timestamp(&self) -> Result<Timestamp, DiskError> {
+        let Times { largest, is_corrupt, .. } = self.times()?;
+        if largest.timestamp >= 0 && !is_corrupt {
+            return Ok(largest.timestamp);
+        }
+        Ok(self.last_modified()?.max(largest.timestamp))
     }
 
     /// Adds the largest timestamp to the time index, as a roll or a clean shutdown requires.
