@@ -5,18 +5,13 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use bytes::BytesMut;
-use kafka_protocol::{
-    messages::{ApiVersionsRequest, RequestHeader},
-    protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
+use milena_net::{
+    Connector,
+    kafka::{Connection, SOFTWARE_NAME},
 };
-use milena_metadata::image::MILENA_VERSION;
-use milena_net::{Connector, PeerStream};
-use milena_protocol::{frame::parse_response_header, guard};
 use tokio::{sync::Mutex, time::Instant};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
-const RESPONSE_BYTES_MAX: usize = 1 << 20;
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an address counts as Kafka's without another request.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -50,28 +45,8 @@ impl KafkaAddresses {
 }
 
 /// Returns a connection if Apache Kafka responds at the address.
-pub(crate) async fn connect(connector: &Connector, host: &str, port: u16) -> Option<PeerStream> {
-    let mut stream = connector.open(host, port).await.ok()?;
-    let versions = ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_static_str("milena"))
-        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-    // Only version 4 lists features whose lowest level is 0, as Milena's own. Kafka before 3.9 refuses that version.
-    let features = match call(&mut stream, &versions, 4).await.filter(|response| response.error_code == 0) {
-        Some(response) => response.supported_features,
-        None => call(&mut stream, &versions, 3).await?.supported_features,
-    };
-    features.iter().all(|feature| &*feature.name != MILENA_VERSION).then_some(stream)
-}
-
-/// `None` if the request fails.
-pub(crate) async fn call<R: Request>(stream: &mut PeerStream, request: &R, version: i16) -> Option<R::Response> {
-    let mut frame = BytesMut::new();
-    let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
-    header.encode(&mut frame, R::header_version(version)).ok()?;
-    request.encode(&mut frame, version).ok()?;
-
-    let mut response = stream.call(&frame, RESPONSE_BYTES_MAX, TIMEOUT).await.ok()?;
-    parse_response_header(&mut response, R::Response::header_version(version)).ok()?;
-    guard::check_response(R::KEY, version, &response).ok()?;
-    R::Response::decode(&mut response, version).ok()
+pub(crate) async fn connect(connector: &Connector, host: &str, port: u16) -> Option<Connection> {
+    let stream = connector.open(host, port).await.ok()?;
+    let connection = Connection::start(stream, SOFTWARE_NAME, TIMEOUT).await.ok()?;
+    (connection.milena_version() == 0).then_some(connection)
 }
