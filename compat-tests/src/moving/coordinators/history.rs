@@ -168,6 +168,9 @@ impl History {
         if !is_online || self.once_in(2) {
             self.leave_all(|_| true)?;
         }
+        if before == Share {
+            self.reset_share_offsets()?;
+        }
         if before == Share || self.protocol == Share {
             self.delete_group()?;
         }

@@ -189,7 +189,9 @@ impl History {
 
     fn streams_join(&mut self, member_id: &str) -> StreamsGroupHeartbeatRequest {
         let random = &mut self.random;
-        let first = stateful(&string(random, &["0"]), &["a"], internal_topic("changelog", &[("k", "1"), ("k", "2")]));
+        // The coordinator refuses a repeated key.
+        let configs = vec![("retention.ms", "-1"); if random.random_ratio(1, 20) { 2 } else { 1 }];
+        let first = stateful(&string(random, &["0"]), &["a"], internal_topic("changelog", &configs));
         let second = subtopology(&string(random, &["1"]), &[&string(random, &["b"])]);
         let parts = if random.random_ratio(1, 20) { [first.clone(), first] } else { [first, second] };
         let tags = strings(random, &["t1", "t2", "t3", "t4", "t5", "t6", "t7", "t8"]);

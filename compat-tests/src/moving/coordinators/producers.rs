@@ -96,12 +96,7 @@ impl History {
         match self.random.random_range(0..8) {
             0 => _ = self.ask(0, &state.delete())?,
             1 => _ = self.ask(0, &delete_share_offsets(&group, &[topic, topic]))?,
-            2 => {
-                let rows = [(partition, offset(&mut self.random)), (self.partition(), offset(&mut self.random))];
-                if let Some(response) = self.ask(0, &alter_share_offsets(&group, &[(topic, &rows)]))? {
-                    self.tally.add("AlterShareGroupOffsets", response.error_code);
-                }
-            }
+            2 => self.reset_share_offsets()?,
             _ => {
                 let epochs = (int32(&mut self.random, 0), int32(&mut self.random, 0));
                 let start_offset = offset(&mut self.random);
@@ -111,6 +106,16 @@ impl History {
                     self.write_share_state(state, epochs)?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// This succeeds only for a share group without members, or for a new group.
+    pub(super) fn reset_share_offsets(&mut self) -> Outcome {
+        let (topic, _) = one_of(&mut self.random, &self.topics);
+        let rows = [(); 2].map(|()| (self.partition(), offset(&mut self.random)));
+        if let Some(response) = self.ask(0, &alter_share_offsets(&self.group, &[(topic, &rows)]))? {
+            self.tally.add("AlterShareGroupOffsets", response.error_code);
         }
         Ok(())
     }
