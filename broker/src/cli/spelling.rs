@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_metadata::topic_config::TOPIC_CONFIGS;
+use milena_metadata::topic_config::{Synonym, TOPIC_CONFIGS, synonyms};
 use milena_tools::{Unknown, options_of};
 use strsim::osa_distance;
 
@@ -19,17 +19,28 @@ pub(super) fn similar<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) 
 
 /// A line such as `Did you mean --topic?`, where `dashes` precede each name.
 pub(super) fn question<'a>(dashes: &str, word: &str, names: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    let meant = similar(word, names);
+    question_about(dashes, word, &similar(word, names))
+}
+
+fn question_about(dashes: &str, word: &str, meant: &[&str]) -> Option<String> {
     // An older broker rejects configs that are spelt correctly.
     let is_misspelt = !meant.is_empty() && meant != [word];
     is_misspelt.then(|| format!("Did you mean {dashes}{}?", meant.join(&format!(" or {dashes}"))))
+}
+
+/// The topic configs that `word` may mean. The broker's key for a default, with or without `log.`, means that config.
+pub(super) fn topic_configs(word: &str) -> Vec<&'static str> {
+    let names = || TOPIC_CONFIGS.iter().map(|config| config.name);
+    let is_word = |key: &Synonym| key.name == word || key.name.strip_prefix("log.") == Some(word);
+    let inheriting = names().find(|name| *name == word || synonyms(name).iter().any(is_word));
+    inheriting.map_or_else(|| similar(word, names()), |name| vec![name])
 }
 
 /// The line to print after a tool's own message about an unknown name.
 pub(super) fn for_tool(tool: &str, unknown: &Unknown) -> Option<String> {
     match unknown {
         Unknown::Option(name) => question("--", name, options_of(tool).iter().map(|option| option.names[0])),
-        Unknown::TopicConfig(name) => question("", name, TOPIC_CONFIGS.iter().map(|config| config.name)),
+        Unknown::TopicConfig(name) => question_about("", name, &topic_configs(name)),
     }
 }
 
@@ -55,5 +66,17 @@ mod tests {
         ] {
             assert_eq!(question("--", word, names).as_deref(), expected, "{word}");
         }
+    }
+
+    #[test]
+    fn a_brokers_key_means_the_topic_config_that_inherits_it() {
+        for (word, meant) in [
+            ("log.retention.ms", "retention.ms"),
+            ("retention.hours", "retention.ms"),
+            ("message.max.bytes", "max.message.bytes"),
+        ] {
+            assert_eq!(topic_configs(word), [meant]);
+        }
+        assert!(TOPIC_CONFIGS.iter().all(|config| topic_configs(config.name) == [config.name]));
     }
 }

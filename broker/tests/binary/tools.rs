@@ -51,6 +51,7 @@ fn a_misspelt_name_gets_a_suggestion_that_works() {
         ),
         ("topics --create --topic b --config retention.mss=9", "retention.mss", "retention.ms", unknown_config),
         ("configs --alter --topic a --add-config retention.mss=9", "retention.mss", "retention.ms", unknown_config),
+        ("topics --create --topic d --config log.roll.ms=9", "log.roll.ms", "segment.ms", "name: log.roll.ms\n"),
         ("rebalance --dry-rum", "--dry-rum", "--dry-run", "try '--help'.\n"),
     ] {
         let ran = node.try_run(words);

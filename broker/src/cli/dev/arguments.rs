@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ffi::OsString, path::PathBuf};
 
 use clap::Args;
 use milena_config::{is_known_key, of_option};
-use milena_metadata::{decide::validate_topic_name, topic_config::TOPIC_CONFIGS};
+use milena_metadata::decide::validate_topic_name;
 
 use super::security::Security;
 use crate::cli::{
@@ -160,7 +160,7 @@ fn add_config(config: &str, topics: &mut [Topic]) -> Result<(), String> {
     let (name, (key, value)) = parts.ok_or("expected TOPIC:KEY=VALUE")?;
     let topic = topics.iter_mut().find(|topic| is_named(topic, name)).ok_or_else(|| format!("add --topic {name}"))?;
 
-    match spelling::similar(&key, TOPIC_CONFIGS.iter().map(|known| known.name))[..] {
+    match spelling::topic_configs(&key)[..] {
         [known] if known == key => {}
         [] => return Err("unknown topic config".to_owned()),
         ref meant => return Err(format!("unknown topic config; did you mean {}?", meant.join(" or "))),
