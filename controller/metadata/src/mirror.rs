@@ -9,9 +9,11 @@ use uuid::Uuid;
 /// continues with them.
 pub const NEXT_BATCH: &str = "It did not fit into one change of the metadata, and follows with the next.";
 /// Why every change of a mirror is refused below `milena.version` 4.
-pub const UPGRADE_FIRST: &str = "Mirrors need milena.version 4. Upgrade all nodes, then run \"kafka-features.sh upgrade --feature milena.version=4\".";
+pub const UPGRADE_FIRST: &str = "Mirrors need milena.version 4. Upgrade all nodes, then run \
+    \"kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature milena.version=4\".";
 /// Why a restore is refused below `milena.version` 8.
-pub const RESTORE_UPGRADE_FIRST: &str = "A restore needs milena.version 8. Upgrade all nodes, then run \"kafka-features.sh upgrade --feature milena.version=8\".";
+pub const RESTORE_UPGRADE_FIRST: &str = "A restore needs milena.version 8. Upgrade all nodes, then run \
+    \"kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature milena.version=8\".";
 /// The name in a [`ChangeMirror`] for the topics of restores. No mirror can have it.
 pub const RESTORE: &str = "";
 

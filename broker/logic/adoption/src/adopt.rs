@@ -84,8 +84,8 @@ pub fn check(image: &MetadataImage) -> Findings {
     if let Some(levels) = supported(METADATA_VERSION).filter(|levels| !levels.contains(&metadata_version)) {
         let (min, max) = levels.into_inner();
         let reason = format!("{METADATA_VERSION} is {metadata_version}, but Milena supports {min} to {max}");
-        let raise =
-            "Run Kafka 3.3 or newer, and upgrade metadata.version with \"kafka-features.sh upgrade --metadata 3.3\"";
+        let raise = "Run Kafka 3.3 or newer, and upgrade metadata.version with \
+             \"kafka-features.sh --bootstrap-server HOST:PORT upgrade --metadata 3.3\"";
         findings.refusals.push(Blocker::new(reason, if metadata_version < min { raise } else { "Try a newer Milena" }));
     }
 

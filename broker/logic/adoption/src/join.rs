@@ -36,7 +36,8 @@ pub fn check(image: &MetadataImage) -> Findings {
     if level < KAFKA_3_9 {
         findings.refusals.push(Blocker::new(
             format!("metadata.version is {level}, but joining needs {KAFKA_3_9} or higher"),
-            "Run Kafka 3.9 or newer, and upgrade metadata.version with \"kafka-features.sh upgrade --metadata 3.9\"",
+            "Run Kafka 3.9 or newer, and upgrade metadata.version with \
+             \"kafka-features.sh --bootstrap-server HOST:PORT upgrade --metadata 3.9\"",
         ));
     }
     findings

@@ -63,7 +63,8 @@ pub fn check(image: &MetadataImage) -> Findings {
         findings.refusals.push(Blocker::new(
             format!("Kafka cannot store {what} at metadata.version {level}"),
             format!(
-                "Start Milena and remove them, or run \"kafka-features.sh upgrade --feature metadata.version={needed}\" and use Kafka {} or newer",
+                "Start Milena and remove them, or run \"kafka-features.sh --bootstrap-server HOST:PORT upgrade \
+                 --feature metadata.version={needed}\" and use Kafka {} or newer",
                 release_of(needed)
             ),
         ));

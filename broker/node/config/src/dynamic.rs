@@ -79,13 +79,15 @@ impl LiveConfig {
 
     /// Returns a warning if the file asks for a higher `min.insync.replicas` than the one in effect. A cluster stores
     /// the value when it is created, so an operator may not know that it overrides the file.
-    pub fn lowered_min_isr(&self, file: &ServerConfig) -> Option<String> {
+    pub fn lowered_min_isr(&self, file: &ServerConfig, image: &MetadataImage) -> Option<String> {
         let (wanted, effective) = (file.settings.min_insync_replicas, self.settings().min_insync_replicas);
+        let has_own_value = image.configs.broker(self.node_id).contains_key("min.insync.replicas");
+        let entity = if has_own_value { format!("--entity-name {}", self.node_id) } else { "--entity-default".into() };
         (effective < wanted).then(|| {
             format!(
                 "min.insync.replicas={wanted} in the configuration file is ignored, because the cluster has stored \
-                 the value {effective}. To change that, run kafka-configs.sh --alter --entity-type brokers \
-                 --entity-default --add-config min.insync.replicas={wanted}"
+                 the value {effective}. To change that, run kafka-configs.sh --bootstrap-server HOST:PORT --alter \
+                 --entity-type brokers {entity} --add-config min.insync.replicas={wanted}"
             )
         })
     }

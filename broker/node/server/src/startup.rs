@@ -284,7 +284,7 @@ impl Opened {
         }
         addresses::warn_of_acls(&config, &image);
         live.on_image(&image);
-        if let Some(warning) = live.lowered_min_isr(&config) {
+        if let Some(warning) = live.lowered_min_isr(&config, &image) {
             tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");
         }
         kept_security::update(&*disk, &config, &image);

@@ -39,7 +39,8 @@ pub fn check_groups(dirs: &[LogDir]) -> Findings {
             "These groups have records that can keep Kafka from loading a whole partition of __consumer_offsets",
             "Only compaction removes the records. Start Milena, set max.compaction.lag.ms=60000 on __consumer_offsets, \
              and stop the members of these groups. When a group has been empty for a minute, commit its offsets again \
-             with \"kafka-consumer-groups.sh --reset-offsets --all-topics --to-current --execute\". Wait until \
+             with \"kafka-consumer-groups.sh --bootstrap-server HOST:PORT --group GROUP \
+             --reset-offsets --all-topics --to-current --execute\". Wait until \
              \"milena storage release --dry-run\" passes on all nodes, and remove the config. See docs/moving-reference.md",
         );
         Ok(())
