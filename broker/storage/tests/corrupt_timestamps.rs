@@ -3,12 +3,11 @@
 //! A leader restarted with a corrupt segment, and emptied the time index that no longer matched. It took the segment's
 //! age from the remaining headers. Retention deleted the segment, and the followers deleted their intact copies.
 
-use std::fs::{self, File};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 use milena_protocol::types::Timestamp;
-use milena_storage::{Log, OsDisk, SimDisk};
+use milena_storage::disk::Open;
+use milena_storage::{Disk, Log, OsDisk, SimDisk};
 
 use crate::support::*;
 
@@ -88,10 +87,10 @@ fn a_corrupt_segment_without_a_time_index_expires_by_its_modification_time() {
         let mut opener = Opener::on(Arc::new(OsDisk), &dir.path().join("topic-0"));
         write(&mut opener);
         let segment = opener.dir.join(SEGMENT);
-        fs::write(&segment, corrupted(fs::read(&segment).unwrap(), corruption)).unwrap();
-        let last_write = UNIX_EPOCH + Duration::from_millis(TIMESTAMPS[2].unsigned_abs());
-        File::options().write(true).open(&segment).unwrap().set_modified(last_write).unwrap();
-        fs::write(opener.dir.join(TIME_INDEX), []).unwrap();
+        let file = OsDisk.open(&segment, Open::Write).unwrap();
+        file.write_all_at(&corrupted(OsDisk.read(&segment).unwrap(), corruption), 0).unwrap();
+        file.set_modified(TIMESTAMPS[2]).unwrap();
+        OsDisk.open(&opener.dir.join(TIME_INDEX), Open::Write).unwrap().truncate(0).unwrap();
 
         assert_expires_in_one_day(&mut opener.open(), corruption);
     }
