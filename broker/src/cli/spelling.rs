@@ -28,7 +28,7 @@ fn question_about(dashes: &str, word: &str, meant: &[&str]) -> Option<String> {
     is_misspelt.then(|| format!("Did you mean {dashes}{}?", meant.join(&format!(" or {dashes}"))))
 }
 
-/// The topic configs that `word` may mean. The broker's key for a default, with or without `log.`, means that config.
+/// Returns the topic configs that resemble `word`. For a broker key such as `log.roll.ms`, returns its topic config.
 pub(super) fn topic_configs(word: &str) -> Vec<&'static str> {
     let names = || TOPIC_CONFIGS.iter().map(|config| config.name);
     let is_word = |key: &Synonym| key.name == word || key.name.strip_prefix("log.") == Some(word);

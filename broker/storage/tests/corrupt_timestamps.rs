@@ -1,4 +1,4 @@
-//! Corruption does not make a segment look older.
+//! Retention must not delete a segment early because one of its batches is corrupt.
 //!
 //! A leader restarted with a corrupt segment, and emptied the time index that no longer matched. It took the segment's
 //! age from the remaining headers. Retention deleted the segment, and the followers deleted their intact copies.

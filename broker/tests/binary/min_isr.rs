@@ -26,7 +26,7 @@ fn a_higher_value_in_the_file_gets_a_warning_whose_command_ends_it() {
     follow_the_warning(&mut nodes);
 }
 
-/// The command changed the cluster's default, which the broker's own value overrides.
+/// The warning advised changing the cluster's default, which has no effect if the broker has its own value.
 #[test]
 fn the_command_changes_the_brokers_own_value_if_it_has_one() {
     let mut nodes = Nodes::started(1, "min.insync.replicas=2");

@@ -6,7 +6,7 @@
 //! gives a wrong result. Source: `TimeIndex`, `LogSegment.findOffsetByTimestamp`, which trust the index.
 //!
 //! A corrupt batch must not make its segment look older, or retention on the leader would delete it from all replicas.
-//! So only a segment with valid checksums can overrule its index.
+//! So an index that does not match is emptied only if all checksums of the segment are valid.
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
@@ -24,7 +24,7 @@ pub(super) struct Times {
     pub(super) largest: TimeIndexEntry,
     /// Timestamp of the last entry of the time index, -1 if none.
     pub(super) last_entry: Timestamp,
-    /// A corrupt batch may hide a larger timestamp.
+    /// Whether a corrupt batch was found. The true largest timestamp may then exceed `largest`.
     pub(super) is_corrupt: bool,
 }
 
@@ -112,7 +112,7 @@ impl Segment {
         Ok(header.filter(|header| header.max_timestamp == entry.timestamp).map(|_| found.position))
     }
 
-    /// Updates `largest` with the batches from `position` on. Returns whether all their headers can be read.
+    /// Raises `largest` to the largest timestamp from `position` on. Returns false if a batch header is corrupt.
     fn walk_for_largest(&self, mut position: u64, size: u64, largest: &mut TimeIndexEntry) -> Result<bool, DiskError> {
         if position >= size {
             return Ok(true);

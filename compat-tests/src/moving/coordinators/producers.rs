@@ -110,7 +110,7 @@ impl History {
         Ok(())
     }
 
-    /// This succeeds only for a share group without members, or for a new group.
+    /// Sends AlterShareGroupOffsets, which succeeds only for an empty share group or a new group.
     pub(super) fn reset_share_offsets(&mut self) -> Outcome {
         let (topic, _) = one_of(&mut self.random, &self.topics);
         let rows = [(); 2].map(|()| (self.partition(), offset(&mut self.random)));
