@@ -29,6 +29,14 @@ const LEADER_NOT_AVAILABLE: i16 = 5;
 
 const METADATA_LOG_DIR: &str = "/metadata";
 
+/// Turns off the cleaner, and delays retention and the checkpoints. Their writes would get a fault that is meant for a
+/// request. The cleaner's thread has a low priority, so even its first checkpoint can come at any time.
+pub(crate) const NO_BACKGROUND_WRITES: &str = "log.cleaner.enable=false
+    log.initial.task.delay.ms=1000000
+    replica.high.watermark.checkpoint.interval.ms=1000000
+    log.flush.offset.checkpoint.interval.ms=1000000
+    log.flush.start.offset.checkpoint.interval.ms=1000000";
+
 /// The disk that gets into trouble, and the metadata log's own. The latter writes when it likes, also after its answers:
 /// on one disk it would meet a fault that a test has made for a log.
 #[derive(Clone, Debug)]
@@ -94,10 +102,7 @@ fn start(disks: &Disks, log_dirs: &str) -> InProcess {
     let config = lone_config(&format!(
         "log.dirs={log_dirs}
          metadata.log.dir={METADATA_LOG_DIR}
-         # Nothing but requests touches the disk while a test waits for its fault.
-         replica.high.watermark.checkpoint.interval.ms=1000000
-         log.flush.offset.checkpoint.interval.ms=1000000
-         log.flush.start.offset.checkpoint.interval.ms=1000000"
+         {NO_BACKGROUND_WRITES}"
     ));
     InProcess::start(config, disks.clone(), 4)
 }

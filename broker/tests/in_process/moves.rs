@@ -8,21 +8,19 @@ use milena_storage::SimDisk;
 use milena_storage::disk::Fault;
 
 use crate::client::{Client, text, topic_name};
+use crate::disk_trouble::NO_BACKGROUND_WRITES;
 use crate::support::{InProcess, lone_config, until_equal};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// Starts a broker in this process; the disk outlives it.
 fn start(disk: &SimDisk) -> (InProcess, Client) {
-    let config = lone_config(
+    let config = lone_config(&format!(
         "log.dirs=/one,/two,/three
          # What has moved leaves nothing in its old place for long.
          log.segment.delete.delay.ms=0
-         # Nothing but requests and moves touches the disk.
-         replica.high.watermark.checkpoint.interval.ms=1000000
-         log.flush.offset.checkpoint.interval.ms=1000000
-         log.flush.start.offset.checkpoint.interval.ms=1000000",
-    );
+         {NO_BACKGROUND_WRITES}"
+    ));
     let broker = InProcess::start(config, disk.clone(), 4);
     let client = broker.connect();
     (broker, client)
