@@ -1,5 +1,7 @@
 //! Counting tests: libtest's summaries, the compatibility runner's (same form) and the gate's own checks.
 
+use std::collections::VecDeque;
+
 use crate::shell::{print_line, say};
 
 /// The tests of all sections of one run.
@@ -13,8 +15,8 @@ pub(crate) struct Tally {
     skips: Vec<String>,
     /// How many more indented lines may explain the last failure.
     reason_lines_left: usize,
-    /// How many more lines belong to the output that libtest has kept of a failed test.
-    output_lines_left: usize,
+    /// The last lines so far, while libtest prints the output of a failed test.
+    output: Option<VecDeque<String>>,
 }
 
 /// The end of a run repeats so many lines of each failure: a CI system may keep only the end.
@@ -25,7 +27,6 @@ impl Tally {
     /// Reads one line of a test program's output: libtest's `test result:` lines count, all others do not.
     pub(crate) fn read(&mut self, line: &str) {
         let reason_lines_left = std::mem::take(&mut self.reason_lines_left);
-        let output_lines_left = std::mem::take(&mut self.output_lines_left);
         if let Some(summary) = line.trim_start().strip_prefix("test result:") {
             self.passed += number_before(summary, "passed");
             self.failed += number_before(summary, "failed");
@@ -39,12 +40,24 @@ impl Tally {
             self.failures.push(line.trim_end().to_owned());
             self.reason_lines_left = reason_lines_left - 1;
         } else if line.starts_with("---- ") && line.trim_end().ends_with(" stdout ----") {
-            self.output_lines_left = REASON_LINES_MAX;
-        } else if output_lines_left > 0 && !["stack backtrace:", "failures:"].contains(&line.trim_end()) {
-            let start: String = line.trim_end().chars().take(OUTPUT_CHARACTERS_MAX).collect();
-            self.failures.extend((!start.is_empty()).then(|| format!("    {start}")));
-            self.output_lines_left = output_lines_left - 1;
+            self.repeat_output();
+            self.output = Some(VecDeque::new());
+        } else if ["stack backtrace:", "failures:"].contains(&line.trim_end()) {
+            self.repeat_output();
+        } else if let Some(output) = self.output.as_mut().filter(|_| !line.trim().is_empty()) {
+            output.push_back(line.trim_end().chars().take(OUTPUT_CHARACTERS_MAX).collect());
+            // The lines before a panic may explain it, but the first lines of its message must stay.
+            if output.len() > REASON_LINES_MAX && output.front().is_some_and(|it| it.contains(" panicked at ")) {
+                output.pop_back();
+            } else if output.len() > REASON_LINES_MAX {
+                output.pop_front();
+            }
         }
+    }
+
+    /// Adds the end of a failed test's output to the failures.
+    fn repeat_output(&mut self) {
+        self.failures.extend(self.output.take().into_iter().flatten().map(|line| format!("    {line}")));
     }
 
     /// Counts one check that is not a test program: a format check, a lint run.
@@ -158,6 +171,18 @@ mod tests {
         let output = "test a ... FAILED\n\nfailures:\n\n---- a stdout ----\n\nit panicked\nstack backtrace:\n  0: main";
         output.lines().for_each(|line| tally.read(line));
         assert_eq!(tally.failures, ["test a ... FAILED", "    it panicked"]);
+    }
+
+    #[test]
+    fn a_long_log_or_message_does_not_hide_the_panic() {
+        const PANIC: &str = "thread 'a' panicked at a.rs:1:1:";
+        for message_lines in [1, 20] {
+            let mut tally = Tally::default();
+            let (log, message) = ("INFO started\n".repeat(20), "left: 0\n".repeat(message_lines));
+            format!("---- a stdout ----\n{log}\n{PANIC}\n{message}\nfailures:").lines().for_each(|it| tally.read(it));
+            assert_eq!(tally.failures.len(), REASON_LINES_MAX);
+            assert!(tally.failures.join("\n").contains(&format!("{PANIC}\n    left: 0")), "{:?}", tally.failures);
+        }
     }
 
     #[test]
