@@ -6,12 +6,13 @@
 //! recovery point. Those bytes were on stable storage, so a bad batch there means a failing disk, and the log is not
 //! opened. Opening is idempotent, so a crash during it is harmless.
 //!
-//! `cut` quarantines the batches after the corruption, `leftovers` finishes interrupted operations, `overflow` renames
-//! segments that an earlier release misnamed, `rebuild` verifies a segment, and `snapshots` finds the snapshot to load
-//! the producer state from. Source: `LogLoader`.
+//! `cut` quarantines the batches after the corruption, `headers` finds epochs and holes, `leftovers` finishes
+//! interrupted operations, `overflow` renames segments that an earlier release misnamed, `rebuild` verifies a segment,
+//! and `snapshots` finds the snapshot to load the producer state from. Source: `LogLoader`.
 
 mod cut;
 mod fits;
+mod headers;
 mod leftovers;
 mod overflow;
 mod rebuild;
@@ -21,7 +22,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::Offset;
 use milena_protocol::{BrokenInvariant, invariant};
 
@@ -32,13 +32,15 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::open_log::{OpenLog, RecoveryReport};
 use crate::producer_state::ProducerState;
 use crate::removal::{self, Reason};
-use crate::replay::{apply, replay, walk_headers};
+use crate::replay::{apply, replay};
 use crate::segment::{
     INDEX, LOG, LogLocation, SNAPSHOT, Segment, SegmentFiles, TIME_INDEX, TRANSACTION_INDEX, WIDE_GAP, parse_offset,
 };
 use crate::transaction_index::AbortedTransaction;
 
 use fits::epochs_match_log;
+pub(crate) use headers::is_hole_at;
+use headers::{assign_newer, epochs_of, has_hole, unless_corrupt};
 use snapshots::snapshot_name;
 
 /// The state of a log as found on disk.
@@ -88,15 +90,6 @@ pub(crate) fn load(open: &OpenLog, location: &Arc<LogLocation>) -> Result<Loaded
     }
 
     loader.load(&files, snapshots, &listing)
-}
-
-/// Whether this offset lies between the last batch of one segment and the next segment.
-pub(crate) fn is_hole_at(segments: &[Arc<Segment>], offset: Offset) -> Result<bool, ReadError> {
-    let later = segments.partition_point(|segment| segment.base_offset() <= offset);
-    match segments[..later].last().filter(|before| before.base_offset() < offset && later < segments.len()) {
-        Some(before) => Ok(before.find(offset, before.size())?.is_none()),
-        None => Ok(false),
-    }
 }
 
 struct Loader<'a> {
@@ -562,40 +555,4 @@ fn check_recovered(epochs: &LeaderEpochs, snapshots: &BTreeSet<Offset>, end: Off
         "after recovery, the log still has a producer snapshot above the log end offset {end}"
     );
     Ok(())
-}
-
-/// Reads the leader epochs from the batches.
-fn epochs_of(segments: &[Arc<Segment>]) -> Result<LeaderEpochs, ReadError> {
-    let mut epochs = LeaderEpochs::default();
-    for segment in segments {
-        walk_headers(segment, 0, |_, header| {
-            assign_newer(&mut epochs, header);
-            Ok(())
-        })?;
-    }
-    Ok(epochs)
-}
-
-/// Whether a segment ends before the next one begins, by less than the gap that every log may have.
-fn has_hole(segments: &[Arc<Segment>]) -> Result<bool, ReadError> {
-    for (segment, next) in segments.iter().zip(segments.iter().skip(1)) {
-        let end = if segment.size() == 0 { segment.base_offset() } else { segment.end_offset_from_index()? };
-        if (1..WIDE_GAP).contains(&(next.base_offset() - end)) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Returns `None` for corruption in flushed segments. The log still opens, and a read of those bytes gets the error.
-fn unless_corrupt<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError> {
-    match read {
-        Err(ReadError::Corrupt(_) | ReadError::Undecodable(_)) => Ok(None),
-        read => read.map(Some),
-    }
-}
-
-fn assign_newer(epochs: &mut LeaderEpochs, header: &BatchHeader) -> bool {
-    epochs.latest().is_none_or(|latest| header.leader_epoch > latest)
-        && epochs.assign(header.leader_epoch, header.base_offset)
 }

@@ -4,6 +4,7 @@
 //! stay readable while it is held, also when retention renames them. Source: `LocalLog.read`, `LogSegment.read`.
 
 mod check;
+mod segments;
 mod summary;
 mod timestamps;
 mod upload;
@@ -21,7 +22,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::error::{CorruptFile, OffsetOutOfRange, ReadError};
 use crate::leader_epochs::{EpochEndOffset, LeaderEpochs};
 use crate::scan::BatchScan;
-use crate::segment::{LOG, Segment, WIDE_GAP};
+use crate::segment::{LOG, Segment};
 use crate::transaction_index::AbortedTransaction;
 
 pub use check::RangeCheck;
@@ -537,53 +538,6 @@ impl View {
             return Ok(());
         }
         Err(OffsetOutOfRange { offset, log_start_offset, log_end_offset })
-    }
-
-    /// Index of the segment whose range holds `offset`.
-    pub(crate) fn segment_of(&self, offset: Offset) -> usize {
-        self.segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
-    }
-
-    /// First offset after a segment.
-    pub(crate) fn end_of(&self, index: usize) -> Offset {
-        self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset())
-    }
-
-    /// Whether a hole between a segment and the next one is no sign of corruption.
-    pub(crate) fn may_end_early(&self, index: usize) -> bool {
-        let has_next_end = self.is_end_known || !self.is_active(index + 1);
-        let end = self.end_of(index + usize::from(has_next_end));
-        let is_wide = |segment: &Arc<Segment>| end - segment.base_offset() >= WIDE_GAP;
-        (self.may_have_holes || self.segments.get(index).is_some_and(is_wide)) && !self.precedes_vanished(index)
-    }
-
-    fn precedes_vanished(&self, index: usize) -> bool {
-        let mut vanished = self.vanished.iter().flat_map(|bases| bases.iter());
-        vanished.any(|base| *base > self.log_start_offset && self.segment_of(*base) == index)
-    }
-
-    /// Whether no segment follows this one.
-    pub(crate) fn is_active(&self, index: usize) -> bool {
-        index + 1 >= self.segments.len()
-    }
-
-    /// Bytes of a segment that belong to this view.
-    pub(crate) fn limit(&self, index: usize) -> u64 {
-        if index + 1 == self.segments.len() {
-            return self.active_bytes;
-        }
-        self.segments.get(index).map_or(0, |segment| segment.size())
-    }
-
-    /// Position in segment number `index` of the first batch that ends at `offset` or later, or the end of the segment.
-    fn position_in(&self, index: usize, offset: Offset) -> Result<u64, ReadError> {
-        let limit = self.limit(index);
-        match self.segments.get(index) {
-            Some(segment) if offset < self.end_of(index) => {
-                Ok(segment.find(offset, limit)?.map_or(limit, |found| found.position))
-            }
-            _ => Ok(limit),
-        }
     }
 }
 
