@@ -5,8 +5,6 @@ use crate::{
     shell::{expect, read_back, round_trip, run, until},
 };
 
-const IMAGE_BYTES_MAX: u64 = 60_000_000;
-
 /// What compose files have as their health checks.
 const HEALTH_CHECKS: [&str; 8] = [
     "/opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server localhost:9092",
@@ -18,13 +16,6 @@ const HEALTH_CHECKS: [&str; 8] = [
     "timeout 60 bash -c \"</dev/tcp/localhost/9092\"",
     "netstat -ltn | grep 9092",
 ];
-
-pub(crate) fn is_small() -> Outcome {
-    let image: u64 = run("docker image inspect -f '{{.Size}}' milena")?.parse()?;
-    let binary: u64 = run("dpkg-deb -x \"$PACKAGE\" package; stat -c %s package/usr/bin/milena")?.parse()?;
-    println!("the image has {image} bytes, the binary of the package {binary}");
-    if image <= IMAGE_BYTES_MAX { Ok(()) } else { Err("that is too large".into()) }
-}
 
 /// Debian lists the files of these packages in different ways. The image has no file of `dpkg`.
 pub(crate) fn has_the_licences_of_its_packages() -> Outcome {

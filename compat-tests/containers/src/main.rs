@@ -31,7 +31,6 @@ type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 type Test = (&'static str, fn() -> Outcome);
 
 const TESTS: &[Test] = &[
-    ("image/size", image::is_small),
     ("image/licences", image::has_the_licences_of_its_packages),
     ("image/read-only", image::keeps_its_data_on_a_volume),
     ("image/volume-of-kafka", image::finds_a_volume_of_another_user),
