@@ -46,7 +46,7 @@ impl Tally {
             self.repeat_output();
         } else if let Some(output) = self.output.as_mut().filter(|_| !line.trim().is_empty()) {
             output.push_back(line.trim_end().chars().take(OUTPUT_CHARACTERS_MAX).collect());
-            // The lines before a panic may explain it, but the first lines of its message must stay.
+            // Drop the oldest line, unless it starts the panic message.
             if output.len() > REASON_LINES_MAX && output.front().is_some_and(|it| it.contains(" panicked at ")) {
                 output.pop_back();
             } else if output.len() > REASON_LINES_MAX {

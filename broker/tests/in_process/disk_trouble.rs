@@ -29,8 +29,8 @@ const LEADER_NOT_AVAILABLE: i16 = 5;
 
 const METADATA_LOG_DIR: &str = "/metadata";
 
-/// Turns off the cleaner, and delays retention and the checkpoints. Their writes would get a fault that is meant for a
-/// request. The cleaner's thread has a low priority, so even its first checkpoint can come at any time.
+/// Keys that turn off the log cleaner, and delay retention and checkpoints. A test makes the next disk write fail, and
+/// that write must belong to its request. The cleaner's thread has a low priority, so its first write can be late.
 pub(crate) const NO_BACKGROUND_WRITES: &str = "log.cleaner.enable=false
     log.initial.task.delay.ms=1000000
     replica.high.watermark.checkpoint.interval.ms=1000000

@@ -31,7 +31,7 @@ pub(super) fn epochs_of(segments: &[Arc<Segment>]) -> Result<LeaderEpochs, ReadE
     Ok(epochs)
 }
 
-/// Whether a segment ends before the next one begins, by less than the gap that every log may have.
+/// Whether offsets are missing between two segments. A gap of [`WIDE_GAP`] or more does not count: any log may have one.
 pub(super) fn has_hole(segments: &[Arc<Segment>]) -> Result<bool, ReadError> {
     for (segment, next) in segments.iter().zip(segments.iter().skip(1)) {
         let end = if segment.size() == 0 { segment.base_offset() } else { segment.end_offset_from_index()? };
@@ -42,7 +42,8 @@ pub(super) fn has_hole(segments: &[Arc<Segment>]) -> Result<bool, ReadError> {
     Ok(false)
 }
 
-/// Returns `None` for corruption in flushed segments. The log still opens, and a read of those bytes gets the error.
+/// Turns a corruption error into `None`, so that a log with a corrupt flushed segment still opens. A later read of the
+/// corrupt bytes fails.
 pub(super) fn unless_corrupt<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError> {
     match read {
         Err(ReadError::Corrupt(_) | ReadError::Undecodable(_)) => Ok(None),

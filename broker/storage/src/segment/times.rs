@@ -6,7 +6,7 @@
 //! gives a wrong result. Source: `TimeIndex`, `LogSegment.findOffsetByTimestamp`, which trust the index.
 //!
 //! A corrupt batch must not make its segment look older, or retention on the leader would delete it from all replicas.
-//! So an index that does not match is emptied only if all checksums of the segment are valid.
+//! So the broker empties a mismatched time index only if every batch of the segment has a valid checksum.
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};

@@ -1,4 +1,4 @@
-//! Finds the segment of an offset in a view, and where each segment ends.
+//! Finds the segment that contains an offset, and the end of each segment.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::error::ReadError;
 use crate::segment::{Segment, WIDE_GAP};
 
 impl View {
-    /// Index of the segment whose range holds `offset`.
+    /// Returns the position in `segments` of the segment that contains `offset`.
     pub(crate) fn segment_of(&self, offset: Offset) -> usize {
         self.segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
     }
@@ -19,7 +19,7 @@ impl View {
         self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset())
     }
 
-    /// Whether a hole between a segment and the next one is no sign of corruption.
+    /// Whether offsets may be missing between this segment and the next one, for example after compaction.
     pub(crate) fn may_end_early(&self, index: usize) -> bool {
         let has_next_end = self.is_end_known || !self.is_active(index + 1);
         let end = self.end_of(index + usize::from(has_next_end));
