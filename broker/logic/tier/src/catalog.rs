@@ -190,6 +190,14 @@ impl Catalog {
         self.end >= earlier.end && earlier.segments.last().is_none_or(has)
     }
 
+    /// Whether this version may continue `tier`, as far as the metadata alone shows. It must reach the end of `tier`,
+    /// with a segment that was uploaded by then. Unlike [`Catalog::continues`], this needs no manifest of `tier`.
+    pub fn covers(&self, tier: &Tier) -> bool {
+        let Some(summary) = tier.manifest.filter(|summary| summary.segments > 0) else { return true };
+        let is_of_tier = |last: &Segment| last.extent.end == summary.end && last.id.version <= tier.version;
+        self.start >= summary.end || self.from(summary.end - 1).first().is_some_and(is_of_tier)
+    }
+
     /// Returns this catalog without the segments after `end`. `tier` is an earlier state of the same tier, and `end` is
     /// at or past its end.
     #[must_use]

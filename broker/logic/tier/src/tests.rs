@@ -262,6 +262,23 @@ fn only_a_catalog_of_the_same_history_continues_another() {
     assert!(five.next(id(9), 40, None).catalog.continues(&four), "retention has taken what they share");
 }
 
+/// The committed manifest could not be read, so the manifest of an undone restore replaced the longer tier.
+#[test]
+fn a_catalog_of_another_history_does_not_cover_a_tier() {
+    let [two, four, five] = [2, 4, 5].map(|count| Store::with_segments(count).catalog);
+    let tier_of =
+        |catalog: &Catalog| Tier { version: catalog.id.unwrap().version, manifest: catalog.summary(), ..Tier::NONE };
+    let mut restored = Store { catalog: two.next(id(20), 0, None).catalog, ..Store::default() };
+    // It ends below, at and above the end of the tier.
+    for _ in 0..3 {
+        restored.objects.insert(restored.catalog.id.unwrap().object(Kind::Manifest), Bytes::new());
+        restored.commit(0, true);
+        assert!(restored.catalog.covers(&tier_of(&two)) && !restored.catalog.covers(&tier_of(&four)));
+    }
+    assert!(five.covers(&tier_of(&four)) && five.covers(&Tier::NONE) && !four.covers(&tier_of(&five)));
+    assert!(five.next(id(9), 40, None).catalog.covers(&tier_of(&four)), "retention has taken what they share");
+}
+
 #[test]
 fn a_catalog_is_rebuilt_only_without_a_gap_and_without_a_choice() {
     let upload = |version, offset, value_bytes| {

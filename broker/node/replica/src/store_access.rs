@@ -56,6 +56,8 @@ const PAGES_AT_ONCE: usize = 8;
 const LIST_TIMEOUT: Duration = Duration::from_mins(10);
 /// The pauses before a write that the store has refused is repeated. They outlast a short burst of 503 SlowDown.
 const WRITE_PAUSES_MS: [u64; 5] = [250, 500, 1_000, 2_000, 4_000];
+/// How often an object is read before it counts as lost.
+const READS_OF_A_LOST_OBJECT: usize = 5;
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Why a read from the tier, or a write to it, has failed.
@@ -83,6 +85,17 @@ impl TierError {
 
     fn local(error: impl ToString) -> Self {
         Self::Local(error.to_string())
+    }
+}
+
+/// Repeats a read while its object seems lost, because corruption in transit does not repeat.
+async fn reread<T, F: Future<Output = Result<T, TierError>>>(read: impl Fn() -> F) -> Result<T, TierError> {
+    let mut reads = 1;
+    loop {
+        match Box::pin(read()).await {
+            Err(error) if error.is_lost() && reads < READS_OF_A_LOST_OBJECT => reads += 1,
+            outcome => return outcome,
+        }
     }
 }
 
@@ -316,6 +329,10 @@ impl Remote {
         partition_id: TopicIdPartition,
         id: ObjectId,
     ) -> Result<Catalog, TierError> {
+        reread(|| self.read_catalog(partition_id, id)).await
+    }
+
+    async fn read_catalog(&self, partition_id: TopicIdPartition, id: ObjectId) -> Result<Catalog, TierError> {
         let manifest =
             Manifest::decode(id, &self.get(partition_id, id.object(Kind::Manifest), MANIFEST_BYTES_MAX).await?)?;
         let mut pages = Vec::new();

@@ -13,12 +13,10 @@ use milena_protocol::{Offset, Timestamp, TopicIdPartition};
 use milena_storage::{AbortedTransaction, TimestampOffset, batch_headers, first_record_in, snapshot};
 use milena_tier::{CHUNK_BYTES, Catalog, Kind, Object, ObjectId, Segment, SegmentIndex};
 
-use super::{CachedChunk, Remote, TierError};
+use super::{CachedChunk, READS_OF_A_LOST_OBJECT, Remote, TierError, reread};
 
 /// Chunks that are downloaded ahead of a sequential reader. With 100 ms of latency they allow more than 100 MB/s.
 const CHUNKS_AHEAD: usize = 6;
-/// How often an object is read before it counts as lost.
-const READS_OF_A_LOST_OBJECT: usize = 5;
 
 /// Wakes the callers that got `NotYet`, so that they retry.
 pub(crate) type Wake = Box<dyn FnOnce() + Send>;
@@ -145,20 +143,16 @@ impl Remote {
         Ok(self.index_unless_lost(partition_id, segment).await?.is_none())
     }
 
-    /// Reads an index without the cache. If it seems lost, it is read several times, because corruption in transit does
-    /// not repeat.
+    /// Reads an index without the cache. `None` if it is lost.
     pub(crate) async fn index_unless_lost(
         &self,
         partition_id: TopicIdPartition,
         segment: &Segment,
     ) -> Result<Option<SegmentIndex>, TierError> {
-        for _ in 0..READS_OF_A_LOST_OBJECT {
-            match self.load_index(partition_id, segment).await {
-                Err(error) if error.is_lost() => {}
-                outcome => return outcome.map(Some),
-            }
+        match reread(|| self.load_index(partition_id, segment)).await {
+            Err(error) if error.is_lost() => Ok(None),
+            outcome => outcome.map(Some),
         }
-        Ok(None)
     }
 
     /// Whether an object has these bytes. After a mismatch, the object is read again several times.

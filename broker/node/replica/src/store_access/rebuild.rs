@@ -6,7 +6,7 @@ use milena_protocol::TopicIdPartition;
 use milena_protocol::record_batch::BATCH_HEADER_BYTES;
 use milena_tier::{Catalog, FoundSegment, Kind, Object, ObjectId, SEGMENTS};
 
-use super::{PAGES_AT_ONCE, Remote, TierError};
+use super::{PAGES_AT_ONCE, Remote, TierError, reread};
 
 /// All segments go into one page, which must stay below `MANIFEST_BYTES_MAX`.
 const SEGMENTS_MAX: usize = 50_000;
@@ -34,7 +34,7 @@ impl Remote {
 
         let mut found = Vec::new();
         for some in ids.chunks(PAGES_AT_ONCE) {
-            for segment in join_all(some.iter().map(|id| self.find_segment(partition_id, *id))).await {
+            for segment in join_all(some.iter().map(|id| reread(|| self.find_segment(partition_id, *id)))).await {
                 match segment {
                     Err(error) if error.is_lost() => {}
                     segment => found.push(segment?),

@@ -76,3 +76,16 @@ async fn an_idle_catalog_stays() {
     remote.forget_idle();
     assert!(remote.catalog(PARTITION, id).await.is_ok());
 }
+
+/// One bit that flipped in transit made a manifest count as lost, and another one replaced it.
+#[tokio::test]
+async fn an_object_is_lost_only_if_every_read_fails() {
+    for (failures, is_lost) in [(READS_OF_A_LOST_OBJECT - 1, false), (READS_OF_A_LOST_OBJECT, true)] {
+        let (id, reads) = (ObjectId::default(), AtomicUsize::new(0));
+        let read = || {
+            let is_corrupt = reads.fetch_add(1, Ordering::Relaxed) < failures;
+            ready(if is_corrupt { Manifest::decode(id, b"corrupt").map(drop).map_err(TierError::from) } else { Ok(()) })
+        };
+        assert_eq!(reread(read).await.is_err_and(|error| error.is_lost()), is_lost);
+    }
+}

@@ -26,8 +26,6 @@ const MANIFESTS_MAX: usize = 100_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A rebuild reads every index, so one that has failed is not repeated sooner.
 const REBUILD_INTERVAL: Duration = Duration::from_mins(10);
-/// How often a manifest is read again before it is rebuilt. Corruption in transit does not repeat.
-const READS_OF_A_LOST_MANIFEST: usize = 5;
 /// After this many steps without a commit, a leader with local copies of its tier checks that the store still has the
 /// manifest.
 const STEPS_BETWEEN_CHECKS: u32 = 10;
@@ -212,13 +210,11 @@ impl<'a> Manifests<'a> {
         let is_due = context.remote.has_lost(partition_id, tier) && !has_failed;
         let Some(lost) = ObjectId::of_manifest(tier).filter(|_| is_due) else { return Ok(false) };
         context.check_store().await?;
-        for _ in 0..READS_OF_A_LOST_MANIFEST {
-            match context.remote.load_catalog(partition_id, lost).await {
-                Err(error) if error.is_lost() => {}
-                catalog => {
-                    context.remote.keep_catalog(partition_id, lost, catalog?);
-                    return Ok(false);
-                }
+        match context.remote.load_catalog(partition_id, lost).await {
+            Err(error) if error.is_lost() => {}
+            catalog => {
+                context.remote.keep_catalog(partition_id, lost, catalog?);
+                return Ok(false);
             }
         }
 
@@ -272,7 +268,8 @@ impl<'a> Manifests<'a> {
             return Ok(false);
         };
         let (id, mut found) = (self.id(newest.version + 1), None);
-        let continues = |found: &Catalog| own.as_ref().ok().is_none_or(|own| found.continues(own));
+        let continues =
+            |found: &Catalog| found.covers(tier) && own.as_ref().ok().is_none_or(|own| found.continues(own));
         while found.is_none()
             && let Some(candidate) = newer.pop()
         {
