@@ -46,6 +46,8 @@ const LOGGER: &str = "milena.schemas";
 const MECHANISMS: [&str; 4] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER"];
 /// Maximum size of a request. It fits the largest schema with its escapes.
 const BODY_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of the headers of a request. They fit the largest OAuth token.
+const HEADER_BYTES_MAX: usize = 144 << 10;
 const CONNECTIONS_MAX: usize = 256;
 
 /// The validated configuration of the registry.
@@ -102,8 +104,10 @@ impl RegistryPort {
 
         let (node, runtime) = (Arc::clone(node), Handle::current());
         let budget = Budget::of(memory_of_this_process());
+        let reads_groups = node.config.reads_groups();
         let limits = Limits {
             connections: CONNECTIONS_MAX,
+            header_bytes: if reads_groups { HEADER_BYTES_MAX } else { Limits::default().header_bytes },
             body_bytes: BODY_BYTES_MAX,
             all_bodies_bytes: budget.bodies,
             ..Limits::default()

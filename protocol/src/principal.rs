@@ -1,5 +1,6 @@
-//! The identity of a peer, as Kafka's `KafkaPrincipal` has it.
+//! The identity of a peer, as Kafka's `KafkaPrincipal` has it, and its groups.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -51,5 +52,31 @@ impl Principal {
 impl fmt::Display for Principal {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.text)
+    }
+}
+
+/// The groups of a peer, as its identity provider names them. Cheap to clone.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Groups(Option<Arc<BTreeSet<Box<str>>>>);
+
+impl Groups {
+    /// The groups of a login that has none.
+    pub const NONE: Self = Self(None);
+
+    /// Whether there is no group.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Whether the peer is a member of the group with this name.
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.as_ref().is_some_and(|names| names.contains(name))
+    }
+}
+
+impl<'a> FromIterator<&'a str> for Groups {
+    fn from_iter<I: IntoIterator<Item = &'a str>>(names: I) -> Self {
+        let names: BTreeSet<Box<str>> = names.into_iter().map(Box::from).collect();
+        Self((!names.is_empty()).then(|| Arc::new(names)))
     }
 }

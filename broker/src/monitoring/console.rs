@@ -8,8 +8,11 @@ use std::sync::Arc;
 use milena_client::{Address, Settings, registry};
 use milena_config::{Listener, ServerConfig, of_listener, sasl};
 use milena_console::{Action, Cluster, Connect, Console, DEFAULT_LISTENER, Keys, Oidc, Protection, Schemas};
+use milena_metadata::acl::WILDCARD;
+use milena_metadata::authorizer::is_about;
 use milena_net::rest;
 use milena_protocol::principal::Principal;
+use milena_sasl::oauth::openid::Bearer;
 use milena_server::audit::{Actor, Field, Outcome};
 use milena_server::node::Node;
 use milena_tls::Tls;
@@ -109,16 +112,8 @@ impl ConsolePort {
                 audit(&audited, action);
             }
         };
-        let node = Arc::clone(node);
-        let has_host_acl = move |principal: &str| {
-            let authorizer = node.config.authorizer.as_ref().zip(Principal::parse(principal));
-            !authorizer.is_some_and(|(authorizer, principal)| authorizer.is_super_user(&principal))
-                && node
-                    .image()
-                    .acls
-                    .iter()
-                    .any(|acl| &*acl.host != "*" && [principal, "User:*"].contains(&&*acl.principal))
-        };
+        let (node, listener) = (Arc::clone(node), self.listener_name.clone());
+        let has_host_acl = move |user: &str, token: Option<&Bearer>| has_host_acl(&node, &listener, user, token);
         let cluster = Cluster {
             bootstrap: vec![Address { host: own.host.to_string(), port: own.port }],
             settings: self.settings.clone(),
@@ -129,6 +124,18 @@ impl ConsolePort {
         };
         milena_console::start(&self.keys, self.tls.clone(), cluster)
     }
+}
+
+/// Whether an ACL with a host applies to a user, or to a group in its token.
+fn has_host_acl(node: &Node, listener: &str, user: &str, token: Option<&Bearer>) -> bool {
+    let (principal, image) = (Principal::user(user), node.image());
+    let mut with_host = image.acls.iter().filter(|acl| &*acl.host != WILDCARD).peekable();
+    if with_host.peek().is_none() || node.config.authorizer.as_ref().is_some_and(|it| it.is_super_user(&principal)) {
+        return false;
+    }
+    let groups = node.sasl.server(listener).zip(token).map(|(server, token)| server.groups_in(&token.expose()));
+    let groups = groups.unwrap_or_default();
+    with_host.any(|acl| is_about(acl, &principal, &groups))
 }
 
 fn audit(node: &Node, action: &Action) {

@@ -21,7 +21,7 @@ impl<'a> AuditLine<'a> {
     pub(super) fn new(node: &Node, caller: &Caller, user_agent: &str, change: Change<'a>) -> Self {
         let actor = Actor::new(caller.principal.as_str(), Some(caller.host), user_agent);
         Self {
-            audit: node.audit_log.begin(actor, change.action),
+            audit: node.audit_log.begin(actor, change.action).decided_by(caller.deciding_groups.clone()),
             change,
             sent: RefCell::default(),
             status: Cell::default(),

@@ -3,8 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use milena_registry::{Request, Response};
+use milena_server::audit::DecidingGroups;
 use milena_server::node::Node;
 use milena_server::registry::Caller;
 
@@ -40,7 +41,8 @@ impl Gate {
 
     async fn admit(&self, http: &milena_http::Request) -> Result<Response, Response> {
         self.entry.check(http)?;
-        let caller = Caller { principal: self.log_in(http).await?, host: http.peer.ip() };
+        let (principal, groups) = self.log_in(http).await?;
+        let caller = Caller { principal, groups, host: http.peer.ip(), deciding_groups: DecidingGroups::default() };
 
         let _permit = self
             .memory
@@ -73,13 +75,13 @@ impl Gate {
         self.store.respond(call).await
     }
 
-    async fn log_in(&self, http: &milena_http::Request) -> Result<Principal, Response> {
-        let Entry::Login { listener } = &self.entry else { return Ok(Principal::anonymous()) };
+    async fn log_in(&self, http: &milena_http::Request) -> Result<(Principal, Groups), Response> {
+        let Entry::Login { listener } = &self.entry else { return Ok((Principal::anonymous(), Groups::NONE)) };
         let Some(header) = http.header("authorization") else {
             return Err(Response::error(401, 40101, "Log in with the password or the token of a Kafka user."));
         };
         let user = self.logins.user(listener, header).await;
-        user.map(|user| Principal::user(&user)).ok_or_else(|| {
+        user.map(|(user, groups)| (Principal::user(&user), groups)).ok_or_else(|| {
             // The user name is not logged, because it may be a password in the wrong place.
             tracing::info!(target: super::LOGGER, "A schema registry login from {} failed", http.peer.ip());
             Response::error(401, 40101, "The user name, the password or the token is wrong.")

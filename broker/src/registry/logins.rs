@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use milena_metadata::MetadataImage;
 use milena_metadata::scram::{ScramCredential, ScramMechanism};
+use milena_protocol::principal::Groups;
 use milena_sasl::Server;
 use milena_server::node::Node;
 use tokio::sync::Semaphore;
@@ -37,12 +38,12 @@ impl Logins {
         Self { node, key: rand::random(), known: RefCell::default(), checks: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Returns the user that a header proves. A refusal is delayed, as on the listener.
-    pub(super) async fn user(&self, listener: &str, header: &str) -> Option<String> {
+    /// Returns the user that a header proves, and its groups. A refusal is delayed, as on the listener.
+    pub(super) async fn user(&self, listener: &str, header: &str) -> Option<(String, Groups)> {
         let server = self.node.sasl.server(listener)?;
         let (scheme, credential) = header.trim().split_once(' ')?;
         let user = match scheme.to_ascii_lowercase().as_str() {
-            "basic" => self.with_password(server, credential.trim()).await,
+            "basic" => self.with_password(server, credential.trim()).await.map(|user| (user, Groups::NONE)),
             "bearer" => self.with_token(server, credential.trim()).await,
             _ => None,
         };
@@ -52,7 +53,7 @@ impl Logins {
         user
     }
 
-    async fn with_token(&self, server: &Server, token: &str) -> Option<String> {
+    async fn with_token(&self, server: &Server, token: &str) -> Option<(String, Groups)> {
         let user = || server.user_of_token(token, self.node.now());
         if let Some(user) = user() {
             return Some(user);

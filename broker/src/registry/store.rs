@@ -199,7 +199,7 @@ impl Store {
 
         match appended? {
             Appended::Committed(_) => {
-                let Call { caller: Caller { principal, host }, method, target, .. } = call;
+                let Call { caller: Caller { principal, host, .. }, method, target, .. } = call;
                 let principal = principal.as_str().escape_debug().to_string();
                 tracing::info!(target: LOGGER, "{principal:.200} at {host} has changed the schemas: {method} {target:.400}");
                 Ok(Attempt::Done(response))

@@ -23,6 +23,7 @@ mod fail_closed;
 mod limits;
 mod local_cluster;
 mod min_isr;
+mod oauth_groups;
 mod other_setups;
 mod producers;
 #[path = "../replication/main.rs"]

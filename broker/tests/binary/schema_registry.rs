@@ -29,7 +29,7 @@ const JSON: &str = "Content-Type: application/vnd.schemaregistry.v1+json\r\n";
 
 /// A client of one registry.
 #[derive(Clone)]
-struct Http {
+pub(crate) struct Http {
     port: u16,
     /// Whole lines.
     headers: String,
@@ -37,13 +37,13 @@ struct Http {
 
 impl Http {
     /// Gives a node a registry for its next start.
-    fn of(nodes: &mut Nodes, id: i32) -> Self {
+    pub(crate) fn of(nodes: &mut Nodes, id: i32) -> Self {
         let port = free_port();
         nodes.set(id, &format!("schema.registry.listener=http://127.0.0.1:{port}"));
         Self { port, headers: format!("Host: localhost\r\n{JSON}") }
     }
 
-    fn with(&self, header: &str) -> Self {
+    pub(crate) fn with(&self, header: &str) -> Self {
         Self { port: self.port, headers: format!("{header}\r\n{}", self.headers) }
     }
 
@@ -66,12 +66,12 @@ impl Http {
         (head.split(' ').nth(1).unwrap().parse().unwrap(), serde_json::from_str(body).unwrap())
     }
 
-    fn status(&self, line: &str) -> u16 {
+    pub(crate) fn status(&self, line: &str) -> u16 {
         self.call(line, "").0
     }
 
     /// Registers an Avro schema that no other subject has.
-    fn register(&self, subject: &str) -> (u16, Value) {
+    pub(crate) fn register(&self, subject: &str) -> (u16, Value) {
         let schema = json!({"type": "enum", "name": "E", "symbols": [subject.replace('-', "_")]});
         self.call(&format!("POST /subjects/{subject}/versions"), &json!({"schema": schema.to_string()}).to_string())
     }

@@ -9,7 +9,7 @@ use milena::config::ServerConfig;
 use milena::handlers::connection_state::ConnectionState;
 use milena::handlers::context::{ConnectionInfo, EndpointType};
 use milena::handlers::{APIS, Reply, dispatch};
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use milena_test_nodes::Voters;
 
 use crate::support::{self, until_true};
@@ -93,6 +93,7 @@ async fn admits(controller: &Broker, user: &str) -> bool {
         peer: address,
         local: address,
         principal: Principal::user(user),
+        groups: Groups::NONE,
         by_token: false,
         account: None,
         state: ConnectionState::default(),

@@ -21,7 +21,7 @@ use milena_client::mirrors::{Change, KEY, Mirror, Request, Response, State};
 use milena_metadata::ConfigResourceType;
 use milena_metadata::acl::{AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
 use milena_metadata::mirror::{ChangeMirror, MirrorChange, MirrorConfig};
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use milena_test_nodes::{Nodes, Voters};
 
 use crate::client::requests::config_change;
@@ -69,6 +69,7 @@ impl Site {
             peer: self.client.socket.local_addr().unwrap(),
             local: self.client.socket.peer_addr().unwrap(),
             principal: Principal::user(user),
+            groups: Groups::NONE,
             by_token: false,
             account: None,
             state: ConnectionState::default(),

@@ -22,7 +22,7 @@ use milena::handlers::connection_state::ConnectionState;
 use milena::handlers::context::{ConnectionInfo, EndpointType};
 use milena::handlers::{Reply, dispatch};
 use milena::replica::partition::{Isolation, LeaderResponse};
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::{Chunk, fetch_request};
 use milena_storage::SimDisk;
@@ -133,6 +133,7 @@ fn connection_of(user: &str) -> ConnectionInfo {
         peer: address,
         local: address,
         principal: Principal::user(user),
+        groups: Groups::NONE,
         by_token: false,
         account: None,
         state: ConnectionState::default(),

@@ -13,6 +13,10 @@ pub const WILDCARD: &str = "*";
 /// The name of the only resource of the type `Cluster`.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 
+/// A tagged field of DescribeAcls without content. A request has it to ask whether ACLs apply to groups, and the
+/// response has it if they do.
+pub const GROUPS_APPLY_TAG: i32 = 127;
+
 /// Declares an enum with Kafka's numbers and names. Each has `Unknown`, and `Any` for filters.
 macro_rules! codes {
     ($(#[$doc:meta])* $name:ident { $($variant:ident = $id:literal $text:literal,)* }) => {
@@ -126,6 +130,16 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// The group's name, if the principal is `Group:NAME`.
+    pub fn group(&self) -> Option<&str> {
+        self.principal.strip_prefix("Group:")
+    }
+
+    /// Whether this is a DENY for a group.
+    pub fn denies_group(&self) -> bool {
+        self.permission == Permission::Deny && self.group().is_some()
+    }
+
     /// Whether the host is meant as a network. It need not be a valid one.
     pub fn names_network(&self) -> bool {
         self.host.contains('/')

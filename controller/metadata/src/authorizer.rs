@@ -1,7 +1,8 @@
 //! Decides from the ACLs of an image whether a principal may do an operation on a resource.
 //!
 //! A super user may do everything. For all others a DENY wins over an ALLOW, and without either the operation is
-//! denied. `allow.everyone.if.no.acl.found` opens only resources that no ACL of any principal covers.
+//! denied. `allow.everyone.if.no.acl.found` opens only resources that no ACL of any principal covers. An ACL for
+//! `Group:NAME` applies to each peer that has this group.
 //! Source: `StandardAuthorizerData`, `Authorizer.authorizeByResourceType`.
 
 use std::collections::BTreeSet;
@@ -9,7 +10,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 
 pub use crate::acl::host_address;
 use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD};
@@ -35,6 +36,8 @@ pub struct Authorizer {
 pub struct Action<'a> {
     /// The identity of the peer.
     pub principal: &'a Principal,
+    /// The groups of the peer.
+    pub groups: &'a Groups,
     /// The address of the peer.
     pub host: IpAddr,
     /// What the peer wants to do.
@@ -64,6 +67,8 @@ pub struct Requester {
     pub authorizer: Arc<Authorizer>,
     /// The identity of the peer.
     pub principal: Principal,
+    /// The groups of the peer.
+    pub groups: Groups,
     /// The address of the peer.
     pub host: IpAddr,
 }
@@ -109,10 +114,22 @@ impl Authorizer {
     }
 
     /// Whether a peer may act as a node of the cluster.
-    pub fn allows_cluster_action(&self, image: &MetadataImage, principal: &Principal, host: IpAddr) -> bool {
+    pub fn allows_cluster_action(
+        &self,
+        image: &MetadataImage,
+        principal: &Principal,
+        groups: &Groups,
+        host: IpAddr,
+    ) -> bool {
         let (operation, resource_type) = (AclOperation::ClusterAction, ResourceType::Cluster);
-        self.decide(image, Action { principal, host, operation, resource_type }, CLUSTER_NAME).allows()
+        self.decide(image, Action { principal, groups, host, operation, resource_type }, CLUSTER_NAME).allows()
     }
+}
+
+/// Whether an ACL names this principal, one of its groups, or all principals.
+pub fn is_about(acl: &Acl, principal: &Principal, groups: &Groups) -> bool {
+    [principal.as_str(), WILDCARD_PRINCIPAL].contains(&&*acl.principal)
+        || acl.group().is_some_and(|group| groups.contains(group))
 }
 
 impl Action<'_> {
@@ -120,7 +137,7 @@ impl Action<'_> {
     fn matches(&self, acl: &Acl, features: &FeaturesImage) -> bool {
         let is_implied = acl.permission == Permission::Allow && implies(acl.operation, self.operation);
         (acl.operation == self.operation || acl.operation == AclOperation::All || is_implied)
-            && [self.principal.as_str(), WILDCARD_PRINCIPAL].contains(&&*acl.principal)
+            && is_about(acl, self.principal, self.groups)
             && self.is_from_host(acl, features)
     }
 
@@ -140,7 +157,12 @@ impl Action<'_> {
     }
 }
 
-impl Rule<'_> {
+impl<'a> Rule<'a> {
+    /// The ACL for a group, if one has decided the action.
+    pub fn group_acl(self) -> Option<&'a Acl> {
+        if let Self::MatchingAcl(acl) = self { acl.group().map(|_| acl) } else { None }
+    }
+
     /// Whether the action is allowed.
     pub fn allows(self) -> bool {
         match self {
@@ -169,7 +191,8 @@ impl Requester {
     /// Whether the peer has the DESCRIBE permission on a topic.
     pub fn may_describe_topic(&self, image: &MetadataImage, topic: &str) -> bool {
         let (operation, resource_type) = (AclOperation::Describe, ResourceType::Topic);
-        let action = Action { principal: &self.principal, host: self.host, operation, resource_type };
+        let action =
+            Action { principal: &self.principal, groups: &self.groups, host: self.host, operation, resource_type };
         self.authorizer.decide(image, action, topic).allows()
     }
 }

@@ -13,8 +13,8 @@ use std::{
 use kafka_protocol::messages::ApiKey;
 use milena_metadata::MetadataImage;
 use milena_net::{PeerStream, listener::Incoming};
-use milena_protocol::principal::Principal;
-use milena_sasl::{Server, ServerExchange, ServerStep};
+use milena_protocol::principal::{Groups, Principal};
+use milena_sasl::{Server, ServerExchange, ServerStep, Session};
 use milena_storage::env::Clock;
 
 use super::{Peers, greeting::KEY};
@@ -28,6 +28,7 @@ pub(super) struct Caller<'a> {
     access: &'a Access,
     /// `None` if the peer has skipped SASL.
     principal: Option<Principal>,
+    groups: Groups,
     host: IpAddr,
 }
 
@@ -55,13 +56,16 @@ impl Access {
         }
         let host = incoming.peer.ip();
         let mut stream = PeerStream::from(incoming);
-        let principal = match (&self.sasl, &self.tls) {
-            (Some(_), _) if key == KEY => None,
-            (Some(server), _) => Some(authenticate(server, &mut stream, &self.users(peers), clock).await?),
-            (None, Some((_, rules))) => Some(rules.principal(certificate.as_deref()).map_err(denied)?),
-            (None, None) => Some(Principal::anonymous()),
+        let (principal, groups) = match (&self.sasl, &self.tls) {
+            (Some(_), _) if key == KEY => (None, Groups::NONE),
+            (Some(server), _) => {
+                let session = authenticate(server, &mut stream, &self.users(peers), clock).await?;
+                (Some(session.principal), session.groups)
+            }
+            (None, Some((_, rules))) => (Some(rules.principal(certificate.as_deref()).map_err(denied)?), Groups::NONE),
+            (None, None) => (Some(Principal::anonymous()), Groups::NONE),
         };
-        Ok(Some((stream, Caller { access: self, principal, host })))
+        Ok(Some((stream, Caller { access: self, principal, groups, host })))
     }
 
     /// The image with the SCRAM credentials. While the log is still being read, a password may have been changed in it.
@@ -85,7 +89,7 @@ impl Caller<'_> {
         let image = peers.published.image();
         // Without metadata the ACLs are unknown, so `allow.everyone.if.no.acl.found` must not count.
         let (is_allowed, reason) = if image.features.metadata_version() > 0 {
-            let is_allowed = authorizer.allows_cluster_action(&image, principal, self.host);
+            let is_allowed = authorizer.allows_cluster_action(&image, principal, &self.groups, self.host);
             (is_allowed, "does not have the CLUSTER_ACTION permission. Add the nodes to super.users")
         } else {
             let is_allowed = authorizer.is_super_user(principal);
@@ -103,7 +107,7 @@ async fn authenticate(
     stream: &mut PeerStream,
     image: &Arc<MetadataImage>,
     clock: &dyn Clock,
-) -> io::Result<Principal> {
+) -> io::Result<Session> {
     let mut exchange = ServerExchange::new(Arc::clone(server));
     let mut again = None;
     loop {
@@ -125,9 +129,9 @@ async fn authenticate(
                 again = Some(frame);
             }
             ServerStep::ApiVersions => return Err(io::ErrorKind::InvalidData.into()),
-            ServerStep::Done { response: None, session } => return Ok(session.principal),
+            ServerStep::Done { response: None, session } => return Ok(session),
             ServerStep::Done { response: Some(response), session } => {
-                return stream.send(&response).await.map(|()| session.principal);
+                return stream.send(&response).await.map(|()| session);
             }
             ServerStep::Failed { response, reason } => {
                 tokio::time::sleep(server.failure_delay()).await;

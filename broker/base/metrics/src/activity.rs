@@ -214,6 +214,9 @@ pub struct Peer {
 pub struct Connection {
     /// The client.
     pub peer: Peer,
+    /// The groups whose ACLs have allowed its requests, such as `Group:payments`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allowing_groups: Vec<String>,
     /// The client's port.
     pub port: u16,
     /// When it was opened.

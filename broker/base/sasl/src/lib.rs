@@ -30,6 +30,6 @@ pub use jaas::JaasFile;
 pub use login::Login;
 pub use milena_jvm::JvmOptions;
 pub use scram::random_text;
-pub use server::Server;
+pub use server::{Server, reads_groups};
 pub use server_exchange::{ServerExchange, ServerStep, Session};
 pub use settings::{BUILT_IN_CLASSES, ConfigError};

@@ -1,6 +1,7 @@
 //! The mechanisms, and the outcomes that all of them share.
 
 use milena_metadata::scram::ScramMechanism;
+use milena_protocol::principal::Groups;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mechanism {
@@ -44,6 +45,7 @@ impl Mechanism {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) user: String,
+    pub(crate) groups: Groups,
     /// When the credential expires, by the wall clock.
     pub(crate) expiry_ms: Option<i64>,
     /// Whether the credential is a delegation token.
@@ -52,7 +54,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     pub(crate) fn user(name: &str) -> Self {
-        Self { user: name.to_owned(), expiry_ms: None, by_token: false }
+        Self { user: name.to_owned(), groups: Groups::NONE, expiry_ms: None, by_token: false }
     }
 }
 

@@ -7,13 +7,14 @@ use std::time::Duration;
 use milena_jvm::JvmOptions;
 use milena_metadata::MetadataImage;
 use milena_metadata::scram::{ScramCredential, ScramMechanism};
+use milena_protocol::principal::Groups;
 use subtle::ConstantTimeEq as _;
 
 use crate::jaas::{JaasFile, Modules};
 use crate::jvm::{check_mechanism, check_url};
 use crate::kerberos::{server::Acceptor, unusable};
 use crate::mechanism::{Identity, Mechanism};
-use crate::oauth::{self, Jwks, Rejection, Validator};
+use crate::oauth::{self, GROUPS_CLAIM, Jwks, Rejection, Rules, Validator};
 use crate::plain;
 use crate::scram::token_credentials::TokenCredentials;
 use crate::secret::Secret;
@@ -76,7 +77,7 @@ impl Server {
                     Check::Gssapi(acceptor.map_err(|reason| unusable(&reason, MECHANISMS, keys))?)
                 }
             };
-            if let Check::OAuthBearer(Validator::Signed(rules)) = &check {
+            if let Check::OAuthBearer(Validator { rules: Rules::Signed(rules), .. }) = &check {
                 check_url(&rules.jwks.endpoint.url, jvm)?;
             }
             let lifetime_ms_max = Some(settings.number("connections.max.reauth.ms", 0)?).filter(|ms| *ms > 0);
@@ -117,9 +118,15 @@ impl Server {
         })
     }
 
-    /// The user of a token that OAUTHBEARER accepts, for a login outside of SASL. `now_ms` is the wall clock.
-    pub fn user_of_token(&self, token: &str, now_ms: i64) -> Option<String> {
-        Some(self.check_token(token, now_ms)?.ok()?.user)
+    /// The user and the groups of a token that OAUTHBEARER accepts, for a login outside of SASL. `now_ms` is the wall
+    /// clock.
+    pub fn user_of_token(&self, token: &str, now_ms: i64) -> Option<(String, Groups)> {
+        self.check_token(token, now_ms)?.ok().map(|identity| (identity.user, identity.groups))
+    }
+
+    /// The groups that a login with this token would have. This does not check the token.
+    pub fn groups_in(&self, token: &str) -> Groups {
+        self.validator().map(|validator| validator.groups_in(token)).unwrap_or_default()
     }
 
     /// Whether a token is refused because the listener does not know its key.
@@ -128,18 +135,22 @@ impl Server {
     }
 
     fn check_token(&self, token: &str, now_ms: i64) -> Option<Result<Identity, Rejection>> {
+        self.validator()?.check(oauth::message(token).as_bytes(), now_ms).ok()
+    }
+
+    fn validator(&self) -> Option<&Validator> {
         self.enabled.iter().find_map(|enabled| match &enabled.check {
-            Check::OAuthBearer(validator) => validator.check(oauth::message(token).as_bytes(), now_ms).ok(),
+            Check::OAuthBearer(validator) => Some(validator),
             _ => None,
         })
     }
 
     /// The claim that names the user in a signed token.
     pub fn user_claim(&self) -> Option<&str> {
-        self.enabled.iter().find_map(|enabled| match &enabled.check {
-            Check::OAuthBearer(Validator::Signed(rules)) => Some(rules.user_claim.as_str()),
-            _ => None,
-        })
+        match &self.validator()?.rules {
+            Rules::Signed(rules) => Some(&rules.user_claim),
+            Rules::Unsigned(_) => None,
+        }
     }
 
     /// The largest frame that a peer may send while it authenticates.
@@ -154,18 +165,24 @@ impl Server {
 
     /// The claims of signed tokens that `sasl.oauthbearer.allow.unverified.*` leaves unchecked: `issuer`, `audience`.
     pub fn unverified_claims(&self) -> Vec<&'static str> {
-        let signed = self.enabled.iter().filter_map(|enabled| match &enabled.check {
-            Check::OAuthBearer(Validator::Signed(rules)) => Some(rules.unverified()),
-            _ => None,
-        });
-        signed.flatten().collect()
+        match self.validator().map(|validator| &validator.rules) {
+            Some(Rules::Signed(rules)) => rules.unverified().collect(),
+            _ => Vec::new(),
+        }
     }
 
     /// The keys of the identity provider, if OAUTHBEARER is enabled for signed tokens.
     pub fn jwks(&self) -> Option<&Arc<Jwks>> {
-        self.enabled.iter().find_map(|enabled| match &enabled.check {
-            Check::OAuthBearer(Validator::Signed(rules)) => Some(&rules.jwks),
-            _ => None,
-        })
+        match &self.validator()?.rules {
+            Rules::Signed(rules) => Some(&rules.jwks),
+            Rules::Unsigned(_) => None,
+        }
     }
+}
+
+/// Whether a listener with these keys reads the groups in tokens. `None` if it does not enable OAUTHBEARER.
+pub fn reads_groups(keys: &BTreeMap<String, String>) -> Option<bool> {
+    let mechanism = Mechanism::OAuthBearer;
+    let has_oauth = list(Settings { keys, mechanism: None }.text(MECHANISMS)?).any(|name| name == mechanism.name());
+    has_oauth.then(|| Settings { keys, mechanism: Some(mechanism) }.text(GROUPS_CLAIM).is_some())
 }

@@ -18,7 +18,7 @@ use milena_protocol::kafka_protocol::messages::{
 };
 use milena_protocol::kafka_protocol::protocol::Decodable as _;
 use milena_protocol::messages::api_versions::is_valid;
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 
 use crate::frames::{self, AUTHENTICATE, HANDSHAKE};
 use crate::kerberos::server::{Candidate, Step};
@@ -34,6 +34,8 @@ use crate::server::{Check, Enabled, Server};
 pub struct Session {
     /// The identity of the peer.
     pub principal: Principal,
+    /// The groups in its OAuth token. A re-authentication may change them.
+    pub groups: Groups,
     /// Whether it has shown a delegation token.
     pub by_token: bool,
     /// The time after which it must authenticate again.
@@ -210,7 +212,13 @@ impl ServerExchange {
         let remaining_ms = identity.expiry_ms.map(|expiry_ms| expiry_ms.saturating_sub(now_ms).max(0));
         let lifetime_ms = remaining_ms.into_iter().chain(enabled.lifetime_ms_max).min();
         let lifetime = lifetime_ms.map(|ms| Duration::from_millis(ms as u64));
-        Ok(Session { principal, by_token: identity.by_token, lifetime, mechanism: enabled.mechanism })
+        Ok(Session {
+            principal,
+            groups: identity.groups.clone(),
+            by_token: identity.by_token,
+            lifetime,
+            mechanism: enabled.mechanism,
+        })
     }
 
     /// Frames the mechanism's reply. `head` is absent if the frames are bare.

@@ -47,6 +47,10 @@ pub(crate) fn is_disabled(error: &Error) -> bool {
     error.is(ResponseError::SecurityDisabled.code())
 }
 
+pub(crate) fn denies_group(acl: &Acl) -> bool {
+    acl.permission_type == DENY && acl.principal.starts_with("Group:")
+}
+
 /// Creates ACLs. The denials come first, so that a failure opens nothing that they close.
 pub(crate) async fn create(client: &mut Client, acls: &[Acl]) -> Result<(), Error> {
     let (denials, grants): (Vec<&Acl>, Vec<&Acl>) = acls.iter().partition(|acl| acl.permission_type == DENY);

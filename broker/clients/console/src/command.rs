@@ -120,7 +120,7 @@ impl Arguments {
             bootstrap: addresses(&self.bootstrap_server).map_err(io::Error::other)?,
             settings: Settings::read(&properties).map_err(io::Error::other)?,
             protection,
-            has_host_acl: Box::new(|_| false),
+            has_host_acl: Box::new(|_, _| false),
             audit: Box::new(|_| ()),
             schemas,
         };

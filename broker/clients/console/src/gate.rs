@@ -35,15 +35,15 @@ const SMALL_FORM_BYTES_MAX: usize = 256 * 1024;
 /// Maximum size of the link to which the browser returns after a login.
 const NEXT_BYTES_MAX: usize = 4096;
 const CREDENTIAL_BYTES_MAX: usize = 1024;
-const HOST_ACL: &str = "An ACL for a specific host applies to this user, so the user cannot use the console. Brokers \
-    cannot enforce such an ACL here, because they see the console's address instead of the browser's.";
+const HOST_ACL: &str = "An ACL for a specific host applies to this user or its groups, so the user cannot use the \
+    console. Brokers cannot enforce such an ACL here, because they see the console's address instead of the browser's.";
 
 pub(crate) struct Gate {
     policy: Policy,
     /// The account of all users if there is no login. Otherwise it only holds the connection settings.
     shared: Rc<Account>,
     schemas: Option<Schemas>,
-    has_host_acl: Box<dyn Fn(&str) -> bool + Send>,
+    has_host_acl: crate::HasHostAcl,
     audit: Box<dyn Fn(&Action) + Send>,
     /// The connection options for the shell commands that pages show.
     servers: String,
@@ -158,7 +158,7 @@ impl Gate {
             self.sessions.borrow_mut().end(id);
             return self.entrance(401, &here, "", Some("Your sign-in has expired."));
         }
-        if (self.has_host_acl)(&format!("User:{user}")) {
+        if (self.has_host_acl)(&user, account.grant.as_ref().map(|grant| &grant.bearer)) {
             self.sessions.borrow_mut().end(id);
             return self.entrance(403, &here, &user, Some(HOST_ACL));
         }
@@ -238,7 +238,7 @@ impl Gate {
             Err(error) => return refuse(502, &error.message),
         };
         self.attempts.borrow_mut().forgive(peer);
-        if (self.has_host_acl)(&format!("User:{user}")) {
+        if (self.has_host_acl)(user, None) {
             return refuse(403, HOST_ACL);
         }
 

@@ -33,6 +33,7 @@ use std::{io, rc::Rc, sync::Arc};
 
 use milena_client::{Address, Settings};
 use milena_http::{Bound, Limits, Server};
+use milena_sasl::oauth::openid::Bearer;
 use milena_tls::Tls;
 
 pub use audit::Action;
@@ -51,6 +52,9 @@ pub const DEFAULT_LISTENER: &str = "http://127.0.0.1:9480";
 /// Maximum size of a form. It fits a URL-encoded record of Kafka's default maximum size.
 const FORM_BYTES_MAX: usize = 3 << 20;
 
+/// Tells whether an ACL with a host applies to a user, or to a group in the user's OAuth token.
+pub type HasHostAcl = Box<dyn Fn(&str, Option<&Bearer>) -> bool + Send>;
+
 /// The cluster that a console shows.
 pub struct Cluster {
     /// The addresses of brokers, all on the same listener.
@@ -59,9 +63,8 @@ pub struct Cluster {
     pub settings: Settings,
     /// Whether users must log in.
     pub protection: Protection,
-    /// Tells whether an ACL with a host applies to a principal. Such a user is refused, because brokers see the
-    /// console's address and not the browser's.
-    pub has_host_acl: Box<dyn Fn(&str) -> bool + Send>,
+    /// A user with such an ACL is refused, because brokers see the console's address and not the browser's.
+    pub has_host_acl: HasHostAcl,
     /// Gets the actions that no broker writes to the audit log.
     pub audit: Box<dyn Fn(&Action) + Send>,
     /// The schema registry, if there is one.

@@ -6,7 +6,7 @@ mod groups;
 mod leaders;
 mod snapshot;
 
-use milena_metadata::acl::AclOperation;
+use milena_metadata::acl::{Acl, AclOperation};
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TRANSACTION_VERSION};
 use milena_metadata::mirror::MirrorState;
@@ -135,6 +135,30 @@ pub fn check(image: &MetadataImage) -> Findings {
         "Kafka before 4.1 cannot list any ACLs while these ACLs have the operation TwoPhaseCommit",
     );
     networks::check(image, &mut findings);
+    findings
+}
+
+/// Refuses a release that would end a DENY for a group. If it `is_forced`, this only warns. Pure.
+pub fn check_denied_groups(image: &MetadataImage, is_forced: bool) -> Findings {
+    let mut findings = Findings::default();
+    if !image.applies_group_acls() {
+        return findings;
+    }
+    let (denies, allows): (Vec<&Acl>, _) =
+        image.acls.iter().filter(|acl| acl.group().is_some()).partition(|acl| acl.denies_group());
+    let names = |acls: Vec<&Acl>| -> Names {
+        acls.into_iter().map(|acl| format!("{} on {}", acl.principal, acl.resource_name)).collect()
+    };
+    names(allows)
+        .warn(&mut findings, "Kafka does not read the groups in OAuth tokens, so these ACLs will allow nothing");
+    let reason = "Kafka does not read the groups in OAuth tokens, so these DENY ACLs would stop applying";
+    if is_forced {
+        names(denies).warn(&mut findings, reason);
+    } else {
+        let remedy =
+            "Start Milena, and replace them with ACLs for users. To roll back anyway, add --force on all nodes";
+        names(denies).refuse(&mut findings, reason, remedy);
+    }
     findings
 }
 

@@ -42,6 +42,8 @@ pub struct TargetCluster<'a> {
     pub allows_everyone: bool,
     /// Whether the host of an ACL may be a network (CIDR).
     pub takes_networks: bool,
+    /// Whether ACLs apply to the groups in OAuth tokens at the source, but not in this cluster.
+    pub loses_groups: bool,
 }
 
 /// The outcome of [`decide`].
@@ -111,7 +113,7 @@ pub fn decide(source: &[Acl], settings: &Settings, here: &TargetCluster<'_>) -> 
             wanted.held_back += 1;
         }
     }
-    wanted.acls.iter().try_for_each(|acl| check_deny(acl, here))?;
+    wanted.acls.iter().try_for_each(|acl| check_deny(acl, settings, here))?;
 
     here.acls.iter().try_for_each(|acl| wanted.keep(acl, here))?;
     Ok(wanted)
@@ -221,7 +223,7 @@ fn check_count(count: usize) -> Result<(), String> {
     Ok(())
 }
 
-fn check_deny(acl: &Acl, here: &TargetCluster<'_>) -> Result<(), String> {
+fn check_deny(acl: &Acl, settings: &Settings, here: &TargetCluster<'_>) -> Result<(), String> {
     if acl.permission == Permission::Allow {
         Ok(())
     } else if acl.permission != Permission::Deny
@@ -231,6 +233,12 @@ fn check_deny(acl: &Acl, here: &TargetCluster<'_>) -> Result<(), String> {
     } else if acl.names_network() && !here.takes_networks {
         Err("the source has a DENY ACL for a network (CIDR), which needs metadata.version 32 (4.4-IV1) in this cluster"
             .to_owned())
+    } else if acl.denies_group() && here.loses_groups && !settings.forces_acls {
+        Err(format!(
+            "the source has a DENY ACL for {:.200}, which would not apply in this cluster. Set \
+             sasl.oauthbearer.groups.claim.name on all nodes of this cluster, or set mirror.acl.force=true",
+            acl.principal
+        ))
     } else {
         Ok(())
     }
@@ -407,5 +415,17 @@ mod tests {
             adopted(&[acl("DENY * WRITE TOPIC *")], &TargetCluster { allows_everyone: true, ..here }),
             [acl(FENCE)].into()
         );
+    }
+
+    #[test]
+    fn a_deny_for_a_group_must_keep_applying_unless_the_mirror_is_forced() {
+        let source =
+            [acl("ALLOW * READ TOPIC a1"), Acl { principal: "Group:guests".into(), ..acl("DENY * READ TOPIC a1") }];
+        for (loses_groups, lines, copied) in
+            [(false, "", Some(2)), (true, "", None), (true, "mirror.acl.force=true", Some(2))]
+        {
+            let wanted = decide(&source, &of_lines(lines).unwrap(), &TargetCluster { loses_groups, ..mirroring() });
+            assert_eq!(wanted.ok().map(|wanted| wanted.acls.len()), copied, "{loses_groups} {lines}");
+        }
     }
 }

@@ -17,6 +17,8 @@ pub struct Settings {
     pub throttled_rate: Option<u64>,
     /// `mirror.acl.include`
     pub acls: AclRules,
+    /// `mirror.acl.force`: copy ACLs even if a DENY for a group does not apply in this cluster.
+    pub(crate) forces_acls: bool,
     pub(crate) topics_include: Patterns,
     pub(crate) topics_exclude: Patterns,
     pub(crate) properties_exclude: Patterns,
@@ -32,6 +34,7 @@ impl Default for Settings {
             fetchers: 1,
             throttled_rate: None,
             acls: AclRules::default(),
+            forces_acls: false,
             topics_include: Patterns::default(),
             topics_exclude: patterns("__.*"),
             properties_exclude: Patterns::default(),
@@ -64,6 +67,9 @@ impl Settings {
             "mirror.groups.exclude" => self.groups_exclude = Patterns::parse(value)?,
             "mirror.topic.properties.exclude" => self.properties_exclude = Patterns::parse(value)?,
             "mirror.acl.include" => self.acls = AclRules::parse(value)?,
+            "mirror.acl.force" => {
+                self.forces_acls = value.to_lowercase().parse().map_err(|_| "the value must be true or false")?;
+            }
             "mirror.metadata.refresh.interval.ms" => self.refresh_interval_ms = number(value, 100..=86_400_000)?,
             "mirror.num.replica.fetchers" => self.fetchers = number(value, 1..=64)? as u8,
             "mirror.replication.throttled.rate" => {

@@ -1,6 +1,9 @@
 //! `authorizer.class.name` and the two keys of Kafka's own authorizer. All three are read at the start only.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use milena_metadata::authorizer::Authorizer;
 use milena_protocol::principal::Principal;
@@ -50,8 +53,12 @@ pub(super) fn read(
             ConfigError::invalid_value(SUPER_USERS, value(SUPER_USERS), &reason)
         })
     });
+    let super_users: BTreeSet<Principal> = super_users.collect::<Result<_, _>>()?;
+    if let Some(group) = super_users.iter().find(|principal| principal.principal_type() == "Group") {
+        warnings.push(format!("{group} in {SUPER_USERS} has no effect, since a group never makes a super user"));
+    }
     Ok(Some(Arc::new(Authorizer {
-        super_users: super_users.collect::<Result<_, _>>()?,
+        super_users,
         allow_everyone_if_no_acl_found: value(ALLOW_EVERYONE).eq_ignore_ascii_case("true"),
     })))
 }

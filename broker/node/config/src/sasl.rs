@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_sasl::oauth::GROUPS_CLAIM;
 use milena_sasl::{ConfigError, JaasFile, Login, Server};
 
 use super::{ServerConfig, of_listener};
@@ -20,9 +21,29 @@ pub const AT_NEXT_START: [&str; 4] = [
     "sasl.kerberos.service.name",
 ];
 
+impl ServerConfig {
+    /// Whether ACLs apply to the groups in the OAuth tokens of this node's clients.
+    pub fn reads_groups(&self) -> bool {
+        self.sasl_listeners().any(|listener| milena_sasl::reads_groups(&keys(self, &listener.name)) == Some(true))
+    }
+
+    /// Whether a listener accepts OAuth tokens, and ignores their groups.
+    pub fn ignores_groups(&self) -> bool {
+        self.sasl_listeners().any(|listener| milena_sasl::reads_groups(&keys(self, &listener.name)) == Some(false))
+    }
+}
+
 /// The settings with which a listener authenticates its peers.
 pub fn server(config: &ServerConfig, listener: &str) -> Result<Server, ConfigError> {
-    let server = || Server::configure(listener, &keys(config, listener), jaas_file(config)?.as_ref(), &config.jvm);
+    let keys = keys(config, listener);
+    if milena_sasl::reads_groups(&keys) == Some(false) && config.reads_groups() {
+        let reason = format!(
+            "another listener has {GROUPS_CLAIM}, so a client could escape a DENY for its group on this one. Set the \
+             key for all listeners with OAUTHBEARER"
+        );
+        return Err(about(listener, &reason));
+    }
+    let server = || Server::configure(listener, &keys, jaas_file(config)?.as_ref(), &config.jvm);
     server().map_err(|error| about(listener, &error))
 }
 

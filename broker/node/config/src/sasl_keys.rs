@@ -20,7 +20,8 @@ pub(super) fn sasl_key(name: &str) -> Option<&str> {
     let mechanisms = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi."];
     let key = mechanisms.iter().find_map(|mechanism| name.strip_prefix(mechanism)).unwrap_or(name);
     let is_about_sasl = key.starts_with("sasl.") || key == "connections.max.reauth.ms";
-    (is_about_sasl && super::broker_keys::broker_key(key).is_some()).then_some(key)
+    let is_known = super::broker_keys::broker_key(key).is_some() || key == milena_sasl::oauth::GROUPS_CLAIM;
+    (is_about_sasl && is_known).then_some(key)
 }
 
 /// Why such a key has no effect.

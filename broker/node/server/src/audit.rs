@@ -8,6 +8,7 @@
 
 mod cluster;
 mod configs;
+mod deciding_groups;
 mod groups;
 mod limit;
 mod line;
@@ -25,12 +26,14 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_config::ServerConfig;
+use milena_metadata::acl::Permission;
 use milena_metadata::image::MetadataImage;
 use milena_replica::node::ReplicaNode;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::logging::{self, AUDIT_UNFILTERED, Levels};
+pub use deciding_groups::DecidingGroups;
 use limit::{Key, Limits};
 pub use line::{Actor, Field};
 pub(crate) use mirrors::{of_copied_acls, of_copied_topics};
@@ -69,6 +72,7 @@ impl AuditLog {
             action,
             before: self.node.image(),
             levels: logging::levels(),
+            deciding_groups: DecidingGroups::default(),
             offsets: BTreeMap::new(),
             is_first_of_connection: false,
             failure: Outcome::UNKNOWN,
@@ -107,6 +111,7 @@ impl AuditLog {
             resource_type,
             resource,
             outcome: *outcome,
+            group: None,
         }
     }
 }
@@ -129,6 +134,7 @@ pub struct Audit {
     action: &'static str,
     pub(crate) before: Arc<MetadataImage>,
     levels: Arc<Levels>,
+    deciding_groups: DecidingGroups,
     /// The offsets before the request, by group or topic, and then by the name of the partition.
     pub(crate) offsets: BTreeMap<String, BTreeMap<String, i64>>,
     /// Whether no earlier request of the connection was one that clients repeat. A tool opens a new connection.
@@ -138,6 +144,12 @@ pub struct Audit {
 }
 
 impl Audit {
+    /// Lets the lines name the group that has allowed or denied the request. It may be authorized after this call.
+    #[must_use]
+    pub fn decided_by(self, deciding_groups: DecidingGroups) -> Self {
+        Self { deciding_groups, ..self }
+    }
+
     /// Keeps a request until its response is known.
     pub fn of<R: Audited>(self, request: R) -> Pending<R> {
         Pending { audit: self, request: Some(request) }
@@ -147,7 +159,7 @@ impl Audit {
     pub fn write(&self, resource: Resource<'_>, outcome: Outcome, fields: impl IntoIterator<Item = Field>) {
         let key = self.key(resource, outcome);
         if outcome == Outcome::SUCCESS || self.log.limits.lock().admit(&key, &self.actor) {
-            self.emit(&key, &mut fields.into_iter());
+            self.emit(&key, resource, &mut fields.into_iter());
         }
     }
 
@@ -160,7 +172,7 @@ impl Audit {
     ) {
         let key = self.key(resource, outcome);
         if self.log.limits.lock().admit(&key, &self.actor) {
-            self.emit(&key, &mut fields.into_iter());
+            self.emit(&key, resource, &mut fields.into_iter());
         }
     }
 
@@ -180,10 +192,13 @@ impl Audit {
         }
     }
 
-    fn emit(&self, key: &Key, fields: &mut dyn Iterator<Item = Field>) {
+    fn emit(&self, key: &Key, resource: Resource<'_>, fields: &mut dyn Iterator<Item = Field>) {
         // Otherwise a request could turn the logger off, and so hide itself.
         if key.resource_type == configs::LOGGERS || self.levels.has_audit_log() || logging::levels().has_audit_log() {
-            line::of_change(&self.log.head(&self.actor, key), fields, &mut emit);
+            let permission = if key.outcome.is_denial() { Permission::Deny } else { Permission::Allow };
+            let group = self.deciding_groups.of(resource, permission);
+            let head = line::Head { group: group.as_deref(), ..self.log.head(&self.actor, key) };
+            line::of_change(&head, fields, &mut emit);
         }
     }
 

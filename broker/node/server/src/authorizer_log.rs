@@ -55,7 +55,7 @@ impl Window {
 }
 
 fn line(api: &str, action: Action<'_>, name: &str, rule: Rule<'_>) -> String {
-    let Action { principal, host, operation, resource_type } = action;
+    let Action { principal, host, operation, resource_type, .. } = action;
     let verdict = if rule.allows() { "Allowed" } else { "Denied" };
     let (principal, host, name, rule) = (escaped(principal), host_address(host), escaped(name), escaped(rule));
     format!(

@@ -23,7 +23,7 @@ use milena_storage::LogConfig;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::audit::{self, Actor, AuditLog};
+use crate::audit::{self, Audit, AuditLog};
 use crate::authorizer_log::AuthorizerLog;
 use crate::auto_creation::AutoCreation;
 use crate::client_metrics::ClientMetrics;
@@ -193,12 +193,12 @@ impl Node {
     /// Creates a coordinator's topic unless it exists. After a failure, which is logged, it is still missing.
     pub(crate) async fn ensure_internal_topic(&self, name: &str) {
         if self.image().topics.by_name(name).is_none() {
-            Box::pin(self.create_topics_automatically(vec![name.to_owned()], Sender::Broker, None)).await;
+            Box::pin(self.create_topics_automatically(vec![name.to_owned()], Sender::Broker, None, None)).await;
         }
     }
 
     /// Creates the topics that `sender` has requested. Internal topics get their own configuration. The topics count
-    /// against the quota of `payer`.
+    /// against the quota of `payer`. The request of a client has an `audit`.
     ///
     /// The schema registry's topic is created separately, and has no entry in the result. A name that a mirror copies
     /// has no entry either.
@@ -207,6 +207,7 @@ impl Node {
         mut names: Vec<String>,
         sender: Sender,
         payer: Option<QuotaClient>,
+        audit: Option<Audit>,
     ) -> Vec<AutoCreatedTopic> {
         let image = self.image();
         names.retain(|name| {
@@ -237,14 +238,8 @@ impl Node {
             }
         }
 
-        let pending = match &sender {
-            Sender::Broker => None,
-            Sender::Client { principal, host, client_id, .. } => {
-                let actor = Actor::new(principal.as_str(), Some(*host), client_id);
-                let names = names.iter().filter(|name| !is_internal(name)).cloned().collect();
-                Some(self.audit_log.begin(actor, audit::AutoCreation::ACTION).of(audit::AutoCreation(names)))
-            }
-        };
+        let audited = || names.iter().filter(|name| !is_internal(name)).cloned().collect();
+        let pending = audit.map(|audit| audit.of(audit::AutoCreation(audited())));
         let names = names.into_iter().map(Arc::from).collect();
         let wanted = self.auto_creation.request(names).await;
         let created = self.submit(Call::from(wanted).sent_by(sender).charged_to(payer), CONTROLLER_TIMEOUT).await;

@@ -20,14 +20,14 @@ use milena_metadata::acl::{AclOperation, ResourceType};
 use milena_metadata::authorizer::Action;
 use milena_metadata::decide::OFFSETS_TOPIC;
 use milena_metadata::image::MetadataImage;
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::{Codec, Level, errors};
 use milena_replica::brokers::SCHEMA_LOG;
 use tokio::time::sleep;
 
 pub use crate::registry_topic::complete as complete_topic;
-use crate::{node::Node, registry_topic};
+use crate::{audit::DecidingGroups, node::Node, registry_topic};
 pub use api::{Failure, Position};
 use api::{SchemaLogRequest, SchemaLogResponse};
 pub use batches::{Batches, Replayed};
@@ -66,8 +66,12 @@ pub enum Appended {
 pub struct Caller {
     /// Its identity.
     pub principal: Principal,
+    /// The groups in its token.
+    pub groups: Groups,
     /// Its address.
     pub host: IpAddr,
+    /// The ACLs for groups that have decided its request.
+    pub deciding_groups: DecidingGroups,
 }
 
 /// Reads the batches after `from`, or from the start of the log. A result that is at the end includes everything that
@@ -208,6 +212,7 @@ impl Caller {
         let (image, action) = (node.image(), self.action(operation, resource_type));
         let rule = authorizer.decide(&image, action, name);
         node.authorizer_log.write(&*node.clock, "SchemaRegistry", action, name, rule);
+        self.deciding_groups.add(rule);
         rule.allows()
     }
 
@@ -218,7 +223,7 @@ impl Caller {
     }
 
     fn action(&self, operation: AclOperation, resource_type: ResourceType) -> Action<'_> {
-        Action { principal: &self.principal, host: self.host, operation, resource_type }
+        Action { principal: &self.principal, groups: &self.groups, host: self.host, operation, resource_type }
     }
 }
 

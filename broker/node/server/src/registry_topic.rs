@@ -22,8 +22,6 @@ pub(crate) const PROTECTED: &str = "The schema registry keeps its schemas in thi
     and cleanup.policy=compact, and cannot be deleted while a broker has schema.registry.listener or \
     schema.registry.topic.";
 pub(crate) const POLICY: &str = "cleanup.policy";
-/// The name of the feature, without the topic at its end.
-pub(crate) const FEATURE_PREFIX: &str = "milena.schemas.in.";
 
 const COMPACT: &str = "compact";
 /// The replication factor in a cluster with enough brokers.
@@ -32,8 +30,7 @@ const TIMEOUT_MS: i32 = 10_000;
 
 /// Whether a broker has registered with this topic for its schemas.
 pub(crate) fn is_registered(image: &MetadataImage, topic: &str) -> bool {
-    let mut features = image.brokers.iter().flat_map(|broker| &broker.features);
-    features.any(|feature| feature.name.strip_prefix(FEATURE_PREFIX) == Some(topic))
+    image.schema_topics().any(|registered| registered == topic)
 }
 
 /// Whether a value of `cleanup.policy` is the one that the topic needs.

@@ -283,6 +283,7 @@ impl Opened {
             tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");
         }
         addresses::warn_of_acls(&config, &image);
+        security::check_groups(&config, &image)?;
         live.on_image(&image);
         if let Some(warning) = live.lowered_min_isr(&config, &image) {
             tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");

@@ -23,7 +23,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 pub(super) async fn move_to_one_of(node: &Node, led: &Led, targets: &[i32], running: &[i32]) -> Result<i32, String> {
     let topic = topic_of(led);
     if !matches!(led, Led::Partition(..)) && node.image().topics.by_name(topic).is_none() {
-        let created = node.create_topics_automatically(vec![topic.to_owned()], Sender::Broker, None).await;
+        let created = node.create_topics_automatically(vec![topic.to_owned()], Sender::Broker, None, None).await;
         if let Some(reason) = created.into_iter().find(|it| it.error_code != 0).and_then(|it| it.error_message) {
             return Err(format!("{topic} cannot be created: {reason}"));
         }

@@ -33,6 +33,9 @@ pub(in crate::cli) struct ReleaseArguments {
     /// For a joined broker: do not ask Kafka's controllers, and skip the checks that need their metadata.
     #[arg(long)]
     without_metadata: bool,
+    /// Roll back even though Kafka will ignore DENY ACLs for groups.
+    #[arg(long, conflicts_with = "without_metadata")]
+    force: bool,
 }
 
 pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
@@ -54,9 +57,13 @@ pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
 }
 
 pub(super) fn release(
-    ReleaseArguments { common: arguments, without_metadata }: &ReleaseArguments,
+    ReleaseArguments { common: arguments, without_metadata, force }: &ReleaseArguments,
 ) -> Result<(), String> {
-    let checks = if *without_metadata { Checks::Local } else { Checks::All };
+    let checks = match (without_metadata, force) {
+        (true, _) => Checks::Local,
+        (_, true) => Checks::Forced,
+        _ => Checks::All,
+    };
     run(arguments, async |Loaded { config, .. }| {
         let env = milena_replica::env::system();
         if arguments.dry_run {

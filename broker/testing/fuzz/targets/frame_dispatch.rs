@@ -194,6 +194,7 @@ impl Running {
             endpoint_type: EndpointType::Broker,
             peer: local,
             local,
+            groups: milena_protocol::principal::Groups::NONE,
             by_token: false,
             account: None,
             state: milena_server::handlers::connection_state::ConnectionState::default(),

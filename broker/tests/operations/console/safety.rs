@@ -165,7 +165,7 @@ fn a_session_ends_with_its_password_a_host_acl_or_a_logout() {
     let secured = Secured::start(1);
     let has_host_acl = Arc::new(AtomicBool::new(false));
     let (mut cluster, flag) = (secured.cluster(), Arc::clone(&has_host_acl));
-    cluster.has_host_acl = Box::new(move |principal| principal == "User:nobody" && flag.load(Ordering::Relaxed));
+    cluster.has_host_acl = Box::new(move |user, _| user == "nobody" && flag.load(Ordering::Relaxed));
     let console = start(&keys(), None, cluster).unwrap();
     let http = Http::to(&console);
 

@@ -22,7 +22,7 @@ pub(crate) fn cluster(bootstrap: &str, protection: Protection) -> Cluster {
         bootstrap,
         settings,
         protection,
-        has_host_acl: Box::new(|_| false),
+        has_host_acl: Box::new(|_, _| false),
         audit: Box::new(|_| ()),
         schemas: None,
     }

@@ -35,9 +35,10 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | 6 | elections after an outage: dead brokers leave an ISR together, witnesses end a wait, and a partition records such an election |
 /// | 7 | a partition records its incomplete replicas, those that an election has passed over, and its lost offsets |
 /// | 8 | backups: the request that holds commits, and topics that a restore creates and fills |
+/// | 9 | ACLs for the groups in OAuth tokens, and the topic configs of schema validation |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
-pub const MILENA_VERSION_MAX: i16 = 8;
+pub const MILENA_VERSION_MAX: i16 = 9;
 /// The lowest level of [`MILENA_VERSION`] at which every node can read the guard.
 pub(crate) const GUARD_LEVEL: i16 = 2;
 
@@ -68,7 +69,13 @@ pub const LOG_REPORTS: &str = "milena.log.reports";
 /// Marks the registration of a broker that serves several fetchers of one follower. Clients never see it.
 pub const FETCH_LANES: &str = "milena.fetch.lanes";
 
-/// The features that a broker registers with.
+/// Marks the registration of a broker that applies ACLs to the groups in OAuth tokens. Clients never see it.
+pub const GROUP_ACLS: &str = "milena.group.acls";
+
+/// With a topic's name after it, marks the registration of a broker whose schema registry uses that topic.
+pub const SCHEMAS_IN: &str = "milena.schemas.in.";
+
+/// The features that every broker registers with.
 pub fn registered_features() -> impl Iterator<Item = &'static (&'static str, i16, i16)> {
     SUPPORTED_FEATURES.iter().chain(&[
         (SECURITY_RECORDS, 0, 0),
@@ -148,6 +155,16 @@ impl FeaturesImage {
     /// Whether every broker holds commits for a backup, and every node reads the records of a restore.
     pub fn allows_backups(&self) -> bool {
         self.has(8, WhileJoined::Off)
+    }
+
+    /// Whether every node can apply ACLs to the groups in OAuth tokens.
+    pub fn allows_group_acls(&self) -> bool {
+        self.has(9, WhileJoined::Off)
+    }
+
+    /// Whether every broker checks the schema ids of the topics that are configured for it.
+    pub fn validates_schemas(&self) -> bool {
+        self.has(9, WhileJoined::Off)
     }
 
     /// Whether every broker compares its replicas with others, and serves batches for their repair.

@@ -31,9 +31,9 @@ pub use credentials::{DelegationTokensImage, ScramImage};
 pub use delta::{ConfigsDelta, MetadataDelta, TopicChange, TopicsDelta};
 pub(crate) use features::GUARD_LEVEL;
 pub use features::{
-    ELIGIBLE_LEADER_REPLICAS_VERSION, FETCH_LANES, FETCH_PROOF, FeaturesImage, GROUP_VERSION, KAFKA_4_3_FEATURES,
-    KRAFT_VERSION, LOG_REPORTS, METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SECURITY_RECORDS, SHARE_VERSION,
-    STREAMS_VERSION, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
+    ELIGIBLE_LEADER_REPLICAS_VERSION, FETCH_LANES, FETCH_PROOF, FeaturesImage, GROUP_ACLS, GROUP_VERSION,
+    KAFKA_4_3_FEATURES, KRAFT_VERSION, LOG_REPORTS, METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SCHEMAS_IN,
+    SECURITY_RECORDS, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
 };
 pub use mirrors::MirrorsImage;
 pub use retention::RETENTION_PAUSED;
@@ -107,6 +107,17 @@ impl MetadataImage {
     /// Whether the controllers are those of an Apache Kafka, which this broker has joined.
     pub fn is_joined(&self) -> bool {
         self.features.is_joined
+    }
+
+    /// Whether a registered broker applies ACLs to the groups in OAuth tokens.
+    pub fn applies_group_acls(&self) -> bool {
+        self.features.allows_group_acls() && self.brokers.iter().any(|broker| broker.has_feature(GROUP_ACLS))
+    }
+
+    /// The topics that registered brokers name for their schema registries. A topic may be repeated.
+    pub fn schema_topics(&self) -> impl Iterator<Item = &str> {
+        let features = self.brokers.iter().flat_map(|broker| &broker.features);
+        features.filter_map(|feature| feature.name.strip_prefix(SCHEMAS_IN))
     }
 
     /// Builds the image from the records of a snapshot at this `offset` and `epoch`.

@@ -7,7 +7,7 @@ use milena_metadata::authorizer::{Action, Authorizer};
 use milena_metadata::image::METADATA_VERSION;
 use milena_metadata::record::{AccessControlEntryRecord, FeatureLevelRecord};
 use milena_metadata::{MetadataImage, Record};
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -29,7 +29,13 @@ fn image_with(acl: Acl) -> MetadataImage {
 
 fn may_alice_read(authorizer: &Authorizer, image: &MetadataImage, host: &str, topic: &str) -> bool {
     let (principal, host) = (&Principal::user("alice"), host.parse().unwrap());
-    let action = Action { principal, host, operation: AclOperation::Read, resource_type: ResourceType::Topic };
+    let action = Action {
+        principal,
+        groups: &Groups::NONE,
+        host,
+        operation: AclOperation::Read,
+        resource_type: ResourceType::Topic,
+    };
     authorizer.decide(image, action, topic).allows()
 }
 
@@ -66,7 +72,13 @@ fn a_network_denies_at_every_level_and_allows_from_level_32() {
             }
             let (authorizer, image) = (Authorizer::default(), MetadataImage::from_records(&records, 9, 1));
             let (principal, host) = (&Principal::user("alice"), peer.parse().unwrap());
-            let action = Action { principal, host, operation: AclOperation::Read, resource_type: ResourceType::Topic };
+            let action = Action {
+                principal,
+                groups: &Groups::NONE,
+                host,
+                operation: AclOperation::Read,
+                resource_type: ResourceType::Topic,
+            };
             [authorizer.decide(&image, action, "a").allows(), authorizer.allows_any(&image, action)]
         };
         let allow = Acl { host: host.into(), ..alice_reads("a") };
@@ -135,4 +147,41 @@ fn finds_the_acls_that_cover_only_one_ip_family() {
         acl("shortened", Permission::Deny, "::1"),
     ];
     assert_eq!(milena_metadata::acl::of_one_ip_family(acls.iter()), [&acls[4], &acls[8], &acls[0]]);
+}
+
+#[test]
+fn an_acl_for_a_group_applies_to_its_members_and_any_deny_wins() {
+    let entries = [
+        ("Group:payments", Permission::Allow, "orders"),
+        ("Group:guests", Permission::Deny, "orders"),
+        ("User:alice", Permission::Allow, "own"),
+        ("Group:guests", Permission::Deny, "own"),
+        ("Group:payments", Permission::Allow, "wages"),
+        ("User:alice", Permission::Deny, "wages"),
+        ("Group:*", Permission::Allow, "all"),
+        ("User:payments", Permission::Allow, "all"),
+    ];
+    let records = entries.into_iter().zip(1..).map(|((principal, permission, topic), id)| {
+        let acl = Acl { principal: principal.into(), permission, ..alice_reads(topic) };
+        Record::AccessControlEntry(AccessControlEntryRecord { id: Uuid::from_u128(id), acl })
+    });
+    let image = MetadataImage::from_records(&records.collect::<Vec<_>>(), 0, 0);
+    let authorizer = Authorizer { super_users: [Principal::new("Group", "admins")].into(), ..Authorizer::default() };
+
+    for (groups, topic, allows, deciding) in [
+        ("payments", "orders", true, Some("payments")),
+        ("payments guests", "orders", false, Some("guests")),
+        ("Payments admins", "orders", false, None),
+        ("payments", "own", true, None),
+        ("guests", "own", false, Some("guests")),
+        ("payments", "wages", false, None),
+        ("payments", "all", false, None),
+    ] {
+        let (principal, host) = (&Principal::user("alice"), [10, 0, 0, 1].into());
+        let groups = &groups.split(' ').collect();
+        let action =
+            Action { principal, groups, host, operation: AclOperation::Read, resource_type: ResourceType::Topic };
+        let rule = authorizer.decide(&image, action, topic);
+        assert_eq!((rule.allows(), rule.group_acl().and_then(Acl::group)), (allows, deciding), "{groups:?} {topic}");
+    }
 }

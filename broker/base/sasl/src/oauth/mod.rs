@@ -8,8 +8,10 @@
 //!
 //! Kafka accepts unsigned tokens if no handler is configured. Here its development handler must be named for that.
 
+mod claim;
 mod endpoint;
 mod failure;
+mod groups;
 mod jwks;
 mod jwt;
 pub mod openid;
@@ -19,40 +21,65 @@ pub(crate) mod unsigned;
 
 pub use endpoint::Endpoint;
 pub use failure::Failure;
+pub use groups::GROUPS_CLAIM;
 pub use jwks::Jwks;
 pub(crate) use jwks::UNKNOWN_KEY;
 pub(crate) use jwt::Rejection;
 pub(crate) use provider::URL as TOKEN_URL;
 pub use provider::{Need, Provider};
 
+use milena_protocol::principal::Groups;
+
 use crate::jaas::Modules;
 use crate::mechanism::{Identity, MechanismError, split_gs2_header};
 use crate::settings::{ConfigError, SERVER_HANDLER, Settings, UNSECURED_VALIDATOR};
+use groups::GroupsClaim;
 use jwt::Jwt;
 
 /// The rules for the tokens of one listener.
 #[derive(Debug)]
-pub(crate) enum Validator {
+pub(crate) struct Validator {
+    pub(crate) rules: Rules,
+    /// `None` if ACLs do not apply to the groups in tokens.
+    groups: Option<GroupsClaim>,
+}
+
+/// The checks that decide whether a token is valid, and who its user is.
+#[derive(Debug)]
+pub(crate) enum Rules {
     Signed(signed::Rules),
     Unsigned(unsigned::Rules),
 }
 
 impl Validator {
     pub(crate) fn configure(settings: Settings<'_>, modules: &Modules) -> Result<Self, ConfigError> {
-        if settings.text(SERVER_HANDLER) == Some(UNSECURED_VALIDATOR) {
-            unsigned::Rules::configure(modules).map(Self::Unsigned)
-        } else {
-            signed::Rules::configure(settings, modules).map(Self::Signed)
-        }
+        let groups = GroupsClaim::configure(settings)?;
+        let rules = match settings.text(SERVER_HANDLER) {
+            Some(UNSECURED_VALIDATOR) => Rules::Unsigned(unsigned::Rules::configure(modules)?),
+            _ => Rules::Signed(signed::Rules::configure(settings, modules)?),
+        };
+        Ok(Self { rules, groups })
+    }
+
+    /// The groups that a token claims. This does not check the token.
+    pub(crate) fn groups_in(&self, token: &str) -> Groups {
+        Jwt::parse(token).and_then(|jwt| self.groups_of(&jwt)).unwrap_or_default()
+    }
+
+    fn groups_of(&self, jwt: &Jwt<'_>) -> Result<Groups, Rejection> {
+        Ok(self.groups.as_ref().map_or(Ok(Groups::NONE), |claim| claim.read(&jwt.claims))?)
     }
 
     /// Checks the client's first message. A [`Rejection`] is sent as a challenge before the authentication fails.
     pub(crate) fn check(&self, message: &[u8], now_ms: i64) -> Result<Result<Identity, Rejection>, MechanismError> {
         let (requested, token) =
             parse(message).ok_or(MechanismError::Hidden("the OAUTHBEARER message is malformed"))?;
-        let checked = Jwt::parse(token).and_then(|jwt| match self {
-            Self::Signed(rules) => rules.check(&jwt, now_ms),
-            Self::Unsigned(rules) => rules.check(&jwt, now_ms),
+        let checked = Jwt::parse(token).and_then(|jwt| {
+            let identity = match &self.rules {
+                Rules::Signed(rules) => rules.check(&jwt, now_ms)?,
+                Rules::Unsigned(rules) => rules.check(&jwt, now_ms)?,
+            };
+            Ok(Identity { groups: self.groups_of(&jwt)?, ..identity })
         });
         match checked {
             Ok(Identity { user, .. }) if !requested.is_empty() && requested != user => {

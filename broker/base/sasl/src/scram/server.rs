@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use milena_metadata::MetadataImage;
 use milena_metadata::scram::{ScramCredential, ScramMechanism};
+use milena_protocol::principal::Groups;
 use subtle::ConstantTimeEq;
 
 use super::token_credentials::TokenCredentials;
@@ -39,8 +40,12 @@ impl Lookup<'_> {
         if token.owner.principal_type() != "User" {
             return Err(MechanismError::Hidden("the owner of the delegation token is not a user"));
         }
-        let identity =
-            Identity { user: token.owner.name().to_owned(), expiry_ms: Some(token.expiry_timestamp), by_token: true };
+        let identity = Identity {
+            user: token.owner.name().to_owned(),
+            expiry_ms: Some(token.expiry_timestamp),
+            by_token: true,
+            groups: Groups::NONE,
+        };
         Ok((identity, tokens.of(token, self.image)))
     }
 }

@@ -99,7 +99,14 @@ impl Plan {
         }
 
         let groups = if options.no_groups { Groups::default() } else { Groups::plan(options, &topics, client).await? };
-        let notes = notes(options, name, &manifest, &topics);
+        let mut notes = notes(options, name, &manifest, &topics);
+        if acls.iter().any(acls::denies_group) {
+            notes.push(
+                "Warning: the point has DENY ACLs for groups. They apply only if the brokers of this cluster have \
+                 sasl.oauthbearer.groups.claim.name."
+                    .to_owned(),
+            );
+        }
         Ok(Self { name, point: catalog.points[&name].clone(), topics, groups, acls, notes })
     }
 

@@ -64,7 +64,7 @@ impl Gate {
         match pool.once(async |client| client.metadata(Some(&[])).await).await {
             Err(_) if pool.is_refused() => return self.entrance(401, &next, "", Some(TOKEN_REFUSED)),
             Err(error) => return self.entrance(502, &next, "", Some(&error.message)),
-            Ok(_) if (self.has_host_acl)(&format!("User:{user}")) => {
+            Ok(_) if (self.has_host_acl)(&user, Some(&grant.bearer)) => {
                 return self.entrance(403, &next, "", Some(HOST_ACL));
             }
             Ok(_) => tracing::info!(target: LOGGER, "User {} signed in from {peer}", Text(&user)),

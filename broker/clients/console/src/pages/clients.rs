@@ -1,6 +1,9 @@
 //! The page that lists connected clients, refused clients and open transactions.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use maud::{Markup, html};
@@ -89,7 +92,12 @@ fn connections(visit: &Visit<'_>, layout: &Layout, activities: &[(i32, &Activity
                 @if client_id.is_empty() { i.faint { "no client id" } } @else { span.name { (Text(client_id)) } }
                 small { @if is_broker(client_id, software) { "a broker" } @else { (Text(software)) } }
             }
-            td.wrap { (Text(principal)) small { (Text(host)) " on " (Text(listener)) } }
+            td.wrap {
+                (Text(principal)) small { (Text(host)) " on " (Text(listener)) }
+                @for group in connections.iter().flat_map(|it| &it.allowing_groups).collect::<BTreeSet<_>>() {
+                    small { "allowed as " (Text(group)) }
+                }
+            }
             td.number { (count(connections.len())) }
             td.number { (rate(sum(|it| it.requests))) }
             td.number { (byte_rate(sum(|it| it.bytes_in))) }

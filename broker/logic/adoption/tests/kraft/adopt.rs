@@ -8,7 +8,7 @@ use milena_metadata::authorizer::{Action, Authorizer};
 use milena_metadata::image::SECURITY_RECORDS;
 use milena_metadata::record::{PartitionRecord, RegisterBrokerRecord};
 use milena_metadata::{MIGRATING_DIRECTORY, MetadataImage, Record, UNASSIGNED_DIRECTORY};
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use uuid::Uuid;
 
 use crate::support::{GOLDEN, adopt, assert_says, broker, cluster, config, feature, golden, partition, read, topic};
@@ -27,7 +27,7 @@ fn default_kafkas_are_adopted_and_no_feature_rises() {
         assert_eq!(adopted.kept_features, []);
         assert_eq!(image.features.share_groups_enabled(), release.starts_with('4'));
         assert!(image.features.iter().filter(|(name, _)| &***name != "milena.version").eq(log.image.features.iter()));
-        assert_eq!(image.features.milena_version(), 8);
+        assert_eq!(image.features.milena_version(), 9);
     }
     assert_eq!(adopt(MetadataImage::empty()).unwrap().features.metadata_version(), 33);
 }
@@ -37,7 +37,13 @@ fn an_adopted_deny_of_a_network_denies() {
     let image = milena_adoption::adopt::image(&read(&golden("4.4.0")).unwrap()).unwrap();
     let may_read = |peer: &str| {
         let (principal, host) = (&Principal::user("alice"), peer.parse().unwrap());
-        let action = Action { principal, host, operation: AclOperation::Read, resource_type: ResourceType::Topic };
+        let action = Action {
+            principal,
+            groups: &Groups::NONE,
+            host,
+            operation: AclOperation::Read,
+            resource_type: ResourceType::Topic,
+        };
         Authorizer::default().decide(&image, action, "orders").allows()
     };
     assert_eq!(["192.0.2.7", "192.0.3.7"].map(may_read), [false, true]);

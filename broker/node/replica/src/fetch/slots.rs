@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_protocol::fetch_request::FetchPartition;
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
@@ -104,6 +104,7 @@ pub struct Sent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Viewer {
     pub principal: Principal,
+    pub groups: Groups,
     /// The client's address.
     pub host: IpAddr,
     /// The replica id of the request; negative for a consumer.

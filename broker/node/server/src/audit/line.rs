@@ -8,14 +8,14 @@ use serde_json::Value;
 
 use super::Outcome;
 
-/// Maximum size of a principal, a client id, the name of a resource or a key, with its escapes.
+/// Maximum size of a principal, a group, a client id, the name of a resource or a key, with its escapes.
 const NAME_BYTES_MAX: usize = 512;
 /// Maximum size of a value, with its escapes.
 pub(super) const VALUE_BYTES_MAX: usize = 2048;
 /// With the prefix of the log, a line fits into the 16 KiB at which container runtimes split lines.
 const LINE_BYTES_MAX: usize = 15_000;
 /// Maximum size of the old and the new values of one line.
-const FIELDS_BYTES_MAX: usize = LINE_BYTES_MAX - 3 * NAME_BYTES_MAX - 500;
+const FIELDS_BYTES_MAX: usize = LINE_BYTES_MAX - 4 * NAME_BYTES_MAX - 500;
 
 /// The sender of a request. The texts are JSON strings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +68,8 @@ pub(super) struct Head<'a> {
     /// A JSON string.
     pub(super) resource: &'a str,
     pub(super) outcome: Outcome,
+    /// The group whose ACL has allowed or denied the request.
+    pub(super) group: Option<&'a str>,
 }
 
 impl Head<'_> {
@@ -78,10 +80,11 @@ impl Head<'_> {
         let address = address.map_or_else(|| "null".to_owned(), |address| format!("\"{address}\""));
         let result = self.outcome.verdict.name();
         let error = self.outcome.error.map(|error| format!(",\"error\":\"{error}\"")).unwrap_or_default();
+        let group = self.group.map(|group| format!(",\"group\":{}", name(group))).unwrap_or_default();
         format!(
             "{{\"time\":\"{time:.3}\",\"node\":{node},\"principal\":{principal},\"address\":{address},\
              \"client_id\":{client_id},\"action\":\"{action}\",\"resource_type\":\"{resource_type}\",\
-             \"resource\":{resource},\"result\":\"{result}\"{error}{rest}}}"
+             \"resource\":{resource},\"result\":\"{result}\"{error}{group}{rest}}}"
         )
     }
 }
@@ -160,7 +163,7 @@ mod tests {
     fn lines(text: &str, outcome: Outcome, fields: impl IntoIterator<Item = Field>) -> Vec<Value> {
         let actor = &Actor::new(text, "::ffff:10.0.0.1".parse().ok(), text);
         let (now, resource) = (1_787_392_800_120, &name(text));
-        let head = Head { now, node: 2, actor, action: "Act", resource_type: "topic", resource, outcome };
+        let head = Head { now, node: 2, actor, action: "Act", resource_type: "topic", resource, outcome, group: None };
         let mut lines = Vec::new();
         of_change(&head, &mut fields.into_iter(), &mut |line| {
             assert!(line.len() <= LINE_BYTES_MAX && line.bytes().all(|byte| (b' '..=b'~').contains(&byte)), "{line}");

@@ -9,6 +9,7 @@ use milena_replica::fetch::session::HiddenSession;
 use parking_lot::Mutex;
 
 use super::support::produce_errors::RecentProduceErrors;
+use crate::audit::DecidingGroups;
 use crate::metrics::clients::Connected;
 use crate::share::SessionOwner;
 
@@ -26,6 +27,8 @@ pub struct ConnectionState {
     pub(super) peer_response_at: Mutex<Option<Duration>>,
     /// Whether the peer has sent an audited request that clients repeat by themselves.
     pub(super) has_sent_repeated: AtomicBool,
+    /// The ACLs for groups that have decided the current request.
+    pub(super) deciding_groups: Mutex<DecidingGroups>,
     /// The controller's response to a request whose client did not wait for it. The audit log takes it.
     pub(super) unsent_response: Mutex<Option<Box<dyn Any + Send>>>,
 }
@@ -41,6 +44,7 @@ impl ConnectionState {
             fetch_session: Mutex::default(),
             peer_response_at: Mutex::default(),
             has_sent_repeated: false.into(),
+            deciding_groups: Mutex::default(),
             unsent_response: Mutex::default(),
         }
     }

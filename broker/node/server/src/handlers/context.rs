@@ -11,7 +11,7 @@ use milena_metadata::{Call, Sender};
 use milena_net::MemoryAccount;
 use milena_protocol::api;
 use milena_protocol::frame::put_response_header;
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use uuid::Uuid;
 
 use super::APIS;
@@ -41,6 +41,8 @@ pub struct ConnectionInfo {
     pub local: SocketAddr,
     /// The identity of the peer. It does not change after authentication.
     pub principal: Principal,
+    /// The groups in the peer's newest OAuth token.
+    pub groups: Groups,
     /// Whether the peer has authenticated with a delegation token.
     pub by_token: bool,
     /// The connection's share of the memory budget. A test may have none.

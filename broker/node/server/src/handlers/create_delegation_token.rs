@@ -5,6 +5,7 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
+use milena_metadata::acl::Acl;
 use milena_protocol::principal::Principal;
 
 use super::context::Context;
@@ -28,6 +29,11 @@ pub(super) async fn handle(
         check_connection(context)?;
         if owner != *requester {
             create.check(context, owner.as_str())?;
+            // The owner may be a member of a denied group.
+            let image = context.node.image();
+            if image.applies_group_acls() && image.acls.iter().any(Acl::denies_group) {
+                return Err(ResponseError::DelegationTokenRequestNotAllowed);
+            }
         }
         if request.renewers.iter().any(|renewer| &*renewer.principal_type != "User") {
             return Err(ResponseError::InvalidPrincipalType);

@@ -2,11 +2,11 @@
 //!
 //! Versions 0-3 (v1 pattern types, KIP-290; v2 flexible). Source: `AclApis.handleDescribeAcls`.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
-use milena_metadata::acl::{Acl, AclFilter, PatternType, ResourceType};
+use milena_metadata::acl::{Acl, AclFilter, GROUPS_APPLY_TAG, PatternType, ResourceType};
 
 use super::context::Context;
 use super::support::acls;
@@ -26,7 +26,7 @@ fn codes(request: &DescribeAclsRequest) -> Vec<[i8; 4]> {
 }
 
 fn list(context: &Context<'_>, request: &DescribeAclsRequest, describe: OnCluster) -> DescribeAclsResponse {
-    let response = DescribeAclsResponse::default();
+    let mut response = DescribeAclsResponse::default();
     if let Err((code, message)) = describe.require(context) {
         return response.with_error_code(code).with_error_message(message);
     }
@@ -36,6 +36,9 @@ fn list(context: &Context<'_>, request: &DescribeAclsRequest, describe: OnCluste
             .with_error_message(Some(text("No Authorizer is configured on the broker")));
     }
     let (image, filter) = (context.node.image(), AclFilter::from(request));
+    if request.unknown_tagged_fields.contains_key(&GROUPS_APPLY_TAG) && image.applies_group_acls() {
+        response.unknown_tagged_fields.insert(GROUPS_APPLY_TAG, Bytes::new());
+    }
     let found: Vec<&Acl> = image.acls.iter().filter(|acl| filter.matches(acl)).collect();
     let resources = found.chunk_by(|one, other| pattern(one) == pattern(other)).map(|acls| {
         let (resource_type, pattern_type, name) = pattern(acls[0]);

@@ -141,6 +141,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
     };
     slots.set_viewer(Viewer {
         principal: context.connection.principal.clone(),
+        groups: context.connection.groups.clone(),
         host: context.connection.peer.ip(),
         replica_id: request.replica.id,
         isolation,

@@ -209,7 +209,8 @@ async fn create_missing(context: &Context<'_>, image: &MetadataImage, names: &[S
         .cloned()
         .collect();
     if !missing.is_empty() {
-        context.node.create_topics_automatically(missing, context.sender(), mutation_payer(context)).await;
+        let audit = super::support::audit::begin(context, crate::audit::AutoCreation::ACTION);
+        context.node.create_topics_automatically(missing, context.sender(), mutation_payer(context), Some(audit)).await;
     }
 }
 

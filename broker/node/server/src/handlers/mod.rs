@@ -318,6 +318,9 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
     let Some((key, version, correlation_id)) = peek(&frame) else {
         return Reply::Close("the request is shorter than its header".to_owned());
     };
+    if !connection.groups.is_empty() {
+        *connection.state.deciding_groups.lock() = crate::audit::DecidingGroups::default();
+    }
     let Some(api) = served_on(connection.endpoint_type).find(|api| api.key == key) else {
         if own::name(key).is_some() && version == 0 && connection.endpoint_type == EndpointType::Broker {
             let context = Context { node, connection, key, version, correlation_id, client_id: "" };

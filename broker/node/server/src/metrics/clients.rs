@@ -14,6 +14,8 @@ use parking_lot::Mutex;
 
 /// Maximum bytes kept of a text that a client has chosen.
 pub(super) const TEXT_BYTES_MAX: usize = 256;
+/// Maximum groups that are listed for a connection.
+const GROUPS_MAX: usize = 8;
 const REFUSALS_MAX: usize = 256;
 
 /// The errors that a retry does not fix: the client's owner must act. They count as refusals.
@@ -65,6 +67,8 @@ pub struct Connected {
     pub(crate) address: SocketAddr,
     pub(crate) opened: Timestamp,
     principal: Mutex<Option<Principal>>,
+    /// The principals of the groups whose ACLs have allowed a request since the last authentication.
+    allowing_groups: Mutex<Vec<Arc<str>>>,
     client_id: OnceLock<Box<str>>,
     software: OnceLock<[Box<str>; 2]>,
     /// The group that the client has joined last.
@@ -162,6 +166,18 @@ impl Connected {
 
     pub(crate) fn set_principal(&self, principal: &Principal) {
         *self.principal.lock() = Some(principal.clone());
+        self.allowing_groups.lock().clear();
+    }
+
+    pub(crate) fn add_allowing_group(&self, principal: &Arc<str>) {
+        let mut groups = self.allowing_groups.lock();
+        if groups.len() < GROUPS_MAX && !groups.contains(principal) {
+            groups.push(Arc::clone(principal));
+        }
+    }
+
+    pub(crate) fn allowing_groups(&self) -> Vec<String> {
+        self.allowing_groups.lock().iter().map(|principal| shortened(principal).to_owned()).collect()
     }
 
     /// Only the first call has an effect.
@@ -208,6 +224,7 @@ impl Default for Connected {
             address: ([0; 4], 0).into(),
             opened: 0,
             principal: Mutex::default(),
+            allowing_groups: Mutex::default(),
             client_id: OnceLock::new(),
             software: OnceLock::new(),
             group: Mutex::default(),

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::DescribeUserScramCredentialsRequest;
 use milena_metadata::MetadataImage;
-use milena_metadata::acl::{self, Acl};
+use milena_metadata::acl::{self, Acl, GROUPS_APPLY_TAG};
 use milena_metadata::decide::is_internal;
 use milena_metadata::mirror::{MirrorChange, MirrorState, NEXT_BATCH, SourceTopic};
 use milena_mirror::acls::{TargetCluster, adopted, decide, described};
@@ -22,10 +23,20 @@ use super::topics::{Topics, list};
 const WITHOUT: &str = "to mirror without ACLs, set mirror.acl.include to an empty value";
 /// Maximum refused ACLs that are reported.
 const REFUSED_MAX: usize = 100;
+/// The first version of DescribeAcls with tagged fields.
+const FLEXIBLE: i16 = 2;
 const USERS_MAX: usize = 100_000;
 
 /// All topics of the source, by name.
 type Listing = BTreeMap<String, Listed>;
+
+/// The ACLs of the source.
+#[derive(Default)]
+struct SourceAcls {
+    all: Vec<Acl>,
+    /// Whether they apply to the groups in OAuth tokens there.
+    apply_to_groups: bool,
+}
 
 /// Returns whether the `new` topics may be created: not if this cluster has an authorizer and their ACLs are unknown.
 pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut RoundReport) -> Result<bool, String> {
@@ -40,7 +51,7 @@ pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut RoundReport)
             found.acls = Some(Comparison::NotSeen(reason.clone()));
             Err(reason)
         }
-        Some(Ok(acls)) if !acls.is_empty() || link.node.config.authorizer.is_some() => Ok(acls),
+        Some(Ok(acls)) if !acls.all.is_empty() || link.node.config.authorizer.is_some() => Ok(acls),
         Some(Ok(_)) | None => {
             found.acls = Some(Comparison::Equal);
             return Ok(true);
@@ -91,7 +102,7 @@ pub(super) async fn adopt(link: &Link, joining: &mut [SourceTopic]) -> Result<()
     let (source, image) = (read(link).await?.and_then(Result::ok).unwrap_or_default(), link.node.image());
     let names: Vec<_> = joining.iter().map(|topic| Arc::clone(&topic.name)).collect();
     let here = here(link, &image, &Listing::new(), &[]);
-    let adopted = adopted(&source, &link.settings, &here, &names.iter().map(|name| &**name).collect());
+    let adopted = adopted(&source.all, &link.settings, &here, &names.iter().map(|name| &**name).collect());
     for SourceTopic { name, joins, .. } in joining {
         if let Some(join) = joins {
             join.acls = adopted.iter().filter(|acl| acl.covers(name)).map(|acl| (*acl).clone()).collect();
@@ -102,15 +113,22 @@ pub(super) async fn adopt(link: &Link, joining: &mut [SourceTopic]) -> Result<()
 
 /// Returns all ACLs of the source, or why it rejects the request. `None` if it has no authorizer. Fails if it does not
 /// respond.
-async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
+async fn read(link: &Link) -> Result<Option<Result<SourceAcls, String>>, String> {
     let request = acl::request_for_all();
-    let response = match link.source.call(None, move |_| request).await {
+    let asking = move |version| match version {
+        ..FLEXIBLE => request,
+        _ => request.with_unknown_tagged_field(GROUPS_APPLY_TAG, Bytes::new()),
+    };
+    let response = match link.source.call(None, asking).await {
         Ok(response) => response,
         Err(error) if error.is_unsupported() => return Ok(None),
         Err(error) => return Err(error.to_string()),
     };
     Ok(match ResponseError::try_from_code(response.error_code) {
-        None => Some(described(&response.resources)),
+        None => {
+            let apply_to_groups = response.unknown_tagged_fields.contains_key(&GROUPS_APPLY_TAG);
+            Some(described(&response.resources).map(|all| SourceAcls { all, apply_to_groups }))
+        }
         Some(ResponseError::SecurityDisabled) => None,
         Some(ResponseError::ClusterAuthorizationFailed) => {
             Some(Err("the mirror's user needs the Describe permission on the source cluster".to_owned()))
@@ -122,17 +140,18 @@ async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
 /// Chooses the ACLs to copy, with the newest metadata image. `None` if the last cutover has ended meanwhile.
 fn wanted(
     link: &Link,
-    source: &[Acl],
+    source: &SourceAcls,
     listing: &Listing,
     new: &Topics<'_>,
     found: &mut RoundReport,
 ) -> Result<Option<Vec<Acl>>, String> {
     let image = link.node.image();
-    let here = here(link, &image, listing, new);
+    let loses_groups = source.apply_to_groups && !image.applies_group_acls();
+    let here = TargetCluster { loses_groups, ..here(link, &image, listing, new) };
     if here.mirrored.is_empty() {
         return Ok(None);
     }
-    let wanted = decide(source, &link.settings, &here)?;
+    let wanted = decide(&source.all, &link.settings, &here)?;
 
     found.users.extend(wanted.users().map(str::to_owned));
     if wanted.held_back > 0 {

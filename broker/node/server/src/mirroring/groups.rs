@@ -151,6 +151,7 @@ async fn copy(link: &Link, source_groups: &mut SourceGroups, errors: &RoundError
             vec![OFFSETS_TOPIC.to_owned()],
             milena_metadata::Sender::Broker,
             None,
+            None,
         ))
         .await;
     }

@@ -175,6 +175,7 @@ impl Connection {
         };
 
         info.principal = session.principal.clone();
+        info.groups = session.groups.clone();
         info.by_token = session.by_token;
         info.state.connected.set_principal(&info.principal);
         *expiring_session = ExpiringSession::new(session, expiring_session.as_ref());

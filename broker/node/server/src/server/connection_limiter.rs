@@ -14,7 +14,7 @@ use milena_metrics::activity::RefusalKind;
 use milena_net::hosts::addresses_of;
 use milena_net::listener::is_out_of_descriptors;
 use milena_net::{Accepted, Activity, Ended, Memory};
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 use milena_replica::wake_chain;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -238,6 +238,7 @@ impl ConnectionLimiter {
                         peer,
                         local,
                         principal,
+                        groups: Groups::NONE,
                         by_token: false,
                         state,
                         account,

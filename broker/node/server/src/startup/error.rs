@@ -31,6 +31,13 @@ pub enum StartError {
          same object store as the other brokers"
     )]
     NoStore(String),
+    /// The broker reads the groups in tokens, but other nodes may be too old for that.
+    #[error(
+        "sasl.oauthbearer.groups.claim.name needs milena.version 9, because older nodes would ignore a DENY for a \
+         group. Start this broker without the key, upgrade all nodes, and run \"kafka-features.sh --bootstrap-server \
+         HOST:PORT upgrade --feature milena.version=9\". Then add the key"
+    )]
+    GroupsNeedUpgrade,
     /// A disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),

@@ -9,6 +9,7 @@ use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrat
 use kafka_protocol::protocol::StrBytes;
 use milena_config::{Advertised, ServerConfig};
 use milena_controller::{Controller, SubmitError, quarantine_metadata};
+use milena_metadata::image::{GROUP_ACLS, SCHEMAS_IN};
 use milena_replica::maintenance::reports;
 use milena_replica::node::ReplicaNode;
 use milena_replica::replica::pending_reports::Scope;
@@ -19,7 +20,6 @@ use uuid::Uuid;
 use super::StartError;
 use super::log_dirs::random_uuid;
 use crate::logging::lifecycle;
-use crate::registry_topic;
 use crate::replaced_metadata;
 use crate::server::BoundListener;
 
@@ -158,7 +158,10 @@ fn registration_request(
         .with_log_dirs(directory_ids.to_vec())
         .with_previous_broker_epoch(previous_broker_epoch.unwrap_or(-1));
     if let Some(topic) = config.named_schema_topic() {
-        request.features.push(feature(&format!("{}{topic}", registry_topic::FEATURE_PREFIX), 0, 0));
+        request.features.push(feature(&format!("{SCHEMAS_IN}{topic}"), 0, 0));
+    }
+    if config.reads_groups() {
+        request.features.push(feature(GROUP_ACLS, 0, 0));
     }
     request
 }

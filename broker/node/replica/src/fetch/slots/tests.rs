@@ -100,6 +100,7 @@ fn new_metadata_another_viewer_and_time_make_all_due() {
     for (host, planned) in [([10, 0, 0, 1], 2), ([10, 0, 0, 1], 0), ([10, 0, 0, 2], 2)] {
         let (principal, isolation) = (Principal::anonymous(), Isolation::ReadUncommitted);
         slots.set_viewer(Viewer {
+            groups: Groups::NONE,
             principal,
             host: host.into(),
             replica_id: -1,

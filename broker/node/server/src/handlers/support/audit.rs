@@ -27,7 +27,8 @@ const FETCH_VERSION: i16 = 9;
 pub(crate) fn begin(context: &Context<'_>, action: &'static str) -> Audit {
     let connection = context.connection;
     let actor = Actor::new(connection.principal.as_str(), Some(connection.peer.ip()), context.client_id);
-    context.node.audit_log.begin(actor, action)
+    let audit = context.node.audit_log.begin(actor, action);
+    if connection.groups.is_empty() { audit } else { audit.decided_by(connection.state.deciding_groups.lock().clone()) }
 }
 
 /// Runs a handler, and writes the lines of its request.

@@ -300,6 +300,7 @@ fn connections(context: &Context<'_>) -> (usize, Vec<Connection>) {
     open.sort_by_cached_key(|it| std::cmp::Reverse((it.bytes_in.rates().last + it.bytes_out.rates().last) as u64));
     let busiest = open.iter().take(CONNECTIONS_MAX).map(|it| Connection {
         peer: it.peer(),
+        allowing_groups: it.allowing_groups(),
         port: it.address.port(),
         opened_ms: it.opened,
         requests: it.requests.rates().last,

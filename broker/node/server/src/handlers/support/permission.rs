@@ -17,7 +17,7 @@ use milena_metadata::authorizer::{Action, Authorizer, Requester, Rule, operation
 use milena_metadata::image::MetadataImage;
 use milena_metrics::activity::{Denied, RefusalKind};
 
-use crate::handlers::context::Context;
+use crate::handlers::context::{ConnectionInfo, Context};
 
 /// The permission for an operation on resources of one type.
 #[derive(Debug, Clone, Copy)]
@@ -77,12 +77,14 @@ impl<R: Resource> On<R> {
         let (image, action) = (current_image(context, authorizer), self.action(context));
         let rule = image.as_ref().map_or(Rule::NotReady, |image| authorizer.decide(image, action, name));
         node.authorizer_log.write(&*node.clock, context.api_name(), action, name, rule);
+        remember_group(context, rule);
         if rule.allows() {
             return Ok(());
         }
 
         let (operation, resource_type) = (self.operation.to_string(), format!("{:?}", R::TYPE));
-        let reason = format!("{} needs {operation} on a {resource_type} resource", context.api_name());
+        let mut reason = format!("{} needs {operation} on a {resource_type} resource", context.api_name());
+        reason.extend(rule.group_acl().map(|acl| format!(", which is denied to {}", acl.principal)));
         let (who, denied) =
             (&context.connection.state.connected, Denied { operation, resource_type, name: name.to_owned() });
         node.counters.clients.refuse(node.now(), who, RefusalKind::Authorization, &reason, Some(denied));
@@ -93,8 +95,10 @@ impl<R: Resource> On<R> {
     #[must_use]
     pub(crate) fn allows(self, context: &Context<'_>, name: &str) -> bool {
         let Some(authorizer) = &context.node.config.authorizer else { return true };
-        current_image(context, authorizer)
-            .is_some_and(|image| authorizer.decide(&image, self.action(context), name).allows())
+        let Some(image) = current_image(context, authorizer) else { return false };
+        let rule = authorizer.decide(&image, self.action(context), name);
+        remember_group(context, rule);
+        rule.allows()
     }
 
     /// Whether the operation is allowed on at least one resource.
@@ -111,8 +115,8 @@ impl<R: Resource> On<R> {
     }
 
     fn action<'a>(self, context: &Context<'a>) -> Action<'a> {
-        let (principal, host) = (&context.connection.principal, context.connection.peer.ip());
-        Action { principal, host, operation: self.operation, resource_type: R::TYPE }
+        let ConnectionInfo { principal, groups, peer, .. } = context.connection;
+        Action { principal, groups, host: peer.ip(), operation: self.operation, resource_type: R::TYPE }
     }
 }
 
@@ -147,6 +151,16 @@ impl OnCluster {
     }
 }
 
+/// Keeps the group of a deciding ACL for the audit log and the console.
+fn remember_group(context: &Context<'_>, rule: Rule<'_>) {
+    let Some(acl) = rule.group_acl() else { return };
+    let state = &context.connection.state;
+    state.deciding_groups.lock().add(rule);
+    if rule.allows() {
+        state.connected.add_allowing_group(&acl.principal);
+    }
+}
+
 /// The metadata image for authorization. `None` if its ACLs may be stale, unless the client is a super user.
 fn current_image(context: &Context<'_>, authorizer: &Authorizer) -> Option<Arc<MetadataImage>> {
     let is_current = context.node.has_current_acls.load(Ordering::Acquire);
@@ -156,5 +170,6 @@ fn current_image(context: &Context<'_>, authorizer: &Authorizer) -> Option<Arc<M
 /// The client, for a coordinator that decides later which topics it may see. `None` without an authorizer.
 pub(crate) fn requester(context: &Context<'_>) -> Option<Requester> {
     let authorizer = Arc::clone(context.node.config.authorizer.as_ref()?);
-    Some(Requester { authorizer, principal: context.connection.principal.clone(), host: context.connection.peer.ip() })
+    let ConnectionInfo { principal, groups, peer, .. } = context.connection;
+    Some(Requester { authorizer, principal: principal.clone(), groups: groups.clone(), host: peer.ip() })
 }

@@ -85,6 +85,11 @@ fn check_config(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Vec<Blocke
             "Remove the schema.registry.* keys from this broker's configuration",
         ),
         (
+            config.reads_groups(),
+            "A joined broker cannot apply ACLs to groups, because Kafka's nodes would ignore a DENY for a group",
+            "Remove sasl.oauthbearer.groups.claim.name from this broker's configuration",
+        ),
+        (
             has_own_metadata || disk.exists(&metadata_dir.join(ADOPTING))?,
             "This node has Milena's own metadata, from a migration or from a start without adoption.join",
             "After a migration, remove adoption.join from the configuration. If this is a new broker without partitions, \

@@ -20,6 +20,8 @@ use crate::startup::quorum_id;
 pub enum Checks {
     /// Compare the log dirs with the metadata.
     All,
+    /// As `All`, but a DENY for a group only causes a warning.
+    Forced,
     /// Read only this node's files. Only a joined broker can be released in this way.
     Local,
 }
@@ -27,7 +29,7 @@ pub enum Checks {
 /// Checks that Kafka can start on the directories.
 async fn check(config: &mut ServerConfig, dirs: &Dirs, checks: Checks) -> Result<Findings, Error> {
     let mut findings = match checks {
-        Checks::All => check_with_metadata(config, dirs).await?,
+        Checks::All | Checks::Forced => check_with_metadata(config, dirs).await?,
         Checks::Local => check_locally(dirs)?,
     };
     findings.extend(check_groups(dirs.log_dirs()));
@@ -78,7 +80,7 @@ pub(super) async fn release(
     checks: Checks,
     say: fn(&str),
 ) -> Result<(), Error> {
-    if checks == Checks::All {
+    if checks != Checks::Local {
         say("Reading the metadata from Apache Kafka's controllers.");
     }
     for warning in accept(check(&mut config, &dirs, checks).await?)? {

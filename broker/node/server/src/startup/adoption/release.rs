@@ -90,14 +90,14 @@ pub async fn release(
         .inspect_err(|error| say(&format!("This node's copy of the metadata cannot be used: {error}")))
         .ok();
     if let Some((copy, image)) = &mover.own {
-        accept(check_image(copy, image))?;
+        accept(check_image(copy, image, checks))?;
     }
     mover.facts = self::facts(&config, &mover.config, &dirs)?;
     mover.marked = read_mark(&*disk, &dirs.path(RELEASING))?;
     if !gone.is_empty() {
         say(&format!("Not waiting for the nodes {:?}, because they are listed as gone.", Vec::from_iter(&gone)));
     }
-    let mut party = Release { config, dirs, own: mover.own.clone(), gone, say };
+    let mut party = Release { config, dirs, own: mover.own.clone(), gone, checks, say };
     milena_replica::env::blocking(|| mover.agree(&mut party, &env))
 }
 
@@ -120,7 +120,7 @@ pub async fn dry_run_release(mut config: ServerConfig, env: &Env, checks: Checks
     }
     let (copy, image) = read(&dirs.controller(&config)?, &disk, env)?;
 
-    let (mut findings, of_dirs) = (check_image(&copy, &image), check_dirs(&config, &dirs, &image));
+    let (mut findings, of_dirs) = (check_image(&copy, &image, checks), check_dirs(&config, &dirs, &image));
     findings.refusals.extend(of_dirs.refusals);
     findings.warnings.extend(of_dirs.warnings);
     let nodes: BTreeSet<i32> = copy.voters.keys().map(|voter| voter.id).chain(copy.brokers).collect();
@@ -147,7 +147,7 @@ fn is_joined(config: &ServerConfig, dirs: &Dirs) -> Result<bool, Error> {
 
 fn require_all(checks: Checks) -> Result<(), Blocker> {
     match checks {
-        Checks::All => Ok(()),
+        Checks::All | Checks::Forced => Ok(()),
         Checks::Local => Err(Blocker::new(
             "This node is not a joined broker, so its release must give Milena's metadata to Kafka",
             "Remove --without-metadata",
@@ -199,8 +199,9 @@ fn facts(config: &ServerConfig, controller: &ControllerConfig, dirs: &Dirs) -> R
     Ok(facts.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect())
 }
 
-fn check_image(copy: &MetadataCopy, image: &MetadataImage) -> Findings {
+fn check_image(copy: &MetadataCopy, image: &MetadataImage, checks: Checks) -> Findings {
     let mut findings = release::check(image);
+    findings.extend(release::check_denied_groups(image, checks == Checks::Forced));
     if copy.is_dynamic && image.features.metadata_version() < DYNAMIC_VOTERS {
         findings.refusals.push(Blocker::new(
             format!("Kafka needs metadata.version {DYNAMIC_VOTERS} for a quorum without controller.quorum.voters"),
@@ -234,6 +235,7 @@ struct Release {
     dirs: Dirs,
     own: Option<(MetadataCopy, MetadataImage)>,
     gone: BTreeSet<i32>,
+    checks: Checks,
     say: fn(&str),
 }
 
@@ -256,7 +258,7 @@ impl Party for Release {
     }
 
     fn check(&mut self, choice: &Choice) -> Result<(), Error> {
-        let of_image = accept(check_image(&choice.copy, &choice.image))?;
+        let of_image = accept(check_image(&choice.copy, &choice.image, self.checks))?;
         for warning in of_image.into_iter().chain(accept(check_dirs(&self.config, &self.dirs, &choice.image))?) {
             (self.say)(&format!("warning: {warning}"));
         }
