@@ -12,6 +12,7 @@ use milena_metadata::acl::WILDCARD;
 use milena_metadata::authorizer::is_about;
 use milena_net::rest;
 use milena_protocol::principal::Principal;
+use milena_sasl::Server;
 use milena_sasl::oauth::openid::Bearer;
 use milena_server::audit::{Actor, Field, Outcome};
 use milena_server::node::Node;
@@ -46,14 +47,21 @@ impl ConsolePort {
         let (needs_login, mut unprefixed) = (is_secured(config), unprefixed_keys(config));
         let listener = choose_listener(config, needs_login)?;
         let mut own = of_listener(&config.static_config, &listener.name);
-        inherit_truststore(&mut unprefixed, config, listener);
         let prefixed = |reason| format!("console.{reason}");
+        // The start of the listener reports a wrong setting.
+        let signs_in = unprefixed.contains_key("oidc.issuer");
+        let server = signs_in.then(|| sasl::server(config, &listener.name).ok()).flatten();
+        inherit_truststore(&mut unprefixed, server.as_ref());
+        let mut oidc = Oidc::read(&unprefixed, &own, &config.jvm).map_err(prefixed)?;
+        if let Some(claims) = server.as_ref().and_then(Server::user_claims) {
+            oidc = oidc.map(|oidc| oidc.with_user_claims(claims.clone()));
+        }
         let keys = Keys {
             listener: address.to_owned(),
             url: text("console.url"),
             anonymous_access: text("console.anonymous.access"),
             read_only: flag(config, "console.read.only")?.unwrap_or(false),
-            oidc: Oidc::read(&unprefixed, &own, &config.jvm).map_err(prefixed)?,
+            oidc,
             connect: Connect::read(&unprefixed, &config.jvm).map_err(prefixed)?,
         };
 
@@ -157,11 +165,12 @@ fn unprefixed_keys(config: &ServerConfig) -> BTreeMap<String, String> {
 }
 
 /// Gives the console the listener's truststore for the identity provider, unless the console has its own or uses another host.
-fn inherit_truststore(keys: &mut BTreeMap<String, String>, config: &ServerConfig, listener: &Listener) {
+fn inherit_truststore(keys: &mut BTreeMap<String, String>, server: Option<&Server>) {
     let Some(issuer) = keys.get("oidc.issuer").and_then(|issuer| rest::host(issuer.trim())) else { return };
-    // The start of the listener reports a wrong setting.
-    let Ok(server) = sasl::server(config, &listener.name) else { return };
-    let endpoint = server.jwks().map(|jwks| &jwks.endpoint).filter(|it| rest::host(&it.url).as_ref() == Some(&issuer));
+    let endpoint = server
+        .and_then(Server::jwks)
+        .map(|jwks| &jwks.endpoint)
+        .filter(|it| rest::host(&it.url).as_ref() == Some(&issuer));
     if !keys.keys().any(|key| key.starts_with("oidc.ssl.truststore.")) {
         let options = endpoint.into_iter().flat_map(milena_sasl::oauth::Endpoint::ssl_options);
         let trust = options.filter(|(key, _)| key.starts_with("ssl.truststore."));
@@ -262,7 +271,7 @@ mod tests {
         let stores = |lines: &str| {
             let pairs = lines.split(' ').filter_map(|line| line.split_once('='));
             let mut keys = pairs.map(|(key, value)| (format!("oidc.{key}"), value.to_owned())).collect();
-            inherit_truststore(&mut keys, &config, &config.listeners[0]);
+            inherit_truststore(&mut keys, sasl::server(&config, &config.listeners[0].name).ok().as_ref());
             keys.into_values().skip(1).collect::<Vec<_>>()
         };
         assert_eq!(stores("issuer=https://login.test/realm"), ["ca"]);

@@ -58,13 +58,20 @@ pub struct JvmOptions {
     system: Properties,
     /// What follows each `-javaagent:`.
     agents: Vec<String>,
+    /// The environment variables that Strimzi's OAuth library may read.
+    oauth_variables: Properties,
     /// An error is reported only when TLS or SASL reads these properties.
     security: Result<Properties, OptionsError>,
 }
 
 impl Default for JvmOptions {
     fn default() -> Self {
-        Self { system: Properties::new(), agents: Vec::new(), security: Ok(Properties::new()) }
+        Self {
+            system: Properties::new(),
+            agents: Vec::new(),
+            oauth_variables: Properties::new(),
+            security: Ok(Properties::new()),
+        }
     }
 }
 
@@ -80,7 +87,8 @@ impl JvmOptions {
     pub fn of_node(environment: &[(String, String)]) -> Result<Self, OptionsError> {
         let value = |name: &str| environment.iter().find(|(it, _)| it == name).map(|(_, value)| value.as_str());
         let is_debugged = value("KAFKA_DEBUG").is_some_and(|value| !value.is_empty());
-        let mut options = Self::default();
+        let oauth_variables = environment.iter().filter(|(name, _)| is_of_oauth(name)).cloned().collect();
+        let mut options = Self { oauth_variables, ..Self::default() };
         for name in VARIABLES.into_iter().filter(|name| is_debugged || *name != "JAVA_DEBUG_OPTS") {
             let text = value(name).unwrap_or_default();
             let is_of_java = name.ends_with("_OPTIONS");
@@ -99,10 +107,11 @@ impl JvmOptions {
         Self::of_node(&variables)
     }
 
-    /// The environment variables of this process that can hold JVM options.
+    /// The environment variables of this process that can hold JVM options, or options of Strimzi's OAuth library.
     pub fn variables() -> Vec<(String, String)> {
         let value = |name: &str| Some((name.to_owned(), env::var_os(name)?.to_string_lossy().into_owned()));
-        VARIABLES.into_iter().chain(["KAFKA_DEBUG"]).filter_map(value).collect()
+        let of_oauth = env::vars_os().filter_map(|(name, _)| value(name.to_str().filter(|name| is_of_oauth(name))?));
+        VARIABLES.into_iter().chain(["KAFKA_DEBUG"]).filter_map(value).chain(of_oauth).collect()
     }
 
     /// Returns only the options that impose restrictions. They name no credentials, no truststore and no proxy.
@@ -110,12 +119,19 @@ impl JvmOptions {
     pub fn only_limits(&self) -> Self {
         let mut system = self.system.clone();
         system.retain(|name, _| LIMITS.iter().any(|start| name.starts_with(start)));
-        Self { system, agents: Vec::new(), security: self.security.clone() }
+        Self { system, security: self.security.clone(), ..Self::default() }
     }
 
     /// The value of a system property.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.system.get(name).map(String::as_str)
+    }
+
+    /// The value that overrides a JAAS option of Strimzi's OAuth library, such as `oauth.client.id`: the system property,
+    /// or else the variable `OAUTH_CLIENT_ID`, or else the variable with the option's own name.
+    pub fn oauth_option(&self, name: &str) -> Option<&str> {
+        let variable = |name: &str| self.oauth_variables.get(name).map(String::as_str);
+        self.get(name).or_else(|| variable(&name.to_uppercase().replace('.', "_"))).or_else(|| variable(name))
     }
 
     /// Whether a system property is `true`.
@@ -170,6 +186,10 @@ impl JvmOptions {
         }
         Ok(())
     }
+}
+
+fn is_of_oauth(variable: &str) -> bool {
+    variable.starts_with("OAUTH_") || variable.starts_with("oauth.")
 }
 
 fn items(list: &str) -> Vec<&str> {

@@ -32,8 +32,17 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
     let client = Rest::for_provider(&endpoint.url, (&stores, ""), &endpoint.jvm)?.within(TIMEOUT);
 
     let (method, (authorization, form)) = (if request.is_some() { "POST" } else { "GET" }, request.unzip());
+    let read_bearer = |path: &String| {
+        let token =
+            std::fs::read_to_string(path).map_err(|error| format!("cannot read the token in {path}: {error}"))?;
+        Ok::<_, String>(format!("Bearer {}", token.trim()))
+    };
+    let bearer = endpoint.bearer_file.as_ref().map(read_bearer).transpose()?;
+    let authorization = authorization.or(bearer.as_deref()).or(endpoint.authorization());
     let sent = client.send(method, &endpoint.url, authorization, form, RESPONSE_BYTES_MAX);
-    let response = sent.map_err(|reason| with_truststore(reason, "the JAAS option ssl.truststore.location"))?;
+    let prefix = if endpoint.setting.starts_with("oauth.") { "oauth." } else { "" };
+    let response =
+        sent.map_err(|reason| with_truststore(reason, &format!("the JAAS option {prefix}ssl.truststore.location")))?;
     match response.status().as_u16() {
         status @ 400.. => Err(Failure::from_response(status, response.body()).into()),
         300..400 => Err(Failure { reason: redirect(&response), is_retriable: false }.into()),
@@ -60,7 +69,7 @@ pub fn with_truststore(reason: String, setting: &str) -> String {
 }
 
 /// The wall clock, by which tokens expire.
-pub(crate) fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
 }
 

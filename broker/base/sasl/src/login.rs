@@ -11,9 +11,9 @@ use crate::jvm::{check_mechanism, check_url};
 use crate::kerberos::{Initiator, unusable};
 use crate::mechanism::Mechanism;
 use crate::mirror::{Grants, confine};
-use crate::oauth::Provider;
 use crate::oauth::openid::Bearer;
 use crate::oauth::unsigned::Template;
+use crate::oauth::{Provider, strimzi};
 use crate::scram::client::Account;
 use crate::secret::Secret;
 use crate::settings::{ConfigError, LOGIN_HANDLER, Settings, UNSECURED_LOGIN, configured_mechanism};
@@ -131,6 +131,9 @@ impl Login {
             Mechanism::Scram(hash) => {
                 let is_token = option("tokenauth").is_ok_and(|value| value.eq_ignore_ascii_case("true"));
                 Proof::Scram(Account { hash, user: user?, password: password?, is_token })
+            }
+            Mechanism::OAuthBearer if settings.text(LOGIN_HANDLER) == Some(strimzi::LOGIN) => {
+                Proof::ProvidedToken(Arc::new(strimzi::provider(settings, &modules)?))
             }
             Mechanism::OAuthBearer if settings.text(LOGIN_HANDLER).is_some_and(|class| class != UNSECURED_LOGIN) => {
                 let provider = Provider::configure(settings, &modules)?;

@@ -14,7 +14,7 @@ use crate::jaas::{JaasFile, Modules};
 use crate::jvm::{check_mechanism, check_url};
 use crate::kerberos::{server::Acceptor, unusable};
 use crate::mechanism::{Identity, Mechanism};
-use crate::oauth::{self, GROUPS_CLAIM, Jwks, Rejection, Rules, Validator};
+use crate::oauth::{self, GROUPS_CLAIM, Jwks, Rejection, Rules, UserClaims, Validator};
 use crate::plain;
 use crate::scram::token_credentials::TokenCredentials;
 use crate::secret::Secret;
@@ -145,10 +145,11 @@ impl Server {
         })
     }
 
-    /// The claim that names the user in a signed token.
-    pub fn user_claim(&self) -> Option<&str> {
+    /// The claims that name the user in a signed token.
+    pub fn user_claims(&self) -> Option<&UserClaims> {
         match &self.validator()?.rules {
-            Rules::Signed(rules) => Some(&rules.user_claim),
+            Rules::Signed(rules) => Some(&rules.user_claims),
+            Rules::Strimzi(rules) => Some(&rules.user_claims),
             Rules::Unsigned(_) => None,
         }
     }
@@ -171,10 +172,19 @@ impl Server {
         }
     }
 
+    /// What an operator should know about the options of Strimzi's handler. Each text continues "The listener".
+    pub fn option_warnings(&self) -> &[String] {
+        match self.validator().map(|validator| &validator.rules) {
+            Some(Rules::Strimzi(rules)) => &rules.warnings,
+            _ => &[],
+        }
+    }
+
     /// The keys of the identity provider, if OAUTHBEARER is enabled for signed tokens.
     pub fn jwks(&self) -> Option<&Arc<Jwks>> {
         match &self.validator()?.rules {
             Rules::Signed(rules) => Some(&rules.jwks),
+            Rules::Strimzi(rules) => Some(&rules.jwks),
             Rules::Unsigned(_) => None,
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use crate::mechanism::Mechanism;
+use crate::oauth::strimzi;
 
 pub(crate) const SERVER_HANDLER: &str = "sasl.server.callback.handler.class";
 pub(crate) const LOGIN_HANDLER: &str = "sasl.login.callback.handler.class";
@@ -13,10 +14,12 @@ pub(crate) const UNSECURED_VALIDATOR: &str =
 pub(crate) const UNSECURED_LOGIN: &str =
     "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
 
-/// Kafka's own classes that a configuration may name. Those in `secured` are the names of Kafka 3.
+/// The classes of Kafka and Strimzi that a configuration may name. Those in `secured` are the names of Kafka 3.
 pub const BUILT_IN_CLASSES: &[&str] = &[
     UNSECURED_VALIDATOR,
     UNSECURED_LOGIN,
+    strimzi::VALIDATOR,
+    strimzi::LOGIN,
     "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
@@ -52,8 +55,15 @@ impl<'a> Settings<'a> {
     /// The keys of a mechanism, unless they name a Java class that is not built in.
     pub(crate) fn of(keys: &'a BTreeMap<String, String>, mechanism: Mechanism) -> Result<Self, ConfigError> {
         let settings = Self { keys, mechanism: Some(mechanism) };
-        let is_foreign = |class: &&str| !BUILT_IN_CLASSES.contains(class) && *class != DEFAULT_PRINCIPAL_BUILDER;
+        let builders = [DEFAULT_PRINCIPAL_BUILDER, strimzi::PRINCIPAL_BUILDER];
+        let is_foreign = |class: &&str| !BUILT_IN_CLASSES.contains(class) && !builders.contains(class);
         for key in CLASS_KEYS {
+            for (class, own_key) in [(strimzi::VALIDATOR, SERVER_HANDLER), (strimzi::LOGIN, LOGIN_HANDLER)] {
+                let is_of_other_mechanism = mechanism != Mechanism::OAuthBearer && settings.prefixed(key).is_some();
+                if settings.text(key) == Some(class) && (key != own_key || is_of_other_mechanism) {
+                    return Err(ConfigError(format!("{class} works only as the {own_key} of OAUTHBEARER")));
+                }
+            }
             if let Some(class) = settings.text(key).filter(is_foreign) {
                 return Err(ConfigError(format!(
                     "{key}={class} is not supported: a plug-in written in Java cannot run in this program"

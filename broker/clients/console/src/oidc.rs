@@ -10,7 +10,10 @@ use std::{collections::BTreeMap, fmt, rc::Rc};
 
 use milena_http::Request;
 use milena_net::rest::{Rest, is_private};
-use milena_sasl::{JvmOptions, oauth::openid::challenge};
+use milena_sasl::{
+    JvmOptions,
+    oauth::{UserClaims, openid::challenge},
+};
 
 use crate::{
     service::{Properties, Service, check_keys, value},
@@ -37,8 +40,8 @@ pub struct Oidc {
     parameters: Vec<(String, String)>,
     /// Whether brokers get the ID token instead of the access token.
     sends_id_token: bool,
-    /// The claim from which brokers read the user.
-    user_claim: String,
+    /// The claims from which brokers read the user.
+    user_claims: UserClaims,
 }
 
 /// Why a sign-in or a refresh has failed. The reason has no token and no secret.
@@ -88,11 +91,17 @@ impl Oidc {
             client_id: required("client.id")?,
             client_secret: get("client.secret"),
             parameters: form_urlencoded::parse(get("parameters").unwrap_or_default().as_bytes()).into_owned().collect(),
-            user_claim: user_claim(listener).to_owned(),
+            user_claims: UserClaims::named(user_claim(listener)),
             issuer,
             scope,
             sends_id_token,
         }))
+    }
+
+    /// The same provider, for brokers that read the user from these claims.
+    #[must_use]
+    pub fn with_user_claims(self, user_claims: UserClaims) -> Self {
+        Self { user_claims, ..self }
     }
 
     /// Returns the URL at which the browser signs in. `link` is the console's URL, and `secret` is the cookie's secret.

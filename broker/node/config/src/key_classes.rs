@@ -31,7 +31,7 @@ const PLUG_INS: [(&str, &[&str]); 12] = [
     ("create.topic.policy.class.name", &[]),
     ("alter.config.policy.class.name", &[]),
     ("client.quota.callback.class", &[]),
-    ("principal.builder.class", &[DEFAULT_PRINCIPAL_BUILDER]),
+    ("principal.builder.class", &[DEFAULT_PRINCIPAL_BUILDER, milena_sasl::oauth::STRIMZIS_PRINCIPAL_BUILDER]),
     ("sasl.server.callback.handler.class", milena_sasl::BUILT_IN_CLASSES),
     ("sasl.client.callback.handler.class", &[]),
     ("sasl.login.callback.handler.class", milena_sasl::BUILT_IN_CLASSES),

@@ -43,6 +43,12 @@ impl Claim {
     }
 }
 
+impl std::fmt::Display for Claim {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.0.join("."))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

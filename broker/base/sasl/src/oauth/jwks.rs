@@ -2,7 +2,7 @@
 //!
 //! The type of a key decides which algorithms it verifies. `none` and HMAC match no key.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
@@ -11,7 +11,6 @@ use serde_json::Value;
 
 use super::Endpoint;
 use super::jwt::{Jwt, decode};
-use crate::jaas::Modules;
 use crate::settings::{ConfigError, Settings};
 
 pub(crate) const UNKNOWN_KEY: &str = "the token is signed with an unknown key";
@@ -27,6 +26,12 @@ pub struct Jwks {
     pub backoff: Duration,
     /// The longest such pause.
     pub backoff_max: Duration,
+    /// Whether the listener refuses to start if the first fetch fails.
+    pub is_needed_at_start: bool,
+    /// Removes the keys of a document that the listener must not use.
+    pub(super) select: fn(&mut Vec<Value>),
+    /// The wall clock at the last fetch that has succeeded.
+    fetched_ms: AtomicI64,
     keys: RwLock<KeySet>,
     /// The numbers of the last fetch that has begun, and of the last that has ended.
     begun: AtomicU64,
@@ -36,27 +41,49 @@ pub struct Jwks {
 }
 
 impl Jwks {
-    pub(super) fn configure(url: &str, settings: Settings<'_>, modules: &Modules) -> Result<Self, ConfigError> {
-        let duration = |key, default| settings.number(key, default).map(|ms: u64| Duration::from_millis(ms.max(1)));
-        Ok(Self {
-            endpoint: Endpoint::new(url, modules),
-            refresh: duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?,
-            backoff: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
-            backoff_max: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
+    /// Has Kafka's defaults, and no keys yet.
+    pub(super) fn new(endpoint: Endpoint) -> Self {
+        Self {
+            endpoint,
+            refresh: Duration::from_hours(1),
+            backoff: Duration::from_millis(100),
+            backoff_max: Duration::from_secs(10),
+            is_needed_at_start: true,
+            select: |_| {},
+            fetched_ms: AtomicI64::new(0),
             keys: RwLock::default(),
             begun: AtomicU64::new(0),
             ended: AtomicU64::new(0),
             wanted: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn configure(endpoint: Endpoint, settings: Settings<'_>) -> Result<Self, ConfigError> {
+        let duration = |key, default: Duration| {
+            settings.number(key, default.as_millis() as u64).map(|ms| Duration::from_millis(ms.max(1)))
+        };
+        let jwks = Self::new(endpoint);
+        Ok(Self {
+            refresh: duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", jwks.refresh)?,
+            backoff: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", jwks.backoff)?,
+            backoff_max: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", jwks.backoff_max)?,
+            ..jwks
         })
     }
 
     /// Takes the keys of a document and returns how many are usable. After an error the old keys stay. A set without usable
     /// keys is no error: as in Kafka, a provider can withdraw all its keys.
-    pub fn replace(&self, document: &[u8]) -> Result<usize, &'static str> {
-        let keys = KeySet::parse(document)?;
+    pub fn replace(&self, document: &[u8], now_ms: i64) -> Result<usize, &'static str> {
+        let keys = KeySet::parse(document, self.select)?;
         let count = keys.0.len();
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        self.fetched_ms.store(now_ms, Ordering::SeqCst);
         Ok(count)
+    }
+
+    /// The time since the last fetch that has succeeded.
+    pub(super) fn age_ms(&self, now_ms: i64) -> i64 {
+        now_ms.saturating_sub(self.fetched_ms.load(Ordering::SeqCst))
     }
 
     /// Runs `fetch`, which calls [`replace`](Self::replace), and counts it. One runs at a time.
@@ -91,9 +118,10 @@ impl Jwks {
 pub(super) struct KeySet(Vec<Key>);
 
 impl KeySet {
-    pub(super) fn parse(document: &[u8]) -> Result<Self, &'static str> {
-        let document: Value = serde_json::from_slice(document).unwrap_or_default();
-        let keys = document["keys"].as_array().ok_or("it is not a JSON Web Key Set")?;
+    pub(super) fn parse(document: &[u8], select: fn(&mut Vec<Value>)) -> Result<Self, &'static str> {
+        let mut document: Value = serde_json::from_slice(document).unwrap_or_default();
+        let keys = document.get_mut("keys").and_then(Value::as_array_mut).ok_or("it is not a JSON Web Key Set")?;
+        select(keys);
         Ok(Self(keys.iter().filter_map(Key::parse).collect()))
     }
 

@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::Value;
 
+use super::UserClaims;
 use crate::mechanism::Identity;
 
 /// Bounds the memory that the JSON of an unauthenticated client takes.
@@ -45,6 +46,17 @@ impl<'a> Jwt<'a> {
         Ok(parsed.ok_or("the token is not a JSON Web Token")?)
     }
 
+    /// Refuses a signed token that another reader could understand differently.
+    pub(super) fn check_unambiguous(&self) -> Result<(), Rejection> {
+        if self.repeats_a_name() {
+            return Err("the token has a duplicate claim".into());
+        }
+        if self.header.get("crit").is_some() {
+            return Err("the token's crit header requires an unsupported extension".into());
+        }
+        Ok(())
+    }
+
     /// Whether an object of the header or the claims has a name twice. Parsing keeps only the last of its values.
     pub(super) fn repeats_a_name(&self) -> bool {
         let mut parts = self.signed.split('.').map(decode).zip([&self.header, &self.claims]);
@@ -63,10 +75,10 @@ impl<'a> Jwt<'a> {
         value == text || value.as_array().is_some_and(|items| items.iter().any(|item| item == text))
     }
 
-    /// The user that `user_claim` names, if `now_ms` is between the claim `start_claim` and the expiry.
+    /// The user that `user_claims` name, if `now_ms` is between the claim `start_claim` and the expiry.
     pub(super) fn identity(
         &self,
-        user_claim: &str,
+        user_claims: &UserClaims,
         start_claim: &str,
         now_ms: i64,
         skew_ms: i64,
@@ -78,8 +90,8 @@ impl<'a> Jwt<'a> {
         if self.time_ms(start_claim)?.is_some_and(|start_ms| start_ms > expiry_ms.min(now_ms + skew_ms)) {
             return Err("the token is not valid yet".into());
         }
-        let user = self.claims[user_claim].as_str().map(str::trim_ascii).filter(|user| !user.is_empty());
-        Ok(Identity { expiry_ms: Some(expiry_ms), ..Identity::user(user.ok_or("the token contains no user name")?) })
+        let user = user_claims.read(&self.claims).ok_or("the token contains no user name")?;
+        Ok(Identity { expiry_ms: Some(expiry_ms), ..Identity::user(&user) })
     }
 }
 

@@ -17,7 +17,9 @@ mod jwt;
 pub mod openid;
 mod provider;
 mod signed;
+pub(crate) mod strimzi;
 pub(crate) mod unsigned;
+mod user;
 
 pub use endpoint::Endpoint;
 pub use failure::Failure;
@@ -27,6 +29,8 @@ pub(crate) use jwks::UNKNOWN_KEY;
 pub(crate) use jwt::Rejection;
 pub(crate) use provider::URL as TOKEN_URL;
 pub use provider::{Need, Provider};
+pub use strimzi::PRINCIPAL_BUILDER as STRIMZIS_PRINCIPAL_BUILDER;
+pub use user::UserClaims;
 
 use milena_protocol::principal::Groups;
 
@@ -48,14 +52,16 @@ pub(crate) struct Validator {
 #[derive(Debug)]
 pub(crate) enum Rules {
     Signed(signed::Rules),
+    Strimzi(strimzi::Rules),
     Unsigned(unsigned::Rules),
 }
 
 impl Validator {
     pub(crate) fn configure(settings: Settings<'_>, modules: &Modules) -> Result<Self, ConfigError> {
-        let groups = GroupsClaim::configure(settings)?;
+        let mut groups = GroupsClaim::configure(settings)?;
         let rules = match settings.text(SERVER_HANDLER) {
             Some(UNSECURED_VALIDATOR) => Rules::Unsigned(unsigned::Rules::configure(modules)?),
+            Some(strimzi::VALIDATOR) => Rules::Strimzi(strimzi::Rules::configure(modules, groups.as_mut())?),
             _ => Rules::Signed(signed::Rules::configure(settings, modules)?),
         };
         Ok(Self { rules, groups })
@@ -77,6 +83,7 @@ impl Validator {
         let checked = Jwt::parse(token).and_then(|jwt| {
             let identity = match &self.rules {
                 Rules::Signed(rules) => rules.check(&jwt, now_ms)?,
+                Rules::Strimzi(rules) => rules.check(&jwt, now_ms)?,
                 Rules::Unsigned(rules) => rules.check(&jwt, now_ms)?,
             };
             Ok(Identity { groups: self.groups_of(&jwt)?, ..identity })

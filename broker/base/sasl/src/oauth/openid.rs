@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::digest::{SHA256, digest};
 
+use super::UserClaims;
 use super::jwks::KeySet;
 use super::jwt::Jwt;
 use crate::secret::Secret;
@@ -42,7 +43,7 @@ impl Expected<'_> {
     /// Checks an ID token with the provider's JSON Web Key Set, and returns its subject.
     pub fn check(&self, token: &str, key_set: &[u8], now_ms: i64) -> Result<String, &'static str> {
         let jwt = Jwt::parse(token).map_err(|rejection| rejection.reason)?;
-        KeySet::parse(key_set)?.verify(&jwt)?;
+        KeySet::parse(key_set, |_| {})?.verify(&jwt)?;
         if jwt.repeats_a_name() || jwt.header.get("crit").is_some() {
             return Err("the token has a duplicate claim, or its crit header requires an unsupported extension");
         }
@@ -57,14 +58,14 @@ impl Expected<'_> {
         if self.nonce.is_some_and(|nonce| jwt.claims["nonce"] != nonce) {
             return Err("the token has the nonce of another sign-in attempt");
         }
-        let identity = jwt.identity("sub", "nbf", now_ms, CLOCK_SKEW_MS);
+        let identity = jwt.identity(&UserClaims::named("sub"), "nbf", now_ms, CLOCK_SKEW_MS);
         identity.map(|identity| identity.user).map_err(|rejection| rejection.reason)
     }
 }
 
 /// The user that a broker would read from a token, and the token's expiry. It does not check the signature.
-pub fn user_and_expiry(token: &str, user_claim: &str, now_ms: i64) -> Result<(String, i64), &'static str> {
-    let identity = Jwt::parse(token).and_then(|jwt| jwt.identity(user_claim, "nbf", now_ms, CLOCK_SKEW_MS));
+pub fn user_and_expiry(token: &str, user_claims: &UserClaims, now_ms: i64) -> Result<(String, i64), &'static str> {
+    let identity = Jwt::parse(token).and_then(|jwt| jwt.identity(user_claims, "nbf", now_ms, CLOCK_SKEW_MS));
     identity.map(|it| (it.user, it.expiry_ms.unwrap_or(0))).map_err(|rejection| rejection.reason)
 }
 

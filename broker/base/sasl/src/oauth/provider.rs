@@ -73,7 +73,7 @@ impl Provider {
             )));
         }
         let missing = |key: &str| ConfigError(format!("getting a token from an identity provider needs {key}"));
-        let endpoint = Endpoint::new(settings.text(URL).ok_or_else(|| missing(URL))?, modules);
+        let endpoint = Endpoint::new(URL, settings.text(URL).ok_or_else(|| missing(URL))?, modules);
         let is_encoded = settings.number("sasl.oauthbearer.header.urlencode", false)?;
         let value = |key: &str, option: &str| {
             let value = settings.text(key).or_else(|| modules.option(OAuthBearer, option));
@@ -85,10 +85,18 @@ impl Provider {
             let id = value("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
             let secret = value("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
             let scope = value("sasl.oauthbearer.scope", "scope").map(|scope| format!("&scope={scope}"));
-            let authorization = Secret::new(&format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))));
-            request = Some((authorization, format!("grant_type=client_credentials{}", scope.unwrap_or_default())));
+            request =
+                Some((basic(&id, &secret), format!("grant_type=client_credentials{}", scope.unwrap_or_default())));
         }
-        let extensions = modules.with_prefix(OAuthBearer, "extension_");
+        Self::new(endpoint, request, modules.with_prefix(OAuthBearer, "extension_"), settings)
+    }
+
+    pub(super) fn new(
+        endpoint: Endpoint,
+        request: Option<(Secret, String)>,
+        extensions: BTreeMap<String, Secret>,
+        settings: Settings<'_>,
+    ) -> Result<Self, ConfigError> {
         let backoff = Duration::from_millis(settings.number("sasl.login.retry.backoff.ms", 100)?.max(1));
         let backoff_max = Duration::from_millis(settings.number("sasl.login.retry.backoff.max.ms", 10_000)?);
         Ok(Self { endpoint, backoff, backoff_max, request, extensions, state: Mutex::default() })
@@ -128,7 +136,7 @@ impl Provider {
             Err(Failure { reason, is_retriable }) => {
                 let mut state = self.state();
                 (state.is_fetching, state.next_fetch_ms) = (false, now_ms + RETRY_MS);
-                let reason = format!("cannot get a token from {URL}: {reason}");
+                let reason = format!("cannot get a token from {}: {reason}", self.endpoint.setting);
                 let is_retriable = is_retriable && !state.token.expose().is_empty();
                 Err(state.failure.insert(Failure { reason, is_retriable }).clone())
             }
@@ -159,6 +167,11 @@ impl Provider {
     }
 }
 
-fn url_encoded(text: &str) -> String {
+/// The value of an `Authorization` header.
+pub(super) fn basic(id: &str, secret: &str) -> Secret {
+    Secret::new(&format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))))
+}
+
+pub(super) fn url_encoded(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::jwks::Jwks;
 use super::jwt::{Jwt, Rejection};
+use super::{Endpoint, UserClaims};
 use crate::jaas::Modules;
 use crate::mechanism::Identity;
 use crate::settings::{ConfigError, SERVER_HANDLER, Settings, UNSECURED_VALIDATOR, list};
@@ -15,7 +16,7 @@ pub(crate) struct Rules {
     issuer: Option<String>,
     /// `None` accepts every audience.
     audiences: Option<Vec<String>>,
-    pub(crate) user_claim: String,
+    pub(crate) user_claims: UserClaims,
     skew_ms: i64,
 }
 
@@ -45,10 +46,10 @@ impl Rules {
         let audiences =
             expected("audience", "sasl.oauthbearer.expected.audience", "sasl.oauthbearer.allow.unverified.audience")?;
         Ok(Self {
-            jwks: Arc::new(Jwks::configure(url, settings, modules)?),
+            jwks: Arc::new(Jwks::configure(Endpoint::new(URL, url, modules), settings)?),
             issuer: issuer.map(str::to_owned),
             audiences: audiences.map(|audiences| list(audiences).map(str::to_owned).collect()),
-            user_claim: settings.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
+            user_claims: UserClaims::named(settings.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub")),
             skew_ms: i64::from(settings.number("sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
         })
     }
@@ -62,12 +63,7 @@ impl Rules {
 
     pub(super) fn check(&self, jwt: &Jwt<'_>, now_ms: i64) -> Result<Identity, Rejection> {
         self.jwks.verify(jwt)?;
-        if jwt.repeats_a_name() {
-            return Err("the token has a duplicate claim".into());
-        }
-        if jwt.header.get("crit").is_some() {
-            return Err("the token's crit header requires an unsupported extension".into());
-        }
+        jwt.check_unambiguous()?;
         if self.issuer.as_ref().is_some_and(|issuer| jwt.claims["iss"] != *issuer) {
             return Err("the token is from another issuer than sasl.oauthbearer.expected.issuer".into());
         }
@@ -75,7 +71,7 @@ impl Rules {
             return Err("the token is for another audience than sasl.oauthbearer.expected.audience".into());
         }
         let issued_ms = jwt.time_ms("iat")?.ok_or("the token has no time of issue (claim iat)")?;
-        let identity = jwt.identity(&self.user_claim, "nbf", now_ms, self.skew_ms)?;
+        let identity = jwt.identity(&self.user_claims, "nbf", now_ms, self.skew_ms)?;
         if issued_ms < 0 || Some(issued_ms) > identity.expiry_ms {
             return Err(
                 "the token has an impossible time of issue: the claim iat is negative or later than the expiry".into(),

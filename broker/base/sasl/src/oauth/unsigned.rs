@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Map, Value};
 
+use super::UserClaims;
 use super::jwt::{Jwt, Rejection};
 use crate::jaas::Modules;
 use crate::mechanism::Identity;
@@ -12,7 +13,7 @@ use crate::settings::{ConfigError, number};
 /// The JAAS options `unsecuredValidator…`.
 #[derive(Debug)]
 pub(crate) struct Rules {
-    user_claim: String,
+    user_claims: UserClaims,
     scope_claim: String,
     required_scopes: Vec<String>,
     skew_ms: u32,
@@ -24,7 +25,7 @@ impl Rules {
         let option = |name| modules.option(OAuthBearer, name).map(str::trim).filter(|value| !value.is_empty());
         let scopes = option("unsecuredValidatorRequiredScope").unwrap_or_default();
         Ok(Self {
-            user_claim: option("unsecuredValidatorPrincipalClaimName").unwrap_or("sub").to_owned(),
+            user_claims: UserClaims::named(option("unsecuredValidatorPrincipalClaimName").unwrap_or("sub")),
             scope_claim: option("unsecuredValidatorScopeClaimName").unwrap_or("scope").to_owned(),
             required_scopes: scopes.split_whitespace().map(str::to_owned).collect(),
             skew_ms: number(SKEW, option(SKEW), 0)?,
@@ -37,7 +38,7 @@ impl Rules {
                 unsigned tokens"
                 .into());
         }
-        let identity = jwt.identity(&self.user_claim, "iat", now_ms, self.skew_ms.into())?;
+        let identity = jwt.identity(&self.user_claims, "iat", now_ms, self.skew_ms.into())?;
         if !self.required_scopes.iter().all(|scope| jwt.contains(&self.scope_claim, scope)) {
             let json = format!(r#"{{"status":"insufficient_scope", "scope":"[{}]"}}"#, self.required_scopes.join(", "));
             return Err(Rejection { json, reason: "the token lacks a required scope" });

@@ -4,6 +4,7 @@ mod configuration;
 mod msk;
 mod provider;
 mod scram;
+mod strimzi;
 mod tokens;
 
 use std::collections::BTreeMap;

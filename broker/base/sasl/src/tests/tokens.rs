@@ -24,7 +24,7 @@ fn publish(server: &Server, number: u8) {
     let public = BASE64.encode(key(number).public_key());
     let keys =
         json!({"keys": [{"kty": "oct"}, {"kty": "OKP", "crv": "Ed25519", "kid": number.to_string(), "x": public}]});
-    assert_eq!(server.jwks().unwrap().replace(keys.to_string().as_bytes()), Ok(1));
+    assert_eq!(server.jwks().unwrap().replace(keys.to_string().as_bytes(), NOW_MS), Ok(1));
 }
 
 fn server() -> Server {
@@ -45,7 +45,7 @@ fn token(algorithm: &str, key_id: &str, signer: Option<u8>, changes: &Value) -> 
 }
 
 /// The user, or why there is none.
-fn verdict(server: &Server, token: &str) -> String {
+pub(super) fn verdict(server: &Server, token: &str) -> String {
     let Check::OAuthBearer(validator) = &server.enabled[3].check else { panic!("OAUTHBEARER is the last") };
     let checked = validator.check(crate::oauth::message(token).as_bytes(), NOW_MS).unwrap();
     checked.map_or_else(|rejection| rejection.reason.to_owned(), |identity| identity.user)
@@ -136,7 +136,7 @@ fn new_keys_replace_the_old_ones_and_a_broken_document_does_not() {
     let accepts =
         |number: u8| verdict(&server, &token("EdDSA", &number.to_string(), Some(number), &json!({}))) == "alice";
     let jwks = server.jwks().unwrap();
-    assert!(jwks.replace(b"<html>").is_err());
+    assert!(jwks.replace(b"<html>", NOW_MS).is_err());
     let is_wanted = || !jwks.has_fetched(jwks.wanted_fetch());
     assert_eq!([accepts(1), is_wanted(), accepts(2), is_wanted()], [true, false, false, true]);
 
@@ -158,7 +158,11 @@ fn a_set_without_usable_keys_withdraws_the_old_ones() {
         (json!([{"kty": "EC", "crv": "P-521", "x": public, "y": public}, {"kty": "RSA", "n": public, "e": "AQAB"}]), 0),
     ] {
         let server = server();
-        assert_eq!(server.jwks().unwrap().replace(json!({"keys": keys}).to_string().as_bytes()), Ok(usable), "{keys}");
+        assert_eq!(
+            server.jwks().unwrap().replace(json!({"keys": keys}).to_string().as_bytes(), NOW_MS),
+            Ok(usable),
+            "{keys}"
+        );
         assert_eq!(verdict(&server, &token("EdDSA", "1", Some(1), &json!({}))) == "alice", usable == 1, "{keys}");
     }
 }

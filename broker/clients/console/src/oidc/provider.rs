@@ -95,7 +95,7 @@ impl Provider {
 
     /// Checks the tokens of a response. Only a refresh has no `nonce`, and may come without an ID token.
     pub(super) async fn tokens(&self, response: &Response, nonce: Option<&str>) -> Result<Tokens, Failure> {
-        let Oidc { issuer, client_id, user_claim, sends_id_token, .. } = &self.oidc;
+        let Oidc { issuer, client_id, user_claims, sends_id_token, .. } = &self.oidc;
         let (id, mut subject) = (response.text("id_token"), None);
         if id.is_some() || nonce.is_some() {
             let expected = Expected { issuer, client_id, nonce };
@@ -114,9 +114,9 @@ impl Provider {
         }
 
         let bearer = if *sends_id_token { id.clone() } else { response.text("access_token") }.unwrap_or_default();
-        let (user, expiry_ms) = user_and_expiry(&bearer, user_claim, now_ms()).map_err(|reason| {
+        let (user, expiry_ms) = user_and_expiry(&bearer, user_claims, now_ms()).map_err(|reason| {
             Failure::refused(format!(
-                "brokers cannot use the token: {reason}. They read the user name from the claim {user_claim} \
+                "brokers cannot use the token: {reason}. They read the user name from the claim {user_claims} \
                  ({USER_CLAIM}). See also console.oidc.scope, console.oidc.token and console.oidc.parameters"
             ))
         })?;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
 
-use milena_net::identity_provider::fetch;
+use milena_net::identity_provider::{fetch, now_ms};
 use milena_sasl::ConfigError;
 use milena_sasl::oauth::Jwks;
 
@@ -17,9 +17,15 @@ const NO_KEY: &str = "the identity provider's key set has no signing key (RSA wi
 
 /// Fetches the keys, and starts a thread that refreshes them. The thread ends when the listener is dropped.
 pub(super) fn follow(jwks: &Arc<Jwks>) -> Result<(), ConfigError> {
-    let failed = |error: &dyn Error| ConfigError(format!("cannot use sasl.oauthbearer.jwks.endpoint.url: {error}"));
-    let mut pause = jwks.backoff;
+    let setting = jwks.endpoint.setting;
+    let failed = |error: &dyn Error| ConfigError(format!("cannot use {setting}: {error}"));
+    let (mut pause, mut failure) = (jwks.backoff, None);
     while let Err(error) = milena_replica::env::blocking(|| update(jwks)) {
+        if !jwks.is_needed_at_start {
+            tracing::warn!("Every token is rejected until the signing keys can be fetched from {setting}: {error}");
+            failure = Some(error.to_string());
+            break;
+        }
         if jwks.endpoint.path().is_some() || pause > jwks.backoff_max {
             return Err(failed(&*error));
         }
@@ -29,13 +35,14 @@ pub(super) fn follow(jwks: &Arc<Jwks>) -> Result<(), ConfigError> {
     let jwks = Arc::downgrade(jwks);
     thread::Builder::new()
         .name("jwks".to_owned())
-        .spawn(move || refresh(&jwks))
+        .spawn(move || refresh(&jwks, failure))
         .map(drop)
         .map_err(|error| failed(&error))
 }
 
-fn refresh(jwks: &Weak<Jwks>) {
-    let (mut age, mut failure) = (Duration::ZERO, None);
+/// `failure` is the error of the last fetch.
+fn refresh(jwks: &Weak<Jwks>, mut failure: Option<String>) {
+    let mut age = Duration::ZERO;
     while let Some(jwks) = jwks.upgrade() {
         thread::sleep(TICK);
         age += TICK;
@@ -45,9 +52,7 @@ fn refresh(jwks: &Weak<Jwks>) {
         if is_due || jwks.endpoint.path().is_some() {
             let outcome = jwks.count_fetch(|| update(&jwks)).err().map(|error| error.to_string());
             if let Some(error) = outcome.as_ref().filter(|_| outcome != failure) {
-                tracing::warn!(
-                    "Cannot refresh the token signing keys from sasl.oauthbearer.jwks.endpoint.url: {error}"
-                );
+                tracing::warn!("Cannot refresh the token signing keys from {}: {error}", jwks.endpoint.setting);
             }
             (age, failure) = (Duration::ZERO, outcome);
         }
@@ -55,7 +60,7 @@ fn refresh(jwks: &Weak<Jwks>) {
 }
 
 fn update(jwks: &Jwks) -> Result<(), Box<dyn Error>> {
-    match jwks.replace(&fetch(&jwks.endpoint, None)?)? {
+    match jwks.replace(&fetch(&jwks.endpoint, None)?, now_ms())? {
         0 => Err(NO_KEY.into()),
         _ => Ok(()),
     }

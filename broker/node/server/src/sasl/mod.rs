@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_config::{Listener, ServerConfig, sasl};
+use milena_sasl::oauth::UserClaims;
 use milena_sasl::{ConfigError, Server};
 
 pub use default_password::DEFAULT_PASSWORD;
@@ -44,7 +45,9 @@ impl Sasl {
 fn server(config: &ServerConfig, listener: &Listener) -> Result<Server, ConfigError> {
     let name = &listener.name;
     let server = sasl::server(config, name)?;
-    if let Some(warning) = super_users::warning(config.authorizer.as_deref(), server.user_claim()) {
+    let user_claims = server.user_claims().into_iter().flat_map(UserClaims::without_prefix);
+    let of_claims = user_claims.filter_map(|claim| super_users::warning(config.authorizer.as_deref(), &claim));
+    for warning in of_claims.chain(server.option_warnings().iter().cloned()) {
         tracing::warn!("Listener {name} {warning}");
     }
     let has = |mechanism| server.mechanisms().any(|enabled| enabled == mechanism);

@@ -8,8 +8,10 @@ const ASSIGNED: [&str; 8] = ["sub", "oid", "uid", "azp", "appid", "cid", "client
 const ADDRESSES: [&str; 2] = ["email", "upn"];
 
 /// Returns the text of the warning, without the listener's name. `claim` is the token's claim for the user name.
-pub(super) fn warning(authorizer: Option<&Authorizer>, claim: Option<&str>) -> Option<String> {
-    let claim = claim.filter(|claim| !ASSIGNED.contains(claim))?;
+pub(super) fn warning(authorizer: Option<&Authorizer>, claim: &str) -> Option<String> {
+    if ASSIGNED.contains(&claim) {
+        return None;
+    }
     let users = authorizer?.super_users.iter().map(ToString::to_string).filter(|it| it.starts_with("User:"));
     let reachable: Vec<String> = users.filter(|it| it.contains('@') || !ADDRESSES.contains(&claim)).collect();
     (!reachable.is_empty()).then(|| {
@@ -37,7 +39,7 @@ mod tests {
             ("sub", "admin", false),
         ] {
             let authorizer = Authorizer { super_users: [Principal::user(user)].into(), ..Authorizer::default() };
-            let warning = warning(Some(&authorizer), Some(claim));
+            let warning = warning(Some(&authorizer), claim);
             assert_eq!(warning.is_some_and(|it| it.contains(&format!("User:{user}"))), warns, "{claim} {user}");
         }
     }
