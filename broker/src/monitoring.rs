@@ -20,9 +20,10 @@ use milena_console::Console;
 use milena_http::Server;
 use milena_server::node::Node;
 use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 
 pub(crate) use crate::port_keys::Defaults;
-use crate::registry::RegistryPort;
+use crate::registry::{RegistryPort, validate_without_port};
 use console::ConsolePort;
 pub(crate) use ports::{POD_PORT, Ports};
 use sampler::Sampled;
@@ -37,6 +38,8 @@ pub(crate) struct Monitoring {
     /// The same for the schema registry.
     registry_port: Option<RegistryPort>,
     registry: Option<Server>,
+    /// Checks schema ids on a broker without the registry.
+    validation: JoinSet<()>,
 }
 
 /// The state of the node that the ports report. `node` is set once the node has started.
@@ -68,6 +71,7 @@ impl Monitoring {
             console: None,
             registry_port: ports.registry,
             registry: None,
+            validation: JoinSet::new(),
         })
     }
 
@@ -83,6 +87,9 @@ impl Monitoring {
         }
 
         self.registry = self.registry_port.take().map(|port| port.open(node)).transpose()?;
+        if self.registry.is_none() {
+            self.validation.spawn(validate_without_port(Arc::clone(node)));
+        }
         let registry_port = self.registry.as_ref().map(|registry| registry.address().port());
         self.console = self.console_port.take().map(|port| port.open(node, registry_port)).transpose()?;
         Ok(())

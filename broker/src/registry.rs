@@ -1,7 +1,8 @@
 //! The schema registry of this node: Confluent's REST API on a port and a thread of its own.
 //!
 //! A request passes `gate`, which applies `policy` and `logins`. `store` then responds from its copy of the topic, with
-//! the ACLs of `rights`. `milena_registry` decides, and `milena_server::registry` reads and appends.
+//! the ACLs of `rights`. `milena_registry` decides, and `milena_server::registry` reads and appends. `validation` uses the
+//! same copy to check the schema ids of produced records.
 
 mod audit;
 mod gate;
@@ -12,6 +13,7 @@ mod policy;
 mod rights;
 mod state;
 mod store;
+mod validation;
 
 use std::io;
 use std::rc::Rc;
@@ -33,6 +35,8 @@ use logins::Logins;
 use memory::{Budget, RegistryMemory};
 use policy::{Anonymous, Entry};
 use store::Store;
+use validation::Validator;
+pub(crate) use validation::validate_without_port;
 
 /// The key that turns the registry on.
 pub(crate) const LISTENER: &str = "schema.registry.listener";
@@ -115,6 +119,9 @@ impl RegistryPort {
         let server = bound.serve("schemas", limits, move || {
             let store = Rc::new(Store::new(Arc::clone(&node), runtime, compatibility, budget));
             tokio::task::spawn_local(Rc::clone(&store).follow());
+            if let Some(questions) = node.schema_checks.take_questions() {
+                tokio::task::spawn_local(Validator::new(&node, &store).run(questions));
+            }
             let gate = Rc::new(Gate {
                 logins: Logins::new(Arc::clone(&node)),
                 node,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_metadata::topic_config::{Synonym, TOPIC_CONFIGS, synonyms};
+use milena_metadata::topic_config::{SCHEMA_VALIDATION_CONFIGS, Synonym, TOPIC_CONFIGS, synonyms};
 use milena_tools::{Unknown, options_of};
 use strsim::osa_distance;
 
@@ -30,7 +30,7 @@ fn question_about(dashes: &str, word: &str, meant: &[&str]) -> Option<String> {
 
 /// Returns the topic configs that resemble `word`. For a broker key such as `log.roll.ms`, returns its topic config.
 pub(super) fn topic_configs(word: &str) -> Vec<&'static str> {
-    let names = || TOPIC_CONFIGS.iter().map(|config| config.name);
+    let names = || TOPIC_CONFIGS.iter().chain(SCHEMA_VALIDATION_CONFIGS).map(|config| config.name);
     let is_word = |key: &Synonym| key.name == word || key.name.strip_prefix("log.") == Some(word);
     let inheriting = names().find(|name| *name == word || synonyms(name).iter().any(is_word));
     inheriting.map_or_else(|| similar(word, names()), |name| vec![name])

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_metrics::activity::SchemaRegistry;
-use milena_registry::{Level, Need, Outcome, Request, Response, Settings};
+use milena_registry::{Image, Level, Need, Outcome, Request, Response, Settings};
 use milena_server::node::Node;
 use milena_server::registry::{self as topic, Appended, Caller, Failure, Position};
 use serde_json::Value;
@@ -40,7 +40,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How long the leader keeps this broker in its queue of writers, in addition to the time for a new decision.
 const TURN_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often the topic is read without a request.
-const FOLLOW_EVERY: Duration = Duration::from_secs(1);
+pub(super) const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// The number of failed reads in a row after which a warning is logged. An election causes fewer.
 const FAILURES_TO_WARN: u32 = 5;
 
@@ -220,7 +220,7 @@ impl Store {
         let sent = Arc::clone(&records);
         let appended = self.on_broker(async move { topic::append(&node, at, &sent, turn_timeout).await }).await?;
         if let Appended::Committed(end) = appended {
-            self.state.borrow_mut().add_own(at, &records, end);
+            self.change(|state| state.add_own(at, &records, end));
         }
         Ok(appended)
     }
@@ -257,8 +257,24 @@ impl Store {
         self.state.borrow().image.respond(call.request, &settings, self.node.now())
     }
 
+    /// Reads the copy as it is. `None` while it is being loaded.
+    pub(super) fn with_loaded<T>(&self, read: impl FnOnce(&Image) -> T) -> Option<T> {
+        let state = self.state.borrow();
+        state.is_loaded.then(|| read(&state.image))
+    }
+
+    /// Changes the copy. If it has new records, the schemas that have passed validation must be checked again.
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.borrow_mut();
+        let (before, result) = (state.position, change(&mut state));
+        if state.position != before {
+            self.node.schema_checks.forget();
+        }
+        result
+    }
+
     /// Reads to the end of the topic. Concurrent callers share one read, which begins after all of them have called.
-    async fn catch_up(&self) -> Result<(), Failure> {
+    pub(super) async fn catch_up(&self) -> Result<(), Failure> {
         let too_old = self.reads_begun.get();
         let mut last = self.last_read.lock().await;
         if last.0 <= too_old {
@@ -281,7 +297,7 @@ impl Store {
             }
             let read = self.on_broker(async move { topic::read(&node, from).await }).await?;
             let is_late = from.is_some() && self.may_have_lost_tombstones();
-            if self.state.borrow_mut().add(from, read, is_late) {
+            if self.change(|state| state.add(from, read, is_late)) {
                 return Ok(());
             }
         }

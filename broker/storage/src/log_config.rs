@@ -111,6 +111,8 @@ pub struct LogConfig {
     pub local_retention_ms: i64,
     /// `local.retention.bytes`; -2: as `retention.bytes`.
     pub local_retention_bytes: i64,
+    /// Whether the leader checks the schema ids of a client's records. The log itself does not.
+    pub has_schema_validation: bool,
     /// Whether retention and compaction are paused, because these settings may come from outdated metadata.
     pub is_retention_paused: bool,
     /// The only value that differs between the partitions of a topic.
@@ -150,6 +152,7 @@ impl Default for LogConfig {
             remote_copy_lag_bytes: -1,
             local_retention_ms: -2,
             local_retention_bytes: -2,
+            has_schema_validation: false,
             is_retention_paused: false,
             mirror: MirrorPhase::None,
         }

@@ -30,7 +30,7 @@ use milena_protocol::legacy::MessageView;
 use milena_protocol::record_batch::{
     self, BATCH_HEADER_BYTES, BatchError, BatchHeader, BatchView, TimestampType, batches,
 };
-use milena_protocol::records::{BatchBuilder, checksum_and_survey, survey};
+use milena_protocol::records::{self, BatchBuilder, Records, checksum_and_survey, survey};
 use milena_protocol::types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp, TopicPartition};
 use parking_lot::Mutex;
 
@@ -54,6 +54,9 @@ const SCRATCH_BYTES_KEPT: usize = 4 * 1024 * 1024;
 
 /// Held while a thread decompresses a batch above [`DECOMPRESSED_BYTES_AT_ONCE`].
 pub(crate) static LARGE_BATCH: Mutex<()> = Mutex::new(());
+
+/// Reads the records of a batch while they are decompressed.
+pub type Inspector<'a> = &'a dyn Fn(Records<'_>);
 
 /// The compression with which batches are stored, from `compression.type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,9 +200,22 @@ pub fn prepare(
     origin: AppendOrigin,
     now: Timestamp,
 ) -> Result<Validated, ValidationError> {
+    prepare_inspected(records, config, origin, now, None)
+}
+
+/// As [`prepare`]. If it succeeds, the `inspector` has seen all records.
+pub(crate) fn prepare_inspected(
+    records: &mut BytesMut,
+    config: &ValidateConfig<'_>,
+    origin: AppendOrigin,
+    now: Timestamp,
+    inspector: Option<Inspector<'_>>,
+) -> Result<Validated, ValidationError> {
     let view = match only_batch(records) {
         Err(ValidationError::OldMagic { .. }) if origin == AppendOrigin::OldClient => {
-            return prepare_message_set(records, config, now);
+            let validated = prepare_message_set(records, config, now)?;
+            inspector.map_or(Ok(()), |inspector| inspect(records, config, inspector))?;
+            return Ok(validated);
         }
         view => view?,
     };
@@ -229,6 +245,9 @@ pub fn prepare(
     let keeps_codec = source == target || (source == Codec::None && header.attributes.is_control());
     let walk_then_rebuild = |uncompressed: &[u8], surveyed| {
         let walked = walk(uncompressed, surveyed, &header, config, now)?;
+        if let Some(inspector) = inspector {
+            inspector(records::records(uncompressed, header.records_count));
+        }
         if keeps_codec && walked.offsets_in_order {
             return Ok((walked, None));
         }
@@ -251,6 +270,23 @@ pub fn prepare(
         set_timestamps(records, &walked, config.timestamp_type, now);
     }
     finish_validation(records, is_rebuilt, config, now)
+}
+
+/// Shows the records of a prepared batch to the `inspector`. This decompresses the batch again.
+pub(crate) fn inspect(
+    batch: &[u8],
+    config: &ValidateConfig<'_>,
+    inspector: Inspector<'_>,
+) -> Result<(), ValidationError> {
+    let view = only_batch(batch)?;
+    let show = |uncompressed: &[u8]| {
+        inspector(records::records(uncompressed, view.header().records_count));
+        Ok(())
+    };
+    match view.header().attributes.codec().map_err(|id| ValidationError::UnknownCodec { id })? {
+        Codec::None => show(view.record_bytes()),
+        codec => with_decompressed(codec, &view, config, show),
+    }
 }
 
 /// A message set of magic 0 or 1 is always rebuilt.
@@ -474,7 +510,7 @@ fn rebuild(
     if timestamp_type == TimestampType::LogAppendTime {
         builder = builder.log_append_time(now);
     }
-    for record in milena_protocol::records::records(uncompressed, header.records_count) {
+    for record in records::records(uncompressed, header.records_count) {
         let record = record.map_err(ValidationError::Records)?;
         builder.append_view(header.record_timestamp(record.timestamp_delta), &record);
     }

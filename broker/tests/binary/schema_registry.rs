@@ -3,6 +3,7 @@
 mod ids;
 mod memory;
 mod upgrade;
+mod validation;
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};

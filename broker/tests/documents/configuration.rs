@@ -6,7 +6,7 @@ use std::fs;
 use milena::config::broker_keys::{BrokerKey, UpdateMode, broker_keys};
 use milena::config::{Sources, describe_broker, documentation, load};
 use milena_metadata::image::ConfigMap;
-use milena_metadata::topic_config::{Layers, TOPIC_CONFIGS, synonyms};
+use milena_metadata::topic_config::{Layers, SCHEMA_VALIDATION_CONFIGS, TOPIC_CONFIGS, synonyms};
 use milena_metadata::{MetadataImage, group_config};
 
 /// The page, with a placeholder for the rows of each table.
@@ -79,7 +79,7 @@ fn dynamic(key: &BrokerKey) -> &'static str {
 }
 
 fn topic_rows() -> String {
-    let rows = TOPIC_CONFIGS.iter().map(|key| {
+    let rows = TOPIC_CONFIGS.iter().chain(SCHEMA_VALIDATION_CONFIGS).map(|key| {
         let inherited: Vec<String> = synonyms(key.name).iter().map(|synonym| format!("`{}`", synonym.name)).collect();
         row(key.name, &shown(key.default), &inherited.join(", "), key.documentation)
     });

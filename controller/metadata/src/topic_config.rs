@@ -7,6 +7,7 @@
 mod definitions;
 mod inherit;
 mod removed;
+mod schema_validation;
 mod tiering;
 mod validate;
 
@@ -19,6 +20,10 @@ pub use definitions::{
 };
 pub use inherit::{EffectiveConfig, ResolvedConfig, describe, effective, own_value, resolve};
 pub use removed::removed_definition;
+pub(crate) use schema_validation::validate_schema_validation;
+pub use schema_validation::{
+    RequiredSubject, SCHEMA_VALIDATION_CONFIGS, has_schema_validation, is_of_schema_validation, required_subjects,
+};
 pub(crate) use tiering::validate_tiering;
 pub use validate::validate;
 

@@ -112,6 +112,17 @@ pub fn check(image: &MetadataImage) -> Findings {
         "Start Milena, and run \"milena cluster-mirrors --stop\" for each mirror",
     );
 
+    let names = image.topics.iter().map(|topic| &*topic.name);
+    let validated: Vec<&str> =
+        names.filter(|name| topic_config::has_schema_validation(image.configs.topic(name))).collect();
+    if !validated.is_empty() {
+        findings.warnings.push(format!(
+            "Kafka does not check schema ids, so these topics will accept any record, and lose their confluent.* \
+             configs: {}",
+            validated.join(", ")
+        ));
+    }
+
     // Kafka 3 accepted values that make the brokers of Kafka 4 exit.
     let oldest = oldest_level(image, false);
     let of_topics =

@@ -17,6 +17,7 @@ mod response;
 mod subject;
 #[cfg(test)]
 mod tests;
+mod validation;
 mod words;
 
 pub use change::{Change, Differences};
@@ -25,3 +26,4 @@ pub use image::{Image, Losses, Notes};
 pub use level::Level;
 pub use request::Request;
 pub use response::Response;
+pub use validation::Unregistered;

@@ -62,6 +62,10 @@ impl Schema {
         encode::payload(self, value).map_err(|fault| fault.at(self))
     }
 
+    pub(crate) fn full_name(&self) -> &str {
+        &self.root.name
+    }
+
     /// The start of the path of a field.
     fn short_name(&self) -> &str {
         split_name(&self.root.name).1

@@ -150,6 +150,16 @@ impl Schema {
         if let Parsed::Protobuf(schema) = &self.0 { schema.message_indexes() } else { Default::default() }
     }
 
+    /// The names by which a serializer may call this schema's records: Avro's full name, the `title` of a JSON Schema,
+    /// or the full name of each Protobuf message.
+    pub fn record_names(&self) -> Vec<&str> {
+        match &self.0 {
+            Parsed::Avro(schema) => vec![schema.full_name()],
+            Parsed::Protobuf(schema) => schema.message_names().collect(),
+            Parsed::Json(schema) => Vec::from_iter(schema.title()),
+        }
+    }
+
     /// The memory that names and references have taken, beyond [`Format::weight`]. It is at most 32 MiB.
     pub fn cost(&self) -> usize {
         match &self.0 {

@@ -111,6 +111,11 @@ impl Schema {
         [file.positions(false), file.positions(!file.has_two_counts)]
     }
 
+    pub(crate) fn message_names(&self) -> impl Iterator<Item = &str> {
+        let messages = self.0.file.messages.iter().skip(1).filter(|message| !message.is_map_entry);
+        messages.map(|message| message.full_name.as_str())
+    }
+
     pub(crate) fn cost(&self) -> usize {
         self.0.cost
     }

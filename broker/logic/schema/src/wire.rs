@@ -47,6 +47,12 @@ pub fn split<'a>(bytes: &'a [u8], header: Option<&[u8]>) -> Option<(SchemaId, Co
     }
 }
 
+/// The id at the start of a key, a value, or the value of a header.
+#[inline]
+pub fn id_at_start(bytes: &[u8]) -> Option<SchemaId> {
+    prefix(bytes).map(|(id, _)| id)
+}
+
 /// Whether the bytes may be a 64-bit integer, most of which begin like an id.
 pub fn may_be_integer(bytes: &[u8], header: Option<&[u8]>) -> bool {
     bytes.len() == size_of::<i64>() && header.and_then(prefix).is_none()
@@ -88,6 +94,7 @@ pub fn guess(payload: &[u8]) -> Option<(Format, Json)> {
     }
 }
 
+#[inline]
 fn prefix(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     match bytes.split_first()? {
         (0, rest) => {

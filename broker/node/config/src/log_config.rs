@@ -43,6 +43,7 @@ pub(super) fn of_broker(values: &Values) -> LogConfig {
         remote_copy_lag_bytes: values.long("log.remote.copy.lag.bytes"),
         local_retention_ms: values.long("log.local.retention.ms"),
         local_retention_bytes: values.long("log.local.retention.bytes"),
+        has_schema_validation: false,
         is_retention_paused: false,
         mirror: MirrorPhase::None,
     }
@@ -82,6 +83,7 @@ pub fn log_config(topic: &ConfigMap, broker: &LogConfig) -> LogConfig {
     if let Some(bytes) = topic_config::own_value(topic, INTERNAL_SEGMENT_BYTES).and_then(|value| value.as_i64()) {
         config.segment_bytes = bytes as i32;
     }
+    config.has_schema_validation = topic_config::has_schema_validation(topic);
     // The broker's default policy may have changed since the topic was checked.
     config.cleanup_policy.compact &= !config.remote_storage_enable;
     config

@@ -28,6 +28,7 @@ pub mod registry;
 mod registry_topic;
 mod replaced_metadata;
 pub mod sasl;
+pub mod schema_checks;
 pub mod server;
 pub mod share;
 pub mod startup;

@@ -34,6 +34,7 @@ use crate::mirror_links::MirrorLinks;
 use crate::quotas::ClientQuotas;
 use crate::registry_topic::turns::Turns;
 use crate::sasl::Sasl;
+use crate::schema_checks::SchemaChecks;
 use crate::share::Shares;
 use crate::streams_topics::StreamsTopics;
 use crate::successors::Successors;
@@ -96,6 +97,8 @@ pub struct Node {
     pub(crate) registry_turns: Mutex<Turns>,
     /// The status of this broker's schema registry. `None` without a registry.
     pub schema_registry: Mutex<Option<SchemaRegistry>>,
+    /// Tells whether records may name a schema.
+    pub schema_checks: SchemaChecks,
     /// The second in which a failed automatic topic creation was last logged.
     pub last_creation_warning: AtomicI64,
 }

@@ -73,6 +73,7 @@ use crate::quotas::{ClientQuotas, rate::Windows};
 pub use crate::replaced_metadata::RESUME_COMMAND;
 use crate::replaced_metadata::{self, Paused};
 use crate::sasl::Sasl;
+use crate::schema_checks::SchemaChecks;
 use crate::server::{self, BoundListener};
 use crate::share::Shares;
 use crate::successors::Successors;
@@ -387,6 +388,7 @@ impl Opened {
             mirrors: Default::default(),
             registry_turns: Mutex::default(),
             schema_registry: Mutex::default(),
+            schema_checks: SchemaChecks::default(),
             last_creation_warning: AtomicI64::new(-1),
         }))
     }

@@ -83,14 +83,42 @@ impl<'a> Replicated<'a> {
 impl Prepared {
     /// Validate a batch against the configuration of its log. [`Log::append_prepared`] returns the error, so that the caller's own checks can come first.
     pub fn new(
-        mut records: BytesMut,
+        records: BytesMut,
         topic_partition: &TopicPartition,
         config: &LogConfig,
         origin: AppendOrigin,
         now: Timestamp,
     ) -> Prepared {
-        let validated = validate::prepare(&mut records, &ValidateConfig::new(topic_partition, config), origin, now);
+        Self::inspected(records, &ValidateConfig::new(topic_partition, config), origin, now, None)
+    }
+
+    /// As [`Prepared::new`]. If the batch is valid, the `inspector` has seen all its records.
+    pub fn inspected(
+        mut records: BytesMut,
+        config: &ValidateConfig<'_>,
+        origin: AppendOrigin,
+        now: Timestamp,
+        inspector: Option<validate::Inspector<'_>>,
+    ) -> Prepared {
+        let validated = validate::prepare_inspected(&mut records, config, origin, now, inspector);
         Prepared { records, validated, origin, now }
+    }
+
+    /// Shows the records to an `inspector` again.
+    ///
+    /// # Errors
+    /// The batch is invalid.
+    pub fn inspect(
+        &self,
+        config: &ValidateConfig<'_>,
+        inspector: validate::Inspector<'_>,
+    ) -> Result<(), ValidationError> {
+        validate::inspect(&self.records, config, inspector)
+    }
+
+    /// Whether the batch has passed the checks that need no log.
+    pub fn is_valid(&self) -> bool {
+        self.validated.is_ok()
     }
 
     /// The batch as it will be stored, apart from its offset and leader epoch.

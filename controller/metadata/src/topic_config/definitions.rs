@@ -1,5 +1,6 @@
 //! The keys, and which broker keys a topic inherits from.
 
+use super::SCHEMA_VALIDATION_CONFIGS;
 use crate::config_def::{ConfigDef, ConfigType, Validator, Value};
 
 /// A key of Kafka's own tests. It is accepted and takes effect, but is shown only when it is set.
@@ -139,12 +140,17 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
 const INTERNAL_SEGMENT_BYTES_DEF: ConfigDef = ConfigDef::new(INTERNAL_SEGMENT_BYTES, ConfigType::Int, None)
     .doc("Size in bytes at which a segment is closed, without the lower bound of segment.bytes. Meant for tests.");
 
-/// The definition of a topic's key, [`INTERNAL_SEGMENT_BYTES`] included.
+/// The definition of a topic's key, [`INTERNAL_SEGMENT_BYTES`] and [`SCHEMA_VALIDATION_CONFIGS`] included.
 pub fn definition(name: &str) -> Option<&'static ConfigDef> {
-    if name == INTERNAL_SEGMENT_BYTES {
-        return Some(&INTERNAL_SEGMENT_BYTES_DEF);
+    match TOPIC_CONFIGS.binary_search_by(|def| def.name.cmp(name)) {
+        Ok(index) => TOPIC_CONFIGS.get(index),
+        Err(_) => shown_if_set().find(|def| def.name == name),
     }
-    TOPIC_CONFIGS.binary_search_by(|def| def.name.cmp(name)).ok().and_then(|index| TOPIC_CONFIGS.get(index))
+}
+
+/// The keys that DescribeConfigs returns only for a topic that sets them.
+pub(super) fn shown_if_set() -> impl Iterator<Item = &'static ConfigDef> {
+    SCHEMA_VALIDATION_CONFIGS.iter().chain([&INTERNAL_SEGMENT_BYTES_DEF])
 }
 
 /// The conversion from the value of a broker's key to that of a topic's key.

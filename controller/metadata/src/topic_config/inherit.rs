@@ -11,10 +11,8 @@ use std::collections::BTreeMap;
 use crate::config_def::{ConfigDef, Value};
 use crate::image::ConfigMap;
 
-use super::definitions::{
-    INTERNAL_SEGMENT_BYTES, TOPIC_CONFIGS, Unit, definition, predecessor, server_default, synonyms,
-};
-use super::{ConfigSource, Layers};
+use super::definitions::{TOPIC_CONFIGS, Unit, definition, predecessor, server_default, shown_if_set, synonyms};
+use super::{ConfigSource, Layers, SCHEMA_VALIDATION_CONFIGS};
 
 /// A key of a topic as CreateTopics returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,13 +45,14 @@ pub fn effective(name: &str, topic: &ConfigMap, layers: &Layers<'_>) -> Option<V
 
 /// The keys as CreateTopics returns them, sorted by name. `topic` has the keys that are set on the topic.
 pub fn resolve(topic: &ConfigMap, layers: &Layers<'_>) -> Vec<ResolvedConfig> {
-    TOPIC_CONFIGS
-        .iter()
-        .map(|def| {
-            let (value, source) = resolve_one(def, topic, layers);
-            ResolvedConfig { name: def.name, value, source }
-        })
-        .collect()
+    let set = SCHEMA_VALIDATION_CONFIGS.iter().filter(|def| topic.contains_key(def.name));
+    let resolved = TOPIC_CONFIGS.iter().chain(set).map(|def| {
+        let (value, source) = resolve_one(def, topic, layers);
+        ResolvedConfig { name: def.name, value, source }
+    });
+    let mut configs: Vec<_> = resolved.collect();
+    configs.sort_by_key(|config| config.name);
+    configs
 }
 
 fn resolve_one(def: &ConfigDef, topic: &ConfigMap, layers: &Layers<'_>) -> (String, ConfigSource) {
@@ -82,9 +81,8 @@ fn convert(value: &str, unit: Unit) -> String {
 
 /// The keys as DescribeConfigs returns them, sorted by name. `topic` has the keys that are set on the topic.
 pub fn describe(topic: &ConfigMap, layers: &Layers<'_>) -> Vec<EffectiveConfig> {
-    let internal = definition(INTERNAL_SEGMENT_BYTES).filter(|def| topic.contains_key(def.name));
-    let mut configs: Vec<_> =
-        TOPIC_CONFIGS.iter().chain(internal).map(|def| describe_one(def, topic, layers)).collect();
+    let set = shown_if_set().filter(|def| topic.contains_key(def.name));
+    let mut configs: Vec<_> = TOPIC_CONFIGS.iter().chain(set).map(|def| describe_one(def, topic, layers)).collect();
     configs.sort_by_key(|config| config.definition.name);
     configs
 }

@@ -4,7 +4,7 @@ use crate::config_def::InvalidConfig;
 use crate::image::ConfigMap;
 
 use super::definitions::{DEFINITION_ORDER, definition};
-use super::removed_definition;
+use super::{SCHEMA_VALIDATION_CONFIGS, removed_definition};
 
 /// Checks all keys that a topic would have: first the names, then each value in the order of Kafka's definitions, then
 /// the constraints between keys. If one key of a pair is not set, its default counts, not the broker's value.
@@ -13,8 +13,8 @@ pub fn validate(topic: &ConfigMap) -> Result<(), InvalidConfig> {
         let unknown = || InvalidConfig(format!("Unknown topic config name: {name}"));
         removed_definition(name).ok_or_else(unknown)?.parse(value)?;
     }
-    for name in DEFINITION_ORDER {
-        if let (Some(def), Some(value)) = (definition(name), topic.get(*name)) {
+    for name in DEFINITION_ORDER.iter().copied().chain(SCHEMA_VALIDATION_CONFIGS.iter().map(|def| def.name)) {
+        if let (Some(def), Some(value)) = (definition(name), topic.get(name)) {
             def.parse(value)?;
         }
     }

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use milena_metadata::image::KRAFT_VERSION;
 use milena_metadata::kraft::{Voter, voters};
 use milena_metadata::record::ConfigRecord;
-use milena_metadata::topic_config::{TOPIC_CONFIGS, predecessor, removed_definition};
+use milena_metadata::topic_config::{TOPIC_CONFIGS, is_of_schema_validation, predecessor, removed_definition};
 use milena_metadata::{ConfigResourceType, MetadataImage, Record};
 use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::records::BatchBuilder;
@@ -75,6 +75,8 @@ fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
             }
             // These lists lack the controller's listener, and Kafka would drop all configs of the broker with them.
             Record::Config(config) if is_from_zookeeper && is_of_listeners(&config) => {}
+            // Kafka would reject every later change to the topic's configs.
+            Record::Config(config) if is_of_schema_validation(&config.name) => {}
             Record::Config(config) if is_removed_key(&config) => records.extend(replace_removed_key(image, config)),
             Record::Partition(mut partition) => {
                 take_leader(image, &mut partition);

@@ -61,9 +61,7 @@ impl<'a> Call<'a> {
 
     /// Resolves an alias. Fails if the caller may not describe the subject that the alias names.
     pub(super) fn resolve_alias(&self, name: &str) -> Result<String, Response> {
-        let alias = self.image.setting(Kind::Config, name).and_then(|config| config.get("alias")?.as_str());
-        let Some(alias) = alias.filter(|alias| !alias.is_empty()) else { return Ok(name.to_owned()) };
-        let subject = subject::qualified(alias, subject::context(name));
+        let Some(subject) = self.image.aliased(name) else { return Ok(name.to_owned()) };
         if !self.may_see(&subject) {
             return Err(Response::error(
                 403,

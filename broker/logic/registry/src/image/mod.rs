@@ -22,7 +22,7 @@ use crate::record::{Key, Kind, Record, Version};
 use crate::subject::{self, SubjectVersion};
 use memory::Memory;
 pub use notes::Notes;
-pub(crate) use parsed::Parsed;
+pub(crate) use parsed::{ParseError, Parsed};
 pub use reservations::Losses;
 use reservations::{IdsBeforeReload, Skip};
 pub(crate) use reservations::{Reservation, SKIPPED_IDS};
@@ -286,6 +286,12 @@ impl Image {
 
     pub(crate) fn setting(&self, kind: Kind, scope: &str) -> Option<&Json> {
         self.settings.get(&(kind, scope.to_owned()))
+    }
+
+    /// The subject that `name` is an alias of.
+    pub(crate) fn aliased(&self, name: &str) -> Option<String> {
+        let alias = self.setting(Kind::Config, name)?.get("alias")?.as_str().filter(|alias| !alias.is_empty())?;
+        Some(subject::qualified(alias, subject::context(name)))
     }
 
     pub(crate) fn has_context_record(&self, context: &str) -> bool {

@@ -7,6 +7,7 @@ mod guids;
 mod ids;
 mod memory;
 mod rights;
+mod validation;
 
 use milena_schema::Json;
 

@@ -43,6 +43,10 @@ impl Schema {
         sorted.to_string()
     }
 
+    pub(crate) fn title(&self) -> Option<&str> {
+        self.document.get("title")?.as_str()
+    }
+
     /// Gives each number one spelling, because clients print numbers in their own ways.
     pub(crate) fn compared(&self, normalize: bool) -> String {
         let mut document = self.document.clone();

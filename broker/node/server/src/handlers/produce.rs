@@ -6,10 +6,11 @@
 //! partitions (KIP-890), v13 topic ids (KIP-516).
 //!
 //! Order of checks, as in `KafkaApis.handleProduceRequest`: transactional id, topic authorization, existence, batch
-//! format; then acks, internal topics, the transaction, leadership, min in-sync replicas, a mirror, size, batch,
-//! producer state. With `acks=0` there is no response: an error closes the connection instead. A partition that is
+//! format; then acks, internal topics, the transaction, schema ids, leadership, min in-sync replicas, a mirror, size,
+//! batch, producer state. With `acks=0` there is no response: an error closes the connection instead. A partition that is
 //! named twice appears once in the response, and only its last batch is appended.
 
+mod schemas;
 mod transaction;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -398,9 +399,17 @@ async fn append(
     }
 
     let partition = hosted(context, topic.id, partition.index)?;
-    let refusal = match partition.append(records, origin, acks, now).await {
-        Ok(appended) => return Ok((appended, partition)),
-        Err(failure) => error_of_append(&failure, partition.log_start_offset()),
+    let prepared = if partition.has_schema_validation() {
+        Box::pin(schemas::prepare(context.node, &partition, records, origin, now)).await
+    } else {
+        Ok(partition.prepare(records, origin, now, None))
+    };
+    let refusal = match prepared {
+        Ok(prepared) => match partition.append_prepared(prepared, acks, now).await {
+            Ok(appended) => return Ok((appended, partition)),
+            Err(failure) => error_of_append(&failure, partition.log_start_offset()),
+        },
+        Err(refusal) => refusal,
     };
     let is_counted = !UNCOUNTED_ERRORS.iter().any(|error| error.code() == refusal.code);
     partition.count(Counted::FailedProduceRequests, is_counted.into());

@@ -238,7 +238,9 @@ impl DeadLetterTopics {
         let refused = |reason: String| {
             failed(format!("partition {index} of the dead letter topic rejected the records: {reason}"))
         };
-        if leader == self.node.id && !self.has_authorizer {
+        // Only the handler of Produce checks schema ids.
+        let is_validated = self.node.replicas.get(topic_id, index).is_ok_and(|it| it.has_schema_validation());
+        if leader == self.node.id && !self.has_authorizer && !is_validated {
             return self.append(topic_id, index, records).await.map_err(|error| refused(error.to_string()));
         }
 

@@ -3,6 +3,7 @@
 use bytes::BytesMut;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::error::{DiskError, UnexpectedAppendOffset};
+use milena_storage::validate::{Inspector, ValidateConfig, ValidationError};
 use milena_storage::{
     AppendError, AppendInfo, AppendOrigin, Log, Prepared, TransactionalWriter, Verification, VerificationGuard,
 };
@@ -22,7 +23,41 @@ impl Partition {
         acks: i16,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(None, None, records, origin, acks, now).await
+        self.append_in(None, None, self.prepare(records, origin, now, None), acks, now).await
+    }
+
+    /// Validates a batch without the append lock, so that other producers can append meanwhile. The append returns the
+    /// batch's errors, so the partition's errors take precedence.
+    pub fn prepare(
+        &self,
+        records: BytesMut,
+        origin: AppendOrigin,
+        now: Timestamp,
+        inspector: Option<Inspector<'_>>,
+    ) -> Prepared {
+        let config = self.config.load();
+        let config = ValidateConfig::new(&self.topic_partition, &config);
+        self.validate(|| Prepared::inspected(records, &config, origin, now, inspector))
+    }
+
+    /// See [`Prepared::inspect`].
+    pub fn inspect(&self, prepared: &Prepared, inspector: Inspector<'_>) -> Result<(), ValidationError> {
+        self.validate(|| prepared.inspect(&ValidateConfig::new(&self.topic_partition, &self.config.load()), inspector))
+    }
+
+    /// Whether the topic's configs ask for a check of the schema ids in a client's records.
+    pub fn has_schema_validation(&self) -> bool {
+        self.config.load().has_schema_validation
+    }
+
+    /// As [`Partition::append`], for the result of [`Partition::prepare`].
+    pub async fn append_prepared(
+        &self,
+        prepared: Prepared,
+        acks: i16,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.append_in(None, None, prepared, acks, now).await
     }
 
     /// Appends a coordinator's records with `acks=all`, if this broker still leads in the epoch in which the
@@ -34,7 +69,7 @@ impl Partition {
         origin: AppendOrigin,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(Some(leader_epoch), None, records, origin, -1, now).await
+        self.append_in(Some(leader_epoch), None, self.prepare(records, origin, now, None), -1, now).await
     }
 
     /// Appends a client's batch with `acks=all`, if the log ends at the offset `at` in this leader epoch.
@@ -48,7 +83,8 @@ impl Partition {
         records: BytesMut,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(Some(leader_epoch), Some(at), records, AppendOrigin::Client, -1, now).await
+        self.append_in(Some(leader_epoch), Some(at), self.prepare(records, AppendOrigin::Client, now, None), -1, now)
+            .await
     }
 
     /// Whether the coordinator must verify the transaction before a batch is appended: see [`Log::begin_verification`].
@@ -68,17 +104,11 @@ impl Partition {
         &self,
         term: Option<LeaderEpoch>,
         at: Option<Offset>,
-        records: BytesMut,
-        origin: AppendOrigin,
+        prepared: Prepared,
         acks: i16,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
         self.count(Counted::ProduceRequests, 1);
-
-        // Validate without the append lock, so that other producers can append meanwhile. `Log::append_prepared`
-        // returns the batch's errors, so the partition's errors take precedence.
-        let prepared =
-            self.validate(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
 
         let mut locked = self.lock_to_append(term, acks).await;
         if matches!(locked, Err(AccessError::NotLeader)) || self.host.mandate.has_lapsed() {

@@ -1,9 +1,11 @@
-//! Refuses a migration if Kafka and Milena would apply the dynamic configs for listeners or TLS differently.
+//! Refuses a migration if Kafka and Milena would apply the dynamic configs for listeners, TLS or schema
+//! validation differently.
 
 use milena_adoption::Blocker;
 use milena_config::{ServerConfig, is_about_tls, of_listener, stored_listeners};
 use milena_metadata::MetadataImage;
 use milena_metadata::kraft::TLS_KEYS_THAT_KAFKA_IGNORES;
+use milena_metadata::topic_config::has_schema_validation;
 
 /// Returns the problems that block an adoption.
 pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<Blocker> {
@@ -17,6 +19,13 @@ pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<B
     {
         let remedy = "Set the keys in the configuration file, and delete the dynamic configs with kafka-configs.sh";
         refusals.push(Blocker::new(format!("Milena cannot use the dynamic configs for TLS. {error}"), remedy));
+    }
+    let validated = image.topics.iter().find(|topic| has_schema_validation(image.configs.topic(&topic.name)));
+    if let Some(topic) = validated.filter(|_| config.process_roles.broker && config.named_schema_topic().is_none()) {
+        refusals.push(Blocker::new(
+            format!("The topic {} validates schema ids, so it would accept no records without a registry", topic.name),
+            "Set schema.registry.listener or schema.registry.topic on all brokers, or delete the topic's confluent.* configs",
+        ));
     }
     refusals.extend(of_both_moves(config, image));
     refusals

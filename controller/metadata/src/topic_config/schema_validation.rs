@@ -1,0 +1,107 @@
+//! Confluent's topic keys that make a leader check schema ids. Kafka lacks them, so they are shown only if they are set.
+
+use crate::config_def::{ConfigDef, ConfigType, InvalidConfig, Validator, Value};
+use crate::image::{ConfigMap, MetadataImage, is_true};
+
+const TOPIC_NAME: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+const RECORD_NAME: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
+const TOPIC_RECORD_NAME: &str = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
+const STRATEGIES: Validator = Validator::OneOf(&[TOPIC_NAME, RECORD_NAME, TOPIC_RECORD_NAME]);
+
+const CONTEXT: &str = "confluent.schema.validation.context.name";
+const DEFAULT_CONTEXT: &str = "default";
+/// For the keys of records, and then for their values.
+const SWITCHES: [&str; 2] = ["confluent.key.schema.validation", "confluent.value.schema.validation"];
+const STRATEGY_KEYS: [&str; 2] = ["confluent.key.subject.name.strategy", "confluent.value.subject.name.strategy"];
+
+/// The keys, sorted by name.
+pub const SCHEMA_VALIDATION_CONFIGS: &[ConfigDef] = &[
+    ConfigDef::new(SWITCHES[0], ConfigType::Boolean, Some("false"))
+        .doc("Whether a record is rejected unless its key has the id of a schema that is registered for the topic."),
+    ConfigDef::new(STRATEGY_KEYS[0], ConfigType::String, Some(TOPIC_NAME)).valid(STRATEGIES).doc(
+        "How the subject of a key's schema is named: TopicNameStrategy, RecordNameStrategy or \
+            TopicRecordNameStrategy, each with its package.",
+    ),
+    ConfigDef::new(CONTEXT, ConfigType::String, Some(DEFAULT_CONTEXT))
+        .valid(Validator::Custom(context_name))
+        .doc("The schema context in which the ids of keys and values must be registered."),
+    ConfigDef::new(SWITCHES[1], ConfigType::Boolean, Some("false"))
+        .doc("Whether a record is rejected unless its value has the id of a schema that is registered for the topic."),
+    ConfigDef::new(STRATEGY_KEYS[1], ConfigType::String, Some(TOPIC_NAME)).valid(STRATEGIES).doc(
+        "How the subject of a value's schema is named: TopicNameStrategy, RecordNameStrategy or \
+            TopicRecordNameStrategy, each with its package.",
+    ),
+];
+
+/// The subject under which a schema must be registered. Both texts begin with the subject's context, if it has one.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequiredSubject {
+    /// Exactly this subject.
+    Named(String),
+    /// This text, followed by the name of the schema's record.
+    RecordNameAfter(String),
+}
+
+/// Whether this is one of [`SCHEMA_VALIDATION_CONFIGS`].
+pub fn is_of_schema_validation(key: &str) -> bool {
+    SCHEMA_VALIDATION_CONFIGS.iter().any(|definition| definition.name == key)
+}
+
+/// Whether a topic with these configs checks its keys or its values.
+pub fn has_schema_validation(topic: &ConfigMap) -> bool {
+    SWITCHES.iter().any(|key| is_on(topic, key))
+}
+
+/// The subjects of a topic's keys and of its values. `None` for those that are not checked.
+pub fn required_subjects(image: &MetadataImage, topic: &str) -> [Option<RequiredSubject>; 2] {
+    let configs = image.configs.topic(topic);
+    let text = |key: &str| configs.get(key).map(|value| value.trim());
+    let context = text(CONTEXT).map(|name| name.strip_prefix('.').unwrap_or(name));
+    let context = context.filter(|name| ![DEFAULT_CONTEXT, ""].contains(name));
+    let context = context.map(|name| format!(":.{name}:")).unwrap_or_default();
+    [(0, "key"), (1, "value")].map(|(index, suffix)| {
+        let is_checked = is_on(configs, SWITCHES[index]) && image.features.validates_schemas();
+        is_checked.then(|| match text(STRATEGY_KEYS[index]) {
+            Some(RECORD_NAME) => RequiredSubject::RecordNameAfter(context.clone()),
+            Some(TOPIC_RECORD_NAME) => RequiredSubject::RecordNameAfter(format!("{context}{topic}-")),
+            _ => RequiredSubject::Named(format!("{context}{topic}-{suffix}")),
+        })
+    })
+}
+
+/// Checks the keys that a change gives a topic. Unchanged keys pass, so that a missing registry blocks no other change.
+pub(crate) fn validate_schema_validation(
+    image: &MetadataImage,
+    topic: &str,
+    all: &ConfigMap,
+) -> Result<(), InvalidConfig> {
+    let before = image.configs.topic(topic);
+    let keys = SCHEMA_VALIDATION_CONFIGS.iter().map(|definition| definition.name);
+    for key in keys.filter(|key| all.contains_key(*key) && all.get(*key) != before.get(*key)) {
+        let reason = if !image.features.validates_schemas() {
+            "needs milena.version 9. Upgrade all nodes, then raise milena.version with kafka-features.sh."
+        } else if !SWITCHES.contains(&key) || !is_on(all, key) {
+            continue;
+        } else if image.schema_topics().next().is_none() {
+            "needs a schema registry. Set schema.registry.listener on a broker first."
+        } else if crate::decide::is_internal(topic) || image.schema_topics().any(|name| name == topic) {
+            "cannot be enabled for an internal topic, or for the topic of the schema registry."
+        } else {
+            continue;
+        };
+        return Err(InvalidConfig(format!("{key} {reason}")));
+    }
+    Ok(())
+}
+
+fn is_on(topic: &ConfigMap, key: &str) -> bool {
+    topic.get(key).is_some_and(|value| is_true(value))
+}
+
+fn context_name(_key: &str, value: &Value) -> Result<(), String> {
+    let name = value.as_str().unwrap_or_default();
+    if name.is_empty() || name.len() > 249 || name.contains(|char: char| char == ':' || char.is_control()) {
+        return Err("Value must be the name of a schema context, without colons".to_owned());
+    }
+    Ok(())
+}
