@@ -267,7 +267,7 @@ fn record_error(context: &Context<'_>, topic: Option<&TopicImage>, bytes: usize,
     let client = &context.connection.state.connected;
     node.counters.clients.on_error(node.now(), client, (context.key, error.code), || {
         let Some(topic) = topic else { return (None, String::new()) };
-        let detail = if error.code == ResponseError::MessageTooLarge.code() {
+        let detail = if error.code == ResponseError::MessageTooLarge.code() && error.message.is_none() {
             let limit = node.log_config(&node.image(), &topic.name).max_message_bytes;
             format!("the batch has {bytes} bytes, and max.message.bytes is {limit}")
         } else {
@@ -347,7 +347,11 @@ async fn append_in_order(
         }
     }
 
+    let began = produce_errors.lock().awaits_batch().then(steady);
     let appended = append(context, topic, partition, admissions, acks, now).await;
+    if let Some(began) = began {
+        produce_errors.lock().hold(steady().saturating_sub(began));
+    }
     appended.map_err(|refusal| {
         let code = produce_errors.lock().code(key, sequence, refusal.code, steady());
         let message = refusal.message.or_else(|| mirror_message(context, topic.ok()?, index, code));

@@ -51,9 +51,21 @@ pub(crate) struct RecentProduceErrors {
     /// The producer and the base sequence of the refused batch, until it or an earlier one is sent again.
     awaited: BTreeMap<TopicIdPartition, (ProducerId, i32)>,
     next_sweep: Duration,
+    /// The time that [`RecentProduceErrors::hold`] has taken off the clock.
+    held: Duration,
 }
 
 impl RecentProduceErrors {
+    /// Whether a refused batch has not been sent again.
+    pub(crate) fn awaits_batch(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
+    /// Keeps all errors longer by the time of an append, because the batches behind it have waited too.
+    pub(crate) fn hold(&mut self, time: Duration) {
+        self.held += time;
+    }
+
     /// Returns an error code if an earlier batch of this producer was refused and has not been sent again.
     pub(crate) fn overtaking(
         &mut self,
@@ -65,7 +77,11 @@ impl RecentProduceErrors {
         let (_, refused) = *self.awaited.get(&partition).filter(|(awaited, _)| *awaited == producer)?;
         // A new epoch of the producer begins at 0.
         let is_later = number != 0 && is_after(number, refused);
-        let code = self.last.get(&partition).filter(|(_, until)| is_later && now() < *until).map(|(code, _)| *code);
+        let code = self
+            .last
+            .get(&partition)
+            .filter(|(_, until)| is_later && now() < *until + self.held)
+            .map(|(code, _)| *code);
         if code.is_none() {
             self.awaited.remove(&partition);
         }
@@ -74,6 +90,7 @@ impl RecentProduceErrors {
 
     /// Remembers a Produce error, and returns the code to send. `now` is the monotonic clock.
     pub(crate) fn code(&mut self, partition: TopicIdPartition, sequence: Sequence, code: i16, now: Duration) -> i16 {
+        let now = now.saturating_sub(self.held);
         if now >= self.next_sweep {
             self.last.retain(|_, (_, until)| now < *until);
             self.awaited.retain(|partition, _| self.last.contains_key(partition));
@@ -112,6 +129,17 @@ mod tests {
             assert_eq!([check((8, 1), 0), check((7, 1), 0)], [None, Some(code)]);
             assert_eq!([check((7, number), ms), check((7, 1), ms)], [None, None]);
         }
+    }
+
+    #[test]
+    fn a_slow_append_to_another_partition_lets_no_batch_overtake() {
+        let (partition, unknown) = (TopicIdPartition::new(Uuid::nil(), 0), UnknownTopicOrPartition.code());
+        let mut refusals = RecentProduceErrors::default();
+        refusals.code(partition, Some((7, 0)), unknown, Duration::ZERO);
+        refusals.hold(Duration::from_secs(3));
+        refusals.code(TopicIdPartition::new(Uuid::nil(), 1), None, NotEnoughReplicas.code(), Duration::from_secs(3));
+        let mut check = |ms| refusals.overtaking(partition, Some((7, 1)), || Duration::from_millis(ms));
+        assert_eq!([check(3_999), check(4_000)], [Some(unknown), None]);
     }
 
     /// A producer continues its sequence in a topic that is created again.
