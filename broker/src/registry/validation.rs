@@ -85,7 +85,9 @@ impl Validator {
         let reason = match timeout(READ_TIMEOUT, self.store.catch_up()).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(failure)) => failure.message,
-            Err(_) => "the schema registry is still reading its topic".to_owned(),
+            Err(_) => {
+                format!("the topic {} could not be read within {READ_TIMEOUT:?}", self.node.config.schema_topic())
+            }
         };
         if self.failure.replace(Some(reason.clone())).is_none() {
             tracing::warn!(target: LOGGER, "Producers of new schema ids must retry until the schemas can be read: {reason}");

@@ -1,7 +1,7 @@
 //! The leader checks schema ids. `compat schemas` tests that with Confluent's serializers.
 
 use bytes::{BufMut as _, Bytes};
-use kafka_protocol::ResponseError::{InvalidRecord, NotEnoughReplicas};
+use kafka_protocol::ResponseError::{InvalidRecord, NotEnoughReplicas, NotLeaderOrFollower};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use milena_protocol::records::BatchBuilder;
@@ -122,6 +122,7 @@ fn a_producer_retries_in_order_while_the_schemas_cannot_be_read() {
     nodes.kill(3);
     assert_eq!(produce(&mut with_copy, "a", one(known)).error_code, 0);
     assert_eq!(produce(&mut with_copy, "a", one(9_999)).error_code, NotEnoughReplicas.code());
+    assert_eq!(produce(&mut without_copy, "a", one(9_999)).error_code, NotLeaderOrFollower.code());
     let numbered = |sequence, value| batch(BatchBuilder::new().producer(7, 0, sequence), &[value]);
     let later = value(later);
     // The tombstone needs no schema, but must not overtake the batch before it.
@@ -140,6 +141,31 @@ fn a_producer_retries_in_order_while_the_schemas_cannot_be_read() {
         (response.error_code == 0).then_some(response)
     });
     assert_eq!(accepted.base_offset, 1);
+}
+
+#[test]
+fn an_unknown_id_is_retried_while_a_mirror_copies_the_schemas() {
+    let (mut source, mut target) = (nodes(1), nodes(1));
+    let registry = Http::of(&mut source, 1);
+    target.set(1, "schema.registry.topic=_schemas");
+    source.start_all();
+    target.start_all();
+    registry.id("other-value");
+    let file = target.dir().join("mirror.properties");
+    std::fs::write(&file, format!("bootstrap.servers={}\nmirror.topics.include=_schemas", source.bootstrap())).unwrap();
+    target.run(&format!("cluster-mirrors --create --mirror old --mirror-config {}", file.display()));
+    until("the topic is copied", || target.run("topics --list").contains("_schemas").then_some(()));
+    target.run("cluster-mirrors --pause --mirror old --topics _schemas");
+
+    let mut client = create(&target, "orders", "1");
+    until("the schemas are read", || {
+        let response = produce(&mut client, "orders", one(2));
+        assert_eq!(response.error_code, NotEnoughReplicas.code());
+        response.error_message.filter(|message| message.contains("may still bring it"))
+    });
+    assert_eq!(registry.id("orders-value"), 2);
+    target.run("cluster-mirrors --resume --mirror old --topics _schemas");
+    until("the schema has arrived", || (produce(&mut client, "orders", one(2)).error_code == 0).then_some(()));
 }
 
 #[test]
@@ -164,6 +190,8 @@ fn the_key_needs_the_level_and_a_registry_and_a_rollback_names_its_topics() {
     nodes.restart(1);
     refuses(&nodes, "_schemas", VALIDATION, "for the topic of the schema registry");
     refuses(&nodes, "orders", "confluent.value.subject.name.strategy=shop.Own", "TopicRecordNameStrategy");
+    let for_letters = format!("{VALIDATION} --config errors.deadletterqueue.group.enable=true");
+    refuses(&nodes, "dlq.orders", &for_letters, "would block its share group");
     let mut client = create(&nodes, "orders", "1");
     assert_eq!(produce(&mut client, "orders", one(1)).error_code, InvalidRecord.code());
     nodes.run("topics --create --topic plain");
@@ -181,7 +209,7 @@ fn the_key_needs_the_level_and_a_registry_and_a_rollback_names_its_topics() {
     nodes.run("configs --alter --topic orders --add-config retention.ms=1000000");
 
     nodes.stop(1);
-    let released = run_line(&format!("storage release --config {}", nodes.properties_file(1).display()));
+    let released = run_line(&format!("milena storage release --config {}", nodes.properties_file(1).display()));
     assert!(
         released.code == Some(0) && released.stdout.contains("lose their confluent.* configs: orders"),
         "{}",

@@ -9,6 +9,7 @@ const TOPIC_RECORD_NAME: &str = "io.confluent.kafka.serializers.subject.TopicRec
 const STRATEGIES: Validator = Validator::OneOf(&[TOPIC_NAME, RECORD_NAME, TOPIC_RECORD_NAME]);
 
 const CONTEXT: &str = "confluent.schema.validation.context.name";
+const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const DEFAULT_CONTEXT: &str = "default";
 /// For the keys of records, and then for their values.
 const SWITCHES: [&str; 2] = ["confluent.key.schema.validation", "confluent.value.schema.validation"];
@@ -73,9 +74,17 @@ pub fn required_subjects(image: &MetadataImage, topic: &str) -> [Option<Required
 pub(crate) fn validate_schema_validation(
     image: &MetadataImage,
     topic: &str,
+    is_internal: bool,
     all: &ConfigMap,
 ) -> Result<(), InvalidConfig> {
     let before = image.configs.topic(topic);
+    let refuses_letters = |topic: &ConfigMap| has_schema_validation(topic) && is_on(topic, DEAD_LETTERS);
+    if refuses_letters(all) && !refuses_letters(before) {
+        return Err(InvalidConfig(format!(
+            "A topic with {DEAD_LETTERS}=true cannot validate schemas, because a rejected dead letter would block its \
+             share group."
+        )));
+    }
     let keys = SCHEMA_VALIDATION_CONFIGS.iter().map(|definition| definition.name);
     for key in keys.filter(|key| all.contains_key(*key) && all.get(*key) != before.get(*key)) {
         let reason = if !image.features.validates_schemas() {
@@ -84,7 +93,7 @@ pub(crate) fn validate_schema_validation(
             continue;
         } else if image.schema_topics().next().is_none() {
             "needs a schema registry. Set schema.registry.listener on a broker first."
-        } else if crate::decide::is_internal(topic) || image.schema_topics().any(|name| name == topic) {
+        } else if is_internal || image.schema_topics().any(|name| name == topic) {
             "cannot be enabled for an internal topic, or for the topic of the schema registry."
         } else {
             continue;

@@ -14,7 +14,7 @@ use milena_replica::replica::partition::Partition;
 use milena_schema::wire::{KEY_HEADER, SchemaId, VALUE_HEADER, id_at_start};
 use milena_storage::{AppendOrigin, Prepared};
 
-use super::{ProduceError, error_of_validation};
+use super::{ProduceError, code_of, error_of_validation};
 use crate::node::Node;
 use crate::registry_topic::is_registered;
 
@@ -55,6 +55,8 @@ pub(super) async fn prepare(
     origin: AppendOrigin,
     now: Timestamp,
 ) -> Result<Prepared, ProduceError> {
+    // Only this error makes a producer look for the new leader.
+    partition.check_leader(-1).map_err(|error| code_of(&error))?;
     let subjects = required_subjects(&node.image(), &partition.topic_partition.topic);
     let (prepared, found) = {
         let found = RefCell::default();
@@ -105,7 +107,14 @@ async fn refused_uses(node: &Node, subjects: &Subjects, uses: &BTreeSet<Use>) ->
         ));
     }
     let verdicts = node.schema_checks.ask(schemas).await?;
-    Ok(uses.into_iter().zip(verdicts).filter_map(|(one, reason)| Some((one, reason?))).collect())
+    let reasons: BTreeMap<_, _> =
+        uses.into_iter().zip(verdicts).filter_map(|(one, reason)| Some((one, reason?))).collect();
+    let image = node.image();
+    let is_copy = image.topics.by_name(topic).is_some_and(|topic| image.mirrors.refuses_writes(topic.id, 0).is_some());
+    match reasons.values().next() {
+        Some(reason) if is_copy => Err(format!("{reason}, but a mirror or a restore may still bring it to {topic}")),
+        _ => Ok(reasons),
+    }
 }
 
 /// Calls `each` with everything that the checked fields of a record name.
@@ -114,13 +123,15 @@ fn visit(record: &RecordView<'_>, subjects: &Subjects, mut each: impl FnMut(usiz
     let Some(value) = record.value else { return };
     for (field, bytes) in [record.key, Some(value)].into_iter().enumerate() {
         let Some(bytes) = bytes.filter(|_| subjects[field].is_some()) else { continue };
-        let mut has_header = false;
+        let (mut has_header, mut has_null) = (false, false);
         for header in record.headers.clone().filter(|header| header.key == FIELDS[field].1.as_bytes()) {
+            has_null |= header.value.is_none();
             let Some(header) = header.value else { continue };
             has_header = true;
             each(field, id_at_start(header).map_or(Named::MalformedHeader, Named::Schema));
         }
-        if !has_header {
+        // A client that finds a null header reads the id in the payload.
+        if !has_header || has_null {
             each(field, id_at_start(bytes).map_or(Named::Nothing, Named::Schema));
         }
     }
@@ -202,7 +213,7 @@ mod tests {
     fn a_rejection_lists_each_record_with_an_unregistered_or_missing_id() {
         let (good, bad) = (join(1, b"x"), join(2, b"x"));
         let (good, bad, plain) = (Some(&good[..]), Some(&bad[..]), Some(&b"plain"[..]));
-        let cases: [(Record<'_>, bool); 11] = [
+        let cases: [(Record<'_>, bool); 12] = [
             ((good, good, &[]), false),
             ((None, good, &[]), false),
             ((plain, None, &[]), false),
@@ -212,6 +223,7 @@ mod tests {
             ((good, bad, &[]), true),
             ((None, Some(b""), &[]), true),
             ((None, good, &[plain]), true),
+            ((None, plain, &[good, None]), true),
             ((None, good, &[bad, good]), true),
             ((None, good, &[good, bad]), true),
         ];

@@ -5,7 +5,7 @@ use milena_adoption::Blocker;
 use milena_config::{ServerConfig, is_about_tls, of_listener, stored_listeners};
 use milena_metadata::MetadataImage;
 use milena_metadata::kraft::TLS_KEYS_THAT_KAFKA_IGNORES;
-use milena_metadata::topic_config::has_schema_validation;
+use milena_metadata::topic_config::{SCHEMA_VALIDATION_CONFIGS, has_schema_validation};
 
 /// Returns the problems that block an adoption.
 pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<Blocker> {
@@ -26,6 +26,16 @@ pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<B
             format!("The topic {} validates schema ids, so it would accept no records without a registry", topic.name),
             "Set schema.registry.listener or schema.registry.topic on all brokers, or delete the topic's confluent.* configs",
         ));
+    }
+    for topic in image.topics.iter() {
+        let configs = image.configs.topic(&topic.name);
+        let errors = SCHEMA_VALIDATION_CONFIGS.iter().filter_map(|key| key.parse(configs.get(key.name)?).err());
+        refusals.extend(errors.map(|error| {
+            Blocker::new(
+                format!("The topic {} cannot validate schemas: {error}", topic.name),
+                "Change or delete this config",
+            )
+        }));
     }
     refusals.extend(of_both_moves(config, image));
     refusals
