@@ -44,6 +44,8 @@ pub struct TargetCluster<'a> {
     pub takes_networks: bool,
     /// Whether ACLs apply to the groups in OAuth tokens at the source, but not in this cluster.
     pub loses_groups: bool,
+    /// The reverse.
+    pub gains_groups: bool,
 }
 
 /// The outcome of [`decide`].
@@ -55,6 +57,9 @@ pub struct Wanted {
     pub held_back: usize,
     /// The topics that keep a DENY of Write to everybody, because it is older than their copy.
     pub closed: BTreeSet<String>,
+    /// Why an ACL for a group would allow more here than at the source. `acls` then has no new ALLOW, and the mirror
+    /// must create no topic and begin no cutover.
+    pub refusal: Option<String>,
 }
 
 /// The ACLs in a response to DescribeAcls.
@@ -113,7 +118,11 @@ pub fn decide(source: &[Acl], settings: &Settings, here: &TargetCluster<'_>) -> 
             wanted.held_back += 1;
         }
     }
-    wanted.acls.iter().try_for_each(|acl| check_deny(acl, settings, here))?;
+    wanted.acls.iter().try_for_each(|acl| check_deny(acl, here))?;
+    wanted.refusal = wanted.acls.iter().filter(|_| !settings.forces_acls).find_map(|acl| widening_by_groups(acl, here));
+    if wanted.refusal.is_some() {
+        wanted.acls.retain(|acl| acl.permission != Permission::Allow || here.acls.contains(acl));
+    }
 
     here.acls.iter().try_for_each(|acl| wanted.keep(acl, here))?;
     Ok(wanted)
@@ -223,7 +232,7 @@ fn check_count(count: usize) -> Result<(), String> {
     Ok(())
 }
 
-fn check_deny(acl: &Acl, settings: &Settings, here: &TargetCluster<'_>) -> Result<(), String> {
+fn check_deny(acl: &Acl, here: &TargetCluster<'_>) -> Result<(), String> {
     if acl.permission == Permission::Allow {
         Ok(())
     } else if acl.permission != Permission::Deny
@@ -233,14 +242,24 @@ fn check_deny(acl: &Acl, settings: &Settings, here: &TargetCluster<'_>) -> Resul
     } else if acl.names_network() && !here.takes_networks {
         Err("the source has a DENY ACL for a network (CIDR), which needs metadata.version 32 (4.4-IV1) in this cluster"
             .to_owned())
-    } else if acl.denies_group() && here.loses_groups && !settings.forces_acls {
-        Err(format!(
-            "the source has a DENY ACL for {:.200}, which would not apply in this cluster. Set \
-             sasl.oauthbearer.groups.claim.name on all nodes of this cluster, or set mirror.acl.force=true",
-            acl.principal
-        ))
     } else {
         Ok(())
+    }
+}
+
+/// Says why this ACL allows more here than at the source, if only one of the clusters applies ACLs to groups.
+fn widening_by_groups(acl: &Acl, here: &TargetCluster<'_>) -> Option<String> {
+    let group = acl.group().map(|_| &acl.principal)?;
+    match acl.permission {
+        Permission::Deny if here.loses_groups => Some(format!(
+            "the source has a DENY ACL for {group:.200}, which would not apply in this cluster. Set \
+             sasl.oauthbearer.groups.claim.name on all nodes of this cluster, or set mirror.acl.force=true"
+        )),
+        Permission::Allow if here.gains_groups && !here.acls.contains(acl) => Some(format!(
+            "the source has an ALLOW ACL for {group:.200}, which may have no effect there, but would apply in this \
+             cluster. Review the source's ACLs for groups, and set mirror.acl.force=true"
+        )),
+        _ => None,
     }
 }
 
@@ -418,14 +437,28 @@ mod tests {
     }
 
     #[test]
-    fn a_deny_for_a_group_must_keep_applying_unless_the_mirror_is_forced() {
-        let source =
-            [acl("ALLOW * READ TOPIC a1"), Acl { principal: "Group:guests".into(), ..acl("DENY * READ TOPIC a1") }];
-        for (loses_groups, lines, copied) in
-            [(false, "", Some(2)), (true, "", None), (true, "mirror.acl.force=true", Some(2))]
-        {
-            let wanted = decide(&source, &of_lines(lines).unwrap(), &TargetCluster { loses_groups, ..mirroring() });
-            assert_eq!(wanted.ok().map(|wanted| wanted.acls.len()), copied, "{loses_groups} {lines}");
+    fn an_acl_for_a_group_must_allow_no_more_here_unless_the_mirror_is_forced() {
+        let (kept, revoked) = (acl("ALLOW ann READ TOPIC a1"), acl("ALLOW bob READ TOPIC a1"));
+        for (permission, loses_groups, lines, is_refused) in [
+            ("DENY", true, "", true),
+            ("DENY", true, "mirror.acl.force=true", false),
+            ("DENY", false, "", false),
+            ("ALLOW", false, "", true),
+            ("ALLOW", false, "mirror.acl.force=true", false),
+            ("ALLOW", true, "", false),
+        ] {
+            let of_group = Acl { principal: "Group:guests".into(), ..acl(&format!("{permission} * READ TOPIC a1")) };
+            let source = [kept.clone(), acl("ALLOW cy READ TOPIC a1"), of_group];
+            let acls = BTreeSet::from([&kept, &revoked]);
+            let here =
+                TargetCluster { loses_groups, gains_groups: !loses_groups, copied: acls.clone(), acls, ..mirroring() };
+            let wanted = decide(&source, &of_lines(lines).unwrap(), &here).unwrap();
+            let expected = source.iter().filter(|acl| !is_refused || **acl == kept || acl.denies_group());
+            assert_eq!(
+                (wanted.refusal.is_some(), wanted.acls),
+                (is_refused, expected.cloned().collect()),
+                "{permission} {lines}"
+            );
         }
     }
 }

@@ -114,6 +114,11 @@ impl MetadataImage {
         self.features.allows_group_acls() && self.brokers.iter().any(|broker| broker.has_feature(GROUP_ACLS))
     }
 
+    /// Whether all of them do.
+    pub fn all_brokers_apply_group_acls(&self) -> bool {
+        self.applies_group_acls() && self.brokers.iter().all(|broker| broker.has_feature(GROUP_ACLS))
+    }
+
     /// The topics that registered brokers name for their schema registries. A topic may be repeated.
     pub fn schema_topics(&self) -> impl Iterator<Item = &str> {
         let features = self.brokers.iter().flat_map(|broker| &broker.features);

@@ -84,7 +84,7 @@ pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut RoundReport)
                 differs(found, format!("the ACL {acl} is not copied: {reason}"));
             }
             found.acls.get_or_insert(Comparison::Equal);
-            return Ok(true);
+            return Ok(found.refusal.is_none());
         }
     }
 }
@@ -146,14 +146,19 @@ fn wanted(
     found: &mut RoundReport,
 ) -> Result<Option<Vec<Acl>>, String> {
     let image = link.node.image();
-    let loses_groups = source.apply_to_groups && !image.applies_group_acls();
-    let here = TargetCluster { loses_groups, ..here(link, &image, listing, new) };
+    let loses_groups = source.apply_to_groups && !image.all_brokers_apply_group_acls();
+    let gains_groups = !source.apply_to_groups && image.applies_group_acls();
+    let here = TargetCluster { loses_groups, gains_groups, ..here(link, &image, listing, new) };
     if here.mirrored.is_empty() {
         return Ok(None);
     }
     let wanted = decide(&source.all, &link.settings, &here)?;
 
     found.users.extend(wanted.users().map(str::to_owned));
+    if let Some(reason) = &wanted.refusal {
+        differs(found, reason.clone());
+    }
+    found.refusal.clone_from(&wanted.refusal);
     if wanted.held_back > 0 {
         let message = format!(
             "{} ACLs of the source could affect this cluster's own topics or groups, so the mirror narrows them to \

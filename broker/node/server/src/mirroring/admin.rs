@@ -41,6 +41,8 @@ pub(super) struct RoundReport {
     /// By topic.
     pub(super) configs: BTreeMap<String, Comparison>,
     pub(super) diverged: Vec<Diverged>,
+    /// Why no cutover may begin. The round does all its work, and then fails with this reason.
+    pub(super) refusal: Option<String>,
     /// Why the round has ended early.
     failure: Option<String>,
 }
@@ -91,7 +93,8 @@ pub(super) async fn run(link: Arc<Link>) {
 /// Runs a round, after any round in progress has ended. Does nothing unless this broker is in charge.
 ///
 /// # Errors
-/// The source or the controller does not respond. A topic that cannot be copied appears only in the round's report.
+/// The source or the controller does not respond, or no cutover may begin. A topic that cannot be copied appears only in
+/// the round's report.
 pub(super) async fn round(link: &Link) -> Result<(), String> {
     let _turn = link.admin.turn.lock().await;
     let mut found = RoundReport::default();
@@ -108,8 +111,9 @@ pub(super) async fn round(link: &Link) -> Result<(), String> {
         let topic = topic.as_ref().map(|topic| format!(" with topic {topic}")).unwrap_or_default();
         tracing::warn!(target: LOGGER, "Mirror {} has a problem{topic}: {message}", link.name);
     }
+    let refusal = found.refusal.clone();
     *link.admin.found.lock() = Arc::new(found);
-    outcome
+    outcome.and(refusal.map_or(Ok(()), Err))
 }
 
 async fn copy(link: &Link, found: &mut RoundReport) -> Result<(), String> {
