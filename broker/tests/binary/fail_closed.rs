@@ -96,3 +96,50 @@ fn the_dry_run_warns_if_the_move_changes_the_format_of_committed_offsets() {
         assert_eq!(storage("adopt --dry-run").contains("Burrow"), warns, "{release}");
     }
 }
+
+#[test]
+fn the_check_the_dry_run_and_the_start_name_each_of_strimzis_settings_that_is_refused() {
+    let mut nodes = support::nodes(1, Voters::Fixed, "");
+    nodes.start_all();
+    nodes.stop(1);
+    let run = |nodes: &Nodes, words: &str| {
+        let ran = milena_test_nodes::run(support::milena().args(words.split(' ')).arg(nodes.properties_file(1)));
+        (ran.code, ran.stdout + &ran.stderr)
+    };
+    assert_eq!(run(&nodes, "storage release --config").0, Some(0));
+
+    nodes.add_listener(1, "USERS", "SASL_PLAINTEXT");
+    let prefix = "listener.name.users.oauthbearer.sasl";
+    let with = |options: &str| {
+        format!(
+            "sasl.enabled.mechanisms=OAUTHBEARER
+             principal.builder.class=io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder
+             {prefix}.server.callback.handler.class=io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler
+             {prefix}.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
+             oauth.jwks.endpoint.uri='http://127.0.0.1:{}' oauth.fail.fast=false oauth.valid.issuer.uri=provider {options};",
+            milena_test_nodes::free_port()
+        )
+    };
+    nodes.set(1, &with("oauth.groups.claim='$.groups'"));
+    for words in ["check", "storage adopt --dry-run --config"] {
+        let (code, said) = run(&nodes, words);
+        assert!(
+            code == Some(0) && said.contains("applies no ACL to the groups in oauth.groups.claim"),
+            "{words}: {said}"
+        );
+    }
+
+    let authorizer = "io.strimzi.kafka.oauth.server.authorizer.KeycloakAuthorizer";
+    for (lines, name) in [
+        (with("oauth.introspection.endpoint.uri=x"), "oauth.introspection.endpoint.uri"),
+        (with("oauth.custom.claim.check=x"), "oauth.custom.claim.check"),
+        (format!("{}\nauthorizer.class.name={authorizer}", with("")), authorizer),
+    ] {
+        nodes.set(1, &lines);
+        for words in ["check", "storage adopt --dry-run --config"] {
+            let (code, said) = run(&nodes, words);
+            assert!(code == Some(1) && said.contains(name), "{words}: {said}");
+        }
+        assert!(refusal(&mut nodes).contains(name));
+    }
+}

@@ -162,7 +162,7 @@ fn a_deny_cannot_be_escaped_with_a_session_a_delegation_token_or_a_rollback() {
     nodes.stop(1);
     nodes.set(1, "sasl.oauthbearer.groups.claim.name=");
     let release =
-        |more: &str| run_line(&format!("storage release --config {}{more}", nodes.properties_file(1).display()));
+        |more: &str| run_line(&format!("milena storage release --config {}{more}", nodes.properties_file(1).display()));
     for more in [" --dry-run", ""] {
         let ran = release(more);
         assert!(
@@ -207,35 +207,68 @@ fn a_node_refuses_the_key_where_a_deny_would_not_apply() {
     let other = OAUTH.replace("listener.name.users", "listener.name.others");
     for (properties, words) in [
         (format!("listener.name.users.{KEY}"), "listener OTHERS: another listener has"),
+        (format!("listener.name.user.{KEY}"), "another listener has"),
+        ("sasl.oauthbearer.groups.claim.name=realm_access.roles".to_owned(), "expected the name of a claim"),
+        ("sasl.oauthbearer.groups.claim.name=\"groups\"".to_owned(), "expected the name of a claim"),
         (format!("{KEY}\nadoption.join=true"), "A joined broker cannot apply ACLs to groups"),
         ("sasl.oauthbearer.groups.claim.name=$.groups[*]".to_owned(), "expected the name of a claim"),
     ] {
         let (mut nodes, _) = cluster(1, &format!("{other}\n{properties}"));
         nodes.add_listener(1, "OTHERS", "SASL_PLAINTEXT");
-        let checked = run_line(&format!("check {}", nodes.properties_file(1).display()));
+        let checked = run_line(&format!("milena check {}", nodes.properties_file(1).display()));
         assert!(checked.code == Some(1) && checked.stderr.contains(words), "{}", checked.stderr);
     }
 }
 
 #[test]
+fn a_broker_without_the_key_warns_and_creates_no_delegation_token() {
+    let (mut nodes, users) = cluster(3, "");
+    nodes.start_all();
+    add_orders(&nodes);
+    let dynamic = nodes.try_run(&format!("configs --alter --broker-defaults --add-config {KEY}"));
+    assert!(dynamic.stderr.contains("Cannot update these configs dynamically"), "{dynamic:?}");
+
+    nodes.set(2, KEY);
+    nodes.restart(2);
+    until("node 1 warns", || nodes.log(1).contains("a client can escape a DENY").then_some(()));
+    let mut guest = log_in(&users[0], json!({"groups": "guests"}));
+    until("the token is refused", || {
+        (create_delegation_token(&mut guest, None) == DelegationTokenRequestNotAllowed.code()).then_some(())
+    });
+}
+
+#[test]
 fn a_mirror_copies_a_deny_for_a_group_only_if_it_applies_or_is_forced() {
-    let ((mut source, _), (mut target, _)) = (cluster(1, KEY), cluster(1, ""));
+    let ((mut source, _), (mut target, _)) = (cluster(1, KEY), cluster(2, ""));
+    // One broker with the key is not enough.
+    target.set(1, KEY);
     source.start_all();
     target.start_all();
-    add_orders(&source);
-    let mirror = |action: &str, name: &str, more: &str| {
+    source.run("topics --create --topic orders-old");
+    source.run("acls --add --allow-principal User:bob --topic orders-old");
+    let mirror = |action: &str, more: &str| {
         let file = target.dir().join("mirror.properties");
-        let lines =
-            format!("bootstrap.servers={}\nmirror.metadata.refresh.interval.ms=100\n{more}", source.bootstrap());
+        let lines = format!(
+            "bootstrap.servers={}\nmirror.metadata.refresh.interval.ms=100\nmirror.topics.include=orders.*\n{more}",
+            source.bootstrap()
+        );
         std::fs::write(&file, lines).unwrap();
-        target.run(&format!("cluster-mirrors {action} --mirror {name} --mirror-config {}", file.display()));
+        target.run(&format!("cluster-mirrors {action} --mirror old --mirror-config {}", file.display()));
     };
-    mirror("--create", "old", "mirror.topics.include=orders");
-    let described = || target.try_run("cluster-mirrors --describe --mirror old").stdout;
-    until("the mirror refuses", || described().contains("DENY ACL for Group:guests").then_some(()));
-    assert!(!target.run("topics --list").contains("orders") && !target.run("acls --list").contains("Group:"));
+    let has = |tool: &str, words: &str| target.run(&format!("{tool} --list")).contains(words);
+    mirror("--create", "");
+    until("the first topic is copied", || (has("topics", "orders-old") && has("acls", "User:bob")).then_some(()));
 
-    mirror("--alter", "old", "mirror.topics.include=orders\nmirror.acl.force=true");
-    until("the topic is copied", || target.run("topics --list").contains("orders").then_some(()));
-    assert!(target.run("acls --list").contains("Group:guests"));
+    source.run("acls --add --deny-principal Group:guests --topic orders --resource-pattern-type prefixed");
+    source.run("acls --add --allow-principal User:cy --topic orders-old");
+    source.run("topics --create --topic orders-new");
+    source.run("acls --remove --force --allow-principal User:bob --topic orders-old");
+    until("the removal is copied", || (!has("acls", "User:bob")).then_some(()));
+    let stop = target.try_run("cluster-mirrors --stop --mirror old --topics orders-old");
+    assert!(stop.code == Some(1) && stop.stdout.contains("DENY ACL for Group:guests"), "{stop:?}");
+    assert!(!has("topics", "orders-new") && !has("acls", "User:cy"));
+
+    mirror("--alter", "mirror.acl.force=true");
+    until("the rest is copied", || (has("topics", "orders-new") && has("acls", "User:cy")).then_some(()));
+    assert!(has("acls", "Group:guests"));
 }

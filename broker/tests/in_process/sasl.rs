@@ -125,6 +125,37 @@ async fn keys_come_from_a_trusted_provider_and_follow_its_changes() {
     assert!(!accepts("RS256"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn strimzis_options_name_the_truststore_and_let_a_node_start_without_keys() {
+    let (dir, document) = (tempfile::tempdir().unwrap(), Arc::new(Mutex::new(JWKS.to_owned())));
+    let keys = provider(Arc::clone(&document));
+    let url = keys.lines().find_map(|line| line.strip_prefix("sasl.oauthbearer.jwks.endpoint.url=")).unwrap();
+    let with = |options: &str| {
+        let prefix = "listener.name.sasl_plaintext.oauthbearer.sasl";
+        let lines = format!(
+            "sasl.enabled.mechanisms=OAUTHBEARER
+             {prefix}.server.callback.handler.class=io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler
+             {prefix}.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
+             oauth.jwks.endpoint.uri='{url}' oauth.valid.issuer.uri=provider oauth.jwks.ignore.key.use=true \
+             oauth.check.access.token.type=false {options};"
+        );
+        configure(dir.path(), &lines)
+    };
+    let untrusted = Sasl::load(&with("")).unwrap_err();
+    assert!(untrusted.0.contains("certificate"), "{untrusted}");
+
+    let trust = format!("oauth.ssl.truststore.location='{STORES}/ca.pem' oauth.ssl.truststore.type=PEM");
+    *document.lock() = "down".to_owned();
+    assert!(Sasl::load(&with(&trust)).is_err());
+    let broker = Broker::start(with(&format!("{trust} oauth.fail.fast=false"))).await.unwrap();
+    let token = TOKENS.lines().find_map(|line| line.strip_prefix("RS256")).unwrap();
+    let accepts =
+        || first_answer(&broker, "OAUTHBEARER", &format!("n,,\x01auth=Bearer{token}\x01\x01")).unwrap().is_empty();
+    assert!(!accepts());
+    *document.lock() = JWKS.to_owned();
+    until_true("the keys are fetched", async || accepts()).await;
+}
+
 #[test]
 fn a_listener_without_a_mechanism_does_not_start_open() {
     let error = Sasl::load(&configure(tempfile::tempdir().unwrap().path(), "")).unwrap_err();

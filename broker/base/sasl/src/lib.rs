@@ -32,4 +32,4 @@ pub use milena_jvm::JvmOptions;
 pub use scram::random_text;
 pub use server::{Server, reads_groups};
 pub use server_exchange::{ServerExchange, ServerStep, Session};
-pub use settings::{BUILT_IN_CLASSES, ConfigError};
+pub use settings::{BUILT_IN_CLASSES, ConfigError, STRIMZIS_PRINCIPAL_BUILDER};

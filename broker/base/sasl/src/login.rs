@@ -16,7 +16,7 @@ use crate::oauth::unsigned::Template;
 use crate::oauth::{Provider, strimzi};
 use crate::scram::client::Account;
 use crate::secret::Secret;
-use crate::settings::{ConfigError, LOGIN_HANDLER, Settings, UNSECURED_LOGIN, configured_mechanism};
+use crate::settings::{ConfigError, LOGIN_HANDLER, STRIMZIS_LOGIN, Settings, UNSECURED_LOGIN, configured_mechanism};
 
 /// A mechanism, and the credentials for it.
 #[derive(Debug, Clone)]
@@ -132,7 +132,7 @@ impl Login {
                 let is_token = option("tokenauth").is_ok_and(|value| value.eq_ignore_ascii_case("true"));
                 Proof::Scram(Account { hash, user: user?, password: password?, is_token })
             }
-            Mechanism::OAuthBearer if settings.text(LOGIN_HANDLER) == Some(strimzi::LOGIN) => {
+            Mechanism::OAuthBearer if settings.text(LOGIN_HANDLER) == Some(STRIMZIS_LOGIN) => {
                 Proof::ProvidedToken(Arc::new(strimzi::provider(settings, &modules)?))
             }
             Mechanism::OAuthBearer if settings.text(LOGIN_HANDLER).is_some_and(|class| class != UNSECURED_LOGIN) => {

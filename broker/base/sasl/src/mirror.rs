@@ -11,8 +11,8 @@ use crate::jaas::Modules;
 use crate::jvm::check_url_of_mirror;
 use crate::kerberos;
 use crate::mechanism::Mechanism;
-use crate::oauth::{TOKEN_URL, strimzi};
-use crate::settings::{ConfigError, LOGIN_HANDLER, Settings};
+use crate::oauth::TOKEN_URL;
+use crate::settings::{ConfigError, LOGIN_HANDLER, STRIMZIS_LOGIN, Settings};
 
 /// The JAAS options that may be references. Their values never appear in errors.
 const CREDENTIALS: [&str; 7] = [
@@ -75,8 +75,8 @@ pub(crate) fn confine(settings: Settings<'_>, modules: &mut Modules, grants: &dy
     match settings.mechanism {
         Some(Mechanism::Gssapi) => check_file("keyTab", &kerberos::only_keytab(modules).map_err(ConfigError)?),
         // Its options name files and addresses, which a node has no way to grant.
-        Some(Mechanism::OAuthBearer) if settings.text(LOGIN_HANDLER) == Some(strimzi::LOGIN) => Err(ConfigError(
-            format!("a mirror cannot use {}: use Kafka's OAuthBearerLoginCallbackHandler", strimzi::LOGIN),
+        Some(Mechanism::OAuthBearer) if settings.text(LOGIN_HANDLER) == Some(STRIMZIS_LOGIN) => Err(ConfigError(
+            format!("a mirror cannot use {STRIMZIS_LOGIN}: use Kafka's OAuthBearerLoginCallbackHandler"),
         )),
         Some(Mechanism::OAuthBearer) => {
             for (name, path) in modules.with_prefix(Mechanism::OAuthBearer, "") {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use crate::mechanism::Mechanism;
-use crate::oauth::strimzi;
 
 pub(crate) const SERVER_HANDLER: &str = "sasl.server.callback.handler.class";
 pub(crate) const LOGIN_HANDLER: &str = "sasl.login.callback.handler.class";
@@ -13,13 +12,17 @@ pub(crate) const UNSECURED_VALIDATOR: &str =
     "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
 pub(crate) const UNSECURED_LOGIN: &str =
     "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
+pub(crate) const STRIMZIS_VALIDATOR: &str = "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
+pub(crate) const STRIMZIS_LOGIN: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
+/// It gives a connection the same principal as Kafka's own builder.
+pub const STRIMZIS_PRINCIPAL_BUILDER: &str = "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder";
 
 /// The classes of Kafka and Strimzi that a configuration may name. Those in `secured` are the names of Kafka 3.
 pub const BUILT_IN_CLASSES: &[&str] = &[
     UNSECURED_VALIDATOR,
     UNSECURED_LOGIN,
-    strimzi::VALIDATOR,
-    strimzi::LOGIN,
+    STRIMZIS_VALIDATOR,
+    STRIMZIS_LOGIN,
     "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
@@ -55,10 +58,10 @@ impl<'a> Settings<'a> {
     /// The keys of a mechanism, unless they name a Java class that is not built in.
     pub(crate) fn of(keys: &'a BTreeMap<String, String>, mechanism: Mechanism) -> Result<Self, ConfigError> {
         let settings = Self { keys, mechanism: Some(mechanism) };
-        let builders = [DEFAULT_PRINCIPAL_BUILDER, strimzi::PRINCIPAL_BUILDER];
+        let builders = [DEFAULT_PRINCIPAL_BUILDER, STRIMZIS_PRINCIPAL_BUILDER];
         let is_foreign = |class: &&str| !BUILT_IN_CLASSES.contains(class) && !builders.contains(class);
         for key in CLASS_KEYS {
-            for (class, own_key) in [(strimzi::VALIDATOR, SERVER_HANDLER), (strimzi::LOGIN, LOGIN_HANDLER)] {
+            for (class, own_key) in [(STRIMZIS_VALIDATOR, SERVER_HANDLER), (STRIMZIS_LOGIN, LOGIN_HANDLER)] {
                 let is_of_other_mechanism = mechanism != Mechanism::OAuthBearer && settings.prefixed(key).is_some();
                 if settings.text(key) == Some(class) && (key != own_key || is_of_other_mechanism) {
                     return Err(ConfigError(format!("{class} works only as the {own_key} of OAUTHBEARER")));

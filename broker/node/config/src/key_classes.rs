@@ -31,7 +31,7 @@ const PLUG_INS: [(&str, &[&str]); 12] = [
     ("create.topic.policy.class.name", &[]),
     ("alter.config.policy.class.name", &[]),
     ("client.quota.callback.class", &[]),
-    ("principal.builder.class", &[DEFAULT_PRINCIPAL_BUILDER, milena_sasl::oauth::STRIMZIS_PRINCIPAL_BUILDER]),
+    ("principal.builder.class", &[DEFAULT_PRINCIPAL_BUILDER, milena_sasl::STRIMZIS_PRINCIPAL_BUILDER]),
     ("sasl.server.callback.handler.class", milena_sasl::BUILT_IN_CLASSES),
     ("sasl.client.callback.handler.class", &[]),
     ("sasl.login.callback.handler.class", milena_sasl::BUILT_IN_CLASSES),
@@ -151,8 +151,9 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
 ];
 
 /// Keys for which `legacy` has already warned, or that are honoured although Kafka's table lacks them.
-const HANDLED_ELSEWHERE: [&str; 16] = [
+const HANDLED_ELSEWHERE: [&str; 17] = [
     legacy::TIMESTAMP_DIFFERENCE,
+    milena_sasl::oauth::GROUPS_CLAIM,
     "adoption.from.zookeeper",
     "adoption.gone.nodes",
     "adoption.join",

@@ -12,12 +12,14 @@ pub(super) fn meant(name: &str) -> Option<String> {
     (!key_classes::is_known(name) && key_classes::is_known(&plain)).then_some(plain)
 }
 
-/// The key that Kafka defines and that differs from this name by few letters.
+/// The key that differs from this name by few letters: one of Kafka's, or ours for groups, which resembles two of them.
 pub(super) fn nearest(name: &str) -> Option<&'static str> {
     let plain = name.to_ascii_lowercase().replace(['_', '-'], ".");
     let (distance, nearest) = broker_keys()
         .filter(|key| !key.internal)
-        .map(|key| (osa_distance(&plain, key.definition.name), key.definition.name))
+        .map(|key| key.definition.name)
+        .chain([milena_sasl::oauth::GROUPS_CLAIM])
+        .map(|key| (osa_distance(&plain, key), key))
         .min()?;
     (distance <= 1 + plain.len() / 10).then_some(nearest)
 }
@@ -62,6 +64,7 @@ mod tests {
             ("log.dris", Some("log.dirs")),
             ("log.retension.hours", Some("log.retention.hours")),
             ("auto.create.topic.enable", Some("auto.create.topics.enable")),
+            ("sasl.oauthbearer.group.claim.name", Some("sasl.oauthbearer.groups.claim.name")),
             ("my.own.key", None),
             ("bootstrap.servers", None),
             ("", None),

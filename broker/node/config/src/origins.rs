@@ -86,7 +86,8 @@ impl Origins {
 }
 
 /// Keys that Kafka's table lacks and that hold no secret.
-const PUBLIC: [&str; 14] = [
+const PUBLIC: [&str; 15] = [
+    milena_sasl::oauth::GROUPS_CLAIM,
     "adoption.from.zookeeper",
     "adoption.gone.nodes",
     "adoption.join",

@@ -36,7 +36,10 @@ impl ServerConfig {
 /// The settings with which a listener authenticates its peers.
 pub fn server(config: &ServerConfig, listener: &str) -> Result<Server, ConfigError> {
     let keys = keys(config, listener);
-    if milena_sasl::reads_groups(&keys) == Some(false) && config.reads_groups() {
+    // A key with a misspelt prefix counts, too.
+    let has_key =
+        config.static_config.iter().any(|(key, claim)| key.ends_with(GROUPS_CLAIM) && !claim.trim().is_empty());
+    if milena_sasl::reads_groups(&keys) == Some(false) && has_key {
         let reason = format!(
             "another listener has {GROUPS_CLAIM}, so a client could escape a DENY for its group on this one. Set the \
              key for all listeners with OAUTHBEARER"

@@ -51,6 +51,7 @@ impl Company {
              sasl.oauthbearer.jwks.endpoint.url={issuer}/jwks
              sasl.oauthbearer.expected.issuer={issuer}
              sasl.oauthbearer.expected.audience=kafka
+             sasl.oauthbearer.groups.claim.name=groups
              schema.registry.listener=http://127.0.0.1:{registry_port}
              console.listener=http://127.0.0.1:{console_port}
              console.oidc.issuer={issuer}
@@ -99,6 +100,33 @@ impl Company {
 /// Counts a line in the output of the provider.
 fn said(dir: &TempDir, line: &str) -> usize {
     fs::read_to_string(dir.path().join("said")).unwrap().lines().filter(|it| *it == line).count()
+}
+
+#[test]
+#[ignore = "needs chromium and oidc"]
+fn the_groups_in_the_token_decide_and_are_shown() {
+    let company = &mut Company::start(600);
+    for acl in [
+        "--allow-principal Group:team-alice --operation Describe --topic theirs",
+        "--allow-principal Group:team-alice --operation Describe --cluster",
+        "--deny-principal Group:team-alice --operation Delete --topic mine",
+    ] {
+        company.secured.nodes.run(&format!("acls --add {acl}"));
+    }
+    company.open("topics");
+    company.sign_in("alice");
+    company.browser.wait_for_text("main", "theirs");
+    let session = company.session();
+    session.act("delete-topic?name=mine", &[("confirm", "mine")]).expect(403, "");
+    until("the page names the group", || {
+        let page = session.get("clients").body;
+        (page.contains("allowed as Group:team-alice")
+            && page.matches("Group:team-alice").count() > page.matches("allowed as").count())
+        .then_some(())
+    });
+
+    company.secured.nodes.run("acls --add --deny-principal Group:team-alice --deny-host 192.0.2.1 --topic mine");
+    session.get("topics").expect(403, "An ACL for a specific host");
 }
 
 #[test]

@@ -41,6 +41,16 @@ impl Claim {
     pub(crate) fn value<'a>(&self, claims: &'a Value) -> Option<&'a Value> {
         self.0.iter().try_fold(claims, |outer, name| outer.get(name))
     }
+
+    /// Whether a claim that should contain this one is neither an object nor null.
+    pub(crate) fn is_obstructed(&self, claims: &Value) -> bool {
+        let mut outer = claims;
+        self.0.iter().any(|name| {
+            let is_other = !outer.is_object() && !outer.is_null();
+            outer = &outer[name];
+            is_other
+        })
+    }
 }
 
 impl std::fmt::Display for Claim {

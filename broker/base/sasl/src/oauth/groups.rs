@@ -15,7 +15,7 @@ const NAME_BYTES_MAX: usize = 1_024;
 #[derive(Debug)]
 pub(crate) struct GroupsClaim {
     pub(super) claim: Claim,
-    /// Whether a single string is a list with commas. Otherwise it is one group.
+    /// Whether a single string is a list with commas, and names are trimmed. Strimzi reads groups so.
     pub(super) has_commas: bool,
 }
 
@@ -23,11 +23,13 @@ impl GroupsClaim {
     /// `None` if the key is not set.
     pub(super) fn configure(settings: Settings<'_>) -> Result<Option<Self>, ConfigError> {
         let Some(text) = settings.text(GROUPS_CLAIM) else { return Ok(None) };
-        let claim = if text.starts_with(['$', '[']) { Claim::at(text) } else { Some(Claim::named(text)) };
+        // A name that matches no claim would turn off every DENY. Only a URI may have dots, which suggest a path.
+        let is_name = !text.contains(['"', '\'', ' ', '#']) && (text.contains(':') || !text.contains('.'));
+        let claim = if text.starts_with(['$', '[']) { Claim::at(text) } else { is_name.then(|| Claim::named(text)) };
         let claim = claim.ok_or_else(|| {
             ConfigError(format!(
                 "Invalid value {text} for configuration {GROUPS_CLAIM}: expected the name of a claim, or a path such \
-                 as $.realm_access.roles"
+                 as $.realm_access.roles or $['a.name']"
             ))
         })?;
         Ok(Some(Self { claim, has_commas: false }))
@@ -48,8 +50,9 @@ impl GroupsClaim {
         }
 
         let names: Vec<&str> = match self.claim.value(claims) {
+            None if self.claim.is_obstructed(claims) => return Err(MALFORMED),
             None | Some(Value::Null) => Vec::new(),
-            Some(Value::String(list)) if self.has_commas => list.split(',').map(str::trim).collect(),
+            Some(Value::String(list)) if self.has_commas => list.split(',').collect(),
             Some(Value::String(name)) => vec![name],
             Some(Value::Array(items)) => items.iter().map(Value::as_str).collect::<Option<_>>().ok_or(MALFORMED)?,
             Some(_) => return Err(MALFORMED),
@@ -57,7 +60,8 @@ impl GroupsClaim {
         if names.len() > GROUPS_MAX || names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
             return Err("the token has more than 2000 groups, or a group with more than 1024 bytes");
         }
-        Ok(names.into_iter().filter(|name| !name.is_empty()).collect())
+        let names = names.into_iter().map(|name| if self.has_commas { name.trim() } else { name });
+        Ok(names.filter(|name| !name.is_empty()).collect())
     }
 }
 
@@ -97,6 +101,8 @@ mod tests {
         ] {
             assert!(read("roles", &claims).is_err(), "{claims}");
         }
+        assert!(read("$.realm.roles", &json!({"realm": [{"roles": ["a"]}]})).is_err());
+        assert_eq!(read("$.realm.roles", &json!({"realm": null})), Ok(Groups::NONE));
     }
 
     #[test]

@@ -29,14 +29,13 @@ pub(crate) use jwks::UNKNOWN_KEY;
 pub(crate) use jwt::Rejection;
 pub(crate) use provider::URL as TOKEN_URL;
 pub use provider::{Need, Provider};
-pub use strimzi::PRINCIPAL_BUILDER as STRIMZIS_PRINCIPAL_BUILDER;
 pub use user::UserClaims;
 
 use milena_protocol::principal::Groups;
 
 use crate::jaas::Modules;
 use crate::mechanism::{Identity, MechanismError, split_gs2_header};
-use crate::settings::{ConfigError, SERVER_HANDLER, Settings, UNSECURED_VALIDATOR};
+use crate::settings::{ConfigError, SERVER_HANDLER, STRIMZIS_VALIDATOR, Settings, UNSECURED_VALIDATOR};
 use groups::GroupsClaim;
 use jwt::Jwt;
 
@@ -61,7 +60,7 @@ impl Validator {
         let mut groups = GroupsClaim::configure(settings)?;
         let rules = match settings.text(SERVER_HANDLER) {
             Some(UNSECURED_VALIDATOR) => Rules::Unsigned(unsigned::Rules::configure(modules)?),
-            Some(strimzi::VALIDATOR) => Rules::Strimzi(strimzi::Rules::configure(modules, groups.as_mut())?),
+            Some(STRIMZIS_VALIDATOR) => Rules::Strimzi(strimzi::Rules::configure(modules, groups.as_mut())?),
             _ => Rules::Signed(signed::Rules::configure(settings, modules)?),
         };
         Ok(Self { rules, groups })

@@ -8,8 +8,3 @@ mod validator;
 
 pub(crate) use login::provider;
 pub(crate) use validator::Rules;
-
-pub(crate) const VALIDATOR: &str = "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
-pub(crate) const LOGIN: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
-/// It gives a connection the same principal as Kafka's own builder.
-pub const PRINCIPAL_BUILDER: &str = "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder";

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::tokens::verdict;
 use super::{NOW_MS, configure, keys, module};
 use crate::mechanism::Mechanism::OAuthBearer;
-use crate::oauth::{GROUPS_CLAIM, strimzi};
-use crate::settings::{LOGIN_HANDLER, SERVER_HANDLER};
+use crate::oauth::GROUPS_CLAIM;
+use crate::settings::{LOGIN_HANDLER, SERVER_HANDLER, STRIMZIS_LOGIN, STRIMZIS_VALIDATOR};
 use crate::{ConfigError, JvmOptions, Login, Server};
 
 const NOW: i64 = NOW_MS / 1000;
@@ -17,7 +17,7 @@ const USUAL: &str = "oauth.jwks.endpoint.uri='https://provider.test/keys' oauth.
 
 fn listener(options: &str, more: &[(&str, &str)]) -> Result<Server, ConfigError> {
     let jaas = module(OAuthBearer, &format!("{USUAL} {options}"));
-    configure(&[&[(SERVER_HANDLER, strimzi::VALIDATOR), ("oauthbearer.sasl.jaas.config", &jaas)], more].concat())
+    configure(&[&[(SERVER_HANDLER, STRIMZIS_VALIDATOR), ("oauthbearer.sasl.jaas.config", &jaas)], more].concat())
 }
 
 /// Publishes a new key at this time, and returns a valid token of it with these changes of its claims.
@@ -99,7 +99,7 @@ fn an_option_that_cannot_be_honoured_is_refused_by_name() {
         assert!(error.0.contains(options.split('=').next().unwrap()), "{options}: {error}");
     }
     assert!(listener("oauth.check.audience=true", &[]).unwrap_err().0.contains("oauth.client.id"));
-    assert!(listener("", &[("plain.sasl.server.callback.handler.class", strimzi::VALIDATOR)]).is_err());
+    assert!(listener("", &[("plain.sasl.server.callback.handler.class", STRIMZIS_VALIDATOR)]).is_err());
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_login_takes_options_from_the_jvm_and_the_environment_first() {
             &format!("oauth.token.endpoint.uri='https://provider.test' oauth.client.id=a {options}"),
         );
         let set =
-            keys(&[("sasl.mechanism", "OAUTHBEARER"), (LOGIN_HANDLER, strimzi::LOGIN), ("sasl.jaas.config", &jaas)]);
+            keys(&[("sasl.mechanism", "OAUTHBEARER"), (LOGIN_HANDLER, STRIMZIS_LOGIN), ("sasl.jaas.config", &jaas)]);
         Login::of_client(&set, None, &JvmOptions::of_node(&Vec::from_iter(keys(variables))).unwrap())
     };
     let variables = [("OAUTH_CLIENT_SECRET", "b+c"), ("OAUTH_SCOPE", "second"), ("KAFKA_OPTS", "-Doauth.scope=x&y")];

@@ -259,8 +259,10 @@ impl Slots {
     /// Sets the viewer. A different one makes all slots due.
     pub fn set_viewer(&mut self, viewer: Viewer) {
         if self.viewer.as_ref() != Some(&viewer) {
-            (self.viewer, self.planned_at) = (Some(viewer), None);
+            self.planned_at = None;
         }
+        // The next comparison of the groups then only needs their address.
+        self.viewer = Some(viewer);
     }
 
     /// The number of partitions that the fetch reads.

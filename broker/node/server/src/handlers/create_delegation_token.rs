@@ -29,11 +29,12 @@ pub(super) async fn handle(
         check_connection(context)?;
         if owner != *requester {
             create.check(context, owner.as_str())?;
-            // The owner may be a member of a denied group.
-            let image = context.node.image();
-            if image.applies_group_acls() && image.acls.iter().any(Acl::denies_group) {
-                return Err(ResponseError::DelegationTokenRequestNotAllowed);
-            }
+        }
+        // An owner whose groups are unknown may be a member of a denied group.
+        let (image, are_groups_unknown) =
+            (context.node.image(), owner != *requester || context.node.config.ignores_groups());
+        if are_groups_unknown && image.applies_group_acls() && image.acls.iter().any(Acl::denies_group) {
+            return Err(ResponseError::DelegationTokenRequestNotAllowed);
         }
         if request.renewers.iter().any(|renewer| &*renewer.principal_type != "User") {
             return Err(ResponseError::InvalidPrincipalType);

@@ -13,7 +13,8 @@ use milena_sasl::oauth::Jwks;
 const TICK: Duration = Duration::from_millis(500);
 
 const NO_KEY: &str = "the identity provider's key set has no signing key (RSA with 2048 bits or more, P-256, P-384 or \
-     Ed25519), so every token is rejected";
+     Ed25519), so every token is rejected. Strimzi's handler takes no Ed25519, and only keys with \"use\": \"sig\" unless \
+     oauth.jwks.ignore.key.use is true";
 
 /// Fetches the keys, and starts a thread that refreshes them. The thread ends when the listener is dropped.
 pub(super) fn follow(jwks: &Arc<Jwks>) -> Result<(), ConfigError> {

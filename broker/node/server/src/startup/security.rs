@@ -88,12 +88,7 @@ pub(super) fn check_reaches_brokers(config: &ServerConfig, sasl: &Sasl) -> Resul
 
 /// Refuses a broker that reads the groups in tokens before all nodes can. Warns if only other brokers read them.
 pub(super) fn check_groups(config: &ServerConfig, image: &MetadataImage) -> Result<(), StartError> {
-    if config.ignores_groups() && image.applies_group_acls() {
-        tracing::warn!(
-            "Other brokers apply ACLs to the groups in OAuth tokens, but this node does not, so a client can escape a \
-             DENY for its group here. Set sasl.oauthbearer.groups.claim.name on all nodes"
-        );
-    }
+    crate::sasl::warn_of_ignored_groups(config, image);
     // A dedicated controller starts with its own copy of the metadata, whose level may be outdated.
     if config.process_roles.broker && config.reads_groups() && !image.features.allows_group_acls() {
         return Err(StartError::GroupsNeedUpgrade);

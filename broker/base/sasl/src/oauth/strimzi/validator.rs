@@ -69,7 +69,9 @@ impl Rules {
         }
 
         let groups = options.text("groups.claim").map(|path| Claim::at(path.trim()));
-        let groups = groups.map(|claim| claim.ok_or_else(|| unsupported("groups.claim", ONLY_MEMBERS))).transpose()?;
+        let wrong_path =
+            || unsupported("groups.claim", &format!("{ONLY_MEMBERS}. Remove the option if no ACL names a group"));
+        let groups = groups.map(|claim| claim.ok_or_else(wrong_path)).transpose()?;
         match (&groups, active) {
             (None, _) => {}
             (Some(_), None) => warnings.push(format!(
