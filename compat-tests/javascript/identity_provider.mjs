@@ -1,6 +1,7 @@
 // An OpenID Connect provider for the tests of the console. Arguments: its port, the console's address, and the seconds of a token.
 //
 // GET /spoil?what=X makes it answer with a wrong state, nonce, iss, aud, signature or access-audience, or refuse each refresh.
+// A user NAME is in the group team-NAME.
 // It prints a line for each refresh, revocation and sign-out.
 
 import { generateKeyPairSync, sign } from "node:crypto";
@@ -28,6 +29,7 @@ const provider = new Provider(`http://127.0.0.1:${port}`, {
     const isRefused = spoiled === "refresh" && context.oidc.params?.grant_type === "refresh_token";
     return isRefused ? undefined : { accountId: id, claims: () => ({ sub: id }) };
   },
+  extraTokenClaims: (_context, token) => ({ groups: "accountId" in token ? [`team-${token.accountId}`] : [] }),
   features: {
     revocation: { enabled: true },
     resourceIndicators: {

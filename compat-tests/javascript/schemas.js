@@ -8,7 +8,7 @@ const kafkajs = require("@kafkajs/confluent-schema-registry");
 /** @typedef {"avsc" | "proto" | "json"} Kind */
 /**
  * @typedef {object} Library
- * @property {(kind: Kind, topic: string, order: object, registers: boolean) => Promise<Buffer>} write
+ * @property {(kind: Kind, topic: string, order: object, action: string, headers: Record<string, Buffer>) => Promise<Buffer>} write
  * @property {(kind: Kind, topic: string, value: Buffer) => Promise<unknown>} read
  */
 
@@ -24,23 +24,31 @@ const references = (kind) => [{ name: kind === "avsc" ? "shop.Customer" : `custo
 
 /** @type {Library} */
 const withConfluent = {
-  async write(kind, topic, order, registers) {
+  async write(kind, topic, order, action, headers) {
     const client = new confluent.SchemaRegistryClient({ baseURLs: [url] });
+    const [registers, [strategy, place]] = [action !== "lookup", action.split(",")];
+    const record = kind === "json" ? "Order" : "shop.Order";
+    const subject = { RecordName: record, TopicRecordName: `${topic}-${record}` }[strategy] ?? `${topic}-value`;
+    const schemaIdSerializer = place === "header" ? confluent.HeaderSchemaIdSerializer : confluent.PrefixSchemaIdSerializer;
     if (kind === "proto") {
       const files = protobuf.createFileRegistry(protobuf.fromJsonString(FileDescriptorSetSchema, text("descriptors.json")));
       const message = /** @type {protobuf.DescMessage} */ (files.getMessage("shop.Order"));
-      const settings = { autoRegisterSchemas: registers, registry: protobuf.createMutableRegistry(files) };
-      return new confluent.ProtobufSerializer(client, VALUE, settings).serialize(topic, protobuf.create(message, { ...order }));
+      const { RECORD, TOPIC_RECORD } = confluent.SubjectNameStrategyType;
+      const subjectNameStrategyType = { RecordName: RECORD, TopicRecordName: TOPIC_RECORD }[strategy];
+      const registry = protobuf.createMutableRegistry(files);
+      const settings = { autoRegisterSchemas: registers, registry, subjectNameStrategyType, schemaIdSerializer };
+      return new confluent.ProtobufSerializer(client, VALUE, settings).serialize(topic, protobuf.create(message, { ...order }), headers);
     }
 
     // In these formats, automatic registration guesses a schema from the value, and so has no references.
     const find = registers ? client.register.bind(client) : client.getId.bind(client);
     const schemaType = TYPES[kind];
     await find(`customer.${kind}`, { schemaType, schema: text(`customer.${kind}`) }, false);
-    const useSchemaId = await find(`${topic}-value`, { schemaType, schema: text(`order.${kind}`), references: references(kind) }, false);
+    const useSchemaId = await find(subject, { schemaType, schema: text(`order.${kind}`), references: references(kind) }, false);
+    const settings = { useSchemaId, schemaIdSerializer, subjectNameStrategy: place ? () => subject : undefined };
     return kind === "avsc"
-      ? new confluent.AvroSerializer(client, VALUE, { useSchemaId }).serialize(topic, order)
-      : new confluent.JsonSerializer(client, VALUE, { useSchemaId, validate: true }).serialize(topic, order);
+      ? new confluent.AvroSerializer(client, VALUE, settings).serialize(topic, order, headers)
+      : new confluent.JsonSerializer(client, VALUE, { ...settings, validate: true }).serialize(topic, order, headers);
   },
 
   read(kind, topic, value) {
@@ -56,11 +64,11 @@ const withConfluent = {
 
 /** @type {Library} */
 const withKafkajs = {
-  async write(kind, topic, order, registers) {
+  async write(kind, topic, order, action) {
     const registry = new kafkajs.SchemaRegistry({ host: url });
     const [type, subject] = [TYPES[kind], `${topic}-value`];
     const customer = { type, schema: text(`customer.${kind}`) };
-    if (registers) {
+    if (action === "register") {
       await registry.register(customer, { subject: `customer.${kind}` });
       const { id } = await registry.register({ type, schema: text(`order.${kind}`), references: references(kind) }, { subject });
       return registry.encode(id, order);
@@ -83,7 +91,9 @@ async function main() {
       const order = await library.read(kind, topic, Buffer.from(data, "hex"));
       console.log(JSON.stringify(order, (key, value) => (key === "$typeName" ? undefined : value)));
     } else {
-      console.log((await library.write(kind, topic, JSON.parse(data), action === "register")).toString("hex"));
+      const headers = /** @type {Record<string, Buffer>} */ ({});
+      const value = await library.write(kind, topic, JSON.parse(data), action, headers);
+      console.log(...[value, ...Object.values(headers)].map((bytes) => bytes.toString("hex")));
     }
   }
 }

@@ -29,6 +29,7 @@ mod logged_errors;
 mod mirroring;
 mod mixed;
 mod moving;
+mod oauth;
 mod questions;
 mod raw;
 mod readable;
@@ -238,6 +239,12 @@ enum Task {
     },
     /// The schema registry with real clients, under kills, and on the topic of another registry.
     Schemas(schemas::Options),
+    /// Keycloak's groups allow and deny real clients, and Milena accepts no token that Strimzi's handler refuses.
+    Oauth {
+        /// Only the cases with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
     /// Flink, Debezium, Spring Kafka and the OpenTelemetry Collector lose no record through the kill of a node.
     Applications {
         /// Only the applications with this in their names.
@@ -379,6 +386,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Mirroring(options) => Ok(mirroring::run(&options, &tools)),
         Task::Backup { only } => Ok(backup::run(&tools, only.as_deref())),
         Task::Schemas(options) => schemas::run(&options, &tools),
+        Task::Oauth { only } => Ok(oauth::run(&tools, only.as_deref())),
         Task::Applications { only } => Ok(applications::run(&tools, only.as_deref())),
         Task::Guides { only, .. } if only.as_deref() == Some("kubernetes") => kubernetes::run_guide(&tools),
         Task::Guides { only, all } => Ok(guides::run(&tools, only.as_deref(), all)),

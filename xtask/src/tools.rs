@@ -10,6 +10,7 @@ mod emulators;
 mod kdc;
 mod kubernetes;
 mod mdbook;
+mod oauth;
 mod prometheus;
 mod release;
 mod schema_clients;

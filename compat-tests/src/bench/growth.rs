@@ -17,7 +17,7 @@ use crate::{Outcome, bench::shell::say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 29] = [
+pub(crate) const ALL: [(&str, &str, Measure); 30] = [
     ("W19", "time from startup to a group's first record, on one and three nodes", super::first_record::run),
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
@@ -41,6 +41,7 @@ pub(crate) const ALL: [(&str, &str, Measure); 29] = [
     ("W72", "a mirror of 10,000 partitions", super::mirroring::many_partitions),
     ("W73", "the cutover of 1,000 idle partitions", super::mirroring::cut_over),
     ("W80", "a scrub, and a light load beside it", super::scrubbing::cost),
+    ("W81", "Produce to a topic without and with schema validation", super::validation::cost),
     ("W90", "three nodes and Java's clients on both cores", super::comparison::run),
     ("W91", "one node syncs each record of 100 partitions", super::syncs::many_partitions),
     ("W92", "a synced topic while another topic receives gigabytes", super::syncs::beside_a_writer),

@@ -43,6 +43,7 @@ mod still;
 mod syncs;
 mod tiering;
 mod usage;
+mod validation;
 mod warm_up;
 mod wire;
 mod workload;
@@ -79,7 +80,7 @@ const SETS: [(&str, &str); 6] = [
         "whole-page",
         "W1 W1/16 W3 W4 W6 W8 W14 W14/10 W17 W18 W19 W20 W22/1 W22/10 W22/100 W22/848/1 W22/848/10 W22/848/100 W24 W-TLS W-TLS/fetch \
          W30 W31 W32 W33 W34 W35 W36 W40 W40/java W41 W41/java W42 W42/10000 W43 W43/unverified W44 W45/lz4 W45/zstd W46 W47 W48 \
-         W50 W51 W52 W53 W54 W55 W60 W61 W62 W63 W70 W71 W72 W73 W80 W90 W91 W92 W93 W94 W95 W96",
+         W50 W51 W52 W53 W54 W55 W60 W61 W62 W63 W70 W71 W72 W73 W80 W81 W90 W91 W92 W93 W94 W95 W96",
     ),
     ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47"),
     ("growth", "W50 W51 W52 W53 W54 W55"),

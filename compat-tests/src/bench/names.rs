@@ -48,6 +48,7 @@ pub(super) const WORKLOADS: &[(&str, &str)] = &[
     ("mirror-partitions", "W72"),
     ("mirror-cutover", "W73"),
     ("scrub", "W80"),
+    ("schema-validation", "W81"),
     ("cluster", "W90"),
     ("synced-partitions", "W91"),
     ("busy-disk", "W92"),

@@ -159,7 +159,7 @@ impl Site {
     }
 
     /// Runs a case. After a failure, the logs and the data are kept. No process runs afterwards.
-    pub(super) fn attempt(&mut self, name: &str, case: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+    pub(crate) fn attempt(&mut self, name: &str, case: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
         let outcome = case(self);
         let outcome = outcome.and(self.kill(&self.all()));
         let Err(error) = outcome else { return Ok(()) };

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `register FORMAT TOPIC JSON` | the value in hex, with automatic registration |
 //! | `lookup FORMAT TOPIC JSON` | the same without registration |
+//! | `STRATEGY,PLACE FORMAT TOPIC JSON` | the value in hex; if the id's place is `header` and not `payload`, also that header (only Confluent's clients) |
 //! | `read FORMAT TOPIC HEX` | the value as JSON |
 
 use std::process::Command;
@@ -23,10 +24,10 @@ use crate::{
 };
 
 /// The extensions of the schemas' files.
-const FORMATS: [&str; 3] = ["avsc", "proto", "json"];
+pub(super) const FORMATS: [&str; 3] = ["avsc", "proto", "json"];
 /// The Python that has the serializers, among the tools.
-pub(super) const PYTHON: &str = "confluent-kafka-schemas-2.16.2/bin/python";
-const ORDER: &str = r#"{"id":7,"customer":{"name":"Ada"}}"#;
+pub(crate) const PYTHON: &str = "confluent-kafka-schemas-2.16.2/bin/python";
+pub(super) const ORDER: &str = r#"{"id":7,"customer":{"name":"Ada"}}"#;
 /// The hex digits of byte 0 and of the id.
 const PREFIX_DIGITS: usize = 10;
 
@@ -50,7 +51,7 @@ impl Library {
     pub(super) const ALL: [Self; 4] = [Self::Python, Self::ConfluentNode, Self::Kafkajs, Self::FranzGo];
 
     /// Returns a line for each task.
-    fn perform(self, site: &Site, registry: &Registry, tasks: &[String]) -> Outcome<Vec<String>> {
+    pub(super) fn perform(self, site: &Site, registry: &Registry, tasks: &[String]) -> Outcome<Vec<String>> {
         let tools = site.tools.dir.canonicalize()?;
         let (program, arguments) = match self {
             Self::Python => (tools.join(PYTHON), vec!["../python/schemas.py"]),

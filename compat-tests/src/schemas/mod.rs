@@ -6,6 +6,7 @@ mod load;
 pub(crate) mod registry;
 mod round_trip;
 mod takeover;
+mod validation;
 
 use std::fmt::Write as _;
 
@@ -20,6 +21,7 @@ use crate::{
     side_by_side,
 };
 use clients::Library;
+pub(crate) use clients::PYTHON;
 use registry::Registry;
 
 /// What the command line says.
@@ -57,6 +59,7 @@ const CASES: &[(&str, Case)] = &[
     ("two-kills", |tools, name| on(tools, name, THREE, |site, all| kills::run(site, all, 2))),
     ("clients", |tools, name| on(tools, name, ONE, |site, all| clients::run(site, &all[0], &Library::ALL))),
     ("round-trip", |tools, name| on(tools, name, ONE, |site, all| round_trip::run(site, &all[0]))),
+    ("validation", |tools, name| on(tools, name, THREE, validation::run)),
     ("takeover", takeover::run),
     ("adoption", |tools, name| after(takeover::on_kafka, tools, name, ONE, takeover::adopt_and_release)),
     ("many-kills", |tools, name| on(tools, name, THREE, |site, all| kills::run(site, all, 20))),

@@ -10,7 +10,7 @@ use crate::{
     planted, test,
     tools::Tool::{
         Actionlint, Apple, Applications, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka,
-        Kafka3, KafkaTests, Kcat, Kerberos, Kubernetes, Librdkafka, Mdbook, Oidc, OldKafkas, Prometheus,
+        Kafka3, KafkaTests, Kcat, Kerberos, Keycloak, Kubernetes, Librdkafka, Mdbook, Oidc, OldKafkas, Prometheus,
         Release as Compilers, Root, SchemaClients, Seaweedfs, Shm, Telegraf, Time, Wrappers,
     },
 };
@@ -161,10 +161,18 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "schemas",
         when: When::Long,
-        tools: &[Librdkafka, Kafka, SchemaClients, FranzGo],
+        tools: &[Librdkafka, Kcat, Kafka, SchemaClients, FranzGo],
         input: TestBuild,
         minutes: 5,
         steps: &[Run(&["compat schemas --all"])],
+    },
+    Part {
+        name: "oauth",
+        when: When::Long,
+        tools: &[Librdkafka, Curl, Kafka, SchemaClients, Keycloak],
+        input: TestBuild,
+        minutes: 5,
+        steps: &[Run(&["compat oauth"])],
     },
     Part {
         name: "applications",

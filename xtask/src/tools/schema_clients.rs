@@ -11,7 +11,8 @@ const PYTHON_CODECS: [&str; 5] =
 const MYPY: &str = "mypy==2.5.0";
 const RUFF: &str = "ruff==0.17.8";
 pub(super) const PYTHON_LINTS: &str = "python-lints";
-const PYTHON_FILES: [&str; 4] = [
+const PYTHON_FILES: [&str; 5] = [
+    "compat-tests/python/oauth_client.py",
     "compat-tests/python/schemas.py",
     "compat-tests/python/schema_samples.py",
     "compat-tests/python/schema_round_trip.py",
@@ -95,6 +96,7 @@ impl Tools {
             .arg(format!("avro/avro-{AVRO_VERSION}.jar:kafka-{KAFKA_VERSION}/libs/*:schema-clients-java/libs/*"));
         javac.arg(workspace().join("compat-tests/java/SchemaRoundTrip.java"));
         javac.arg(workspace().join("compat-tests/java/FirstCall.java"));
+        javac.arg(workspace().join("compat-tests/java/OAuthClient.java"));
         run(javac.arg(workspace().join("broker/logic/schema/src/avro/golden/Verdicts.java")).current_dir(&self.dir))?;
 
         let sources = workspace().join("compat-tests");

@@ -47,6 +47,8 @@ pub(crate) enum Tool {
     Chromium,
     /// An OpenID Connect provider for Node.
     Oidc,
+    /// Keycloak, and Strimzi's OAuth library.
+    Keycloak,
     Prometheus,
     Kerberos,
     Kubernetes,
@@ -91,6 +93,7 @@ impl Tool {
             Self::OldKafkas,
             Self::FranzGo,
             Self::Applications,
+            Self::Keycloak,
             Self::Emulators,
             Self::Containers,
             Self::Apple,
@@ -132,7 +135,7 @@ impl Tool {
                 package(&["perl-base"], || is_installed("perl")),
                 IP,
             ],
-            Self::Kafka | Self::Kafka3 | Self::OldKafkas | Self::MirrorMaker => JAVA.into(),
+            Self::Kafka | Self::Kafka3 | Self::OldKafkas | Self::MirrorMaker | Self::Keycloak => JAVA.into(),
             Self::KafkaTests => [&JAVA[..], &[IP]].concat(),
             Self::Clients => {
                 let rsyslog = package(&["rsyslog", "rsyslog-kafka"], || has_file("/usr/lib", "rsyslog/omkafka.so"));
@@ -225,6 +228,7 @@ impl Tools {
             Tool::FranzGo => self.install_franz_go(),
             Tool::SchemaClients => self.install_schema_clients(),
             Tool::Oidc => self.install_oidc_provider(),
+            Tool::Keycloak => self.install_for_oauth(),
             Tool::Applications => self.install_applications(),
             Tool::Prometheus => self.install_prometheus(),
             Tool::Kerberos => self.install_kdc(),

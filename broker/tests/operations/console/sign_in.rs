@@ -119,11 +119,9 @@ fn the_groups_in_the_token_decide_and_are_shown() {
     let session = company.session();
     session.act("delete-topic?name=mine", &[("confirm", "mine")]).expect(403, "");
     until("the page names the group", || {
-        let page = session.get("clients").body;
-        (page.contains("allowed as Group:team-alice")
-            && page.matches("Group:team-alice").count() > page.matches("allowed as").count())
-        .then_some(())
+        session.get("clients").body.contains("allowed as Group:team-alice").then_some(())
     });
+    session.get("clients?tab=refusals").expect(200, "which is denied to Group:team-alice");
 
     company.secured.nodes.run("acls --add --deny-principal Group:team-alice --deny-host 192.0.2.1 --topic mine");
     session.get("topics").expect(403, "An ACL for a specific host");
