@@ -11,6 +11,7 @@ use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TRANSACTION_VERSION};
 use milena_metadata::mirror::MirrorState;
 use milena_metadata::{ConfigResourceType, MetadataImage, later_keys, topic_config};
+use std::collections::BTreeSet;
 
 use crate::names::Names;
 use crate::{Blocker, Findings, networks};
@@ -158,7 +159,9 @@ pub fn check_denied_groups(image: &MetadataImage, is_forced: bool) -> Findings {
     let (denies, allows): (Vec<&Acl>, _) =
         image.acls.iter().filter(|acl| acl.group().is_some()).partition(|acl| acl.denies_group());
     let names = |acls: Vec<&Acl>| -> Names {
-        acls.into_iter().map(|acl| format!("{} on {}", acl.principal, acl.resource_name)).collect()
+        let distinct: BTreeSet<_> =
+            acls.into_iter().map(|acl| format!("{} on {}", acl.principal, acl.resource_name)).collect();
+        distinct.into_iter().collect()
     };
     names(allows)
         .warn(&mut findings, "Kafka does not read the groups in OAuth tokens, so these ACLs will allow nothing");

@@ -98,6 +98,8 @@ fn an_option_that_cannot_be_honoured_is_refused_by_name() {
         let error = listener(options, &[(GROUPS_CLAIM, "roles")]).unwrap_err();
         assert!(error.0.contains(options.split('=').next().unwrap()), "{options}: {error}");
     }
+    let both = listener("oauth.introspection.endpoint.uri=x oauth.custom.claim.check=x", &[]).unwrap_err().0;
+    assert!(both.contains("oauth.introspection.endpoint.uri") && both.contains("oauth.custom.claim.check"), "{both}");
     assert!(listener("oauth.check.audience=true", &[]).unwrap_err().0.contains("oauth.client.id"));
     assert!(listener("", &[("plain.sasl.server.callback.handler.class", STRIMZIS_VALIDATOR)]).is_err());
 }

@@ -18,7 +18,7 @@ pub(super) fn warning(authorizer: Option<&Authorizer>, claim: &str) -> Option<St
         format!(
             "reads the user name from the claim {claim} of an OAuth token, and super.users contains {}. Anybody who \
              can choose such a name at the identity provider becomes a super user. Prevent users from choosing these \
-             names, or change sasl.oauthbearer.sub.claim.name",
+             names, or change sasl.oauthbearer.sub.claim.name (oauth.username.claim for Strimzi's handler)",
             reachable.join(", ")
         )
     })

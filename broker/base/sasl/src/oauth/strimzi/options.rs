@@ -109,8 +109,16 @@ impl<'a> Options<'a> {
         }
 
         let options = Self { modules, values };
-        if let Some(name) = refused.iter().find(|name| options.text(name).is_some()) {
-            return Err(unsupported(name, remedy));
+        let names: Vec<&str> = refused.iter().copied().filter(|name| options.text(name).is_some()).collect();
+        match names[..] {
+            [] => {}
+            [name] => return Err(unsupported(name, remedy)),
+            _ => {
+                return Err(ConfigError(format!(
+                    "the options oauth.{} are not supported: {remedy}",
+                    names.join(", oauth.")
+                )));
+            }
         }
         if !options.flag_or_reverse("access.token.is.jwt", "tokens.not.jwt")? {
             let name = if options.text("tokens.not.jwt").is_some() { "tokens.not.jwt" } else { "access.token.is.jwt" };

@@ -1,7 +1,8 @@
-//! Refuses a migration if Kafka and Milena would apply the dynamic configs for listeners, TLS or schema
-//! validation differently.
+//! Refuses a migration if Kafka and Milena would apply the configs for listeners, TLS, OAuth or schema validation
+//! differently.
 
-use milena_adoption::Blocker;
+use milena_adoption::{Blocker, Findings};
+use milena_config::sasl::{self, CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM};
 use milena_config::{ServerConfig, is_about_tls, of_listener, stored_listeners};
 use milena_metadata::MetadataImage;
 use milena_metadata::kraft::TLS_KEYS_THAT_KAFKA_IGNORES;
@@ -39,6 +40,32 @@ pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<B
     }
     refusals.extend(of_both_moves(config, image));
     refusals
+}
+
+/// What a start would say about the options of Strimzi's handlers. Unlike a start, it contacts no identity provider.
+pub(super) fn of_strimzis_handlers(config: &ServerConfig) -> Findings {
+    let mut findings = Findings::default();
+    if !config.static_config.values().any(|value| value.contains("io.strimzi.kafka.oauth.")) {
+        return findings;
+    }
+    let mut errors = Vec::new();
+    for listener in config.sasl_listeners() {
+        let name = &listener.name;
+        match sasl::server(config, name) {
+            Ok(server) => {
+                findings.warnings.extend(server.option_warnings().iter().map(|it| format!("Listener {name} {it}")));
+            }
+            Err(error) => errors.push(error),
+        }
+        if *name == config.inter_broker_listener_name && config.is_one_of_several() {
+            errors.extend(sasl::login(config, name, INTER_BROKER_MECHANISM).err());
+        }
+    }
+    let to_controllers = config.listener_of_controllers().filter(|(_, protocol)| protocol.uses_sasl());
+    errors.extend(to_controllers.and_then(|(name, _)| sasl::login(config, name, CONTROLLER_MECHANISM).err()));
+    let remedy = "Change this setting in the file for Milena";
+    findings.refusals.extend(errors.iter().map(|error| Blocker::new(error.to_string(), remedy)));
+    findings
 }
 
 /// Returns the problems that block a migration in either direction.

@@ -212,6 +212,7 @@ pub async fn dry_run_adoption(mut config: ServerConfig, now: Timestamp) -> Resul
     report.push(format!("The migration waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)));
     let mut findings = check_node(&config, &dirs, &image);
     findings.warnings.extend(warnings);
+    findings.extend(super::security::of_strimzis_handlers(&config));
     Ok(DryRunResult { report, findings })
 }
 
