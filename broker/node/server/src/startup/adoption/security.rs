@@ -96,7 +96,8 @@ pub(super) fn of_both_moves(config: &ServerConfig, image: &MetadataImage) -> Vec
 
 #[cfg(test)]
 mod tests {
-    use milena_metadata::{ConfigResourceType, Record, record::ConfigRecord};
+    use milena_metadata::record::{ConfigRecord, TopicRecord};
+    use milena_metadata::{ConfigResourceType, Record};
 
     use super::*;
 
@@ -132,5 +133,27 @@ mod tests {
     fn dynamic_stores_must_be_usable() {
         assert!(refusals("ssl.keystore.type", "JCEKS").contains("cannot use the dynamic configs"));
         assert!(refusals("ssl.key.password", "${absent:/file:key}").contains("cannot use the dynamic configs"));
+    }
+
+    #[test]
+    fn a_topic_that_validates_schemas_needs_a_registry_and_a_known_strategy() {
+        let known = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
+        for (registry, strategy, words) in [
+            ("_schemas", known, None),
+            ("", known, Some("without a registry")),
+            ("_schemas", "shop.OwnStrategy", Some("orders cannot validate schemas")),
+        ] {
+            let config = ServerConfig::from_properties([("schema.registry.topic", registry)]).unwrap();
+            let set = |key: &str, value: &str| {
+                let (name, value) = (format!("confluent.value.{key}").into(), Some(value.into()));
+                let resource_type = ConfigResourceType::Topic.id();
+                Record::Config(ConfigRecord { resource_type, resource_name: "orders".into(), name, value })
+            };
+            let topic = Record::Topic(TopicRecord { name: "orders".into(), topic_id: uuid::Uuid::from_u128(7) });
+            let records = [topic, set("schema.validation", "true"), set("subject.name.strategy", strategy)];
+            let found = of_adoption(&config, &MetadataImage::from_records(&records, 3, 1));
+            assert_eq!(found.len(), usize::from(words.is_some()), "{registry} {strategy}");
+            assert!(found.iter().zip(words).all(|(blocker, words)| blocker.reason.contains(words)), "{found:?}");
+        }
     }
 }
