@@ -8,7 +8,7 @@ use rdkafka::{
 };
 use serde_json::json;
 
-use super::{brokers::Broker, growth::Growth, report::Contender, usage::Usage, wire, workload::BULK};
+use super::{brokers::Broker, growth::Growth, machine, report::Contender, usage::Usage, wire, workload::BULK};
 use crate::{Outcome, cluster::free_port, kubernetes::api::http, testbed::nodes::until, zookeeper::setup::require};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -27,7 +27,9 @@ pub(super) fn cost(growth: &mut Growth<'_>) -> Outcome {
     }
     let (mut nodes, registry) = (growth.start(1)?, format!("127.0.0.1:{}", free_port()?));
     nodes[0].terminate()?;
-    nodes[0].start_again(growth.program, &format!("schema.registry.listener=http://{registry}\n"))?;
+    // A deleted topic's files must go before the next measurement.
+    let settings = format!("schema.registry.listener=http://{registry}\nlog.segment.delete.delay.ms=0\n");
+    nodes[0].start_again(growth.program, &settings)?;
     until("the first schema is registered", || {
         let (_, response) = http(&registry, "POST", SUBJECT, &json!({"schema": "\"bytes\""}).to_string(), TIMEOUT)?;
         require(serde_json::from_str::<serde_json::Value>(&response)?["id"] == 1, &response)
@@ -35,17 +37,24 @@ pub(super) fn cost(growth: &mut Growth<'_>) -> Outcome {
 
     let (broker, records) = (&nodes[0], if growth.runs.quick { 20_000 } else { 1_000_000 });
     for (name, value_bytes, codec) in LOADS {
+        let bytes = u64::try_from(records)? * value_bytes as u64;
         let mut sides = [("W81/plain", Vec::new()), ("W81/validated", Vec::new())];
         for _ in 0..growth.rounds {
             for ((_, values), (topic, is_on)) in sides.iter_mut().zip([("plain", "false"), ("validated", "true")]) {
                 wire::create_topic(broker.cluster(), topic, 1, &[("confluent.value.schema.validation", is_on)])?;
+                machine::prime_memory(&growth.runs.dir, bytes + bytes / 4)?;
                 let usage = Usage::of_nodes(&nodes)?;
                 produce(broker, topic, records, value_bytes, codec)?;
-                values.push(usage.spent()?.cpu_seconds / (records as f64 * value_bytes as f64 / 1e9));
+                values.push(usage.spent()?.cpu_seconds / (bytes as f64 / 1e9));
                 wire::delete_topic(broker.address(), topic)?;
             }
         }
-        growth.record(name, "s/GB", &sides);
+        let added =
+            sides[0].1.iter().zip(&sides[1].1).map(|(plain, validated)| (validated / plain - 1.0) * 100.0).collect();
+        for side in sides {
+            growth.record(name, "s/GB", &[side]);
+        }
+        growth.record(name, "% more", &[("W81/validated", added)]);
     }
     nodes.into_iter().try_for_each(Broker::kill)
 }
