@@ -122,7 +122,7 @@ async fn a_fresh_cluster_begins_with_its_features_finalized() {
         ("eligible.leader.replicas.version", 1),
         ("group.version", 1),
         ("metadata.version", 33),
-        ("milena.version", 9),
+        ("milena.version", 10),
         ("share.version", 2),
         ("streams.version", 1),
         ("transaction.version", 2),

@@ -72,7 +72,7 @@ fn a_secured_cluster_keeps_everything_and_its_level_until_that_is_raised() {
     cluster.shows("admin", "configs --describe --entity-type users --entity-name shop", "producer_byte_rate=1000000");
     cluster.shows("shop", "delegation-tokens --describe", "Total number of tokens : 1");
 
-    let level = "milena.version SupportedMinVersion: 0 SupportedMaxVersion: 9 FinalizedVersionLevel:";
+    let level = "milena.version SupportedMinVersion: 0 SupportedMaxVersion: 10 FinalizedVersionLevel:";
     cluster.shows("admin", "features describe", &format!("{level} 0"));
     cluster.shows("admin", "features upgrade --feature milena.version=1", "was upgraded to 1");
     cluster.shows("admin", "features describe", &format!("{level} 1"));

@@ -109,9 +109,9 @@ mod tests {
 
     #[test]
     fn a_cluster_has_the_levels_of_its_release_and_of_the_arguments() {
-        assert_eq!(cluster("3.9", &[]).unwrap(), "metadata.version=21 milena.version=9");
-        assert!(cluster("4.3", &[]).unwrap().contains("metadata.version=30 milena.version=9 share.version=1"));
-        assert!(cluster("4.4", &[]).unwrap().contains("metadata.version=33 milena.version=9 share.version=2"));
+        assert_eq!(cluster("3.9", &[]).unwrap(), "metadata.version=21 milena.version=10");
+        assert!(cluster("4.3", &[]).unwrap().contains("metadata.version=30 milena.version=10 share.version=1"));
+        assert!(cluster("4.4", &[]).unwrap().contains("metadata.version=33 milena.version=10 share.version=2"));
         assert_eq!(
             cluster("4.0", &["transaction.version=1", "milena.version=0"]).unwrap(),
             "group.version=1 metadata.version=25 transaction.version=1"

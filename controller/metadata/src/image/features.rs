@@ -36,9 +36,10 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | 7 | a partition records its incomplete replicas, those that an election has passed over, and its lost offsets |
 /// | 8 | backups: the request that holds commits, and topics that a restore creates and fills |
 /// | 9 | ACLs for the groups in OAuth tokens, and the topic configs of schema validation |
+/// | 10 | ALLOWs for every spelling of an address, and the origin of `min.insync.replicas` |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
-pub const MILENA_VERSION_MAX: i16 = 9;
+pub const MILENA_VERSION_MAX: i16 = 10;
 /// The lowest level of [`MILENA_VERSION`] at which every node can read the guard.
 pub(crate) const GUARD_LEVEL: i16 = 2;
 
@@ -165,6 +166,16 @@ impl FeaturesImage {
     /// Whether every broker checks the schema ids of the topics that are configured for it.
     pub fn validates_schemas(&self) -> bool {
         self.has(9, WhileJoined::Off)
+    }
+
+    /// Whether every node applies an ALLOW to each spelling of its address. A DENY needs no level.
+    pub fn allows_address_spellings(&self) -> bool {
+        self.has(10, WhileJoined::Off)
+    }
+
+    /// Whether every controller keeps track of whether `min.insync.replicas` came from a file.
+    pub fn tracks_min_isr_origin(&self) -> bool {
+        self.has(10, WhileJoined::Off)
     }
 
     /// Whether every broker compares its replicas with others, and serves batches for their repair.

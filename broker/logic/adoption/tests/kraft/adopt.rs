@@ -27,7 +27,7 @@ fn default_kafkas_are_adopted_and_no_feature_rises() {
         assert_eq!(adopted.kept_features, []);
         assert_eq!(image.features.share_groups_enabled(), release.starts_with('4'));
         assert!(image.features.iter().filter(|(name, _)| &***name != "milena.version").eq(log.image.features.iter()));
-        assert_eq!(image.features.milena_version(), 9);
+        assert_eq!(image.features.milena_version(), 10);
     }
     assert_eq!(adopt(MetadataImage::empty()).unwrap().features.metadata_version(), 33);
 }
