@@ -20,7 +20,7 @@ use milena_protocol::types::{LeaderEpoch, Offset, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
 use crate::error::{CorruptFile, OffsetOutOfRange, ReadError};
-use crate::leader_epochs::{EpochEndOffset, LeaderEpochs};
+use crate::leader_epochs::{EpochEndOffset, EpochStart, LeaderEpochs};
 use crate::scan::BatchScan;
 use crate::segment::{LOG, Segment};
 use crate::transaction_index::AbortedTransaction;
@@ -354,6 +354,11 @@ impl LogReader {
         upper_bound_exclusive: Offset,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
         self.with_view(|view| aborted_in(self.segments_with_aborts(view, start), start, upper_bound_exclusive))
+    }
+
+    /// Where the log's leader epochs begin, oldest first.
+    pub fn epoch_starts(&self) -> Vec<EpochStart> {
+        self.view.read().leader_epochs.entries().to_vec()
     }
 
     /// The largest epoch that is not above `leader_epoch`, and its end. `None` for an epoch that this log does not know

@@ -70,19 +70,34 @@ fn a_leader_says_why_a_group_skips_records() {
     nodes.run(&format!("delete-records --offset-json-file {}", file.display()));
     assert_eq!(nodes.run(TAKE_ONE), "2\n");
     nodes.until_printed(1, "skips records of jobs-0: offsets 0 to 1 were deleted");
+}
 
-    // As after an unclean election, the log is shorter than the group knows it.
-    nodes.run(&format!("{RESET} --topic jobs --to-latest"));
-    let files = || fs::read_dir(nodes.log_dir(1).join("jobs-0")).unwrap().map(|entry| entry.unwrap().path());
-    let segment = files().filter(|path| path.extension().is_some_and(|it| it == "log")).max().unwrap();
-    let older = fs::read(&segment).unwrap();
-    produce(&nodes, 5);
-    nodes.run(&format!("{RESET} --topic jobs --to-latest"));
+/// Consumes this many records. Returns their offsets.
+fn take(nodes: &Nodes, count: usize) -> Vec<usize> {
+    let consumer = TAKE_ONE.replace("messages 1", &format!("messages {count}"));
+    let printed = nodes.run(&format!("{consumer} --formatter-property print.offset=true"));
+    printed.lines().map(|line| line["Offset:".len()..].split('\t').next().unwrap().parse().unwrap()).collect()
+}
+
+/// The log lost its last ten records, as in a power cut. The group skipped the new records that took their offsets.
+#[test]
+fn a_group_gets_the_records_that_replace_lost_ones_and_no_others() {
+    let mut nodes = with_jobs(1, 5);
+    nodes.run(&format!("{RESET} --topic jobs --to-earliest"));
+    let segment = nodes.log_dir(1).join("jobs-0/00000000000000000000.log");
+    let synced = fs::read(&segment).unwrap();
+    produce(&nodes, 10);
+    assert_eq!(take(&nodes, 15), (0..15).collect::<Vec<_>>());
+
     nodes.kill(1);
-    fs::write(segment, older).unwrap();
+    fs::write(segment, synced).unwrap();
     nodes.start(1);
-    let _consumer = milena_test_nodes::Process::spawn("the consumer", &mut nodes.command(TAKE_ONE));
-    nodes.until_printed(1, "the group is waiting for offset 8, which is beyond the log end");
+    produce(&nodes, 20);
+    assert_eq!(take(&nodes, 10), (5..15).collect::<Vec<_>>());
+
+    nodes.kill(1);
+    nodes.start(1);
+    assert_eq!(take(&nodes, 10), (15..25).collect::<Vec<_>>());
 }
 
 /// The application then read its input again on top of its old state.

@@ -93,6 +93,18 @@ fn initialize(client: &mut Client, topic_id: Uuid, count: i32, state_epoch: i32,
     (0..100_000).find(is_initialized).expect("the share coordinator loads");
 }
 
+/// Deletes the state of partition 0, as the deletion of the group does. The next group may reach the same state epoch.
+fn delete_state(client: &mut Client, topic_id: Uuid) {
+    use kafka_protocol::messages::delete_share_group_state_request::{DeleteStateData, PartitionData};
+    use kafka_protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
+
+    let topic = DeleteStateData::default().with_topic_id(topic_id).with_partitions(vec![PartitionData::default()]);
+    let request = DeleteShareGroupStateRequest::default().with_group_id(text("workers")).with_topics(vec![topic]);
+    client.send(ApiKey::DeleteShareGroupState, 0, &request);
+    let response: DeleteShareGroupStateResponse = client.receive(ApiKey::DeleteShareGroupState, 0);
+    assert_eq!(response.results[0].partitions[0].error_code, 0);
+}
+
 struct Member {
     client: Client,
     request: ShareFetchRequest,
@@ -283,6 +295,9 @@ async fn a_new_member_gets_the_records_of_a_state_that_was_replaced_under_a_sess
             client.append("jobs", b"new");
             assert_eq!(former.fetch(1), [(1, 1, 1)]);
 
+            if new_state_epoch == 1 {
+                delete_state(&mut client, topic_id);
+            }
             initialize(&mut client, topic_id, 1, new_state_epoch, 0);
             assert_eq!(Member::connect(address, "new", topic_id).fetch(0), [(0, 1, 1)]);
         })
@@ -305,6 +320,7 @@ async fn a_new_group_gets_records_that_the_old_one_has_accepted() {
         former.request.topics[0].partitions[0].acknowledgement_batches.push(accept);
         assert_eq!(former.fetch(0), []);
 
+        delete_state(&mut client, topic_id);
         initialize(&mut client, topic_id, 1, 2, 1);
         assert_eq!(Member::connect(address, "new", topic_id).fetch(0), [(1, 1, 1)]);
     })

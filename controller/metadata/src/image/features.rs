@@ -36,7 +36,7 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | 7 | a partition records its incomplete replicas, those that an election has passed over, and its lost offsets |
 /// | 8 | backups: the request that holds commits, and topics that a restore creates and fills |
 /// | 9 | ACLs for the groups in OAuth tokens, and the topic configs of schema validation |
-/// | 10 | ALLOWs for every spelling of an address, and the origin of `min.insync.replicas` |
+/// | 10 | ALLOWs for every spelling of an address; the origin of `min.insync.replicas`; the log's epoch in share states |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
 pub const MILENA_VERSION_MAX: i16 = 10;
@@ -175,6 +175,11 @@ impl FeaturesImage {
 
     /// Whether every controller keeps track of whether `min.insync.replicas` came from a file.
     pub fn tracks_min_isr_origin(&self) -> bool {
+        self.has(10, WhileJoined::Off)
+    }
+
+    /// Whether every leader writes a share group's state with its current leader epoch.
+    pub fn share_writes_have_current_epoch(&self) -> bool {
         self.has(10, WhileJoined::Off)
     }
 

@@ -13,7 +13,11 @@ const ARCHIVED: i8 = 4;
 /// Where batches overlap, the highest rank counts. Kafka compares only the count and the state, so that a late write with a higher
 /// count makes an accepted record available again.
 fn rank(batch: &StateBatch) -> (bool, i16, i8) {
-    (matches!(batch.delivery_state, ACKNOWLEDGED | ARCHIVED), batch.delivery_count, batch.delivery_state)
+    (is_finished(batch), batch.delivery_count, batch.delivery_state)
+}
+
+pub(super) fn is_finished(batch: &StateBatch) -> bool {
+    matches!(batch.delivery_state, ACKNOWLEDGED | ARCHIVED)
 }
 
 /// Returns ascending batches without overlap, from `start_offset` on. Equal neighbours become one batch, and holes stay.

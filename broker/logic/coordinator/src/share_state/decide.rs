@@ -8,8 +8,8 @@ use std::cmp::Ordering;
 use super::batches::combine;
 use super::record::{ShareSnapshotValue, ShareStateRecord, ShareUpdateValue};
 use super::{
-    At, SharePartitionKey, ShareStateShard, State, StateError, StateReply, StateRequest, StateSummary, StateWrite,
-    updated, weight,
+    At, EpochStarts, SharePartitionKey, ShareStateShard, State, StateError, StateReply, StateRequest, StateSummary,
+    StateWrite, updated, weight,
 };
 use crate::weight::fits;
 use kafka_protocol::ResponseError;
@@ -37,11 +37,14 @@ impl ShareStateShard {
                 initialize(at, key, state, state_epoch, start_offset)?
             }
             StateRequest::Write(request) => write(at, key, initialized("Write")?, &request)?,
-            StateRequest::Read { leader_epoch } => {
+            StateRequest::Read { leader_epoch, log } => {
                 let state = initialized("Read")?;
-                let record = read(at, key, state, leader_epoch)?;
-                let batches = state.value.state_batches.clone();
-                return Ok((StateReply { summary: summary(&state.value), batches }, Some(record)));
+                let record = read(at, key, state, leader_epoch, &log)?;
+                let value = if let ShareStateRecord::Snapshot(_, value) = &record { value } else { &state.value };
+                return Ok((
+                    StateReply { summary: summary(value), batches: value.state_batches.clone() },
+                    Some(record),
+                ));
             }
             StateRequest::Summary => {
                 check_topic(at, &key)?;
@@ -72,12 +75,16 @@ fn initialize(
         return Err(StateError::invalid("The group id is too long."));
     }
 
-    // A late copy of the first initialization must not undo what consumers have done since then.
-    if let Some(state) = state.filter(|state| start_offset == -1 && state_epoch == state.value.state_epoch) {
+    // A late copy must not undo what consumers have done since then. Our resets raise the epoch, but those of Kafka's group
+    // coordinators may not.
+    let may_be_reset = start_offset != -1 && at.image.is_joined();
+    if let Some(state) = state.filter(|state| state_epoch == state.value.state_epoch && !may_be_reset) {
         return Ok(next_snapshot(at, key, state.value.clone()));
     }
 
+    let partition = at.image.topics.partition_by_id(key.topic_id, key.partition);
     let value = ShareSnapshotValue {
+        log_epoch: partition.map_or(-1, |partition| log_epoch(at, partition.leader_epoch)),
         snapshot_epoch: state.map_or(-1, |state| state.value.snapshot_epoch),
         state_epoch,
         start_offset,
@@ -88,16 +95,31 @@ fn initialize(
     Ok(next_snapshot(at, key, value))
 }
 
-fn read(at: At<'_>, key: SharePartitionKey, state: &State, leader_epoch: i32) -> Result<ShareStateRecord, StateError> {
+fn read(
+    at: At<'_>,
+    key: SharePartitionKey,
+    state: &State,
+    leader_epoch: i32,
+    log: &EpochStarts,
+) -> Result<ShareStateRecord, StateError> {
     if leader_epoch < state.leader_fence {
         return Err(ResponseError::FencedLeaderEpoch.into());
     }
     check_topic(at, &key)?;
 
-    let ShareSnapshotValue { snapshot_epoch, start_offset, delivery_complete_count, .. } = state.value;
+    if let Some(value) = log.cut(&state.value) {
+        return Ok(next_snapshot(at, key, ShareSnapshotValue { leader_epoch, ..value }));
+    }
+    let ShareSnapshotValue { snapshot_epoch, start_offset, delivery_complete_count, log_epoch, .. } = state.value;
     let state_batches = Vec::new();
-    let update =
-        ShareUpdateValue { snapshot_epoch, leader_epoch, start_offset, state_batches, delivery_complete_count };
+    let update = ShareUpdateValue {
+        snapshot_epoch,
+        leader_epoch,
+        start_offset,
+        state_batches,
+        delivery_complete_count,
+        log_epoch,
+    };
     change(at, key, state, update)
 }
 
@@ -134,8 +156,14 @@ fn write(
         start_offset,
         state_batches: combine(&request.state_batches, start_offset),
         delivery_complete_count,
+        log_epoch: log_epoch(at, request.leader_epoch.max(value.log_epoch)),
     };
     change(at, key, state, update)
+}
+
+/// An epoch that is too low would make a later read repeat accepted records, so a doubtful one is not stored.
+fn log_epoch(at: At<'_>, leader_epoch: i32) -> i32 {
+    if at.image.features.share_writes_have_current_epoch() { leader_epoch } else { -1 }
 }
 
 /// The update as a record, or a snapshot with it if one is due.
@@ -167,7 +195,7 @@ fn summary(value: &ShareSnapshotValue) -> StateSummary {
 fn check_signs(key: &SharePartitionKey, request: &StateRequest) -> Result<(), StateError> {
     let (leader_epoch, state_epoch) = match request {
         StateRequest::Initialize { state_epoch, .. } => (0, *state_epoch),
-        StateRequest::Read { leader_epoch } => (*leader_epoch, 0),
+        StateRequest::Read { leader_epoch, .. } => (*leader_epoch, 0),
         StateRequest::Write(write) => (write.leader_epoch, write.state_epoch),
         StateRequest::Summary | StateRequest::Delete => (0, 0),
     };

@@ -11,6 +11,7 @@
 mod batches;
 mod decide;
 mod key;
+mod lost_records;
 pub mod record;
 mod request;
 mod resets;
@@ -30,6 +31,7 @@ use record::{ShareSnapshotValue, ShareStateRecord, ShareUpdateValue};
 use resets::Resets;
 
 pub use key::SharePartitionKey;
+pub use lost_records::{EpochStart, EpochStarts};
 pub use request::{StateError, StateReply, StateRequest, StateSummary, StateWrite, StoredState};
 
 /// Maximum snapshots in one step of a sweep. Requests have their turn between the steps.
@@ -255,6 +257,7 @@ fn updated(value: &ShareSnapshotValue, update: &ShareUpdateValue) -> ShareSnapsh
         start_offset,
         state_batches: batches::combine(value.state_batches.iter().chain(&update.state_batches), start_offset),
         delivery_complete_count: update.delivery_complete_count,
+        log_epoch: update.log_epoch,
         ..*value
     }
 }

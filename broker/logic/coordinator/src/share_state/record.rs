@@ -14,6 +14,8 @@ const UPDATE: i16 = 1;
 
 flexible_structs! {
     /// The whole state of a share-partition.
+    ///
+    /// Its offsets refer to the partition's log up to the end of the leader epoch `log_epoch`. That is -1 if it is unknown.
     pub struct ShareSnapshotValue {
         snapshot_epoch: i32,
         state_epoch: i32,
@@ -24,6 +26,7 @@ flexible_structs! {
         state_batches: Vec<StateBatch>,
     } + tagged {
         0 => delivery_complete_count: i32 = -1,
+        10_000 => log_epoch: i32 = -1,
     }
 
     /// A change since the last snapshot. A start offset of -1 keeps the present one.
@@ -34,6 +37,7 @@ flexible_structs! {
         state_batches: Vec<StateBatch>,
     } + tagged {
         0 => delivery_complete_count: i32 = -1,
+        10_000 => log_epoch: i32 = -1,
     }
 }
 
@@ -122,6 +126,7 @@ mod tests {
             write_timestamp: 1_700_000_000_001,
             state_batches: state_batches.clone(),
             delivery_complete_count: 10,
+            log_epoch: -1,
         };
         let update = ShareUpdateValue {
             snapshot_epoch: 1,
@@ -129,6 +134,7 @@ mod tests {
             start_offset: -1,
             state_batches,
             delivery_complete_count: -1,
+            log_epoch: -1,
         };
 
         for (name, record) in [

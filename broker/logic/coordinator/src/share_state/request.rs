@@ -6,6 +6,8 @@ use kafka_protocol::ResponseError;
 use milena_protocol::Offset;
 use milena_protocol::messages::share_state::StateBatch;
 
+use super::EpochStarts;
+
 /// A request about one share-partition.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StateRequest {
@@ -20,6 +22,8 @@ pub enum StateRequest {
     Read {
         /// The leader epoch of the partition.
         leader_epoch: i32,
+        /// The state forgets the records that this log has lost.
+        log: EpochStarts,
     },
     /// Adds to the state.
     Write(StateWrite),

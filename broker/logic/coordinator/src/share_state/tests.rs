@@ -1,8 +1,8 @@
 //! The share coordinator's fences, late writes, limits, and random histories with replays of the cut log.
 
 use kafka_protocol::ResponseError::{self, FencedLeaderEpoch, FencedStateEpoch, InvalidRequest};
-use milena_metadata::image::MetadataImage;
-use milena_metadata::record::{PartitionRecord, Record, TopicRecord};
+use milena_metadata::image::{MILENA_VERSION, MetadataImage};
+use milena_metadata::record::{FeatureLevelRecord, PartitionRecord, Record, TopicRecord};
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -45,8 +45,13 @@ fn partition(partition_id: i32) -> PartitionRecord {
 }
 
 fn states() -> States {
+    states_at(10)
+}
+
+fn states_at(feature_level: i16) -> States {
     let mut states = States::new(ShareStateSettings { updates_per_snapshot: 3, cold_snapshot_interval_ms: 1_000 });
     let mut records = vec![Record::Topic(TopicRecord { name: "t".into(), topic_id: TOPIC })];
+    records.push(Record::FeatureLevel(FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level }));
     records.extend((0..PARTITIONS).map(|index| Record::Partition(partition(index))));
     states.image = MetadataImage::from_records(&records, 1, 1);
     states
@@ -57,7 +62,7 @@ fn initialize(state_epoch: i32, start_offset: Offset) -> StateRequest {
 }
 
 fn read(leader_epoch: i32) -> StateRequest {
-    StateRequest::Read { leader_epoch }
+    StateRequest::Read { leader_epoch, log: EpochStarts::default() }
 }
 
 fn write((state_epoch, leader_epoch): (i32, i32), start_offset: Offset, batches: &[StateBatch]) -> StateRequest {
@@ -154,7 +159,7 @@ fn older_epochs_are_fenced_and_minus_one_is_refused() {
         assert_eq!(send(&mut states, 0, request), Err(error));
     }
 
-    send(&mut states, 0, initialize(5, 10)).unwrap();
+    send(&mut states, 0, initialize(6, 10)).unwrap();
     assert_eq!(send(&mut states, 0, read(2)), Err(FencedLeaderEpoch));
 }
 
@@ -172,17 +177,62 @@ fn a_decision_that_undoes_something_breaks_an_invariant() {
     assert!(refusal(ShareStateRecord::Update(key.clone(), earlier)).to_string().ends_with("falls from 10 to 9"));
 }
 
+/// KAFKA-21516: a late copy of a reset delivered all accepted records again.
 #[test]
 fn late_requests_undo_nothing() {
-    let mut states = states();
-    let accepted = [batch(12, 15, 2, 1)];
-    for request in
-        [initialize(1, -1), write((1, 0), 10, &accepted), write((1, 0), 5, &[batch(5, 13, 0, 2)]), initialize(1, -1)]
-    {
-        send(&mut states, 0, request).unwrap();
+    for first in [initialize(1, -1), initialize(1, 0)] {
+        let mut states = states();
+        let accepted = write((1, 0), 10, &[batch(12, 15, 2, 1)]);
+        for request in [first.clone(), accepted, write((1, 0), 5, &[batch(5, 13, 0, 2)]), first] {
+            send(&mut states, 0, request).unwrap();
+        }
+        states.reload();
+        let reply = send(&mut states, 0, read(0)).unwrap();
+        assert_eq!((reply.summary.start_offset, reply.batches), (10, vec![batch(10, 11, 0, 2), batch(12, 15, 2, 1)]));
     }
-    let reply = send(&mut states, 0, read(0)).unwrap();
-    assert_eq!((reply.summary.start_offset, reply.batches), (10, vec![batch(10, 11, 0, 2), batch(12, 15, 2, 1)]));
+}
+
+/// Reads as the leader of a log with these epochs and their start offsets. Returns the start offset and the batches.
+fn read_with(states: &mut States, epochs: &[(i32, Offset)]) -> (Offset, Vec<StateBatch>) {
+    let starts = epochs.iter().map(|&(leader_epoch, start_offset)| EpochStart { leader_epoch, start_offset });
+    let log = EpochStarts::from_tagged_fields(&EpochStarts(starts.collect()).to_tagged_fields());
+    let reply = send(states, 0, StateRequest::Read { leader_epoch: epochs.last().unwrap().0, log }).unwrap();
+    (reply.summary.start_offset, reply.batches)
+}
+
+#[test]
+fn a_state_forgets_the_offsets_beyond_the_end_of_its_epoch() {
+    let written = vec![batch(12, 15, 2, 1), batch(16, 19, 0, 2)];
+    for (level, epochs, start_offset, batches, finished) in [
+        (10, &[(0, 0), (3, 5)][..], 10, written.clone(), -1),
+        (10, &[(0, 0), (3, 5), (4, 20), (5, 21)], 10, written.clone(), -1),
+        (10, &[(7, 500)], 10, written.clone(), -1),
+        (10, &[(3, 0), (4, 19)], 10, vec![batch(12, 15, 2, 1), batch(16, 18, 0, 2)], 4),
+        (10, &[(3, 0), (4, 14), (5, 90)], 10, vec![batch(12, 13, 2, 1)], 2),
+        (10, &[(0, 0), (4, 4)], 4, Vec::new(), 0),
+        (9, &[(0, 0), (4, 4)], 10, written.clone(), -1),
+    ] {
+        let mut states = states_at(level);
+        send(&mut states, 0, initialize(1, -1)).unwrap();
+        send(&mut states, 0, write((1, 3), 10, &written)).unwrap();
+        // A read alone says nothing about the log's records.
+        send(&mut states, 0, read(epochs.last().unwrap().0)).unwrap();
+        assert_eq!(read_with(&mut states, epochs), (start_offset, batches.clone()), "{epochs:?}");
+
+        states.reload();
+        let StateReply { summary, batches: stored } = send(&mut states, 0, read(9)).unwrap();
+        assert_eq!((summary.start_offset, summary.delivery_complete_count, stored), (start_offset, finished, batches));
+    }
+}
+
+#[test]
+fn a_reset_is_cut_too_and_the_progress_after_a_cut_stays() {
+    let mut states = states();
+    send(&mut states, 0, initialize(1, 15)).unwrap();
+    assert_eq!(read_with(&mut states, &[(0, 0), (2, 5)]).0, 5);
+
+    send(&mut states, 0, write((1, 2), 25, &[])).unwrap();
+    assert_eq!([&[(0, 0), (2, 5)][..], &[(0, 0), (2, 5), (3, 25)]].map(|log| read_with(&mut states, log).0), [25; 2]);
 }
 
 #[test]
@@ -290,14 +340,14 @@ proptest! {
     fn a_replay_of_the_cut_log_has_all_writes(steps in prop::collection::vec((0..3i32, any_step()), 0..60)) {
         let mut states = states();
         let mut model: BTreeMap<i32, (Offset, Vec<StateBatch>)> = BTreeMap::new();
-        for (partition, step) in steps {
+        for (state_epoch, (partition, step)) in (0..).zip(steps) {
             match step {
                 Step::Reset(start_offset) => {
-                    send(&mut states, partition, initialize(1, start_offset)).unwrap();
+                    send(&mut states, partition, initialize(state_epoch, start_offset)).unwrap();
                     model.insert(partition, (start_offset, Vec::new()));
                 }
                 Step::Write(start_offset, batches) => {
-                    let written = send(&mut states, partition, write((1, 0), start_offset, &batches));
+                    let written = send(&mut states, partition, write((state_epoch, 0), start_offset, &batches));
                     prop_assert_eq!(written.is_ok(), model.contains_key(&partition));
                     if let Some((start, all)) = model.get_mut(&partition) {
                         *start = start_offset.max(*start);

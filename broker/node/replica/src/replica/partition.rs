@@ -221,6 +221,11 @@ impl Partition {
         self.check_leader(-1).ok()
     }
 
+    /// Where the leader epochs of the local log begin, oldest first.
+    pub fn epoch_starts(&self) -> Vec<milena_storage::leader_epochs::EpochStart> {
+        self.reader.epoch_starts()
+    }
+
     /// Checks the leader epoch and then the leadership, as `Partition.checkCurrentLeaderEpoch` does. A negative epoch
     /// is not checked.
     pub fn check_leader(&self, client_epoch: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {

@@ -11,7 +11,8 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use milena_controller::Controller;
 use milena_coordinator::share_state::{
-    SharePartitionKey, ShareStateShard, StateError, StateReply, StateRequest, StateSummary, StateWrite, StoredState,
+    EpochStarts, SharePartitionKey, ShareStateShard, StateError, StateReply, StateRequest, StateSummary, StateWrite,
+    StoredState,
 };
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_protocol::Offset;
@@ -84,7 +85,7 @@ impl ShareStates {
         })
     }
 
-    /// Begins a new state. With a start offset of -1, a state of the same epoch stays as it is.
+    /// Begins a new state. A state of the same epoch stays as it is.
     pub async fn initialize(
         self: &Arc<Self>,
         key: &SharePartitionKey,
@@ -94,9 +95,14 @@ impl ShareStates {
         self.call(key, StateRequest::Initialize { state_epoch, start_offset }).await.map(drop)
     }
 
-    /// Reads the state, and fences the earlier leaders of the partition.
-    pub async fn read(self: &Arc<Self>, key: &SharePartitionKey, leader_epoch: i32) -> Result<StoredState, StateError> {
-        let StateReply { summary, batches } = self.call(key, StateRequest::Read { leader_epoch }).await?;
+    /// Reads the state, and fences the earlier leaders of the partition. The state forgets the records that `log` has lost.
+    pub async fn read(
+        self: &Arc<Self>,
+        key: &SharePartitionKey,
+        leader_epoch: i32,
+        log: EpochStarts,
+    ) -> Result<StoredState, StateError> {
+        let StateReply { summary, batches } = self.call(key, StateRequest::Read { leader_epoch, log }).await?;
         Ok(StoredState { state_epoch: summary.state_epoch, start_offset: summary.start_offset, batches })
     }
 

@@ -2,10 +2,10 @@
 //!
 //! Version 0 (KIP-932). Source: `KafkaApis.handleReadShareGroupStateRequest`.
 
-use kafka_protocol::messages::read_share_group_state_request::ReadStateData;
+use kafka_protocol::messages::read_share_group_state_request::{PartitionData, ReadStateData};
 use kafka_protocol::messages::read_share_group_state_response::{PartitionResult, ReadStateResult, StateBatch};
 use kafka_protocol::messages::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};
-use milena_coordinator::share_state::StateRequest;
+use milena_coordinator::share_state::{EpochStarts, StateRequest};
 
 use super::context::Context;
 use super::support::permission::OnCluster;
@@ -16,15 +16,11 @@ pub(super) async fn handle(
     request: ReadShareGroupStateRequest,
     cluster_action: OnCluster,
 ) -> ReadShareGroupStateResponse {
-    let to_requests = |topic: ReadStateData| {
-        let partitions = topic.partitions.iter();
-        (
-            topic.topic_id,
-            partitions
-                .map(|entry| (entry.partition, StateRequest::Read { leader_epoch: entry.leader_epoch }))
-                .collect(),
-        )
+    let to_request = |entry: &PartitionData| {
+        let log = EpochStarts::from_tagged_fields(&entry.unknown_tagged_fields);
+        (entry.partition, StateRequest::Read { leader_epoch: entry.leader_epoch, log })
     };
+    let to_requests = |topic: ReadStateData| (topic.topic_id, topic.partitions.iter().map(to_request).collect());
     let topics = request.topics.into_iter().map(to_requests).collect();
     let replies = call_share_coordinator(context, cluster_action.check(context), &request.group_id, topics).await;
 

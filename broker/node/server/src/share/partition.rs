@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use milena_coordinator::share_state::{SharePartitionKey, StateWrite, StoredState};
+use milena_coordinator::share_state::{EpochStart, EpochStarts, SharePartitionKey, StateWrite, StoredState};
 use milena_metadata::group_config::OffsetReset;
 use milena_metrics::activity::BlockedLetters;
 use milena_protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecords};
@@ -331,6 +331,8 @@ impl SharePartition {
             last_sent = start_offset;
             let next = Origin { start_offset, has_batches: !batches.is_empty(), ..confirmed };
             let (state_epoch, state_batches) = (confirmed.state_epoch, batches);
+            // The coordinator relies on an epoch that is at least that of every record in the change.
+            let leader_epoch = self.leader_epoch.load(Ordering::Relaxed);
             let write = StateWrite { state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches };
             let written = shares.states.write(&self.key, write).await.map_err(for_members);
             let is_refused = self.on_written(&written);
@@ -358,7 +360,7 @@ impl SharePartition {
         last_sent: Offset,
     ) -> bool {
         loop {
-            let read = shares.states.read(&self.key, leader_epoch).await;
+            let read = shares.states.read(&self.key, leader_epoch, EpochStarts::default()).await;
             // If nothing is stored, the window is the only state there is.
             if shares.states.is_stored && is_replaced(read.as_ref().map(origin), confirmed, last_sent) {
                 self.warn_of_dropped_letters(shares);
@@ -414,7 +416,10 @@ impl SharePartition {
     }
 
     async fn load(&self, shares: &Shares, leader_epoch: LeaderEpoch) -> Result<Origin, StateError> {
-        let mut stored = shares.states.read(&self.key, leader_epoch).await.map_err(for_members)?;
+        let epochs = shares.led(&self.key).map_err(|_| GONE)?.0.epoch_starts().into_iter();
+        let log = epochs.map(|epoch| EpochStart { leader_epoch: epoch.leader_epoch, start_offset: epoch.start_offset });
+        let mut stored =
+            shares.states.read(&self.key, leader_epoch, EpochStarts(log.collect())).await.map_err(for_members)?;
         let origin = origin(&stored);
         let reset = (stored.start_offset < 0).then(|| shares.config(&self.key.group).auto_offset_reset);
         if let Some(reset) = reset {

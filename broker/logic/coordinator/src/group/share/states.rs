@@ -64,6 +64,12 @@ impl States {
         of_topic(&self.initialized, topic).chain(of_topic(&self.initializing, topic)).next().is_some()
     }
 
+    fn may_have_state(&self, partition: &TopicIdPartition) -> bool {
+        self.initialized.contains(partition)
+            || self.initializing.contains(partition)
+            || self.deleting.contains(&partition.topic_id)
+    }
+
     fn is_added(&self, partition: &TopicIdPartition) -> bool {
         let is_noted = [&self.initializing, &self.initialized, &self.unnamed].iter().any(|set| set.contains(partition));
         if is_noted { self.added.contains(partition) } else { self.knows(partition.topic_id) }
@@ -147,7 +153,7 @@ pub(in crate::group) fn decide(
                 }
                 // The new state epoch fences the windows and the late requests from before this reset.
                 let states = States::of(&draft.group);
-                if start_offsets.keys().any(|it| states.initialized.contains(it) || states.initializing.contains(it)) {
+                if start_offsets.keys().any(|partition| states.may_have_state(partition)) {
                     let metadata_hash = draft.group.epoch.metadata_hash;
                     raise_epoch(&mut draft, metadata_hash);
                 }

@@ -396,6 +396,15 @@ fn each_reset_raises_the_state_epoch() {
     assert_eq!([(); 3].map(|()| reset(&mut groups, 0)), [1, 2, 3]);
 }
 
+/// The share coordinator takes a reset with the state's own epoch for a late copy.
+#[test]
+fn a_reset_raises_the_state_epoch_after_a_failed_deletion() {
+    let mut groups = groups(&[("a", 1)]);
+    assert_eq!(reset(&mut groups, 0), 1);
+    call(&mut groups, ShareStateRequest::Delete([topic_id("a")].into())).unwrap();
+    assert_eq!(reset(&mut groups, 0), 2);
+}
+
 /// Its state epoch fenced the next group of this name.
 #[test]
 fn a_group_deletes_what_a_failed_initialization_may_have_left() {

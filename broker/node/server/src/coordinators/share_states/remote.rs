@@ -86,8 +86,9 @@ impl Requests {
                 let topic = initialize::InitializeStateData::default().with_topic_id(topic_id);
                 self.initialize.push(topic.with_partitions(partitions));
             }
-            StateRequest::Read { leader_epoch } => {
+            StateRequest::Read { leader_epoch, log } => {
                 let data = read::PartitionData::default().with_partition(partition).with_leader_epoch(leader_epoch);
+                let data = data.with_unknown_tagged_fields(log.to_tagged_fields());
                 self.read.push(read::ReadStateData::default().with_topic_id(topic_id).with_partitions(vec![data]));
             }
             StateRequest::Write(state) => {
