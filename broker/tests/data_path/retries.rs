@@ -1,6 +1,10 @@
 //! Answers that differ from Kafka's so that librdkafka tries again.
 
-use kafka_protocol::ResponseError::{NotCoordinator, UnknownTopicOrPartition, UnstableOffsetCommit};
+use std::time::Duration;
+
+use kafka_protocol::ResponseError::{
+    MessageTooLarge, NotCoordinator, NotEnoughReplicas, UnknownTopicOrPartition, UnstableOffsetCommit,
+};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, GroupId, OffsetFetchRequest, OffsetFetchResponse,
@@ -8,31 +12,47 @@ use kafka_protocol::messages::{
 use milena_protocol::records::BatchBuilder;
 
 use super::node::Node;
-use crate::client::topic_name;
+use crate::client::{Client, topic_name};
 
-/// A producer's first batch met no topic, and the second one came just after the topic: it was taken for the first. In a topic that
-/// is created again, the first sequence is above 0.
+fn send(client: &mut Client, topic: &str, sequence: i32, bytes: usize) -> (i16, i64) {
+    let mut builder = BatchBuilder::new().producer(7, 0, sequence);
+    builder.append(1_000, None, Some(&vec![b'x'; bytes]), []);
+    client.produce(topic, 0, builder.build().unwrap().freeze())
+}
+
+/// A producer's first batch met no topic. The second one came over a second later, or on another connection, and was taken
+/// for the first. In a topic that is created again, the first sequence is above 0.
 #[test]
 fn no_batch_overtakes_a_first_one_whose_topic_was_unknown() {
     let node = Node::new(1);
     let broker = node.start();
-    let (mut producer, mut admin) = (broker.connect(), broker.connect());
+    let mut clients = [broker.connect(), broker.connect()];
     let unknown = UnknownTopicOrPartition.code();
-    let mut send = |topic: &str, sequence| {
-        let mut builder = BatchBuilder::new().producer(7, 0, sequence);
-        builder.append(1_000, None, Some(b"x"), []);
-        producer.produce(topic, 0, builder.build().unwrap().freeze())
-    };
+    let cases = [("new", 0, 0), ("continued", 50, 0), ("reconnected", 0, 1)];
+    for (topic, first, _) in cases {
+        assert_eq!(send(&mut clients[0], topic, first, 1).0, unknown);
+        clients[1].create_topic(topic, 1, &[]);
+    }
 
-    for first in [0, 50] {
-        // A refusal is remembered for a second, and a busy machine may need longer to create a topic.
-        let guarded = (0..20).map(|attempt| format!("t{first}-{attempt}")).find(|topic| {
-            assert_eq!(send(topic, first).0, unknown);
-            admin.create_topic(topic, 1, &[]);
-            send(topic, first + 1).0 == unknown
-        });
-        let topic = guarded.expect("the second batch is refused like the first");
-        assert_eq!([send(&topic, first), send(&topic, first + 1)], [(0, 0), (0, 1)]);
+    std::thread::sleep(Duration::from_millis(1_500));
+    for (topic, first, client) in cases {
+        let mut send = |sequence| send(&mut clients[client], topic, sequence, 1);
+        assert_eq!([send(first + 1).0, send(first + 2).0], [unknown; 2], "{topic}");
+        assert_eq!([send(first), send(first + 1), send(first + 2)], [(0, 0), (0, 1), (0, 2)], "{topic}");
+    }
+}
+
+/// Java's producer splits a batch that is too large, and sends the parts with the same sequences.
+#[test]
+fn no_batch_overtakes_a_first_one_that_was_too_large_until_that_is_given_up() {
+    let node = Node::new(1);
+    let broker = node.start();
+    let mut client = broker.connect();
+    for (topic, next) in [("split", 0), ("given-up", 1)] {
+        client.create_topic(topic, 1, &[("max.message.bytes", "1000")]);
+        assert_eq!(send(&mut client, topic, 0, 2_000).0, MessageTooLarge.code());
+        assert_eq!(send(&mut client, topic, 1, 1).0, NotEnoughReplicas.code());
+        assert_eq!([send(&mut client, topic, next, 1), send(&mut client, topic, next + 1, 1)], [(0, 0), (0, 1)]);
     }
 }
 

@@ -9,7 +9,7 @@ use super::*;
 const PREFERRED: i8 = 0;
 
 impl Cluster {
-    /// Sends a batch on a new connection, which remembers no refusal. It needs no second replica, so NOT_ENOUGH_REPLICAS can only
+    /// Sends a batch on a new connection. It needs no second replica, so NOT_ENOUGH_REPLICAS can only
     /// be about its sequence.
     fn send_batch(&self, broker: i32, producer: i64, sequence: i32) -> Result<(), ResponseError> {
         let mut batch = BatchBuilder::new().producer(producer, 0, sequence);
@@ -81,13 +81,13 @@ fn producers_go_on_in_a_topic_that_is_created_again() {
     assert_eq!(Client::connect(cluster.address(1)).delete_topic(TOPIC), 0);
     // Another broker leads the new topic, so no batch can reach the old one.
     cluster.create_topic(&[2, 3, 1]);
-    assert_eq!([cluster.send_batch(2, 7, 1), cluster.send_batch(2, 7, 3)], [Ok(()), Err(OutOfOrderSequenceNumber)]);
+    assert_eq!([cluster.send_batch(2, 7, 2), cluster.send_batch(2, 7, 1)], [Err(NotEnoughReplicas), Ok(())]);
+    assert_eq!(cluster.send_batch(2, 7, 4).or_else(|_| cluster.send_batch(2, 7, 4)), Err(OutOfOrderSequenceNumber));
     assert_eq!(cluster.committed_values(), ["7:1"]);
 
     cluster.stop(2);
     let leader = cluster.until_in_sync(&[1, 3]).leader_id.0;
-    assert_eq!(cluster.send_batch(leader, 8, 1), Err(NotEnoughReplicas));
-    until("the repeated batch is accepted", || cluster.send_batch(leader, 8, 1).ok());
+    assert_eq!([cluster.send_batch(leader, 8, 1), cluster.send_batch(leader, 8, 1)], [Err(NotEnoughReplicas), Ok(())]);
     assert_eq!([cluster.send_batch(leader, 8, 2), cluster.send_batch(leader, 7, 2)], [Ok(()); 2]);
     assert_eq!(cluster.committed_values(), ["7:1", "8:1", "8:2", "7:2"]);
 }

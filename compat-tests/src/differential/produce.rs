@@ -1,6 +1,6 @@
 //! Produce requests: batches around the limits of their topics, right and wrong sequence numbers, damaged batches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kafka_protocol::messages::ProduceResponse;
@@ -29,11 +29,13 @@ pub(super) struct Writer {
     appended: BTreeMap<Place, Vec<(i32, i32)>>,
     /// Those among them whose transaction may have ended.
     ended: BTreeMap<Place, Vec<(i32, i32)>>,
+    /// The places that have refused a batch of this epoch.
+    refused: BTreeSet<Place>,
 }
 
 impl Writer {
     pub(super) fn new(id: i64, epoch: i16) -> Self {
-        Self { id, epoch, appended: BTreeMap::new(), ended: BTreeMap::new() }
+        Self { id, epoch, appended: BTreeMap::new(), ended: BTreeMap::new(), refused: BTreeSet::new() }
     }
 
     pub(super) fn end_transaction(&mut self) {
@@ -86,7 +88,12 @@ impl<B: Brokers> Workload<B> {
         // Of a partition that is named twice, the last batch counts.
         for (place, batch) in batches.iter().rev() {
             let log = self.logs.entry(*place).or_default();
-            let Some(offset) = base_offset(&response, *place).filter(|offset| *offset >= log.end()) else { continue };
+            let Some(offset) = base_offset(&response, *place).filter(|offset| *offset >= log.end()) else {
+                if let Some(index) = writer {
+                    self.writers[index].refused.insert(*place);
+                }
+                continue;
+            };
             let bytes = if place.topic == LIMITED { batch.encode() } else { compress(batch) }.len() as i32;
             log.append(offset, Stored { end: offset + i64::from(batch.count), bytes, time: Some(batch.max_timestamp) });
             if let Some(writer) = writer.map(|index| &mut self.writers[index]) {
@@ -150,6 +157,10 @@ impl<B: Brokers> Workload<B> {
         let count = one_of(&mut self.random, &[1, 1, 1, 2, 3, 8]);
         let appended = writer.and_then(|index| self.writers[index].appended.get(&place)).map_or(&[][..], Vec::as_slice);
         let next = appended.last().map_or(0, |(sequence, count)| sequence.wrapping_add(*count) & i32::MAX);
+        // Only Kafka lets a producer's first batch overtake a refused one.
+        if appended.is_empty() && writer.is_some_and(|index| self.writers[index].refused.contains(&place)) {
+            return (next, count);
+        }
         let chosen = match self.random.random_range(0..40) {
             // A broker remembers five batches.
             0..3 => appended.iter().rev().nth(self.random.random_range(0..7)).copied().unwrap_or((next, count)),

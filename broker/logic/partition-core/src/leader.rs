@@ -18,7 +18,6 @@ use crate::context::{Context, Settings};
 use crate::follower::FollowerFetch;
 use crate::in_sync::InSync;
 use crate::remote_replica::{FollowerLog, RemoteReplica};
-use crate::sequence_gaps::SequenceGaps;
 
 pub use nearest::ClientMetadata;
 
@@ -28,7 +27,8 @@ pub(crate) struct Leader {
     pub(crate) since: LeaderEpoch,
     pub(crate) epoch_start_offset: Offset,
     pub(crate) in_sync: InSync,
-    pub(crate) sequence_gaps: SequenceGaps,
+    /// Whether another broker may have led before this leadership.
+    pub(crate) has_predecessor: bool,
     followers: BTreeMap<i32, RemoteReplica>,
 }
 
@@ -43,7 +43,7 @@ impl Leader {
             since: registration.leader_epoch,
             epoch_start_offset: log_end_offset,
             in_sync: InSync::new(&registration.isr),
-            sequence_gaps: SequenceGaps::default(),
+            has_predecessor: false,
             followers: BTreeMap::new(),
         };
         leader.on_metadata(registration, local, context);

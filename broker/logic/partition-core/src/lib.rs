@@ -13,6 +13,7 @@
 //! 903, 966. Absent: IO, clocks, threads, sockets. `broker/testing/sim-partition` runs several cores against each other.
 
 mod alter_partition;
+mod batch_order;
 mod context;
 mod fetched_partition;
 mod follower;
@@ -24,9 +25,9 @@ mod published;
 mod reading;
 mod refused_batches;
 mod remote_replica;
-mod sequence_gaps;
 
 pub use alter_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica};
+pub use batch_order::{BrokerRefusals, ConnectionRefusals, ReachedTopic, SentBatch, SequenceGap};
 pub use context::{Context, Settings};
 pub use fetched_partition::{FetchPosition, FetchedPartition};
 pub use follower::{FetchOutcome, FetchedBatches, FollowerAction, FollowerFetch};
@@ -37,4 +38,3 @@ pub use published::{AccessError, AckWait, Published, Standing};
 pub use reading::{ReadPosition, read_position};
 pub use refused_batches::RefusedBatches;
 pub use remote_replica::FollowerLog;
-pub use sequence_gaps::{SEQUENCE_GAPS_MS, is_after};

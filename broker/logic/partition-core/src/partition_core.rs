@@ -5,17 +5,17 @@ mod leading;
 
 use milena_metadata::PartitionRegistration;
 use milena_protocol::types::ProducerEpoch;
-use milena_protocol::{BrokenInvariant, LeaderEpoch, Offset, Timestamp, invariant};
+use milena_protocol::{BrokenInvariant, LeaderEpoch, Offset, invariant};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{LogPosition, TransactionalWriter};
 
 use crate::alter_partition::AlterPartition;
+use crate::batch_order::{self, SequenceGap};
 use crate::context::{Context, Settings};
 use crate::fetched_partition::{FetchPosition, FetchedPartition};
 use crate::follower::{FetchOutcome, Follower, FollowerAction, FollowerFetch, Membership};
 use crate::leader::Leader;
 use crate::published::{AccessError, AckWait, Published, Standing};
-use crate::sequence_gaps::SequenceGaps;
 
 /// The actions that the caller must take after an event, in this order. It then publishes [`PartitionCore::published`].
 #[must_use]
@@ -193,9 +193,9 @@ impl PartitionCore {
                 && epoch_change == EpochChange::Next
             {
                 leader.since = before.since;
-                leader.sequence_gaps = std::mem::take(&mut before.sequence_gaps);
-            } else if self.may_succeed_another(registration) {
-                leader.sequence_gaps = SequenceGaps::after_change_of_leader(context.now);
+                leader.has_predecessor = before.has_predecessor;
+            } else {
+                leader.has_predecessor = self.may_succeed_another(registration);
             }
             self.role = Role::Led(leader);
             effects.start_leader_epoch = Some(self.leader_epoch);
@@ -355,18 +355,13 @@ impl PartitionCore {
         Ok(leader_epoch)
     }
 
-    /// Whether the batch of an idempotent producer may go to the log, which then checks it as Kafka does. `last` is the log's
-    /// `last_sequence` of the producer, and `now` the clock of [`Context`]. Both are called only after a change of the leader.
-    ///
-    /// # Errors
-    /// `EarlierBatchExpected`.
-    pub fn check_sequence(
-        &mut self,
-        writer: TransactionalWriter,
-        last: impl FnOnce() -> Option<(ProducerEpoch, i32)>,
-        now: impl FnOnce() -> Timestamp,
-    ) -> Result<(), AccessError> {
-        if let Role::Led(leader) = &mut self.role { leader.sequence_gaps.check(writer, last, now) } else { Ok(()) }
+    /// The gap that the batch of an idempotent producer would leave. `last` is the log's `last_sequence` of the producer.
+    pub fn gap_before(&self, writer: TransactionalWriter, last: Option<(ProducerEpoch, i32)>) -> Option<SequenceGap> {
+        batch_order::leaves_gap(writer, last).then(|| SequenceGap {
+            expected: batch_order::expected(writer, last),
+            leader_epoch: self.leader_epoch,
+            has_previous_leader: matches!(&self.role, Role::Led(leader) if leader.has_predecessor),
+        })
     }
 
     /// The condition for acknowledging records that end at `end_offset`; `None` if they can be acknowledged now. Call

@@ -29,7 +29,7 @@ pub enum AccessError {
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND.
     #[error("the record is appended, but fewer replicas than min.insync.replicas are in sync")]
     NotEnoughReplicasAfterAppend,
-    /// NOT_ENOUGH_REPLICAS, which producers retry: the leader has changed, and an earlier batch may still arrive.
+    /// NOT_ENOUGH_REPLICAS, which producers retry: an earlier batch may still arrive.
     #[error("the batch is out of order: an earlier batch of the producer is expected first")]
     EarlierBatchExpected,
     /// OFFSET_OUT_OF_RANGE.

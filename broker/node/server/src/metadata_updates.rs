@@ -72,6 +72,9 @@ async fn apply(node: &Node, disk: &dyn Disk, metadata_dir: &MetadataLogDir, isr_
         milena_replica::env::blocking(|| metadata_dir.guard(node));
     }
 
+    for topic in delta.topics.deleted.values() {
+        node.refused_batches.lock().on_topic_deleted(&topic.name);
+    }
     node.counters.on_metadata(node.id, &delta);
     leaders::log_changes(node.id, &delta.topics);
     isr_log.write(node.id, &delta, node.clock.monotonic());

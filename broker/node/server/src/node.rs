@@ -12,6 +12,7 @@ use milena_metadata::image::MetadataImage;
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config::Layers;
 use milena_metrics::activity::{Certificate, SchemaRegistry};
+use milena_partition_core::BrokerRefusals;
 use milena_protocol::Offset;
 use milena_replica::brokers::Brokers;
 use milena_replica::fetch::convert::Conversions;
@@ -57,6 +58,8 @@ pub struct Node {
     pub coordinators: Coordinators,
     /// Describes the topics that are created automatically.
     pub(crate) auto_creation: Arc<AutoCreation>,
+    /// The batches of idempotent producers that later ones must not overtake.
+    pub(crate) refused_batches: Mutex<BrokerRefusals>,
     /// Fetch sessions of all connections.
     pub fetch_sessions: Mutex<FetchSessions>,
     /// The memory for consumers without a session.

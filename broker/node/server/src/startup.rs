@@ -386,6 +386,7 @@ impl Opened {
             brokers,
             streams_topics: Default::default(),
             mirrors: Default::default(),
+            refused_batches: Mutex::default(),
             registry_turns: Mutex::default(),
             schema_registry: Mutex::default(),
             schema_checks: SchemaChecks::default(),

@@ -33,8 +33,6 @@ pub(crate) struct Producer {
     leader: i32,
     last_answer: Timestamp,
     pub(crate) is_done: bool,
-    /// A new leader has refused its oldest batch, because it expects an earlier one.
-    pub(crate) is_held_back: bool,
 }
 
 impl Producer {
@@ -49,7 +47,6 @@ impl Producer {
             leader: 1,
             last_answer: 0,
             is_done: false,
-            is_held_back: false,
         }
     }
 
@@ -136,7 +133,6 @@ impl Producer {
             Ok(_) => {
                 self.last_answer = world.now;
                 self.has_been_acknowledged = true;
-                self.is_held_back = false;
                 self.in_flight.retain(|sent| sent.id != batch);
             }
             // Trying again does not help. Kafka's clients end here, too.
@@ -147,11 +143,10 @@ impl Producer {
                     world.history.give_up(self.index as u64, *sequence, *last_sequence);
                 }
                 self.in_flight.clear();
-                (self.is_done, self.is_held_back) = (true, false);
+                self.is_done = true;
             }
             // It is tried again at the next timeout, in order.
             Err(ProduceError::OutOfOrderSequence { .. } | ProduceError::Storage) => {}
-            Err(ProduceError::Refused(AccessError::EarlierBatchExpected)) => self.is_held_back |= is_oldest,
             Err(ProduceError::Refused(_)) => self.connect(leader, world),
         }
     }

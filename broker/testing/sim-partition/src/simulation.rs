@@ -1,7 +1,7 @@
 //! One run: the loop over events, with every invariant checked after each.
 
 use milena_metadata::PartitionRegistration;
-use milena_partition_core::{PartitionCore, SEQUENCE_GAPS_MS};
+use milena_partition_core::PartitionCore;
 use milena_protocol::LeaderEpoch;
 use rand::Rng;
 
@@ -128,9 +128,7 @@ impl Simulation {
                 if self.is_whole() {
                     return Ok(());
                 }
-                // A new leader gives its final answer to a gap in a sequence only after this time.
-                let held_ms = if self.producers.iter().any(|it| it.is_held_back) { SEQUENCE_GAPS_MS } else { 0 };
-                if self.world.now > self.heals_at + CONVERGES_WITHIN_MS + held_ms {
+                if self.world.now > self.heals_at + CONVERGES_WITHIN_MS {
                     return Err(Violation { invariant: "converges", text: self.describe() });
                 }
             }

@@ -9,6 +9,8 @@ use milena_metadata::MetadataImage;
 use milena_metadata::record::{PartitionRecord, Record, RegisterBrokerRecord};
 use uuid::Uuid;
 
+use milena_protocol::Timestamp;
+
 use super::*;
 use crate::alter_partition::InSyncReplica;
 use crate::follower::FetchedBatches;
@@ -505,10 +507,10 @@ fn a_log_with_a_later_epoch_is_led_only_in_a_still_later_one() {
 }
 
 #[test]
-fn a_gap_in_a_sequence_waits_only_after_a_change_of_the_leader() {
+fn a_gap_in_a_sequence_knows_of_a_change_of_the_leader() {
     let (alone, all) = (&[1][..], &[1, 2, 3][..]);
     // Each step has a leader, its epoch and the replicas.
-    for (case, steps, waits) in [
+    for (case, steps, has_changed) in [
         ("a new topic", vec![(1, 0, all)], false),
         ("a new epoch of the first leader", vec![(1, 0, all), (1, 1, all)], false),
         ("a restart of the only replica", vec![(-1, 1, alone), (1, 2, alone)], false),
@@ -524,7 +526,7 @@ fn a_gap_in_a_sequence_waits_only_after_a_change_of_the_leader() {
             _ = test.metadata(&PartitionRegistration { replicas: registration.isr.clone(), ..registration });
         }
         let writer = TransactionalWriter { producer_id: 7, producer_epoch: 0, base_sequence: 2 };
-        let mut check = |ms| test.core.check_sequence(writer, || Some((0, 0)), || test.now + ms);
-        assert_eq!((check(0).is_err(), check(crate::SEQUENCE_GAPS_MS)), (waits, Ok(())), "{case}");
+        let gap = test.core.gap_before(writer, Some((0, 0))).unwrap();
+        assert_eq!((gap.expected, gap.has_previous_leader), (Some(1), has_changed), "{case}");
     }
 }

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use milena_partition_core::ConnectionRefusals;
 use milena_replica::fetch::session::HiddenSession;
 use parking_lot::Mutex;
 
-use super::support::produce_errors::RecentProduceErrors;
 use crate::audit::DecidingGroups;
 use crate::metrics::clients::Connected;
 use crate::share::SessionOwner;
@@ -18,7 +18,7 @@ use crate::share::SessionOwner;
 pub struct ConnectionState {
     pub(crate) mute: Mute,
     pub(super) has_produced: AtomicBool,
-    pub(super) produce_errors: Mutex<RecentProduceErrors>,
+    pub(super) refused_batches: Mutex<ConnectionRefusals>,
     pub(crate) connected: Arc<Connected>,
     pub(super) share_sessions: OnceLock<SessionOwner>,
     pub(super) fetch_session: Mutex<HiddenSession>,
@@ -39,7 +39,7 @@ impl ConnectionState {
             connected: Arc::new(connected),
             mute: Mute::default(),
             has_produced: false.into(),
-            produce_errors: Mutex::default(),
+            refused_batches: Mutex::default(),
             share_sessions: OnceLock::new(),
             fetch_session: Mutex::default(),
             peer_response_at: Mutex::default(),

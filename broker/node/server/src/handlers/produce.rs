@@ -10,6 +10,7 @@
 //! batch, producer state. With `acks=0` there is no response: an error closes the connection instead. A partition that is
 //! named twice appears once in the response, and only its last batch is appended.
 
+mod order;
 mod schemas;
 mod transaction;
 
@@ -27,26 +28,27 @@ use kafka_protocol::messages::{BrokerId, ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_metrics::activity::Subject;
+use milena_partition_core::SentBatch;
 use milena_protocol::produce_request::{ProducePartition, ProduceRequest, ProduceTopic};
 use milena_protocol::{BatchHeader, LeaderEpoch, Timestamp, TopicIdPartition};
 use milena_storage::error::ProducerStateError;
 use milena_storage::validate::{ValidationError, check_produce};
-use milena_storage::{AppendError, AppendOrigin};
+use milena_storage::{AppendError, AppendOrigin, TransactionalWriter};
 use uuid::Uuid;
 
+use self::order::Order;
 use self::transaction::{Admissions, Batch};
 use super::context::{Context, Head};
 use super::support::endpoints::{Endpoint, advertised, current_leader};
 use super::support::errors::code_of;
 use super::support::partitions::hosted;
 use super::support::permission::{OnTopic, OnTransactionalId};
-use super::support::produce_errors::topic_key;
 use super::support::wire::text;
 use super::{Reply, encode};
 use crate::node::Node;
 use milena_metadata::decide::is_internal;
 use milena_replica::metrics::traffic::Counted;
-use milena_replica::replica::partition::{AckWait, AppendFailure, Appended, Partition, PartitionError};
+use milena_replica::replica::partition::{AckWait, AppendFailure, Appended, Partition};
 
 /// First version whose records are batches.
 const BATCHES: i16 = 3;
@@ -188,15 +190,22 @@ async fn append_all(
 
     let mut topic_results = Vec::with_capacity(topics.len());
     for (ProduceTopic { name, topic_id, partitions }, topic) in topics.into_iter().zip(found) {
-        let key = topic_key(&name, topic_id);
         let mut results = Vec::with_capacity(partitions.len());
         for partition in partitions {
             let index = partition.index;
             let bytes = partition.records.as_deref().map_or(0, <[u8]>::len);
+            let header = partition.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());
+            let writer = header.filter(BatchHeader::has_producer_id).map(|header| TransactionalWriter::of(&header));
+            let batch = writer.map(|writer| SentBatch::new(&name, topic_id, index, writer));
+            let mut order = Order { context, batch, held_with: None };
             let appended = match &request_error {
                 Some(error) => Err(error.clone()),
-                None => append_in_order(context, key, topic, partition, &admissions, acks, now).await,
+                None => append(context, topic, partition, &admissions, &mut order, acks, now).await.map_err(|error| {
+                    let message = error.message.or_else(|| mirror_message(context, topic.ok()?, index, error.code));
+                    ProduceError { message, ..error }
+                }),
             };
+            let appended = order.conclude(appended);
             let outcome = match appended {
                 Ok((appended, partition)) => Outcome::Appended { appended, partition },
                 Err(error) => {
@@ -322,43 +331,6 @@ fn keep_last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition>
     kept
 }
 
-/// Appends a batch. For a short time after certain retriable errors, a later batch of the producer gets that error too:
-/// see [`produce_errors`](super::support::produce_errors).
-async fn append_in_order(
-    context: &Context<'_>,
-    topic_key: Uuid,
-    topic: Result<&TopicImage, ResponseError>,
-    partition: ProducePartition,
-    admissions: &Admissions,
-    acks: i16,
-    now: Timestamp,
-) -> Result<(Appended, Arc<Partition>), ProduceError> {
-    let produce_errors = &context.connection.state.produce_errors;
-    let index = partition.index;
-    let key = TopicIdPartition::new(topic_key, index);
-    let steady = || context.node.clock.monotonic();
-    let header = partition.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());
-    let sequence = header.filter(BatchHeader::has_producer_id).map(|header| (header.producer_id, header.base_sequence));
-
-    if sequence.is_some() {
-        let earlier_code = produce_errors.lock().overtaking(key, sequence, steady);
-        if let Some(error) = earlier_code.and_then(ResponseError::try_from_code) {
-            return Err(error.into());
-        }
-    }
-
-    let began = produce_errors.lock().awaits_batch().then(steady);
-    let appended = append(context, topic, partition, admissions, acks, now).await;
-    if let Some(began) = began {
-        produce_errors.lock().hold(steady().saturating_sub(began));
-    }
-    appended.map_err(|refusal| {
-        let code = produce_errors.lock().code(key, sequence, refusal.code, steady());
-        let message = refusal.message.or_else(|| mirror_message(context, topic.ok()?, index, code));
-        ProduceError { code, message, ..refusal }
-    })
-}
-
 /// The error message for a partition that rejects producers because it is mirrored or being restored.
 fn mirror_message(context: &Context<'_>, topic: &TopicImage, index: i32, code: i16) -> Option<String> {
     let rest = match ResponseError::try_from_code(code)? {
@@ -379,6 +351,7 @@ async fn append(
     topic: Result<&TopicImage, ResponseError>,
     partition: ProducePartition,
     admissions: &Admissions,
+    order: &mut Order<'_>,
     acks: i16,
     now: Timestamp,
 ) -> Result<(Appended, Arc<Partition>), ProduceError> {
@@ -408,8 +381,9 @@ async fn append(
     } else {
         Ok(partition.prepare(records, origin, now, None))
     };
+    let mut holds = |gap| order.holds(topic, gap);
     let refusal = match prepared {
-        Ok(prepared) => match partition.append_prepared(prepared, acks, now).await {
+        Ok(prepared) => match partition.append_prepared(prepared, &mut holds, acks, now).await {
             Ok(appended) => return Ok((appended, partition)),
             Err(failure) => error_of_append(&failure, partition.log_start_offset()),
         },
@@ -422,11 +396,6 @@ async fn append(
 
 fn error_of_append(failure: &AppendFailure, log_start_offset: i64) -> ProduceError {
     let error = match failure {
-        AppendFailure::Partition(PartitionError::Refused(milena_partition_core::AccessError::EarlierBatchExpected)) => {
-            let message =
-                "The leader has changed, and the new leader expects an earlier batch from this producer first.";
-            return ProduceError { message: Some(message.to_owned()), ..ResponseError::NotEnoughReplicas.into() };
-        }
         AppendFailure::Partition(error) => return code_of(error).into(),
         AppendFailure::Log(error) => error,
     };

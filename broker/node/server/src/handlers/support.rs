@@ -15,7 +15,6 @@ pub(super) mod own;
 mod own_audit;
 pub(super) mod partitions;
 pub(super) mod permission;
-pub(super) mod produce_errors;
 mod recover_partitions;
 pub(super) mod repeated_names;
 mod restore_topic;

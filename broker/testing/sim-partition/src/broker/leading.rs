@@ -123,10 +123,6 @@ impl Process {
         let leader_epoch = self.core.check_append(None, append.acks).map_err(ProduceError::Refused)?;
         let (records, log) = (BytesMut::from(records), &self.log);
         let prepared = Prepared::new(records, log.topic_partition(), log.config(), AppendOrigin::Client, world.now);
-        if let Some(writer) = prepared.writer() {
-            let checked = self.core.check_sequence(writer, || log.last_sequence(writer.producer_id), || world.now);
-            checked.map_err(ProduceError::Refused)?;
-        }
 
         let first = append.values.first().copied().unwrap_or_default();
         let (producer, _) = Record::origin(first);

@@ -1,6 +1,7 @@
 //! A leader's appends, and the steps that follow every append.
 
 use bytes::BytesMut;
+use milena_partition_core::SequenceGap;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::error::{DiskError, UnexpectedAppendOffset};
 use milena_storage::validate::{Inspector, ValidateConfig, ValidationError};
@@ -11,6 +12,9 @@ use tokio::sync::MutexGuard;
 
 use super::{AccessError, AppendFailure, Appended, Partition};
 use crate::metrics::traffic::Counted;
+
+/// Decides whether the batch of an idempotent producer that leaves a gap has to wait for an earlier one.
+type HoldsBatch<'a> = &'a mut (dyn FnMut(SequenceGap) -> bool + Send);
 
 impl Partition {
     /// Appends records as the leader. The acknowledgement may have to wait: see [`Appended::wait`].
@@ -23,7 +27,7 @@ impl Partition {
         acks: i16,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(None, None, self.prepare(records, origin, now, None), acks, now).await
+        self.append_in(None, None, self.prepare(records, origin, now, None), None, acks, now).await
     }
 
     /// Validates a batch without the append lock, so that other producers can append meanwhile. The append returns the
@@ -51,13 +55,17 @@ impl Partition {
     }
 
     /// As [`Partition::append`], for the result of [`Partition::prepare`].
+    ///
+    /// # Errors
+    /// Also `EarlierBatchExpected`, if `holds` returns `true`.
     pub async fn append_prepared(
         &self,
         prepared: Prepared,
+        holds: HoldsBatch<'_>,
         acks: i16,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(None, None, prepared, acks, now).await
+        self.append_in(None, None, prepared, Some(holds), acks, now).await
     }
 
     /// Appends a coordinator's records with `acks=all`, if this broker still leads in the epoch in which the
@@ -69,7 +77,7 @@ impl Partition {
         origin: AppendOrigin,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(Some(leader_epoch), None, self.prepare(records, origin, now, None), -1, now).await
+        self.append_in(Some(leader_epoch), None, self.prepare(records, origin, now, None), None, -1, now).await
     }
 
     /// Appends a client's batch with `acks=all`, if the log ends at the offset `at` in this leader epoch.
@@ -83,8 +91,15 @@ impl Partition {
         records: BytesMut,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(Some(leader_epoch), Some(at), self.prepare(records, AppendOrigin::Client, now, None), -1, now)
-            .await
+        self.append_in(
+            Some(leader_epoch),
+            Some(at),
+            self.prepare(records, AppendOrigin::Client, now, None),
+            None,
+            -1,
+            now,
+        )
+        .await
     }
 
     /// Whether the coordinator must verify the transaction before a batch is appended: see [`Log::begin_verification`].
@@ -105,6 +120,7 @@ impl Partition {
         term: Option<LeaderEpoch>,
         at: Option<Offset>,
         prepared: Prepared,
+        holds: Option<HoldsBatch<'_>>,
         acks: i16,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
@@ -121,9 +137,11 @@ impl Partition {
         let (mut log, leader_epoch) = locked?;
 
         self.admit(&log, || prepared.writer(), now)?;
-        if let Some(writer) = prepared.writer() {
-            let monotonic = || self.host.with_context(|context| context.now);
-            self.core.lock().check_sequence(writer, || log.last_sequence(writer.producer_id), monotonic)?;
+        if let Some((writer, holds)) = prepared.writer().zip(holds) {
+            let gap = self.core.lock().gap_before(writer, log.last_sequence(writer.producer_id));
+            if gap.is_some_and(holds) {
+                return Err(AccessError::EarlierBatchExpected.into());
+            }
         }
         if let Some(first_offset) = at
             && first_offset != log.log_end_offset()
