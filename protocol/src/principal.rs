@@ -56,27 +56,38 @@ impl fmt::Display for Principal {
 }
 
 /// The groups of a peer, as its identity provider names them. Cheap to clone.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Groups(Option<Arc<BTreeSet<Box<str>>>>);
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Groups {
+    /// The login does not show the groups of its user, who may be a member of any.
+    Unknown,
+    /// All groups of the peer. `None` if it has none.
+    Known(Option<Arc<BTreeSet<Box<str>>>>),
+}
 
 impl Groups {
     /// The groups of a login that has none.
-    pub const NONE: Self = Self(None);
+    pub const NONE: Self = Self::Known(None);
 
-    /// Whether there is no group.
+    /// Whether no group is known.
     pub fn is_empty(&self) -> bool {
-        self.0.is_none()
+        !matches!(self, Self::Known(Some(_)))
     }
 
-    /// Whether the peer is a member of the group with this name.
+    /// Whether the peer is known to be a member of the group with this name.
     pub fn contains(&self, name: &str) -> bool {
-        self.0.as_ref().is_some_and(|names| names.contains(name))
+        matches!(self, Self::Known(Some(names)) if names.contains(name))
+    }
+}
+
+impl Default for Groups {
+    fn default() -> Self {
+        Self::NONE
     }
 }
 
 impl<'a> FromIterator<&'a str> for Groups {
     fn from_iter<I: IntoIterator<Item = &'a str>>(names: I) -> Self {
         let names: BTreeSet<Box<str>> = names.into_iter().map(Box::from).collect();
-        Self((!names.is_empty()).then(|| Arc::new(names)))
+        Self::Known((!names.is_empty()).then(|| Arc::new(names)))
     }
 }

@@ -143,7 +143,7 @@ fn has_host_acl(node: &Node, listener: &str, user: &str, token: Option<&Bearer>)
     }
     let groups = node.sasl.server(listener).zip(token).map(|(server, token)| server.groups_in(&token.expose()));
     let groups = groups.unwrap_or_default();
-    with_host.any(|acl| is_about(acl, &principal, &groups))
+    with_host.any(|acl| is_about(&image, acl, &principal, &groups))
 }
 
 fn audit(node: &Node, action: &Action) {

@@ -1,6 +1,6 @@
 //! ACLs for the groups in OAuth tokens, on real nodes. `compat oauth` tests them with Keycloak and real clients.
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use kafka_protocol::ResponseError::{DelegationTokenRequestNotAllowed, TopicAuthorizationFailed};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{
@@ -16,6 +16,8 @@ use crate::schema_registry::Http;
 use crate::support::MILENA;
 
 const KEY: &str = "sasl.oauthbearer.groups.claim.name=groups";
+const OMITTED_IF_EMPTY: &str = "sasl.oauthbearer.groups.claim.omitted.if.empty=true";
+const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const OAUTH: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
     super.users=User:ANONYMOUS;User:admin;Group:admins
     connection.failed.authentication.delay.ms=0
@@ -72,12 +74,24 @@ fn may_read(address: &str, claims: Value) -> bool {
     fetch(&mut log_in(address, claims), (0, -1)).1 != Some(TopicAuthorizationFailed.code())
 }
 
-fn create_delegation_token(client: &mut Client, owner: Option<&str>) -> i16 {
+fn create_delegation_token(client: &mut Client, owner: Option<&str>) -> CreateDelegationTokenResponse {
     let request = CreateDelegationTokenRequest::default()
         .with_owner_principal_type(owner.map(|_| text("User")))
         .with_owner_principal_name(owner.map(text));
     client.send(ApiKey::CreateDelegationToken, 3, &request.with_max_lifetime_ms(-1));
-    client.receive::<CreateDelegationTokenResponse>(ApiKey::CreateDelegationToken, 3).error_code
+    client.receive(ApiKey::CreateDelegationToken, 3)
+}
+
+/// The topics that a login with SCRAM sees.
+fn topics_of(nodes: &Nodes, address: &str, options: &str) -> String {
+    let file = nodes.dir().join("scram.properties");
+    let lines =
+        format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config={SCRAM} {options};");
+    std::fs::write(&file, lines).unwrap();
+    let listed =
+        run_line(&format!("milena topics --list --bootstrap-server {address} --command-config {}", file.display()));
+    assert_eq!(listed.code, Some(0), "{}", listed.stderr);
+    listed.stdout
 }
 
 /// `payments` may do everything with `orders`, and `guests` nothing.
@@ -130,22 +144,92 @@ fn groups_decide_on_every_node_and_in_the_registry() {
         lines.iter().filter(|it| it["resource"] == "orders-value").map(|it| it["group"].as_str()).collect();
     assert_eq!(groups, [Some("guests"), None, Some("payments")]);
 
-    let overage = json!({"groups": ["payments"], "hasgroups": true});
-    assert!(!authenticate(&mut Client::connect(&users[0]), overage.clone()));
-    assert_eq!(with(overage).status("GET /subjects"), 401);
+    nodes.run("acls --add --allow-principal User:ann --topic orders");
+    until("the user may write", || (with(json!({"groups": []})).register("orders-value").0 == 200).then_some(()));
+    assert_eq!(with(json!({})).register("orders-value").0, 403);
+}
+
+/// A member of a denied group could read with a token that lacked the claim, and at a listener without the key.
+#[test]
+fn a_deny_for_a_group_applies_to_unknown_groups() {
+    let (mut nodes, mut users) = cluster(1, "");
+    let broker = nodes.add_broker();
+    users.push(nodes.add_listener(broker, "USERS", "SASL_PLAINTEXT"));
+    nodes.set(
+        1,
+        &format!("listener.name.users.{KEY}\n{}", OAUTH.replace("listener.name.users", "listener.name.others")),
+    );
+    users.push(nodes.add_listener(1, "OTHERS", "SASL_PLAINTEXT"));
+    nodes.start_all();
+    add_orders(&nodes);
+    nodes.run("acls --add --allow-principal User:* --topic *");
+    let may_create = |address: &str, claims: Value, topic: &str| {
+        log_in(address, claims).try_to_create_topic(topic, 1, &[]) != TopicAuthorizationFailed.code()
+    };
+    for address in &users {
+        until("the node has the ACLs", || may_create(address, json!({}), "open").then_some(()));
+    }
+
+    let readers = || {
+        let omitting = json!({"groups": ["payments"], "hasgroups": true});
+        [json!({"groups": []}), json!({}), json!({"group": "guests"}), omitting].map(|it| may_read(&users[0], it))
+    };
+    assert_eq!(readers(), [true, false, false, false]);
+    for address in &users[1..] {
+        assert!(!may_read(address, json!({"groups": "guests"})));
+        assert!(!may_create(address, json!({"groups": "guests"}), "orders-new"));
+    }
+
+    assert!(nodes.log(1).contains(OMITTED_IF_EMPTY));
+    for key in [KEY, OMITTED_IF_EMPTY] {
+        let dynamic = nodes.try_run(&format!("configs --alter --broker-defaults --add-config {key}"));
+        assert!(dynamic.stderr.contains("Cannot update these configs dynamically"), "{dynamic:?}");
+    }
+    nodes.stop(broker);
+    nodes.set(1, OMITTED_IF_EMPTY);
+    nodes.restart(1);
+    assert_eq!(readers(), [true, true, true, false]);
+}
+
+/// A member of a denied group could read with a delegation token that was older than the DENY.
+#[test]
+fn a_delegation_token_has_unknown_groups_and_a_password_has_none() {
+    let scram = format!(
+        "{KEY}\nsasl.enabled.mechanisms=OAUTHBEARER,SCRAM-SHA-256\nlistener.name.users.scram-sha-256.sasl.jaas.config={SCRAM};"
+    );
+    let (mut nodes, users) = cluster(1, &scram);
+    nodes.format(1, "5L6g3nShT-eMCtK--X86sw", &["--feature", "milena.version=9"]);
+    nodes.start_all();
+    let address = &users[0];
+    let create = |claims, owner| create_delegation_token(&mut log_in(address, claims), owner);
+    let token = create(json!({"sub": "admin"}), Some("ann"));
+    add_orders(&nodes);
+    nodes.run("topics --create --topic open");
+    nodes.run("acls --add --allow-principal User:ann --topic *");
+    nodes.run("configs --alter --entity-type users --entity-name ann --add-config SCRAM-SHA-256=[password=secret]");
+
+    let hmac = BASE64_STANDARD.encode(&token.hmac);
+    let by_token = format!(r#"username="{}" password="{hmac}" tokenauth="true""#, token.token_id.as_str());
+    assert_eq!(topics_of(&nodes, address, &by_token), "open\n");
+    assert_eq!(topics_of(&nodes, address, r#"username="ann" password="secret""#), "open\norders\n");
+
+    // Below level 10, another node may take a delegation token for a login without groups.
+    let codes = || {
+        let requests = [(json!({"sub": "admin"}), Some("ann")), (json!({"groups": "guests"}), None), (json!({}), None)];
+        requests.map(|(claims, owner)| create(claims, owner).error_code)
+    };
+    assert_eq!(codes(), [DelegationTokenRequestNotAllowed.code(); 3]);
+    nodes.run("features upgrade --feature milena.version=10");
+    assert_eq!(codes(), [0; 3]);
 }
 
 #[test]
-fn a_deny_cannot_be_escaped_with_a_session_a_delegation_token_or_a_rollback() {
+fn a_deny_cannot_be_escaped_with_a_session_or_a_rollback() {
     let (mut nodes, users) = cluster(1, KEY);
     nodes.start_all();
-    let (address, refused) = (&users[0], DelegationTokenRequestNotAllowed.code());
+    let address = &users[0];
     let admin = || log_in(address, json!({"sub": "admin"}));
-    assert_eq!(create_delegation_token(&mut admin(), Some("ann")), 0);
     add_orders(&nodes);
-    assert_eq!(create_delegation_token(&mut admin(), Some("ann")), refused);
-    assert_eq!(create_delegation_token(&mut log_in(address, json!({})), None), 0);
-    assert_eq!(create_delegation_token(&mut log_in(address, json!({"groups": "other"})), None), refused);
 
     // The broker caches the permissions of a consumer, whether it has a session or not.
     until("the partition is readable", || (fetch(&mut admin(), (0, -1)).1 == Some(0)).then_some(()));
@@ -177,15 +261,26 @@ fn a_deny_cannot_be_escaped_with_a_session_a_delegation_token_or_a_rollback() {
 fn acls_for_groups_do_nothing_until_the_level_is_raised_and_the_key_is_set() {
     let (mut nodes, users) = cluster(1, "");
     nodes.format(1, "5L6g3nShT-eMCtK--X86sw", &["--feature", "milena.version=8"]);
+    nodes.set(
+        1,
+        &format!("sasl.enabled.mechanisms=SCRAM-SHA-256\nlistener.name.users.scram-sha-256.sasl.jaas.config={SCRAM};"),
+    );
     nodes.start_all();
     add_orders(&nodes);
     nodes.run("acls --add --allow-principal User:bob --topic orders");
+    nodes.set(1, "sasl.enabled.mechanisms=OAUTHBEARER");
+    nodes.restart(1);
     let readers = || {
         let (ann, bob) = (json!({"groups": "payments"}), json!({"sub": "bob", "groups": "guests"}));
         [ann, bob].map(|claims| may_read(&users[0], claims))
     };
     assert_eq!(readers(), [false, true]);
-    assert!(authenticate(&mut Client::connect(&users[0]), json!({"hasgroups": true})));
+    assert!(nodes.log(1).contains("such as Group:guests, have no effect"));
+
+    let deny = "acls --add --deny-principal Group:interns --topic orders";
+    let refused = nodes.try_run(deny);
+    assert!(refused.code == Some(1) && (refused.stdout + &refused.stderr).contains("groups.claim.name on all nodes"));
+    assert!(!nodes.run("acls --list").contains("Group:interns"));
 
     nodes.stop(1);
     nodes.set(1, KEY);
@@ -200,48 +295,26 @@ fn acls_for_groups_do_nothing_until_the_level_is_raised_and_the_key_is_set() {
     nodes.set(1, KEY);
     nodes.restart(1);
     assert_eq!(readers(), [true, false]);
+    nodes.run(deny);
 }
 
 #[test]
 fn a_node_refuses_the_key_where_a_deny_would_not_apply() {
-    let other = OAUTH.replace("listener.name.users", "listener.name.others");
     for (properties, words) in [
-        (format!("listener.name.users.{KEY}"), "listener OTHERS: another listener has"),
-        (format!("listener.name.user.{KEY}"), "another listener has"),
         ("sasl.oauthbearer.groups.claim.name=realm_access.roles".to_owned(), "expected the name of a claim"),
         ("sasl.oauthbearer.groups.claim.name=\"groups\"".to_owned(), "expected the name of a claim"),
         (format!("{KEY}\nadoption.join=true"), "A joined broker cannot apply ACLs to groups"),
         ("sasl.oauthbearer.groups.claim.name=$.groups[*]".to_owned(), "expected the name of a claim"),
     ] {
-        let (mut nodes, _) = cluster(1, &format!("{other}\n{properties}"));
-        nodes.add_listener(1, "OTHERS", "SASL_PLAINTEXT");
+        let (nodes, _) = cluster(1, &properties);
         let checked = run_line(&format!("milena check {}", nodes.properties_file(1).display()));
         assert!(checked.code == Some(1) && checked.stderr.contains(words), "{}", checked.stderr);
     }
 }
 
 #[test]
-fn a_broker_without_the_key_warns_and_creates_no_delegation_token() {
-    let (mut nodes, users) = cluster(3, "");
-    nodes.start_all();
-    add_orders(&nodes);
-    let dynamic = nodes.try_run(&format!("configs --alter --broker-defaults --add-config {KEY}"));
-    assert!(dynamic.stderr.contains("Cannot update these configs dynamically"), "{dynamic:?}");
-
-    nodes.set(2, KEY);
-    nodes.restart(2);
-    until("node 1 warns", || nodes.log(1).contains("a client can escape a DENY").then_some(()));
-    let mut guest = log_in(&users[0], json!({"groups": "guests"}));
-    until("the token is refused", || {
-        (create_delegation_token(&mut guest, None) == DelegationTokenRequestNotAllowed.code()).then_some(())
-    });
-}
-
-#[test]
 fn a_mirror_copies_a_deny_for_a_group_only_if_it_applies_or_is_forced() {
-    let ((mut source, _), (mut target, _)) = (cluster(1, KEY), cluster(2, ""));
-    // One broker with the key is not enough.
-    target.set(1, KEY);
+    let ((mut source, _), (mut target, _)) = (cluster(1, KEY), cluster(1, ""));
     source.start_all();
     target.start_all();
     source.run("topics --create --topic orders-old");

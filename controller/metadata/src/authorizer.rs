@@ -2,7 +2,7 @@
 //!
 //! A super user may do everything. For all others a DENY wins over an ALLOW, and without either the operation is
 //! denied. `allow.everyone.if.no.acl.found` opens only resources that no ACL of any principal covers. An ACL for
-//! `Group:NAME` applies to each peer that has this group.
+//! `Group:NAME` applies to each peer that has this group, and a DENY also to each peer whose groups are unknown.
 //! Source: `StandardAuthorizerData`, `Authorizer.authorizeByResourceType`.
 
 use std::collections::BTreeSet;
@@ -17,6 +17,8 @@ use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, Resou
 use crate::image::{FeaturesImage, MetadataImage};
 use crate::network::{Network, Zones};
 
+/// The key which says that a token without the groups claim has no groups.
+pub const OMITTED_IF_EMPTY: &str = "sasl.oauthbearer.groups.claim.omitted.if.empty";
 /// Matches every principal, of any type.
 const WILDCARD_PRINCIPAL: &str = "User:*";
 /// The resource that Kafka tries first when it looks for any allowed resource.
@@ -52,6 +54,8 @@ pub enum Rule<'a> {
     SuperUser,
     /// This ACL allows or denies the action.
     MatchingAcl(&'a Acl),
+    /// This DENY is for a group, and the peer may be a member.
+    UnknownGroups(&'a Acl),
     /// No ACL covers the resource, and such resources are open.
     DefaultAllow,
     /// No ACL allows the action.
@@ -89,10 +93,12 @@ impl Authorizer {
             return Rule::DefaultAllow;
         }
         let mut rule = Rule::DefaultDeny;
-        for acl in acls.filter(|acl| action.matches(acl, &image.features)) {
-            rule = Rule::MatchingAcl(acl);
-            if !rule.allows() {
-                break;
+        for acl in acls.filter(|acl| action.matches(acl, image)) {
+            match acl.permission {
+                Permission::Allow if matches!(rule, Rule::UnknownGroups(_)) => {}
+                Permission::Allow => rule = Rule::MatchingAcl(acl),
+                _ if names(acl, action.principal, action.groups) => return Rule::MatchingAcl(acl),
+                _ => rule = Rule::UnknownGroups(acl),
             }
         }
         rule
@@ -110,7 +116,7 @@ impl Authorizer {
             }
         };
         let mut acls = image.acls.of_type(action.resource_type);
-        allows(ARBITRARY_NAME) || acls.any(|acl| action.matches(acl, &image.features) && leaves_a_name(acl))
+        allows(ARBITRARY_NAME) || acls.any(|acl| action.matches(acl, image) && leaves_a_name(acl))
     }
 
     /// Whether a peer may act as a node of the cluster.
@@ -126,19 +132,26 @@ impl Authorizer {
     }
 }
 
-/// Whether an ACL names this principal, one of its groups, or all principals.
-pub fn is_about(acl: &Acl, principal: &Principal, groups: &Groups) -> bool {
+/// Whether an ACL applies to a peer, whatever its host and its operation.
+///
+/// Unknown groups count only if a broker reads groups. Otherwise an upgrade alone would put stored ACLs in force.
+pub fn is_about(image: &MetadataImage, acl: &Acl, principal: &Principal, groups: &Groups) -> bool {
+    names(acl, principal, groups) || *groups == Groups::Unknown && acl.denies_group() && image.applies_group_acls()
+}
+
+/// Whether an ACL names this principal, one of its known groups, or all principals.
+fn names(acl: &Acl, principal: &Principal, groups: &Groups) -> bool {
     [principal.as_str(), WILDCARD_PRINCIPAL].contains(&&*acl.principal)
         || acl.group().is_some_and(|group| groups.contains(group))
 }
 
 impl Action<'_> {
     /// Whether an ACL is about this principal, host and operation.
-    fn matches(&self, acl: &Acl, features: &FeaturesImage) -> bool {
+    fn matches(&self, acl: &Acl, image: &MetadataImage) -> bool {
         let is_implied = acl.permission == Permission::Allow && implies(acl.operation, self.operation);
         (acl.operation == self.operation || acl.operation == AclOperation::All || is_implied)
-            && is_about(acl, self.principal, self.groups)
-            && self.is_from_host(acl, features)
+            && is_about(image, acl, self.principal, self.groups)
+            && self.is_from_host(acl, &image.features)
     }
 
     /// A DENY of a network matches if Kafka 4.4 would match it on any machine. An ALLOW matches only if it would on every machine.
@@ -158,9 +171,19 @@ impl Action<'_> {
 }
 
 impl<'a> Rule<'a> {
-    /// The ACL for a group, if one has decided the action.
+    /// The ACL for one of the peer's groups, if one has decided the action.
     pub fn group_acl(self) -> Option<&'a Acl> {
         if let Self::MatchingAcl(acl) = self { acl.group().map(|_| acl) } else { None }
+    }
+
+    /// The cause and the remedy of a denial that the ACL alone does not explain.
+    pub fn advice(self) -> Option<String> {
+        matches!(self, Self::UnknownGroups(_)).then(|| {
+            format!(
+                "The login's groups are unknown. Use an OAuth token with the groups claim, or set \
+                 {OMITTED_IF_EMPTY}=true if the provider omits only an empty claim"
+            )
+        })
     }
 
     /// Whether the action is allowed.
@@ -168,7 +191,7 @@ impl<'a> Rule<'a> {
         match self {
             Self::SuperUser | Self::DefaultAllow => true,
             Self::MatchingAcl(acl) => acl.permission == Permission::Allow,
-            Self::DefaultDeny | Self::NotReady => false,
+            Self::UnknownGroups(_) | Self::DefaultDeny | Self::NotReady => false,
         }
     }
 }
@@ -176,7 +199,7 @@ impl<'a> Rule<'a> {
 /// Formats the rule as Kafka's authorizer log does.
 impl fmt::Display for Rule<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::MatchingAcl(acl) = self else { return fmt::Debug::fmt(self, formatter) };
+        let (Self::MatchingAcl(acl) | Self::UnknownGroups(acl)) = self else { return fmt::Debug::fmt(self, formatter) };
         let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission } = acl;
         write!(
             formatter,

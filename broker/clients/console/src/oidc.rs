@@ -12,7 +12,7 @@ use milena_http::Request;
 use milena_net::rest::{Rest, is_private};
 use milena_sasl::{
     JvmOptions,
-    oauth::{UserClaims, openid::challenge},
+    oauth::{GROUPS_CLAIM, UserClaims, openid::challenge},
 };
 
 use crate::{
@@ -36,6 +36,8 @@ pub struct Oidc {
     client_id: String,
     client_secret: Option<String>,
     scope: String,
+    /// Whether brokers read the groups in tokens.
+    needs_groups: bool,
     /// More parameters of the authorization request, such as an audience.
     parameters: Vec<(String, String)>,
     /// Whether brokers get the ID token instead of the access token.
@@ -91,7 +93,8 @@ impl Oidc {
             client_id: required("client.id")?,
             client_secret: get("client.secret"),
             parameters: form_urlencoded::parse(get("parameters").unwrap_or_default().as_bytes()).into_owned().collect(),
-            user_claims: UserClaims::named(user_claim(listener)),
+            user_claims: UserClaims::named(of_oauth(listener, USER_CLAIM).unwrap_or("sub")),
+            needs_groups: of_oauth(listener, GROUPS_CLAIM).is_some(),
             issuer,
             scope,
             sends_id_token,
@@ -111,7 +114,7 @@ impl Oidc {
             ("response_type", "code"),
             ("client_id", &self.client_id),
             ("redirect_uri", &format!("{link}{CALLBACK}")),
-            ("scope", &self.scope),
+            ("scope", &self.scope(provider.offers_groups)),
             ("state", &state_of(secret)),
             ("nonce", &derived("nonce", secret)),
             ("code_challenge", &challenge(&derived("verifier", secret))),
@@ -120,6 +123,12 @@ impl Oidc {
         let more = self.parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let more = more.filter(|(name, _)| own.iter().all(|(taken, _)| taken != name));
         Ok(with_query(&provider.authorization, own.iter().copied().chain(more)))
+    }
+
+    /// The scopes to request. Some providers add the groups claim only for the scope `groups`, and others refuse it.
+    fn scope(&self, offers_groups: bool) -> String {
+        let lacks_groups = self.needs_groups && offers_groups && self.scope.split(' ').all(|word| word != "groups");
+        if lacks_groups { format!("{} groups", self.scope) } else { self.scope.clone() }
     }
 
     /// Checks the authorization response that the browser brings from the provider, and exchanges its code for tokens.
@@ -159,8 +168,9 @@ fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
 
-fn user_claim(listener: &Properties) -> &str {
-    value(listener, &format!("oauthbearer.{USER_CLAIM}")).or_else(|| value(listener, USER_CLAIM)).unwrap_or("sub")
+/// The value of a key for the mechanism OAUTHBEARER.
+fn of_oauth<'a>(listener: &'a Properties, key: &str) -> Option<&'a str> {
+    value(listener, &format!("oauthbearer.{key}")).or_else(|| value(listener, key))
 }
 
 /// The value that identifies this sign-in in the provider's response.
@@ -181,6 +191,27 @@ fn with_query<'a>(url: &str, parameters: impl Iterator<Item = (&'a str, &'a str)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn groups_are_requested_if_brokers_read_them_and_the_provider_offers_them() {
+        for (claim, scope, offers_groups, expected) in [
+            ("groups", "", true, "openid profile email groups"),
+            ("groups", "openid offline_access", true, "openid offline_access groups"),
+            ("groups", "groups openid", true, "groups openid"),
+            ("groups", "openid", false, "openid"),
+            ("", "openid", true, "openid"),
+        ] {
+            let keys = [
+                ("oidc.issuer", "http://127.0.0.1:1"),
+                ("oidc.client.id", "a"),
+                ("oidc.scope", scope),
+                (GROUPS_CLAIM, claim),
+            ];
+            let keys = keys.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            let oidc = Oidc::read(&keys, &keys, &JvmOptions::default()).unwrap().unwrap();
+            assert_eq!(oidc.scope(offers_groups), expected);
+        }
+    }
 
     #[test]
     fn a_setting_that_cannot_be_used_is_refused() {

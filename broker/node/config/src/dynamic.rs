@@ -342,7 +342,8 @@ fn validate<'a>(
     let readvertises = scope == BrokerScope::ThisBroker
         && resulting.get(readvertised::KEY).is_some_and(|value| readvertised::is_taken(config, value));
     listed("Cannot update these configs dynamically", &|name| {
-        let is_read_only = mode(name) == Some(UpdateMode::ReadOnly) || name.ends_with(milena_sasl::oauth::GROUPS_CLAIM);
+        let is_read_only = mode(name) == Some(UpdateMode::ReadOnly)
+            || crate::sasl_keys::OF_GROUPS.iter().any(|key| name.ends_with(key));
         is_read_only && !(readvertises && name == readvertised::KEY)
     })?;
     listed("These security configs can be dynamically updated only per-listener using the listener prefix", &|name| {

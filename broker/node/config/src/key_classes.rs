@@ -151,9 +151,10 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
 ];
 
 /// Keys for which `legacy` has already warned, or that are honoured although Kafka's table lacks them.
-const HANDLED_ELSEWHERE: [&str; 17] = [
+const HANDLED_ELSEWHERE: [&str; 18] = [
     legacy::TIMESTAMP_DIFFERENCE,
     milena_sasl::oauth::GROUPS_CLAIM,
+    milena_metadata::authorizer::OMITTED_IF_EMPTY,
     "adoption.from.zookeeper",
     "adoption.gone.nodes",
     "adoption.join",

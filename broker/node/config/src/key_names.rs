@@ -18,7 +18,7 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
     let (distance, nearest) = broker_keys()
         .filter(|key| !key.internal)
         .map(|key| key.definition.name)
-        .chain([milena_sasl::oauth::GROUPS_CLAIM])
+        .chain(crate::sasl_keys::OF_GROUPS)
         .map(|key| (osa_distance(&plain, key), key))
         .min()?;
     (distance <= 1 + plain.len() / 10).then_some(nearest)

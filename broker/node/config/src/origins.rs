@@ -86,8 +86,9 @@ impl Origins {
 }
 
 /// Keys that Kafka's table lacks and that hold no secret.
-const PUBLIC: [&str; 15] = [
+const PUBLIC: [&str; 16] = [
     milena_sasl::oauth::GROUPS_CLAIM,
+    milena_metadata::authorizer::OMITTED_IF_EMPTY,
     "adoption.from.zookeeper",
     "adoption.gone.nodes",
     "adoption.join",

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use milena_sasl::oauth::GROUPS_CLAIM;
 use milena_sasl::{ConfigError, JaasFile, Login, Server};
 
 use super::{ServerConfig, of_listener};
@@ -36,16 +35,6 @@ impl ServerConfig {
 /// The settings with which a listener authenticates its peers.
 pub fn server(config: &ServerConfig, listener: &str) -> Result<Server, ConfigError> {
     let keys = keys(config, listener);
-    // A key with a misspelt prefix counts, too.
-    let has_key =
-        config.static_config.iter().any(|(key, claim)| key.ends_with(GROUPS_CLAIM) && !claim.trim().is_empty());
-    if milena_sasl::reads_groups(&keys) == Some(false) && has_key {
-        let reason = format!(
-            "another listener has {GROUPS_CLAIM}, so a client could escape a DENY for its group on this one. Set the \
-             key for all listeners with OAUTHBEARER"
-        );
-        return Err(about(listener, &reason));
-    }
     let server = || Server::configure(listener, &keys, jaas_file(config)?.as_ref(), &config.jvm);
     server().map_err(|error| about(listener, &error))
 }

@@ -1,5 +1,9 @@
 //! Which of the keys about SASL have an effect. `milena-sasl` reads them.
 
+/// The keys for the groups in OAuth tokens. Kafka does not have them.
+pub(super) const OF_GROUPS: [&str; 2] =
+    [milena_sasl::oauth::GROUPS_CLAIM, milena_metadata::authorizer::OMITTED_IF_EMPTY];
+
 /// Prefixes of the keys without effect, grouped by the reason that the warning gives.
 const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
     (
@@ -20,7 +24,7 @@ pub(super) fn sasl_key(name: &str) -> Option<&str> {
     let mechanisms = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi."];
     let key = mechanisms.iter().find_map(|mechanism| name.strip_prefix(mechanism)).unwrap_or(name);
     let is_about_sasl = key.starts_with("sasl.") || key == "connections.max.reauth.ms";
-    let is_known = super::broker_keys::broker_key(key).is_some() || key == milena_sasl::oauth::GROUPS_CLAIM;
+    let is_known = super::broker_keys::broker_key(key).is_some() || OF_GROUPS.contains(&key);
     (is_about_sasl && is_known).then_some(key)
 }
 

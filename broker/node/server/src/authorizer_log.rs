@@ -57,10 +57,11 @@ impl Window {
 fn line(api: &str, action: Action<'_>, name: &str, rule: Rule<'_>) -> String {
     let Action { principal, host, operation, resource_type, .. } = action;
     let verdict = if rule.allows() { "Allowed" } else { "Denied" };
+    let advice = rule.advice().map(|advice| format!(". {advice}")).unwrap_or_default();
     let (principal, host, name, rule) = (escaped(principal), host_address(host), escaped(name), escaped(rule));
     format!(
         "Principal = {principal} is {verdict} operation = {operation} from host = {host} on resource = \
-         {resource_type:?}:LITERAL:{name} for request = {api} with resourceRefCount = 1 based on rule {rule}"
+         {resource_type:?}:LITERAL:{name} for request = {api} with resourceRefCount = 1 based on rule {rule}{advice}"
     )
 }
 

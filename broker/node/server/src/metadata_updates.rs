@@ -104,9 +104,6 @@ fn apply_configs(node: &Node, disk: &dyn Disk, delta: &MetadataDelta, image: &Me
     if changes_configs_of(delta, ConfigResourceType::Broker) {
         milena_replica::env::blocking(|| kept_security::update(disk, &node.config, image));
     }
-    if !delta.brokers.is_empty() && !node.image().applies_group_acls() {
-        crate::sasl::warn_of_ignored_groups(&node.config, image);
-    }
     if image.is_joined() && changes_configs {
         log_new_join_blockers(&node.image(), image);
     }

@@ -13,7 +13,7 @@ use super::older_brokers::check_security_records;
 use super::response::{ApiError, check_record_count};
 use super::{Context, Decision, Response};
 use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
-use crate::image::FeaturesImage;
+use crate::image::{FeaturesImage, MetadataImage};
 use crate::network::{Network, Zones};
 use crate::placement;
 use crate::record::{AccessControlEntryRecord, MirrorRecord, Record};
@@ -21,9 +21,7 @@ use crate::record::{AccessControlEntryRecord, MirrorRecord, Record};
 pub(super) fn decide(context: &Context<'_>, request: &CreateAclsRequest) -> Decision {
     let acls: Vec<_> = request.creations.iter().map(acl_of).collect();
     let (records, results) = match create_all(context, &acls) {
-        Ok(records) => {
-            (records, acls.iter().map(|acl| creation_result(validate(acl, &context.image.features))).collect())
-        }
+        Ok(records) => (records, acls.iter().map(|acl| creation_result(check(acl, context.image))).collect()),
         Err(error) => (Vec::new(), vec![creation_result(Err(error)); acls.len()]),
     };
     Decision { records, response: Response::CreateAcls(CreateAclsResponse::default().with_results(results)) }
@@ -37,7 +35,7 @@ fn create_all(context: &Context<'_>, acls: &[Acl]) -> Result<Vec<Record>, ApiErr
     }
     check_security_records(context.image)?;
     let existing = &context.image.acls;
-    let is_new = |acl: &&Acl| validate(acl, &context.image.features).is_ok() && existing.id_of(acl).is_none();
+    let is_new = |acl: &&Acl| check(acl, context.image).is_ok() && existing.id_of(acl).is_none();
     let new: BTreeSet<_> = acls.iter().filter(is_new).collect();
     check_record_count(new.len())?;
     let mut rng = placement::rng(context.seed);
@@ -68,6 +66,18 @@ pub(super) fn is_specific(acl: &Acl) -> bool {
         && !matches!(acl.pattern_type, PatternType::Any | PatternType::Match)
         && acl.operation != AclOperation::Any
         && acl.permission != Permission::Any
+}
+
+/// Refuses an invalid ACL, and a new DENY that would deny nothing to the members of its group.
+fn check(acl: &Acl, image: &MetadataImage) -> Result<(), ApiError> {
+    validate(acl, &image.features)?;
+    if acl.denies_group() && image.ignores_group_acls() && image.acls.id_of(acl).is_none() {
+        return Err(ApiError::invalid_request(
+            "A DENY for a group would have no effect, because no broker reads the groups in OAuth tokens. Set \
+             sasl.oauthbearer.groups.claim.name on all nodes first.",
+        ));
+    }
+    Ok(())
 }
 
 pub(super) fn validate(acl: &Acl, features: &FeaturesImage) -> Result<(), ApiError> {

@@ -73,6 +73,9 @@ pub const FETCH_LANES: &str = "milena.fetch.lanes";
 /// Marks the registration of a broker that applies ACLs to the groups in OAuth tokens. Clients never see it.
 pub const GROUP_ACLS: &str = "milena.group.acls";
 
+/// Marks the registration of a broker that accepts OAuth tokens, and does not read their groups. Clients never see it.
+pub const IGNORED_GROUPS: &str = "milena.ignored.groups";
+
 /// With a topic's name after it, marks the registration of a broker whose schema registry uses that topic.
 pub const SCHEMAS_IN: &str = "milena.schemas.in.";
 
@@ -166,6 +169,11 @@ impl FeaturesImage {
     /// Whether every broker checks the schema ids of the topics that are configured for it.
     pub fn validates_schemas(&self) -> bool {
         self.has(9, WhileJoined::Off)
+    }
+
+    /// Whether every node applies a DENY for a group to a login whose groups are unknown.
+    pub fn denies_unknown_groups(&self) -> bool {
+        self.has(10, WhileJoined::Off)
     }
 
     /// Whether every node applies an ALLOW to each spelling of its address. A DENY needs no level.

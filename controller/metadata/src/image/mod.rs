@@ -32,8 +32,9 @@ pub use delta::{ConfigsDelta, MetadataDelta, TopicChange, TopicsDelta};
 pub(crate) use features::GUARD_LEVEL;
 pub use features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, FETCH_LANES, FETCH_PROOF, FeaturesImage, GROUP_ACLS, GROUP_VERSION,
-    KAFKA_4_3_FEATURES, KRAFT_VERSION, LOG_REPORTS, METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SCHEMAS_IN,
-    SECURITY_RECORDS, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
+    IGNORED_GROUPS, KAFKA_4_3_FEATURES, KRAFT_VERSION, LOG_REPORTS, METADATA_VERSION, MILENA_VERSION,
+    MILENA_VERSION_MAX, SCHEMAS_IN, SECURITY_RECORDS, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES,
+    TRANSACTION_VERSION, registered_features,
 };
 pub use mirrors::MirrorsImage;
 pub use retention::RETENTION_PAUSED;
@@ -114,9 +115,16 @@ impl MetadataImage {
         self.features.allows_group_acls() && self.brokers.iter().any(|broker| broker.has_feature(GROUP_ACLS))
     }
 
-    /// Whether all of them do.
+    /// Whether no broker lets a member of a group escape its DENY.
     pub fn all_brokers_apply_group_acls(&self) -> bool {
-        self.applies_group_acls() && self.brokers.iter().all(|broker| broker.has_feature(GROUP_ACLS))
+        self.applies_group_acls()
+            && (self.features.denies_unknown_groups()
+                || self.brokers.iter().all(|broker| broker.has_feature(GROUP_ACLS)))
+    }
+
+    /// Whether a broker accepts OAuth tokens, and none reads their groups.
+    pub fn ignores_group_acls(&self) -> bool {
+        !self.applies_group_acls() && self.brokers.iter().any(|broker| broker.has_feature(IGNORED_GROUPS))
     }
 
     /// The topics that registered brokers name for their schema registries. A topic may be repeated.

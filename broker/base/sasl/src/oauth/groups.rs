@@ -1,5 +1,6 @@
-//! Reads the groups of a token. A token is refused if it may lack one of its groups, because a DENY could name that one.
+//! Reads the groups of a token. They are unknown if the token may lack one, because a DENY could name that one.
 
+use milena_metadata::authorizer::OMITTED_IF_EMPTY;
 use milena_protocol::principal::Groups;
 use serde_json::Value;
 
@@ -17,13 +18,15 @@ pub(crate) struct GroupsClaim {
     pub(super) claim: Claim,
     /// Whether a single string is a list with commas, and names are trimmed. Strimzi reads groups so.
     pub(super) has_commas: bool,
+    /// Whether a token without the claim has no groups.
+    is_omitted_if_empty: bool,
 }
 
 impl GroupsClaim {
     /// `None` if the key is not set.
     pub(super) fn configure(settings: Settings<'_>) -> Result<Option<Self>, ConfigError> {
         let Some(text) = settings.text(GROUPS_CLAIM) else { return Ok(None) };
-        // A name that matches no claim would turn off every DENY. Only a URI may have dots, which suggest a path.
+        // A name that matches no claim would hide all groups. Only a URI may have dots, which suggest a path.
         let is_name = !text.contains(['"', '\'', ' ', '#']) && (text.contains(':') || !text.contains('.'));
         let claim = if text.starts_with(['$', '[']) { Claim::at(text) } else { is_name.then(|| Claim::named(text)) };
         let claim = claim.ok_or_else(|| {
@@ -32,7 +35,11 @@ impl GroupsClaim {
                  as $.realm_access.roles or $['a.name']"
             ))
         })?;
-        Ok(Some(Self { claim, has_commas: false }))
+        let flag = settings.text(OMITTED_IF_EMPTY).unwrap_or("false");
+        let is_omitted_if_empty = flag.to_ascii_lowercase().parse().map_err(|_| {
+            ConfigError(format!("Invalid value {flag} for configuration {OMITTED_IF_EMPTY}: expected true or false"))
+        })?;
+        Ok(Some(Self { claim, has_commas: false, is_omitted_if_empty }))
     }
 
     /// The groups in a token's claims, or why the token is refused.
@@ -46,12 +53,13 @@ impl GroupsClaim {
             || is_set("hasgroups")
             || is_set("groups:src1")
         {
-            return Err("the token does not list all groups of its user; let the identity provider list fewer groups");
+            return Ok(Groups::Unknown);
         }
 
         let names: Vec<&str> = match self.claim.value(claims) {
             None if self.claim.is_obstructed(claims) => return Err(MALFORMED),
-            None | Some(Value::Null) => Vec::new(),
+            None | Some(Value::Null) if self.is_omitted_if_empty => Vec::new(),
+            None | Some(Value::Null) => return Ok(Groups::Unknown),
             Some(Value::String(list)) if self.has_commas => list.split(',').collect(),
             Some(Value::String(name)) => vec![name],
             Some(Value::Array(items)) => items.iter().map(Value::as_str).collect::<Option<_>>().ok_or(MALFORMED)?,
@@ -72,7 +80,7 @@ mod tests {
     use super::*;
 
     fn read(path: &str, claims: &Value) -> Result<Groups, &'static str> {
-        GroupsClaim { claim: Claim::at(path).unwrap(), has_commas: false }.read(claims)
+        GroupsClaim { claim: Claim::at(path).unwrap(), has_commas: false, is_omitted_if_empty: true }.read(claims)
     }
 
     #[test]
@@ -89,16 +97,33 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_may_hide_a_group_is_refused() {
+    fn a_missing_claim_means_no_groups_only_if_the_key_says_so() {
+        let read = |flag: &str| {
+            let keys = [(GROUPS_CLAIM, "groups"), (OMITTED_IF_EMPTY, flag)];
+            let keys = keys.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            let claim = GroupsClaim::configure(Settings { keys: &keys, mechanism: None }).ok()??;
+            Some([json!({}), json!({"groups": null}), json!({"groups": []})].map(|it| claim.read(&it).unwrap()))
+        };
+        assert_eq!(read(""), Some([Groups::Unknown, Groups::Unknown, Groups::NONE]));
+        assert_eq!(read("True"), Some([Groups::NONE; 3]));
+        assert_eq!(read("yes"), None);
+    }
+
+    #[test]
+    fn a_token_that_leaves_groups_out_has_unknown_groups() {
         for claims in [
             json!({"roles": ["a"], "hasgroups": true}),
             json!({"roles": ["a"], "groups:src1": "https://provider.test"}),
             json!({"_claim_names": {"groups": "src1"}}),
             json!({"_claim_names": {"roles": "src1"}}),
-            json!({"roles": ["a", 7]}),
-            json!({"roles": [["a"]]}),
-            json!({"roles": {"a": true}}),
         ] {
+            assert_eq!(read("roles", &claims), Ok(Groups::Unknown), "{claims}");
+        }
+    }
+
+    #[test]
+    fn a_malformed_claim_is_refused() {
+        for claims in [json!({"roles": ["a", 7]}), json!({"roles": [["a"]]}), json!({"roles": {"a": true}})] {
             assert!(read("roles", &claims).is_err(), "{claims}");
         }
         assert!(read("$.realm.roles", &json!({"realm": [{"roles": ["a"]}]})).is_err());

@@ -43,7 +43,7 @@ use jwt::Jwt;
 #[derive(Debug)]
 pub(crate) struct Validator {
     pub(crate) rules: Rules,
-    /// `None` if ACLs do not apply to the groups in tokens.
+    /// `None` if this listener does not read the groups in tokens.
     groups: Option<GroupsClaim>,
 }
 
@@ -68,11 +68,11 @@ impl Validator {
 
     /// The groups that a token claims. This does not check the token.
     pub(crate) fn groups_in(&self, token: &str) -> Groups {
-        Jwt::parse(token).and_then(|jwt| self.groups_of(&jwt)).unwrap_or_default()
+        Jwt::parse(token).and_then(|jwt| self.groups_of(&jwt)).unwrap_or(Groups::Unknown)
     }
 
     fn groups_of(&self, jwt: &Jwt<'_>) -> Result<Groups, Rejection> {
-        Ok(self.groups.as_ref().map_or(Ok(Groups::NONE), |claim| claim.read(&jwt.claims))?)
+        Ok(self.groups.as_ref().map_or(Ok(Groups::Unknown), |claim| claim.read(&jwt.claims))?)
     }
 
     /// Checks the client's first message. A [`Rejection`] is sent as a challenge before the authentication fails.

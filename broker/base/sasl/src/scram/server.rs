@@ -44,7 +44,7 @@ impl Lookup<'_> {
             user: token.owner.name().to_owned(),
             expiry_ms: Some(token.expiry_timestamp),
             by_token: true,
-            groups: Groups::NONE,
+            groups: Groups::Unknown,
         };
         Ok((identity, tokens.of(token, self.image)))
     }

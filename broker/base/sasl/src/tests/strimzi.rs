@@ -73,7 +73,7 @@ fn the_option_for_groups_alone_gives_no_groups() {
         let server = listener("oauth.groups.claim='$.roles'", more).unwrap();
         server.user_of_token(&token(&server, NOW_MS, &json!({"roles": "a, b"})), NOW_MS).unwrap().1
     };
-    assert!(groups(&[]).is_empty());
+    assert_eq!(groups(&[]), milena_protocol::principal::Groups::Unknown);
     assert_eq!(groups(&[(GROUPS_CLAIM, "roles")]), ["a", "b"].into_iter().collect());
 }
 

@@ -25,6 +25,8 @@ pub(super) struct Provider {
     end_session: Option<String>,
     /// Whether each authorization response includes the issuer (RFC 9207).
     pub(super) names_itself: bool,
+    /// Whether the provider has the scope `groups`.
+    pub(super) offers_groups: bool,
     /// Whether the provider accepts the client secret only in the form.
     wants_posted_secret: bool,
 }
@@ -81,6 +83,9 @@ impl Provider {
             revocation: optional("revocation_endpoint"),
             end_session: optional("end_session_endpoint"),
             names_itself: document["authorization_response_iss_parameter_supported"] == true,
+            offers_groups: document["scopes_supported"]
+                .as_array()
+                .is_some_and(|all| all.iter().any(|it| it == "groups")),
             wants_posted_secret: methods.is_some_and(|all| all.iter().all(|it| it != "client_secret_basic")),
         })
     }

@@ -6,7 +6,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use milena_metadata::acl::Acl;
-use milena_protocol::principal::Principal;
+use milena_protocol::principal::{Groups, Principal};
 
 use super::context::Context;
 use super::support::permission::OnUser;
@@ -30,10 +30,7 @@ pub(super) async fn handle(
         if owner != *requester {
             create.check(context, owner.as_str())?;
         }
-        // An owner whose groups are unknown may be a member of a denied group.
-        let (image, are_groups_unknown) =
-            (context.node.image(), owner != *requester || context.node.config.ignores_groups());
-        if are_groups_unknown && image.applies_group_acls() && image.acls.iter().any(Acl::denies_group) {
+        if may_escape_a_deny(context, &owner) {
             return Err(ResponseError::DelegationTokenRequestNotAllowed);
         }
         if request.renewers.iter().any(|renewer| &*renewer.principal_type != "User") {
@@ -54,4 +51,14 @@ pub(super) async fn handle(
     response
         .with_token_requester_principal_type(shown(requester.principal_type()))
         .with_token_requester_principal_name(shown(requester.name()))
+}
+
+/// Whether an older node may let a member of a denied group use the token. It takes such a login for one without groups.
+fn may_escape_a_deny(context: &Context<'_>, owner: &Principal) -> bool {
+    let image = context.node.image();
+    let may_have_groups = *owner != context.connection.principal || context.connection.groups != Groups::NONE;
+    may_have_groups
+        && !image.features.denies_unknown_groups()
+        && image.applies_group_acls()
+        && image.acls.iter().any(Acl::denies_group)
 }

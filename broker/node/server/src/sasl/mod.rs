@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_config::{Listener, ServerConfig, sasl};
-use milena_metadata::MetadataImage;
 use milena_sasl::oauth::UserClaims;
 use milena_sasl::{ConfigError, Server};
 
@@ -66,14 +65,4 @@ fn server(config: &ServerConfig, listener: &Listener) -> Result<Server, ConfigEr
         tracing::warn!("Listener {name} receives passwords or tokens without encryption; use SASL_SSL to protect them");
     }
     Ok(server)
-}
-
-/// Warns if other brokers read the groups in OAuth tokens, and this node does not.
-pub(crate) fn warn_of_ignored_groups(config: &ServerConfig, image: &MetadataImage) {
-    if image.applies_group_acls() && config.ignores_groups() {
-        tracing::warn!(
-            "Other brokers apply ACLs to the groups in OAuth tokens, but this node does not, so a client can escape a \
-             DENY for its group here. Set sasl.oauthbearer.groups.claim.name on all nodes"
-        );
-    }
 }

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrat
 use kafka_protocol::protocol::StrBytes;
 use milena_config::{Advertised, ServerConfig};
 use milena_controller::{Controller, SubmitError, quarantine_metadata};
-use milena_metadata::image::{GROUP_ACLS, SCHEMAS_IN};
+use milena_metadata::image::{GROUP_ACLS, IGNORED_GROUPS, SCHEMAS_IN};
 use milena_replica::maintenance::reports;
 use milena_replica::node::ReplicaNode;
 use milena_replica::replica::pending_reports::Scope;
@@ -162,6 +162,8 @@ fn registration_request(
     }
     if config.reads_groups() {
         request.features.push(feature(GROUP_ACLS, 0, 0));
+    } else if config.ignores_groups() {
+        request.features.push(feature(IGNORED_GROUPS, 0, 0));
     }
     request
 }

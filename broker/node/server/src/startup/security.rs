@@ -86,9 +86,20 @@ pub(super) fn check_reaches_brokers(config: &ServerConfig, sasl: &Sasl) -> Resul
     Ok(config.tls.check_trusts_itself(listener)?)
 }
 
-/// Refuses a broker that reads the groups in tokens before all nodes can. Warns if only other brokers read them.
+/// Refuses a broker that reads the groups in tokens before all nodes can. Warns if a DENY for a group has no
+/// effect.
 pub(super) fn check_groups(config: &ServerConfig, image: &MetadataImage) -> Result<(), StartError> {
-    crate::sasl::warn_of_ignored_groups(config, image);
+    if image.ignores_group_acls()
+        && !config.reads_groups()
+        && let Some(acl) = image.acls.iter().find(|acl| acl.denies_group())
+    {
+        tracing::warn!(
+            "The DENY ACLs for groups, such as {:.200}, have no effect, because no broker reads the groups in OAuth \
+             tokens. Set sasl.oauthbearer.groups.claim.name on all nodes",
+            acl.principal
+        );
+    }
+
     // A dedicated controller starts with its own copy of the metadata, whose level may be outdated.
     if config.process_roles.broker && config.reads_groups() && !image.features.allows_group_acls() {
         return Err(StartError::GroupsNeedUpgrade);

@@ -85,6 +85,7 @@ impl<R: Resource> On<R> {
         let (operation, resource_type) = (self.operation.to_string(), format!("{:?}", R::TYPE));
         let mut reason = format!("{} needs {operation} on a {resource_type} resource", context.api_name());
         reason.extend(rule.group_acl().map(|acl| format!(", which is denied to {}", acl.principal)));
+        reason.extend(rule.advice().map(|advice| format!(". {advice}")));
         let (who, denied) =
             (&context.connection.state.connected, Denied { operation, resource_type, name: name.to_owned() });
         node.counters.clients.refuse(node.now(), who, RefusalKind::Authorization, &reason, Some(denied));

@@ -11,10 +11,10 @@ use crate::handlers::context::Context;
 pub(crate) const NO_TIMESTAMP: i64 = -1;
 
 /// The peer must have authenticated, and not with a token. Otherwise a token could exceed its lifetime by creating
-/// another token. The peer must have no groups, because a login with a token would escape a DENY for them.
+/// another token.
 pub(crate) fn check_connection(context: &Context<'_>) -> Result<(), ResponseError> {
     let connection = context.connection;
-    if connection.by_token || !connection.groups.is_empty() || connection.principal == Principal::anonymous() {
+    if connection.by_token || connection.principal == Principal::anonymous() {
         return Err(ResponseError::DelegationTokenRequestNotAllowed);
     }
     Ok(())
