@@ -5,6 +5,7 @@ mod member;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use milena_metadata::authorizer::Authorizer;
 use milena_metadata::kraft::Purpose;
 use milena_metadata::{Call, MetadataImage, Sender};
 use milena_net::listener::ListenerError;
@@ -260,6 +261,13 @@ impl Controller {
             return Err(SubmitError::WrongReply);
         };
         Ok(Submitted { response, offset: submitted.offset })
+    }
+
+    /// The authorizer that the other controllers have reported, preferably that of the active one. `None` in a joined
+    /// broker: Kafka's controller authorizes each request itself.
+    pub fn authorizer(&self) -> Option<Arc<Authorizer>> {
+        let member = self.member()?;
+        member.peers.profiles.authorizer(member.node.watch().leader().map(|leader| leader.id))
     }
 
     /// The highest version in which a client's request of this API can reach the active controller. It is negative if none can.

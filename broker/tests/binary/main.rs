@@ -6,6 +6,7 @@
 
 mod addresses;
 mod audit;
+mod authorization;
 mod backup;
 mod cli;
 #[expect(dead_code, reason = "each test program uses another part of the client")]

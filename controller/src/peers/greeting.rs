@@ -209,12 +209,29 @@ impl Welcome {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use milena_metadata::authorizer::Authorizer;
+    use milena_protocol::principal::Principal;
     use proptest::prelude::*;
 
     use super::*;
 
     const NODE: NodeId = NodeId { id: 2, directory_id: Uuid::from_u128(9) };
     const START: Start = Start { life: 1, number: 5, id: Uuid::from_u128(7) };
+
+    fn authorizer(users: impl IntoIterator<Item = String>) -> Authorizer {
+        let super_users = users.into_iter().map(|name| Principal::user(&name)).collect();
+        Authorizer { super_users, allow_everyone_if_no_acl_found: true }
+    }
+
+    #[test]
+    fn a_greeting_stays_within_its_limit_with_any_number_of_super_users() {
+        let mut hello = Hello::new(NODE, 4);
+        hello.profile.authorizer = Some(Arc::new(authorizer((0..20_000).map(|number| number.to_string()))));
+        assert!(hello.encode().len() < crate::peers::access::HANDSHAKE_BYTES_MAX);
+        assert!(Hello::decode(hello.encode().freeze()).unwrap().profile.authorizer.is_some());
+    }
 
     #[test]
     fn greetings_arrive_as_they_were_sent_also_with_fields_of_a_later_release() {
@@ -227,6 +244,7 @@ mod tests {
             reads_progress: true,
             serves_share_groups: true,
             serves_kafka_4_4: true,
+            authorizer: Some(Arc::new(authorizer(["CN=a,O=b".to_owned()]))),
         };
         let full = Hello {
             cluster_id: Some("cluster".to_owned()),
@@ -255,18 +273,18 @@ mod tests {
         const PROFILE_BYTES: usize = 15;
         let cut = |bytes: BytesMut, count: usize| Bytes::copy_from_slice(&bytes[..bytes.len() - count]);
         let hello = Hello::new(NODE, 4);
-        // Or they end before one of the last flags, before the log, or before the flag in front of the log.
-        for count in [1, 2, 3, 4] {
+        // Or they end before the authorizer, before one of the last flags, before the log, or before the flag in front of the log.
+        for count in 1..=5 {
             assert_eq!(Hello::decode(cut(hello.encode(), count)), Some(hello.clone()));
         }
-        for nones in 3..=6 {
+        for nones in 4..=7 {
             assert_eq!(Hello::decode(cut(hello.encode(), PROFILE_BYTES + nones)), Some(hello.clone()));
         }
         let welcome = Ok(hello.as_welcome());
-        for count in [1, 2] {
+        for count in 1..=3 {
             assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), count)), Some(welcome.clone()));
         }
-        for nones in 2..=3 {
+        for nones in 3..=4 {
             assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), PROFILE_BYTES + nones)), Some(welcome.clone()));
         }
         let refusal = Err(HandshakeRejection::new("another cluster".to_owned()));

@@ -1,13 +1,17 @@
 //! The release and configuration that a node reports whenever it connects, and the reports of other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use milena_metadata::authorizer::Authorizer;
 use milena_metadata::image::{FeaturesImage, KAFKA_4_3_FEATURES, MILENA_VERSION, MILENA_VERSION_MAX};
+use milena_protocol::principal::Principal;
 use parking_lot::Mutex;
 
 use super::{
-    fields::{get_flag, put_flag, rest},
+    access::HANDSHAKE_BYTES_MAX,
+    fields::{get_flag, get_text, put_flag, put_text, rest},
     quorum_fields::{get_endpoints, put_endpoints},
 };
 use crate::{
@@ -36,6 +40,8 @@ pub(crate) struct Profile {
     pub(crate) serves_share_groups: bool,
     /// Whether its release supports the levels above [`KAFKA_4_3_FEATURES`]. This flag follows the previous one.
     pub(crate) serves_kafka_4_4: bool,
+    /// The authorizer of a controller. It follows the flags.
+    pub(crate) authorizer: Option<Arc<Authorizer>>,
 }
 
 impl Profile {
@@ -48,6 +54,7 @@ impl Profile {
         reads_progress: false,
         serves_share_groups: false,
         serves_kafka_4_4: false,
+        authorizer: None,
     };
 
     pub(super) fn of(config: &ControllerConfig) -> Self {
@@ -61,6 +68,7 @@ impl Profile {
             reads_progress: true,
             serves_share_groups: true,
             serves_kafka_4_4: true,
+            authorizer: config.listeners.iter().find_map(|listener| listener.access.authorizer.clone()),
         }
     }
 
@@ -111,17 +119,35 @@ impl Profile {
         Some(said?.unwrap_or(Self::UNKNOWN))
     }
 
-    /// Writes the flags at the end of a greeting.
+    /// Writes the flags and the authorizer at the end of a greeting.
     pub(super) fn put_flags(&self, out: &mut BytesMut) {
         put_flag(out, self.serves_share_groups);
         put_flag(out, self.serves_kafka_4_4);
+        put_option(out, self.authorizer.as_deref(), put_authorizer);
     }
 
-    /// Reads the flags at the end of a greeting.
+    /// Reads the flags and the authorizer at the end of a greeting.
     pub(super) fn with_flags(self, body: &mut Bytes) -> Option<Self> {
         let (serves_share_groups, serves_kafka_4_4) = (get_flag(rest(body))?, get_flag(rest(body))?);
-        Some(Self { serves_share_groups, serves_kafka_4_4, ..self })
+        let authorizer = get_option(rest(body), get_authorizer)?.map(Arc::new);
+        Some(Self { serves_share_groups, serves_kafka_4_4, authorizer, ..self })
     }
+}
+
+/// Leaves out the super users that do not fit into a greeting. They only lose rights by that.
+fn put_authorizer(out: &mut BytesMut, authorizer: &Authorizer) {
+    let mut bytes = 0;
+    let fitting = authorizer.super_users.iter().take_while(|user| {
+        bytes += size_of::<u32>() + user.as_str().len();
+        bytes <= HANDSHAKE_BYTES_MAX / 2
+    });
+    put_vec(out, &Vec::from_iter(fitting), |out, user| put_text(out, user.as_str()));
+    put_flag(out, authorizer.allow_everyone_if_no_acl_found);
+}
+
+fn get_authorizer(body: &mut Bytes) -> Option<Authorizer> {
+    let super_users = get_vec(body, |body| Principal::parse(&get_text(body)?))?.into_iter().collect();
+    Some(Authorizer { super_users, allow_everyone_if_no_acl_found: get_flag(body)? })
 }
 
 /// The last profile of each node that this process has talked to.
@@ -143,5 +169,12 @@ impl Profiles {
 
     pub(crate) fn of(&self, node_id: i32) -> Option<Profile> {
         self.0.lock().get(&node_id).cloned()
+    }
+
+    /// The authorizer of the `leader`, or else that of any other controller.
+    pub(crate) fn authorizer(&self, leader: Option<i32>) -> Option<Arc<Authorizer>> {
+        let profiles = self.0.lock();
+        let of_leader = leader.and_then(|id| profiles.get(&id));
+        of_leader.into_iter().chain(profiles.values()).find_map(|profile| profile.authorizer.clone())
     }
 }

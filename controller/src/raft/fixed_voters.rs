@@ -67,6 +67,7 @@ mod tests {
                 reads_progress: true,
                 serves_share_groups: true,
                 serves_kafka_4_4: true,
+                authorizer: None,
             })
         };
         next_step(NodeId::from(1), &nodes(voters), &nodes(caught_up), profile)

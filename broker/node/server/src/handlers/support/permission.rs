@@ -4,8 +4,10 @@
 //! argument for each, and supplies the names of the resources. A line without a list does not compile. Neither does a handler
 //! that lacks an argument, never uses it, or drops the result of a check.
 //!
-//! Without an authorizer a check is one comparison. Source: `AuthHelper`.
+//! A node without an authorizer uses that of the controllers for changes of the cluster, and allows everything else.
+//! Source: `AuthHelper`.
 
+use std::borrow::Cow;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,8 +18,35 @@ use milena_metadata::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use milena_metadata::authorizer::{Action, Authorizer, Requester, Rule, operations_of};
 use milena_metadata::image::MetadataImage;
 use milena_metrics::activity::{Denied, RefusalKind};
+use milena_protocol::api::key_of;
 
+use super::own;
 use crate::handlers::context::{ConnectionInfo, Context};
+
+/// The APIs that Kafka's controller authorizes, and DescribeDelegationToken, whose response has the passwords of tokens.
+const OF_CONTROLLERS: [i16; 21] = [
+    key_of("CreateTopics"),
+    key_of("DeleteTopics"),
+    key_of("CreateAcls"),
+    key_of("DeleteAcls"),
+    key_of("AlterConfigs"),
+    key_of("CreatePartitions"),
+    key_of("CreateDelegationToken"),
+    key_of("DescribeDelegationToken"),
+    key_of("ElectLeaders"),
+    key_of("IncrementalAlterConfigs"),
+    key_of("AlterPartitionReassignments"),
+    key_of("ListPartitionReassignments"),
+    key_of("AlterClientQuotas"),
+    key_of("AlterUserScramCredentials"),
+    key_of("DescribeQuorum"),
+    key_of("UpdateFeatures"),
+    key_of("UnregisterBroker"),
+    key_of("AddRaftVoter"),
+    key_of("RemoveRaftVoter"),
+    key_of("UpdateRaftVoter"),
+    key_of("UnregisterController"),
+];
 
 /// The permission for an operation on resources of one type.
 #[derive(Debug, Clone, Copy)]
@@ -73,7 +102,7 @@ impl<R: Resource> On<R> {
     /// Authorizes the operation on a resource that the request names, and logs the decision.
     pub(crate) fn check(self, context: &Context<'_>, name: &str) -> Result<(), ResponseError> {
         let node = context.node;
-        let Some(authorizer) = &node.config.authorizer else { return Ok(()) };
+        let Some(authorizer) = &self.authorizer(context) else { return Ok(()) };
         let (image, action) = (current_image(context, authorizer), self.action(context));
         let rule = image.as_ref().map_or(Rule::NotReady, |image| authorizer.decide(image, action, name));
         node.authorizer_log.write(&*node.clock, context.api_name(), action, name, rule);
@@ -95,7 +124,7 @@ impl<R: Resource> On<R> {
     /// Authorizes without logging. Use it to filter a list, or where another permission would also be sufficient.
     #[must_use]
     pub(crate) fn allows(self, context: &Context<'_>, name: &str) -> bool {
-        let Some(authorizer) = &context.node.config.authorizer else { return true };
+        let Some(authorizer) = &self.authorizer(context) else { return true };
         let Some(image) = current_image(context, authorizer) else { return false };
         let rule = authorizer.decide(&image, self.action(context), name);
         remember_group(context, rule);
@@ -105,7 +134,7 @@ impl<R: Resource> On<R> {
     /// Whether the operation is allowed on at least one resource.
     #[must_use]
     pub(crate) fn allows_any(self, context: &Context<'_>) -> bool {
-        let Some(authorizer) = &context.node.config.authorizer else { return true };
+        let Some(authorizer) = &self.authorizer(context) else { return true };
         current_image(context, authorizer).is_some_and(|image| authorizer.allows_any(&image, self.action(context)))
     }
 
@@ -113,6 +142,17 @@ impl<R: Resource> On<R> {
     pub(crate) fn authorized_operations(context: &Context<'_>, name: &str) -> i32 {
         let allowed = operations_of(R::TYPE).iter().filter(|operation| Self::listed(**operation).allows(context, name));
         allowed.fold(0, |bits, operation| bits | 1 << operation.id())
+    }
+
+    /// The authorizer for this check. A node without one must not let its clients change a cluster that is secured.
+    fn authorizer<'a>(self, context: &Context<'a>) -> Option<Cow<'a, Arc<Authorizer>>> {
+        match &context.node.config.authorizer {
+            Some(own) => Some(Cow::Borrowed(own)),
+            None if is_for_controllers(context.key, self.operation) => {
+                context.node.controller.authorizer().map(Cow::Owned)
+            }
+            None => None,
+        }
     }
 
     fn action<'a>(self, context: &Context<'a>) -> Action<'a> {
@@ -149,6 +189,16 @@ impl OnCluster {
     /// See [`On::authorized_operations`]. The set is empty for a client without this permission.
     pub(crate) fn authorized_operations(self, context: &Context<'_>) -> i32 {
         self.check(context).map_or(0, |()| On::<Cluster>::authorized_operations(context, CLUSTER_NAME))
+    }
+}
+
+/// Whether a check guards work of the controller. Several APIs create topics, and our own requests change mirrors and
+/// elect leaders.
+fn is_for_controllers(key: i16, operation: AclOperation) -> bool {
+    match operation {
+        AclOperation::Create => true,
+        AclOperation::Alter if own::name(key).is_some() => true,
+        _ => OF_CONTROLLERS.contains(&key),
     }
 }
 

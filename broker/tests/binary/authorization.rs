@@ -1,0 +1,91 @@
+//! ACLs on real nodes: a node without an authorizer, the spellings of a host, and what a denial reveals.
+
+use kafka_protocol::ResponseError::TopicAuthorizationFailed;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{
+    ApiKey, MetadataRequest, MetadataResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+};
+use milena_test_nodes::{Nodes, Ran, Voters, run_line, until};
+
+use crate::client::{Client, text, topic_name};
+use crate::support;
+
+const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+
+/// Runs a tool as a user of PLAIN.
+fn run_as(nodes: &Nodes, address: &str, user: &str, words: &str) -> Ran {
+    let file = nodes.dir().join("client.properties");
+    let login = format!(r#"sasl.jaas.config={PLAIN} username="{user}" password="secret";"#);
+    std::fs::write(&file, format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{login}")).unwrap();
+    let (tool, options) = words.split_once(' ').unwrap();
+    run_line(&format!("milena {tool} --bootstrap-server {address} --command-config {} {options}", file.display()))
+}
+
+/// Through a broker without an authorizer, any user could set the password of a super user.
+#[test]
+fn a_broker_without_an_authorizer_uses_that_of_the_controller() {
+    let mut nodes = support::nodes(1, Voters::Fixed, "delegation.token.secret.key=secret");
+    let broker = nodes.add_broker();
+    let controller = nodes.controller_address(1);
+    nodes.set(1, &format!("process.roles=controller\nlisteners=CONTROLLER://{controller}"));
+    nodes.set(1, &format!("{AUTHORIZER}\nsuper.users=User:ANONYMOUS;User:admin"));
+    let address = nodes.add_listener(broker, "USERS", "SASL_PLAINTEXT");
+    let users = format!(r#"listener.name.users.plain.sasl.jaas.config={PLAIN} user_admin="secret" user_ann="secret";"#);
+    nodes.set(broker, &format!("sasl.enabled.mechanisms=PLAIN\n{users}"));
+    nodes.start_all();
+    let run = |user, words: &str| run_as(&nodes, &address, user, words);
+    let succeeds = |user, words: &str| run(user, words).code == Some(0);
+    assert!(succeeds("admin", "topics --create --topic orders"));
+
+    for change in [
+        "configs --alter --entity-type users --entity-name admin --add-config SCRAM-SHA-256=[password=new]",
+        "configs --alter --topic orders --add-config retention.ms=1",
+        "delegation-tokens --create --max-life-time-period -1 --owner-principal User:admin",
+        "topics --create --topic other",
+        "topics --delete --topic orders",
+    ] {
+        let refused = run("ann", change);
+        assert_ne!(refused.code, Some(0), "{change}");
+        assert!((refused.stdout + &refused.stderr).to_lowercase().contains("authorization"), "{change}");
+        assert!(succeeds("admin", change), "{change}");
+    }
+    let tokens = |user| run(user, "delegation-tokens --describe").stdout;
+    assert!(tokens("admin").contains("tokens : 1") && tokens("ann").contains("tokens : 0"));
+
+    // The ACLs apply as at the controller.
+    let acl = format!("milena acls --bootstrap-controller {controller} --add --allow-principal User:ann --topic own");
+    assert_eq!(run_line(&acl).code, Some(0));
+    until("the user may create its topic", || succeeds("ann", "topics --create --topic own").then_some(()));
+}
+
+fn log_in(client: &mut Client, user: &str) {
+    client.send(ApiKey::SaslHandshake, 1, &SaslHandshakeRequest::default().with_mechanism(text("PLAIN")));
+    client.receive_bytes();
+    let request = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0{user}\0secret").into());
+    client.send(ApiKey::SaslAuthenticate, 2, &request);
+    assert_eq!(client.receive::<SaslAuthenticateResponse>(ApiKey::SaslAuthenticate, 2).error_code, 0);
+}
+
+/// Requests the metadata of a topic, which creates it if the client may. Returns the topic's error.
+fn request_topic(client: &mut Client, topic: &str) -> i16 {
+    let topics = vec![MetadataRequestTopic::default().with_name(Some(topic_name(topic)))];
+    client.send(ApiKey::Metadata, 12, &MetadataRequest::default().with_topics(Some(topics)));
+    client.receive::<MetadataResponse>(ApiKey::Metadata, 12).topics[0].error_code
+}
+
+#[test]
+fn a_controller_without_an_authorizer_uses_that_of_another() {
+    let mut nodes = support::nodes(2, Voters::Fixed, "auto.create.topics.enable=true");
+    nodes.set(1, &format!("{AUTHORIZER}\nsuper.users=User:ANONYMOUS"));
+    let address = nodes.add_listener(2, "USERS", "SASL_PLAINTEXT");
+    let users = format!(r#"listener.name.users.plain.sasl.jaas.config={PLAIN} user_ann="secret";"#);
+    nodes.set(2, &format!("sasl.enabled.mechanisms=PLAIN\n{users}"));
+    nodes.start_all();
+
+    let mut client = Client::connect(&address);
+    log_in(&mut client, "ann");
+    assert_eq!(request_topic(&mut client, "denied"), TopicAuthorizationFailed.code());
+    request_topic(&mut Client::connect(nodes.address(2)), "allowed");
+    until("only the super user's topic exists", || (nodes.run("topics --list") == "allowed\n").then_some(()));
+}
