@@ -89,3 +89,26 @@ fn a_controller_without_an_authorizer_uses_that_of_another() {
     request_topic(&mut Client::connect(nodes.address(2)), "allowed");
     until("only the super user's topic exists", || (nodes.run("topics --list") == "allowed\n").then_some(()));
 }
+
+/// A DENY for `::ffff:127.0.0.1` did not stop a client at 127.0.0.1.
+#[test]
+fn another_spelling_of_an_address_denies_at_once_and_allows_after_a_warning() {
+    let mut nodes = support::nodes(1, Voters::Fixed, &format!("{AUTHORIZER}\nallow.everyone.if.no.acl.found=true"));
+    nodes.format(1, "5L6g3nShT-eMCtK--X86sw", &["--feature", "milena.version=9"]);
+    nodes.start_all();
+    for topic in ["denied", "dormant", "removed"] {
+        nodes.run(&format!("topics --create --topic {topic}"));
+    }
+    let host = "::ffff:127.0.0.1";
+    nodes
+        .run(&format!("acls --add --topic denied --allow-principal User:* --deny-principal User:* --deny-host {host}"));
+    nodes.run(&format!("acls --add --topic dormant --topic removed --allow-principal User:* --allow-host {host}"));
+    nodes.run("acls --add --topic removed --allow-principal User:bob");
+    assert_eq!(nodes.run("topics --list").trim(), "");
+
+    nodes.restart(1);
+    assert!(nodes.log(1).contains(&format!("ALL on TOPIC removed for User:* from {host}")), "{}", nodes.log(1));
+    nodes.run(&format!("acls --remove --force --topic removed --allow-principal User:* --allow-host {host}"));
+    nodes.run("features upgrade --feature milena.version=10");
+    assert_eq!(nodes.run("topics --list"), "dormant\n");
+}

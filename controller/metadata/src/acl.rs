@@ -8,6 +8,8 @@ use std::sync::Arc;
 use kafka_protocol::messages::DescribeAclsRequest;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 
+use crate::network;
+
 /// As a literal resource name it matches every resource of its type; as a host it matches every host.
 pub const WILDCARD: &str = "*";
 /// The name of the only resource of the type `Cluster`.
@@ -145,6 +147,16 @@ impl Acl {
         self.host.contains('/')
     }
 
+    /// The host, if it is one IP address.
+    pub fn address(&self) -> Option<IpAddr> {
+        if self.names_network() { None } else { network::address(&self.host) }
+    }
+
+    /// Whether the host is an address that Java would write differently. Kafka up to 4.4.0 ignores such an ACL.
+    pub fn has_other_spelling(&self) -> bool {
+        self.address().is_some_and(|address| *self.host != host_address(address))
+    }
+
     /// Whether the pattern includes the resource with this name.
     pub fn covers(&self, name: &str) -> bool {
         match self.pattern_type {
@@ -169,10 +181,9 @@ pub fn of_one_ip_family<'a>(acls: impl Iterator<Item = &'a Acl>) -> Vec<&'a Acl>
         by_rule.entry(Acl { host: WILDCARD.into(), ..acl.clone() }).or_default().push(acl);
     }
 
-    // A host name is in neither family, because it never matches. Nor does a shortened IPv6 address.
-    let is_ipv4 = |acl: &&Acl| acl.host.chars().all(|it| it.is_ascii_digit() || "./".contains(it));
-    let is_written_as_by_java = |host: &str| host.parse().is_ok_and(|ip| host_address(ip) == host);
-    let is_ipv6 = |acl: &&Acl| acl.host.contains(':') && (acl.host.contains('/') || is_written_as_by_java(&acl.host));
+    // A host name is in neither family, because it never matches.
+    let is_ipv4 = |acl: &&Acl| acl.address().map_or(acl.names_network() && !acl.host.contains(':'), |it| it.is_ipv4());
+    let is_ipv6 = |acl: &&Acl| acl.address().map_or(acl.names_network() && acl.host.contains(':'), |it| it.is_ipv6());
     let mut found = Vec::new();
     for same in by_rule.into_values() {
         if same.iter().all(|acl| &*acl.host != WILDCARD) && same.iter().any(is_ipv4) != same.iter().any(is_ipv6) {

@@ -145,6 +145,11 @@ fn names(acl: &Acl, principal: &Principal, groups: &Groups) -> bool {
         || acl.group().is_some_and(|group| groups.contains(group))
 }
 
+/// Whether this is an ALLOW for another spelling of an address, and the cluster's level does not apply it yet.
+pub fn is_dormant(acl: &Acl, features: &FeaturesImage) -> bool {
+    acl.permission == Permission::Allow && !features.allows_address_spellings() && acl.has_other_spelling()
+}
+
 impl Action<'_> {
     /// Whether an ACL is about this principal, host and operation.
     fn matches(&self, acl: &Acl, image: &MetadataImage) -> bool {
@@ -156,10 +161,14 @@ impl Action<'_> {
 
     /// A DENY of a network matches if Kafka 4.4 would match it on any machine. An ALLOW matches only if it would on every machine.
     ///
-    /// Earlier releases stored any host and ignored networks. An upgrade alone must not put such an ALLOW in force.
+    /// Earlier releases stored any host, and ignored networks and other spellings of an address. An upgrade alone must not
+    /// put such an ALLOW in force.
     fn is_from_host(&self, acl: &Acl, features: &FeaturesImage) -> bool {
+        if &*acl.host == WILDCARD {
+            return true;
+        }
         if !acl.names_network() {
-            return &*acl.host == WILDCARD || *acl.host == host_address(self.host);
+            return acl.address() == Some(self.host.to_canonical()) && !is_dormant(acl, features);
         }
         let zones = match acl.permission {
             Permission::Allow if features.has_network_acls() => Zones::Numeric,

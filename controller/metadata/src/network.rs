@@ -1,4 +1,4 @@
-//! An ACL host in CIDR form, such as `10.0.0.0/8` or `2001:db8::/32`.
+//! An ACL host that is one address, or a network in CIDR form such as `10.0.0.0/8` or `2001:db8::/32`.
 //!
 //! The syntax and the error texts are those of Kafka's `CidrUtils`, which uses Commons Net and Java's `InetAddress`. Leading zeros
 //! are decimal, and the host bits and the zone have no effect. A network never contains a peer of the other address family.
@@ -84,6 +84,20 @@ impl Network {
             _ => Err(unparsable(address)),
         }
     }
+}
+
+/// Reads one address in any spelling. Brackets, leading zeros and the zone have no effect.
+pub(crate) fn address(text: &str) -> Option<IpAddr> {
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Some(address.to_canonical());
+    }
+    let literal = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    let parsed = if literal.contains(':') {
+        java_ipv6(literal.split_once('%').map_or(literal, |(literal, _)| literal))
+    } else {
+        java_ipv6(&format!("::ffff:{literal}")).filter(|_| literal.contains('.'))
+    };
+    Some(parsed?.to_canonical())
 }
 
 fn unparsable(text: &str) -> String {

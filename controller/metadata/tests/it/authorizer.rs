@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use milena_metadata::authorizer::{Action, Authorizer};
-use milena_metadata::image::METADATA_VERSION;
+use milena_metadata::image::{METADATA_VERSION, MILENA_VERSION};
 use milena_metadata::record::{AccessControlEntryRecord, FeatureLevelRecord};
 use milena_metadata::{MetadataImage, Record};
 use milena_protocol::principal::{Groups, Principal};
@@ -40,17 +40,32 @@ fn may_alice_read(authorizer: &Authorizer, image: &MetadataImage, host: &str, to
 }
 
 #[test]
-fn a_host_is_an_address_as_java_writes_it() {
-    for (written, peer, matches) in [
-        ("10.0.0.1", "10.0.0.1", true),
-        ("10.0.0.1", "10.0.0.10", false),
-        ("10.0.0.1", "::ffff:10.0.0.1", true),
-        ("2001:db8:0:0:0:0:0:a", "2001:db8::a", true),
-        ("2001:db8::a", "2001:db8::a", false),
-        ("localhost", "127.0.0.1", false),
+fn another_spelling_of_an_address_denies_at_once_and_allows_from_level_10() {
+    let may_read = |feature_level, acls: &[Acl], peer| {
+        let mut records = vec![Record::FeatureLevel(FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level })];
+        for (id, acl) in (1..).map(Uuid::from_u128).zip(acls.iter().cloned()) {
+            records.push(Record::AccessControlEntry(AccessControlEntryRecord { id, acl }));
+        }
+        may_alice_read(&Authorizer::default(), &MetadataImage::from_records(&records, 9, 1), peer, "a")
+    };
+    for (written, peer, matches, is_as_in_java) in [
+        ("10.0.0.1", "10.0.0.1", true, true),
+        ("10.0.0.1", "::ffff:10.0.0.1", true, true),
+        ("2001:db8:0:0:0:0:0:a", "2001:db8::a", true, true),
+        ("2001:db8::a", "2001:db8::a", true, false),
+        ("[2001:0DB8::000A]", "2001:db8::a", true, false),
+        ("fe80::1%eth0", "fe80::1", true, false),
+        ("::ffff:10.0.0.1", "10.0.0.1", true, false),
+        ("010.000.0.01", "10.0.0.1", true, false),
+        ("10.0.0.1", "10.0.0.10", false, false),
+        ("::10.0.0.1", "10.0.0.1", false, false),
+        ("localhost", "127.0.0.1", false, false),
+        ("cafe", "::ffff:cafe", false, false),
     ] {
-        let image = image_with(Acl { host: written.into(), ..alice_reads("a") });
-        assert_eq!(may_alice_read(&Authorizer::default(), &image, peer, "a"), matches, "{written} {peer}");
+        let allow = [Acl { host: written.into(), ..alice_reads("a") }];
+        let deny = [alice_reads("a"), Acl { permission: Permission::Deny, ..allow[0].clone() }];
+        assert_eq!([9, 10].map(|level| may_read(level, &allow, peer)), [is_as_in_java, matches], "{written}");
+        assert_eq!([9, 10].map(|level| may_read(level, &deny, peer)), [!matches; 2], "{written}");
     }
 }
 
@@ -142,11 +157,12 @@ fn finds_the_acls_that_cover_only_one_ip_family() {
         acl("denied", Permission::Deny, "10.0.0.1"),
         acl("everyone", Permission::Allow, "*"),
         acl("everyone", Permission::Allow, "10.0.0.1"),
+        acl("mapped", Permission::Deny, "::ffff:127.0.0.1"),
         acl("named", Permission::Deny, "localhost"),
         acl("shortened", Permission::Deny, "127.0.0.1"),
         acl("shortened", Permission::Deny, "::1"),
     ];
-    assert_eq!(milena_metadata::acl::of_one_ip_family(acls.iter()), [&acls[4], &acls[8], &acls[0]]);
+    assert_eq!(milena_metadata::acl::of_one_ip_family(acls.iter()), [&acls[4], &acls[7], &acls[0]]);
 }
 
 #[test]

@@ -96,11 +96,13 @@ impl Binding {
     }
 }
 
-/// Warns of ACLs that do not apply to a client that connects over the other IP family.
+/// Warns of ACLs that do not apply to a client that connects over the other IP family, and of dormant ones.
 pub(super) fn warn_of_acls(config: &ServerConfig, image: &MetadataImage) {
     if config.authorizer.is_none() {
         return;
     }
+    super::security::warn_of_dormant_acls(image);
+
     let acls = of_one_ip_family(image.acls.iter());
     let Some(Acl { permission, operation, resource_type, resource_name, principal, host, .. }) = acls.first() else {
         return;
@@ -111,7 +113,7 @@ pub(super) fn warn_of_acls(config: &ServerConfig, image: &MetadataImage) {
             "{} serves IPv4 and IPv6, but the hosts of some ACLs cover only one IP family ({} in all), such as \
              {permission} {operation} on {resource_type} {resource_name} for {principal} from {host}. They do not \
              apply to a client that connects over the other family. Add ACLs for that family, or bind the listener \
-             to one address. An ACL needs all eight groups of an IPv6 address, as in 0:0:0:0:0:0:0:1",
+             to one address",
             binding.subject,
             acls.len(),
         );

@@ -8,6 +8,8 @@ use milena_config::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, login};
 use milena_config::{Advertised, Listener, SecurityProtocol, ServerConfig};
 use milena_controller::{Access, ControllerConfig, ListenAddress};
 use milena_metadata::MetadataImage;
+use milena_metadata::acl::Acl;
+use milena_metadata::authorizer::is_dormant;
 use milena_net::{ConnectionSetup, Connector, SaslClient};
 use milena_protocol::principal::Principal;
 use milena_sasl::Opening;
@@ -22,6 +24,8 @@ use crate::server::BoundListener;
 
 /// Connections to a controller's listener that may wait until this node serves them.
 const WAITING_CLIENTS_MAX: usize = 64;
+/// Maximum dormant ACLs that a warning names.
+const DORMANT_ACLS_MAX: usize = 20;
 
 /// Reads the stores, the JAAS file and the keys of identity providers.
 pub(super) fn load(config: &mut ServerConfig, disk: &dyn Disk) -> Result<Sasl, StartError> {
@@ -105,6 +109,24 @@ pub(super) fn check_groups(config: &ServerConfig, image: &MetadataImage) -> Resu
         return Err(StartError::GroupsNeedUpgrade);
     }
     Ok(())
+}
+
+/// Names the ALLOWs that a higher level of `milena.version` will put in force.
+pub(super) fn warn_of_dormant_acls(image: &MetadataImage) {
+    let dormant: Vec<_> = image.acls.iter().filter(|acl| is_dormant(acl, &image.features)).collect();
+    if dormant.is_empty() {
+        return;
+    }
+    let describe = |Acl { operation, resource_type, resource_name, principal, host, .. }: &Acl| {
+        format!("{operation} on {resource_type} {resource_name:.200} for {principal:.200} from {host:.200}")
+    };
+    let named: Vec<_> = dormant.iter().copied().take(DORMANT_ACLS_MAX).map(describe).collect();
+    tracing::warn!(
+        "Some ALLOW ACLs have no effect because of the spelling of their address ({} in all): {}. They will apply from \
+         milena.version 10. Remove those that you do not want before you raise that level",
+        dormant.len(),
+        named.join("; ")
+    );
 }
 
 /// Configures the controller's listeners, and its connections to other controllers. Returns the listeners through which
