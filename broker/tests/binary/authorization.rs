@@ -1,9 +1,13 @@
 //! ACLs on real nodes: a node without an authorizer, the spellings of a host, and what a denial reveals.
 
 use kafka_protocol::ResponseError::TopicAuthorizationFailed;
+use kafka_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    ApiKey, MetadataRequest, MetadataResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ApiKey, MetadataRequest, MetadataResponse,
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use milena_test_nodes::{Nodes, Ran, Voters, run_line, until};
 
@@ -111,4 +115,26 @@ fn another_spelling_of_an_address_denies_at_once_and_allows_after_a_warning() {
     nodes.run(&format!("acls --remove --force --topic removed --allow-principal User:* --allow-host {host}"));
     nodes.run("features upgrade --feature milena.version=10");
     assert_eq!(nodes.run("topics --list"), "dormant\n");
+}
+
+#[test]
+fn a_reset_of_a_share_group_hides_the_id_of_a_denied_topic() {
+    let mut nodes = Nodes::new(1, Voters::Fixed).with_binary(support::MILENA);
+    nodes.set_all(&format!("{AUTHORIZER}\nallow.everyone.if.no.acl.found=true"));
+    nodes.start_all();
+    nodes.run("topics --create --topic secret");
+    nodes.run("acls --add --topic secret --deny-principal User:*");
+    let mut client = Client::connect(nodes.address(1));
+    request_topic(&mut client, "__consumer_offsets");
+
+    let topic = AlterShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(topic_name("secret"))
+        .with_partitions(vec![AlterShareGroupOffsetsRequestPartition::default()]);
+    let request = AlterShareGroupOffsetsRequest::default().with_group_id(text("queue").into()).with_topics(vec![topic]);
+    let denied = until("the coordinator is loaded", || {
+        client.send(ApiKey::AlterShareGroupOffsets, 0, &request);
+        client.receive::<AlterShareGroupOffsetsResponse>(ApiKey::AlterShareGroupOffsets, 0).responses.pop()
+    });
+    assert_eq!(denied.partitions[0].error_code, TopicAuthorizationFailed.code());
+    assert!(denied.topic_id.is_nil());
 }

@@ -141,7 +141,7 @@ fn put_authorizer(out: &mut BytesMut, authorizer: &Authorizer) {
         bytes += size_of::<u32>() + user.as_str().len();
         bytes <= HANDSHAKE_BYTES_MAX / 2
     });
-    put_vec(out, &Vec::from_iter(fitting), |out, user| put_text(out, user.as_str()));
+    put_vec(out, &fitting.collect::<Vec<_>>(), |out, user| put_text(out, user.as_str()));
     put_flag(out, authorizer.allow_everyone_if_no_acl_found);
 }
 

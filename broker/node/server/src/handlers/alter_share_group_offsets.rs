@@ -67,7 +67,7 @@ async fn alter(
             partitions.push(partition_response(index, failure.as_ref()));
         }
         let named = AlterShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);
-        let topic_id = known.map(|topic| topic.id).unwrap_or_default();
+        let topic_id = found.map(|topic| topic.id).unwrap_or_default();
         topics.push((found.is_ok(), named.with_topic_id(topic_id).with_partitions(partitions)));
     }
     topics.sort_by_key(|(is_found, _)| *is_found);
