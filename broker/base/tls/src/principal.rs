@@ -1,13 +1,23 @@
 //! `ssl.principal.mapping.rules` (KIP-371): from the subject of a client's certificate to its principal.
 
+use std::collections::BTreeSet;
+
 use milena_jvm::Pattern;
 use milena_protocol::principal::Principal;
+use parking_lot::Mutex;
 
 use crate::{Error, names};
 
+/// Maximum names that cause a warning, because clients choose their number.
+const WARNINGS_MAX: usize = 100;
+
 /// A list of `DEFAULT` and `RULE:pattern/replacement/[LU]`. The first rule that matches the whole subject decides.
-#[derive(Debug, Clone)]
-pub struct PrincipalRules(Vec<Rule>);
+#[derive(Debug)]
+pub struct PrincipalRules {
+    rules: Vec<Rule>,
+    /// The names that have caused a warning.
+    warned: Mutex<BTreeSet<String>>,
+}
 
 #[derive(Debug, Clone)]
 enum Rule {
@@ -48,7 +58,7 @@ impl PrincipalRules {
             }
             rest = next.trim_start();
         }
-        Ok(Self(rules))
+        Ok(Self { rules, warned: Mutex::default() })
     }
 
     /// The principal of a client with this verified certificate, or without one.
@@ -63,13 +73,28 @@ impl PrincipalRules {
     fn name(&self, subject: &str) -> Result<String, Error> {
         // A pattern that exceeds its limits must not pass the decision to a later rule.
         let failed = |error| Error::from(format!("A principal mapping rule cannot be applied to {subject}: {error}"));
-        for rule in &self.0 {
+        for rule in &self.rules {
             let Rule::Replace(rule) = rule else { return Ok(subject.to_owned()) };
-            if rule.pattern.matches(subject).map_err(failed)? {
-                return Ok((rule.case)(&rule.pattern.replace(subject, &rule.replacement, usize::MAX).map_err(failed)?));
+            let Some(whole) = rule.pattern.groups(subject).map_err(failed)? else { continue };
+
+            // Kafka 4.4 searches the subject again, and replaces each match. Another meaning would rename users.
+            let name = (rule.case)(&rule.pattern.replace(subject, &rule.replacement, usize::MAX).map_err(failed)?);
+            let of_whole = (rule.case)(&whole.expand(&rule.replacement).map_err(failed)?);
+            if name != of_whole && self.is_first_warning(&name) {
+                tracing::warn!(
+                    "ssl.principal.mapping.rules maps {subject:.200} to the user {name:.200}, because the pattern also \
+                     matches a part of the subject. Kafka after 4.4 maps it to {of_whole:.200}. To get that name, put \
+                     the pattern between ^ and $, and change the user's ACLs"
+                );
             }
+            return Ok(name);
         }
         Err(format!("No rules apply to {subject}").into())
+    }
+
+    fn is_first_warning(&self, name: &str) -> bool {
+        let mut warned = self.warned.lock();
+        warned.len() < WARNINGS_MAX && warned.insert(name.to_owned())
     }
 }
 
@@ -143,6 +168,21 @@ mod tests {
         ] {
             assert_eq!(name(&format!("RULE:{rule},DEFAULT"), subject).as_deref(), expected, "{rule}");
         }
+    }
+
+    #[test]
+    fn a_name_that_differs_from_that_of_the_whole_match_causes_one_warning() {
+        let rules = PrincipalRules::parse("RULE:CN=(.*?),OU=(.*?)/$1/").unwrap();
+        assert_eq!(rules.name("CN=bob,OU=eng").unwrap(), "bobeng");
+        assert!(!rules.is_first_warning("bobeng"));
+        for number in 0..2 * WARNINGS_MAX {
+            rules.name(&format!("CN={number},OU=eng")).unwrap();
+        }
+        assert_eq!(rules.warned.lock().len(), WARNINGS_MAX);
+
+        let anchored = PrincipalRules::parse("RULE:^CN=(.*?),OU=(.*?)$/$1/").unwrap();
+        assert_eq!(anchored.name("CN=bob,OU=eng").unwrap(), "bob");
+        assert!(anchored.warned.lock().is_empty());
     }
 
     #[test]
