@@ -143,6 +143,12 @@ pub trait Disk: Send + Sync + Debug {
         })
     }
 
+    /// As [`Disk::create_dir_durably`], for a log dir. If it is new, users outside its group get no rights to it. Its
+    /// parents keep the default rights, because the broker may later run as another user.
+    fn create_private_dir(&self, path: &Path) -> io::Result<()> {
+        self.create_dir_durably(path)
+    }
+
     /// Replace a small file whole: written beside it as `.tmp`, synced, renamed, directory synced. A crash leaves the old bytes or the new.
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let temporary = temporary(path);

@@ -140,7 +140,7 @@ impl LogDir {
     /// # Errors
     /// `Locked` if another process uses it; `Corrupt` if `meta.properties` cannot be understood.
     pub fn open(disk: Arc<dyn Disk>, descriptors: Arc<Descriptors>, path: &Path) -> Result<LogDir, LogDirError> {
-        disk.create_dir_durably(path).map_err(DiskError::new("create", path))?;
+        disk.create_private_dir(path).map_err(DiskError::new("create", path))?;
         let lock_path = path.join(LOCK);
         let lock = disk.lock(&lock_path).map_err(|error| match error.kind() {
             io::ErrorKind::WouldBlock => LogDirError::Locked(path.to_owned()),

@@ -3,8 +3,9 @@
 //! `put` writes an object under its final name. No manifest names it before it is synced, and a listing shows what a
 //! crash has left of it, so that it can be removed. `put_whole` writes a temporary file, and renames it.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -38,12 +39,28 @@ impl Directory {
         };
         // Orders this request after the creation and the sync of the root by another thread.
         let has_existed = self.has_existed.load(Ordering::Acquire);
-        let found = if has_existed { fs::metadata(self.root.join(".")).map(drop) } else { create_durably(&self.root) };
+        let found =
+            if has_existed { fs::metadata(self.root.join(".")).map(drop) } else { self.create_durably(&self.root) };
         found.map_err(|error| failure(error, &self.root, Failure::NoBucket))?;
         self.has_existed.store(true, Ordering::Release);
 
         let path = self.root.join(name);
         request(&path).map_err(|error| failure(error, &path, Failure::NotFound))
+    }
+
+    /// Creates a folder whose name survives a power cut. Users outside the group get no rights to a new root, or to a
+    /// new folder directly in the root, which is often an existing mount point.
+    fn create_durably(&self, folder: &Path) -> io::Result<()> {
+        if folder.is_dir() {
+            return Ok(());
+        }
+        let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        if parent != folder {
+            self.create_durably(parent)?;
+        }
+        let mode = if folder == self.root || parent == self.root { 0o770 } else { 0o777 };
+        DirBuilder::new().recursive(true).mode(mode).create(folder)?;
+        File::open(parent)?.sync_all()
     }
 }
 
@@ -51,7 +68,7 @@ impl Backend for Directory {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.at(name, |path| {
             let folder = path.parent().unwrap_or(&self.root);
-            create_durably(folder)?;
+            self.create_durably(folder)?;
             write_durably(path, &bytes)?;
             File::open(folder)?.sync_all()
         })
@@ -60,7 +77,7 @@ impl Backend for Directory {
     fn put_whole(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.at(name, |path| {
             let folder = path.parent().unwrap_or(&self.root);
-            create_durably(folder)?;
+            self.create_durably(folder)?;
             let temporary = path.with_added_extension("tmp");
             if let Err(error) = write_durably(&temporary, &bytes).and_then(|()| fs::rename(&temporary, path)) {
                 _ = fs::remove_file(&temporary);
@@ -129,19 +146,6 @@ fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::create(path)?;
     file.write_all(bytes)?;
     file.sync_all()
-}
-
-/// Creates a folder whose name survives a power cut.
-fn create_durably(folder: &Path) -> io::Result<()> {
-    if folder.is_dir() {
-        return Ok(());
-    }
-    let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if parent != folder {
-        create_durably(parent)?;
-    }
-    fs::create_dir_all(folder)?;
-    File::open(parent)?.sync_all()
 }
 
 #[cfg(test)]

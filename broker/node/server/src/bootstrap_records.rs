@@ -52,7 +52,7 @@ fn users_of_kafka(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Re
 /// Stores the records for the first startup, and replaces those of an earlier format command. The caller writes
 /// `meta.properties` afterwards, which syncs the directory.
 pub fn write(metadata_log_dir: &Path, records: &[Record]) -> io::Result<()> {
-    OsDisk.create_dir_durably(metadata_log_dir)?;
+    OsDisk.create_private_dir(metadata_log_dir)?;
     let path = metadata_log_dir.join(FILE);
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o640).open(path)?;
     file.write_all(&encode_all(records))?;

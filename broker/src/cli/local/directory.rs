@@ -30,7 +30,7 @@ impl Directory {
     /// `ResourceBusy` if another launcher uses it.
     pub(in crate::cli) fn kept(path: &Path) -> io::Result<Self> {
         let open = || {
-            OsDisk.create_dir_durably(path)?;
+            OsDisk.create_private_dir(path)?;
             File::options().write(true).create(true).truncate(false).open(path.join(LOCK))
         };
         let lock = open().map_err(|error| unusable(path, &error))?;

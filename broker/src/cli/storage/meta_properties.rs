@@ -49,7 +49,7 @@ impl MetaProperties {
 
     /// Creates the directory if need be.
     pub(super) fn write(&self, directory: &Path) -> io::Result<()> {
-        OsDisk.create_dir_durably(directory)?;
+        OsDisk.create_private_dir(directory)?;
         let temporary = directory.join(format!("{FILE}.tmp"));
         let mut file = File::create(&temporary)?;
         writeln!(file, "#\n#{}", jiff::Zoned::now().strftime("%a %b %d %H:%M:%S %Z %Y"))?;

@@ -2,11 +2,11 @@
 
 #![expect(clippy::disallowed_methods, reason = "this is where the file system is reached")]
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -44,6 +44,16 @@ impl Disk for OsDisk {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         fs::create_dir_all(path).map_err(|error| explain_full(error, path))
+    }
+
+    fn create_private_dir(&self, path: &Path) -> io::Result<()> {
+        if path.is_dir() {
+            return Ok(());
+        }
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        self.create_dir_durably(parent)?;
+        DirBuilder::new().recursive(true).mode(0o770).create(path).map_err(|error| explain_full(error, path))?;
+        self.sync_dir(parent)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {

@@ -148,6 +148,7 @@ pub(in crate::startup) async fn enter(
 
     let metadata_dir = &config.metadata_log_dir;
     if is_first {
+        disk.create_private_dir(metadata_dir)?;
         disk.create_dir_durably(&metadata_dir.join(kraft::DIRECTORY))?;
         kept_security::update(&**disk, config, &image);
         disk.replace(&metadata_dir.join(JOINED), b"")?;

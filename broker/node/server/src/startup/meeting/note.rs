@@ -57,7 +57,7 @@ impl NoteFile {
     pub(super) fn write(&self, note: &Note) -> Result<(), StartError> {
         let write = || {
             // `metadata.log.dir` may be none of the log dirs.
-            self.disk.create_dir_durably(&self.dir)?;
+            self.disk.create_private_dir(&self.dir)?;
             self.disk.replace(&self.dir.join(FILE), &serde_json::to_vec_pretty(note)?)
         };
         milena_replica::env::blocking(write).map_err(|error| self.failed(error))
