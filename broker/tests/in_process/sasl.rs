@@ -13,15 +13,18 @@ use milena::Broker;
 use milena::config::{BrokerScope, ServerConfig, Sources, load, validate_broker_replace};
 use milena::sasl::Sasl;
 use milena_metadata::MetadataImage;
-use milena_test_nodes::free_port;
+use milena_net::kafka::api_versions_request;
+use milena_sasl::{ClientExchange, ClientStep, JvmOptions, Login, Opening};
+use milena_test_nodes::{Voters, free_port};
 use parking_lot::Mutex;
 
-use crate::client::Client;
+use crate::client::{Client, frame, text};
 use crate::support::{self, milena, until_true};
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/base/tls/testdata");
 const JWKS: &str = include_str!("../../../compat-tests/oauth/jwks.json");
 const TOKENS: &str = include_str!("../../../compat-tests/oauth/tokens.txt");
+const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
 
 /// A node with one SASL listener, and a JAAS file that `KAFKA_OPTS` names.
@@ -77,6 +80,87 @@ async fn a_silent_peer_is_closed_at_the_deadline() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(31)).await;
     assert_eq!(tokio::task::spawn_blocking(move || client.socket.read(&mut [0]).unwrap()).await.unwrap(), 0);
+}
+
+fn log_in(address: &str, user: &str) -> Client {
+    let jaas = format!("{SCRAM} username={user} password=pen;");
+    let keys = [("sasl.mechanism".to_owned(), "SCRAM-SHA-256".to_owned()), ("sasl.jaas.config".to_owned(), jaas)];
+    let login = Login::of_client(&keys.into(), None, &JvmOptions::default()).unwrap();
+    let (mut client, (mut exchange, mut frame)) =
+        (Client::connect(address), ClientExchange::start(&login, "", Opening::Handshake, 0));
+    loop {
+        client.offer(&[&(frame.len() as u32).to_be_bytes(), &frame[..]].concat());
+        match exchange.receive(client.receive_bytes()).unwrap() {
+            ClientStep::Send(next) => frame = next,
+            ClientStep::Done { .. } => return client,
+        }
+    }
+}
+
+/// Runs blocking code. A paused clock stands still meanwhile.
+async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    tokio::task::spawn_blocking(work).await.unwrap()
+}
+
+/// Whether each connection gets a response.
+async fn served<const COUNT: usize>(clients: &Arc<Mutex<[Client; COUNT]>>) -> [bool; COUNT] {
+    let clients = Arc::clone(clients);
+    let is_served = |client: &mut Client| {
+        client.offer(&frame(ApiKey::ApiVersions as i16, 0, &[]));
+        client.receive_unless_closed().is_some()
+    };
+    aside(move || clients.lock().each_mut().map(is_served)).await
+}
+
+/// A removed user went on reading new records.
+#[tokio::test]
+async fn a_clients_connection_ends_a_minute_after_its_user_was_removed() {
+    let keys = format!(
+        "sasl.enabled.mechanisms=SCRAM-SHA-256\nsasl.mechanism.inter.broker.protocol=SCRAM-SHA-256
+         listener.name.nodes.scram-sha-256.sasl.jaas.config={SCRAM} username=gone password=pen;
+         listener.name.users.scram-sha-256.sasl.jaas.config={SCRAM};
+         inter.broker.listener.name=NODES\nbroker.session.timeout.ms=600000"
+    );
+    let mut nodes = support::nodes(1, Voters::Fixed, &keys);
+    let [of_nodes, of_users] = ["NODES", "USERS"].map(|name| nodes.add_listener(1, name, "SASL_PLAINTEXT"));
+    let broker = support::start(&nodes, 1).await.unwrap();
+    let claim = api_versions_request().with_cluster_id(Some(text(&broker.node().cluster_id))).with_node_id(1);
+
+    let (clients, mut idle, _nodes) = aside(move || {
+        let alter = |user: &str, change: &str| drop(nodes.run(&format!("configs --alter --user {user} {change}")));
+        let (add, remove) = ("--add-config SCRAM-SHA-256=[password=pen]", "--delete-config SCRAM-SHA-256");
+        for user in ["gone", "back", "changed"] {
+            alter(user, add);
+        }
+        let as_broker = |address: &str| {
+            let mut client = log_in(address, "gone");
+            client.send(ApiKey::ApiVersions, 5, &claim);
+            client.receive_bytes();
+            client
+        };
+        let clients = [
+            log_in(&of_nodes, "gone"),
+            as_broker(&of_users),
+            as_broker(&of_nodes),
+            log_in(&of_users, "back"),
+            log_in(&of_users, "changed"),
+        ];
+        let idle = log_in(&of_users, "gone");
+        for (user, change) in
+            [("gone", remove), ("back", remove), ("back", add), ("changed", &add.replace("pen", "ink"))]
+        {
+            alter(user, change);
+        }
+        (Arc::new(Mutex::new(clients)), idle, nodes)
+    })
+    .await;
+
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(10)).await;
+    assert_eq!(served(&clients).await, [true; 5]);
+    tokio::time::advance(Duration::from_secs(51)).await;
+    assert!(aside(move || idle.is_closed()).await);
+    assert_eq!(served(&clients).await, [false, false, true, true, true]);
 }
 
 /// An identity provider that serves a document over HTTPS, and the keys that name it.
@@ -242,7 +326,7 @@ fn jvm_options_name_the_truststore_and_the_proxy_of_a_provider() {
             dir.path().display(),
             proxy(address.to_owned())
         );
-        config.jvm = milena_sasl::JvmOptions::of_node(&[("JAVA_TOOL_OPTIONS".to_owned(), options)]).unwrap();
+        config.jvm = JvmOptions::of_node(&[("JAVA_TOOL_OPTIONS".to_owned(), options)]).unwrap();
         Sasl::load(&config).err().map(|error| error.0)
     };
     assert!(load("").unwrap().contains("certificate"));

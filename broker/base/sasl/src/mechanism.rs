@@ -48,13 +48,13 @@ pub(crate) struct Identity {
     pub(crate) groups: Groups,
     /// When the credential expires, by the wall clock.
     pub(crate) expiry_ms: Option<i64>,
-    /// Whether the credential is a delegation token.
-    pub(crate) by_token: bool,
+    /// Set if the credential is a delegation token.
+    pub(crate) token_id: Option<String>,
 }
 
 impl Identity {
     pub(crate) fn user(name: &str) -> Self {
-        Self { user: name.to_owned(), groups: Groups::NONE, expiry_ms: None, by_token: false }
+        Self { user: name.to_owned(), groups: Groups::NONE, expiry_ms: None, token_id: None }
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_metadata::MetadataImage;
+use milena_metadata::scram::ScramMechanism;
 use milena_protocol::RequestHead;
 use milena_protocol::api::{self, API_VERSIONS};
 use milena_protocol::kafka_protocol::ResponseError;
@@ -41,6 +42,23 @@ pub struct Session {
     /// The time after which it must authenticate again.
     pub lifetime: Option<Duration>,
     mechanism: Mechanism,
+    token_id: Option<String>,
+}
+
+impl Session {
+    /// Whether the peer's credential is in the metadata, from which an operator can remove it.
+    pub fn is_revocable(&self) -> bool {
+        matches!(self.mechanism, Mechanism::Scram(_))
+    }
+
+    /// Whether the peer's delegation token or SCRAM user is missing. A user exists while it has any credential.
+    pub fn is_revoked(&self, image: &MetadataImage) -> bool {
+        let lacks = |hash| image.scram.get(self.principal.name(), hash).is_none();
+        match &self.token_id {
+            Some(token_id) => image.delegation_tokens.get(token_id).is_none(),
+            None => self.is_revocable() && lacks(ScramMechanism::Sha256) && lacks(ScramMechanism::Sha512),
+        }
+    }
 }
 
 /// What the caller does next.
@@ -215,9 +233,10 @@ impl ServerExchange {
         Ok(Session {
             principal,
             groups: identity.groups.clone(),
-            by_token: identity.by_token,
+            by_token: identity.token_id.is_some(),
             lifetime,
             mechanism: enabled.mechanism,
+            token_id: identity.token_id.clone(),
         })
     }
 

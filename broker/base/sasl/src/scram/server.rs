@@ -43,7 +43,7 @@ impl Lookup<'_> {
         let identity = Identity {
             user: token.owner.name().to_owned(),
             expiry_ms: Some(token.expiry_timestamp),
-            by_token: true,
+            token_id: Some(token_id.to_owned()),
             groups: Groups::Unknown,
         };
         Ok((identity, tokens.of(token, self.image)))

@@ -176,6 +176,25 @@ fn a_delegation_token_acts_for_its_owner_until_it_expires() {
 }
 
 #[test]
+fn a_session_is_revoked_only_with_its_scram_user_or_token() {
+    let session = |mechanism, options: &str| {
+        exchange(server(&[("delegation.token.secret.key", "key")]), mechanism, options).unwrap()
+    };
+    let password = BASE64_STANDARD.encode(token("fresh", 0).hmac("key"));
+    let by_token = session(SCRAM, &format!("username=fresh password='{password}' tokenauth=true"));
+    let sessions = [session(SCRAM, ALICE), by_token, session(Mechanism::Plain, ALICE)];
+    let revoked = |image: &MetadataImage| sessions.each_ref().map(|session| session.is_revoked(image));
+    assert_eq!(revoked(&KNOWN), [false; 3]);
+    assert_eq!(revoked(&MetadataImage::default()), [true, true, false]);
+
+    let mechanism = ScramMechanism::Sha512;
+    let credential = ScramCredential::new(mechanism, b"salt", &[0; 64], 4096);
+    let changed =
+        Record::UserScramCredential(UserScramCredentialRecord { name: "alice".into(), mechanism, credential });
+    assert_eq!(revoked(&MetadataImage::from_records(&[changed], 0, 0)), [false, true, false]);
+}
+
+#[test]
 fn the_credential_of_a_token_is_kept_while_the_token_exists() {
     let tokens = TokenCredentials::new(ScramMechanism::Sha256, "key");
     let salts = ["fresh", "removed", "old", "fresh", "removed"].map(|id| tokens.of(&token(id, 0), &KNOWN).salt);

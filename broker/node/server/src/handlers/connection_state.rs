@@ -5,12 +5,16 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use milena_metadata::acl::AclOperation;
 use milena_partition_core::ConnectionRefusals;
 use milena_replica::fetch::session::HiddenSession;
 use parking_lot::Mutex;
 
+use super::context::{ConnectionInfo, Context};
+use super::support::permission::OnCluster;
 use crate::audit::DecidingGroups;
 use crate::metrics::clients::Connected;
+use crate::node::Node;
 use crate::share::SessionOwner;
 
 /// The part of a connection that handlers change. One handler at a time runs on a connection.
@@ -24,7 +28,7 @@ pub struct ConnectionState {
     pub(super) fetch_session: Mutex<HiddenSession>,
     /// Set only if the peer is a broker: the time of a recent response. A broker awaits each response, so it sends its
     /// next request after this time.
-    pub(super) peer_response_at: Mutex<Option<Duration>>,
+    pub(super) peer_response_at: Arc<Mutex<Option<Duration>>>,
     /// Whether the peer has sent an audited request that clients repeat by themselves.
     pub(super) has_sent_repeated: AtomicBool,
     /// The ACLs for groups that have decided the current request.
@@ -42,7 +46,7 @@ impl ConnectionState {
             refused_batches: Mutex::default(),
             share_sessions: OnceLock::new(),
             fetch_session: Mutex::default(),
-            peer_response_at: Mutex::default(),
+            peer_response_at: Arc::default(),
             has_sent_repeated: false.into(),
             deciding_groups: Mutex::default(),
             unsent_response: Mutex::default(),
@@ -54,10 +58,23 @@ impl ConnectionState {
         self.peer_response_at.lock().is_some()
     }
 
+    /// Answers [`Self::is_from_broker`] at a later time, while a handler may use the connection.
+    pub(crate) fn broker_probe(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let peer_response_at = Arc::clone(&self.peer_response_at);
+        move || peer_response_at.lock().is_some()
+    }
+
     /// Name and version of the client's software (KIP-511).
     pub(super) fn software(&self) -> [&str; 2] {
         self.connected.software().unwrap_or(["unknown"; 2])
     }
+}
+
+/// Whether the peer could be a broker: it uses the inter-broker listener, and has the permission of a broker.
+pub(crate) fn may_be_broker(node: &Arc<Node>, connection: &ConnectionInfo) -> bool {
+    let context = Context { node, connection, key: 0, version: 0, correlation_id: 0, client_id: "" };
+    *connection.listener == *node.config.inter_broker_listener_name
+        && OnCluster::listed(AclOperation::ClusterAction).allows(&context)
 }
 
 /// How long the connection reads nothing after the current request.

@@ -18,9 +18,11 @@ use super::authentication::{Authentication, ExpiringSession};
 use super::counting::ConnectionMetrics;
 use super::poll_on_wake::{PollOnWake, Stop};
 use super::responses::{QueuedResponse, ReadyResponse, ResponseQueue};
+use super::revocation::{self, Login};
 use super::weight::{Weight, is_cancelled_on_disconnect, reads_offsets, weight};
 use super::{interceptor, log};
 use crate::handlers;
+use crate::handlers::connection_state::may_be_broker;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
 
@@ -46,6 +48,7 @@ pub(super) async fn run(
     node: Arc<Node>,
     info: ConnectionInfo,
     Accepted { frames, sender, activity, account, ended, .. }: Accepted,
+    credentials: watch::Receiver<()>,
     stop: watch::Receiver<bool>,
 ) {
     // As in Kafka, the connection is closed even if a request is still waiting, because its client may have left long
@@ -54,9 +57,13 @@ pub(super) async fn run(
         u64::try_from(node.config.settings.connections_max_idle_ms).map_or(Duration::MAX, Duration::from_millis);
     let counters = Arc::clone(&node.counters);
     let _listed = counters.clients.list(&info.state.connected);
-    if node.sasl.server(&info.listener).is_none() {
+    let login = node.sasl.server(&info.listener).map(|_| watch::Sender::new(None));
+    if login.is_none() {
         info.state.connected.set_principal(&info.principal);
     }
+    let revoked = login.as_ref().map(|login| {
+        Box::pin(revocation::revoked(Arc::clone(&node), credentials, login.subscribe(), info.state.broker_probe()))
+    });
 
     let counting = ConnectionMetrics { counters: Arc::clone(&counters), connected: Arc::clone(&info.state.connected) };
     let mut connection = Connection {
@@ -64,6 +71,7 @@ pub(super) async fn run(
         responses: ResponseQueue::new(sender, counting, account, node.config.settings.is_send_buffer_unset),
         node,
         info,
+        login,
         expiring_session: None,
         frames,
         read_ahead: None,
@@ -74,6 +82,9 @@ pub(super) async fn run(
             biased;
             () = activity.ceased(max_idle) => CloseReason::Normal,
             Ok(cause) = ended => CloseReason::ResourceLimit(cause),
+            Some(()) = OptionFuture::from(revoked) => {
+                CloseReason::Rejected("its SCRAM user or delegation token was removed".to_owned())
+            }
         }
     });
     let reason = tokio::select! {
@@ -89,6 +100,8 @@ pub(super) async fn run(
 struct Connection {
     node: Arc<Node>,
     info: ConnectionInfo,
+    /// Set on a listener with SASL.
+    login: Option<watch::Sender<Option<Login>>>,
     expiring_session: Option<ExpiringSession>,
     frames: FrameReader,
     /// The next frame, if it arrived while [`peer_closed`] was waiting for the end of the stream.
@@ -163,8 +176,8 @@ impl Connection {
 
     /// Authenticates the peer if the listener uses SASL. `handshake` is the first request of a re-authentication.
     async fn authenticate(&mut self, handshake: Option<Frame>) -> Result<(), CloseReason> {
-        let Self { node, info, expiring_session, frames, responses, stop, .. } = self;
-        let Some(server) = node.sasl.server(&info.listener) else { return Ok(()) };
+        let Self { node, info, login, expiring_session, frames, responses, stop, .. } = self;
+        let Some((server, login)) = node.sasl.server(&info.listener).zip(login.as_ref()) else { return Ok(()) };
         responses.drain().await?;
         let renewal = expiring_session.as_ref().map(|expiring_session| expiring_session.session.clone()).zip(handshake);
         let authentication = Authentication { node, server, info, frames, sender: &mut responses.sender };
@@ -178,6 +191,8 @@ impl Connection {
         info.groups = session.groups.clone();
         info.by_token = session.by_token;
         info.state.connected.set_principal(&info.principal);
+        let may_be_broker = session.is_revocable() && may_be_broker(node, info);
+        login.send_replace(Some(Login { session: session.clone(), may_be_broker }));
         *expiring_session = ExpiringSession::new(session, expiring_session.as_ref());
         Ok(())
     }

@@ -43,6 +43,8 @@ pub(super) struct ConnectionLimiter {
     slot_free: Notify,
     descriptors_max: usize,
     started: Instant,
+    /// Tells the connections that a SCRAM credential or a delegation token has changed.
+    pub(super) credentials: watch::Sender<()>,
 }
 
 /// The slot of an admitted connection. Dropping it frees the slot.
@@ -83,6 +85,7 @@ impl ConnectionLimiter {
             slot_free: Notify::new(),
             descriptors_max,
             started: Instant::now(),
+            credentials: watch::Sender::new(()),
         })
     }
 
@@ -174,6 +177,7 @@ impl ConnectionLimiter {
             match self.admit(&accepted, &listener, info.peer.ip()) {
                 Ok(slot) => {
                     let (node, mut stop) = (Arc::clone(&self.node), stop.clone());
+                    let credentials = self.credentials.subscribe();
                     connections.spawn(async move {
                         let _slot = slot;
                         if let Some(delay) = node.quotas.connected(info.peer.ip(), node.clock.monotonic()) {
@@ -185,7 +189,7 @@ impl ConnectionLimiter {
                         {
                             return;
                         }
-                        wake_chain::link(pin!(connection::run(node, info, accepted, stop))).await;
+                        wake_chain::link(pin!(connection::run(node, info, accepted, credentials, stop))).await;
                     });
                 }
                 Err(AddressFull { max }) => {

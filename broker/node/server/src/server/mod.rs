@@ -11,6 +11,7 @@ mod memory_limit;
 mod poll_on_wake;
 mod quotas;
 mod responses;
+mod revocation;
 mod weight;
 
 use std::io;
@@ -143,6 +144,7 @@ async fn accept_all(
     tokio::select! {
         () = async { while acceptors.join_next().await.is_some() {} } => {}
         () = memory.watch() => {}
+        () = revocation::follow_credentials(&node, &limiter.credentials) => {}
         () = limiter.follow_settings(&names, changes) => {}
     }
 }
