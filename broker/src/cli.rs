@@ -206,7 +206,7 @@ pub fn run(
         Some(Command::Stop(arguments)) => stop::run(&arguments, &environment),
         Some(Command::Check(mut config)) => {
             config.file = config.file.or_else(|| kubernetes::file_of_pod(&environment));
-            check::run(&config.sources(environment).0, &[])
+            check::run(&config.sources(environment).0, &serve::Extras::default())
         }
         Some(Command::Health) => health::run(&environment),
         Some(Command::Zookeeper(arguments)) => zookeeper::start(&arguments),

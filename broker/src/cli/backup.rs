@@ -14,6 +14,9 @@ pub(super) fn run(arguments: &Arguments, environment: &[(String, String)]) -> Ex
             _ = writeln!(io::stderr(), "Warning: the key {} is unknown, and is ignored.", key.escape_debug());
         }
         let config = RemoteConfig::of_backup(keys, environment).map_err(|error| error.to_string())?;
+        if let Some(warning) = config.check_directory().map_err(|error| error.to_string())? {
+            _ = writeln!(io::stderr(), "Warning: {warning}.");
+        }
         Ok(StoreConfig { description: config.describe(), location: config.location, prefix: config.key_prefix })
     })
 }

@@ -10,7 +10,7 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt as _},
 };
 
-use super::{fail, say};
+use super::{fail, say, serve::Extras};
 use crate::monitoring::{Defaults, Ports};
 
 /// Lines are padded to this width, so that their origins form a column.
@@ -18,16 +18,17 @@ const WIDTH: usize = 60;
 
 /// Prints every key that is set with its origin, the addresses to bind, and the warnings. An invalid configuration
 /// fails as it does at startup: with one line and exit code 1.
-pub(super) fn run(sources: &Sources, earlier_warnings: &[String]) -> ExitCode {
+pub(super) fn run(sources: &Sources, extras: &Extras) -> ExitCode {
     let loaded = load(sources);
     for (line, origin) in explain(sources, loaded.as_ref().ok().map(|loaded| &loaded.config)) {
         say(&format!("{line:<WIDTH$}  ({origin})"));
     }
-    let Loaded { config, warnings, .. } = match loaded {
+    let Loaded { mut config, warnings, .. } = match loaded {
         Ok(loaded) => loaded,
         Err(error) => return fail(&format!("refused: {error}")),
     };
     milena_net::hosts::apply_options(&config.jvm);
+    config.refused_if_new.extend_from_slice(&extras.refused_if_new);
 
     let (sender, logged) = mpsc::channel();
     let checked = tracing::subscriber::with_default(Registry::default().with(Warnings(sender)), || {
@@ -37,7 +38,7 @@ pub(super) fn run(sources: &Sources, earlier_warnings: &[String]) -> ExitCode {
         }
         startup::check(config).map_err(|error| error.to_string())
     });
-    for warning in earlier_warnings.iter().cloned().chain(warnings).chain(logged.try_iter()) {
+    for warning in extras.warnings.iter().cloned().chain(warnings).chain(logged.try_iter()) {
         say(&format!("warning: {warning}"));
     }
     if let Err(error) = checked {

@@ -56,14 +56,14 @@ pub(super) fn run(arguments: Arguments, environment: Vec<(String, String)>) -> E
         let setup = translate(environment.into_iter().chain(arguments.variables), Path::new("/"))?;
         let sources = setup.sources();
         if arguments.check {
-            return Ok(check::run(&sources, &setup.extras.warnings));
+            return Ok(check::run(&sources, &setup.extras));
         }
         if arguments.properties {
             say(&as_file(&sources)?);
             return Ok(ExitCode::SUCCESS);
         }
         if let Some(Instead::Storage { words }) = &arguments.instead {
-            for warning in &setup.extras.warnings {
+            for warning in setup.extras.warnings.iter().chain(&setup.extras.refused_if_new) {
                 say(&format!("warning: {warning}"));
             }
             return Ok(if storage(&setup, words)?.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE });

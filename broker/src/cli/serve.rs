@@ -31,6 +31,8 @@ const ALMOST_STARTED: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(super) struct Extras {
     pub(super) warnings: Vec<String>,
+    /// See [`ServerConfig::refused_if_new`].
+    pub(super) refused_if_new: Vec<String>,
     pub(super) notes: Vec<String>,
     pub(super) scram_users: Vec<(ScramMechanism, User)>,
     pub(super) ports: Defaults,
@@ -45,6 +47,7 @@ pub(super) fn run(sources: &Sources, mode: &RunMode, extras: Extras) -> ExitCode
     };
     milena_net::hosts::apply_options(&config.jvm);
     config.fitted_keys = extras.fitted_keys.clone();
+    config.refused_if_new.extend_from_slice(&extras.refused_if_new);
     logging::install(Levels::from_environment(&sources.environment));
     for warning in extras.warnings.iter().chain(&warnings) {
         tracing::warn!(target: "kafka.server.KafkaConfig", "{warning}");

@@ -247,3 +247,28 @@ fn a_backup_of_format_1_is_restored_and_protected() {
         site.refuses(command, "Use a newer release");
     }
 }
+
+/// The backup reported success, and was in a new directory below the working directory.
+#[test]
+fn a_store_with_quotes_a_comment_or_a_tilde_is_refused_unless_it_has_data() {
+    let site = Site::with_topic();
+    let dir = site.nodes.dir();
+    let backup = |value: &str, words: &str| {
+        fs::write(dir.join("keys"), format!("rsm.config.dir={value}")).unwrap();
+        run(milena().args(["backup", "--store", "keys"]).args(words.split(' ')).current_dir(dir))
+    };
+    let save = format!("run --bootstrap-server {}", site.nodes.bootstrap());
+    for (value, cause) in [("\"store\"", "quotes"), ("store  # the share", "comment"), ("~/store", "home directory")] {
+        let ran = backup(value, &save);
+        assert!(ran.code == Some(1) && ran.stderr.contains("rsm.config.dir") && ran.stderr.contains(cause), "{ran:?}");
+        assert!(!dir.join(value).exists());
+    }
+    site.refuses("run --exclude-topics 't'", "remove the quotes");
+
+    let ran = backup("store", &save);
+    assert!(ran.stdout.contains(&format!("Backing up to {}.", site.store.display())), "{ran:?}");
+    fs::rename(&site.store, dir.join("\"store\"")).unwrap();
+    let ran = backup("\"store\"", &save);
+    assert!(ran.code == Some(0) && ran.stderr.contains("The store stays in"), "{ran:?}");
+    assert_eq!(fs::read_dir(dir.join("\"store\"/backup/points")).unwrap().count(), 2);
+}

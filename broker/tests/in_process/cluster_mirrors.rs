@@ -176,6 +176,36 @@ fn change(change: Change) -> Request {
     Request::ChangeMirrorTopics { mirror: "old".to_owned(), topics: vec![".*".to_owned()], change }
 }
 
+/// A quoted pattern excluded nothing, so the mirror copied the topic.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_misread_pattern_is_refused_unless_the_mirror_has_it() {
+    let (old, new) = (Site::start("").await, Site::start("").await);
+    let with = |excluded: &str| {
+        let mut keys = config(&old.secure, PASSWORD);
+        keys.insert("mirror.topics.exclude".to_owned(), excluded.to_owned());
+        keys
+    };
+    let refuses = async |request: Request, cause: &str| {
+        let (code, message) = new.try_to_ask(ADMIN, &request).await;
+        assert!(code != 0 && message.contains("payroll") && message.contains(cause), "{message}");
+    };
+    let (mirror, quoted) = (|| "old".to_owned(), "\"payroll\"");
+    refuses(Request::CreateClusterMirror { mirror: mirror(), config: with(quoted) }, "quotes").await;
+    new.call(ADMIN, &create(&old.secure, PASSWORD)).await;
+    refuses(Request::AlterClusterMirror { mirror: mirror(), config: with("payroll # stays") }, "comment").await;
+    let (include, exclude) = (vec![".*".to_owned()], vec![quoted.to_owned()]);
+    refuses(Request::StartMirrorTopics { mirror: mirror(), include, exclude }, "quotes").await;
+
+    // An earlier release has stored the value.
+    let source_cluster_id = new.describe(ADMIN).await.source_cluster_id.into();
+    let change = MirrorChange::Alter { config: MirrorConfig(with(quoted)), source_cluster_id };
+    let stored = new.broker.node().submit(ChangeMirror { mirror: "old".into(), change }, Duration::from_mins(1));
+    assert_eq!(Box::pin(stored).await.unwrap().error, None);
+    new.call(ADMIN, &Request::AlterClusterMirror { mirror: mirror(), config: with(quoted) }).await;
+    new.call(ADMIN, &refresh()).await;
+    tokio::join!(old.stop(), new.stop());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_learns_and_changes_only_what_it_may_and_sees_no_secret() {
     let (mut old, mut new) = (Site::start("").await, Site::start("").await);

@@ -33,6 +33,31 @@ pub fn parse(bytes: &[u8]) -> Result<BTreeMap<String, String>, PropertiesError> 
     Ok(entries(&latin_1(bytes))?.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
+/// Why a path or a pattern does not mean what a shell or an editor would make of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Literal {
+    #[error("the comment is part of the value: move the comment to its own line")]
+    Comment,
+    #[error("the quotes are part of the value: remove the quotes")]
+    Quotes,
+    #[error("~ is not expanded: write the home directory in full")]
+    Tilde,
+}
+
+/// Refuses a path or a pattern with a trailing comment, with quotes, or with a leading `~`.
+pub fn check_literal(value: &str) -> Result<(), Literal> {
+    let value = value.trim();
+    if value.split_whitespace().any(|word| word.starts_with('#')) || value.contains("# ") {
+        Err(Literal::Comment)
+    } else if value.starts_with(['"', '\'']) || value.ends_with(['"', '\'']) {
+        Err(Literal::Quotes)
+    } else if value.starts_with('~') {
+        Err(Literal::Tilde)
+    } else {
+        Ok(())
+    }
+}
+
 /// Writes keys and values so that [`parse`] reads them back.
 pub fn write(values: &BTreeMap<String, String>) -> String {
     let escaped = |text: &str, special: &[u8]| -> String {
@@ -163,6 +188,20 @@ pub fn unescape(text: &[u16]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quotes_comments_and_a_tilde_are_found() {
+        for (values, expected) in [
+            (&["/a  # b", "/a\t#b", "/a# b", "# b", "\"/a\" # b"][..], Err(Literal::Comment)),
+            (&["\"/a\"", "'a'", "\"a", "b\" "], Err(Literal::Quotes)),
+            (&["~", "~/a", " ~ann/a"], Err(Literal::Tilde)),
+            (&["", "/a#b/c d", "/~/it's", "[~]a[\"]", "a [#]"], Ok(())),
+        ] {
+            for value in values {
+                assert_eq!(check_literal(value), expected, "{value}");
+            }
+        }
+    }
 
     type Pairs = &'static [(&'static str, &'static str)];
 

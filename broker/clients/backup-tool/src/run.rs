@@ -65,6 +65,7 @@ impl Options {
             schemas_topic: self.schemas_topic.clone(),
         };
         let client = self.cluster.client(read)?;
+        say(format_args!("Backing up to {}.", repository.description()));
         if let Some(interval) = self.every {
             return self.repeat(repository, &client, &selection, interval).await;
         }

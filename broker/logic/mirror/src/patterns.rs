@@ -1,5 +1,6 @@
 //! Lists of Java's regular expressions, which select topics, groups and configs by their whole names.
 
+use milena_jvm::properties::{Literal, check_literal};
 use milena_jvm::{Limits, Pattern};
 
 /// Maximum patterns in one key or one request.
@@ -32,6 +33,14 @@ impl Patterns {
     pub fn excludes(&self, name: &str) -> bool {
         self.0.iter().any(|pattern| pattern.matches(name).unwrap_or(true))
     }
+}
+
+/// Refuses a pattern with quotes, a trailing comment or a leading `~`. It would miss the names that it is meant for.
+pub fn check_meant(text: &str) -> Result<(), String> {
+    check_literal(text).map_err(|cause| match cause {
+        Literal::Tilde => format!("the pattern {text:.100} begins with ~: remove it, or write [~] to match it"),
+        Literal::Comment | Literal::Quotes => format!("in the pattern {text:.100}, {cause}"),
+    })
 }
 
 /// The items of a list that are not empty.

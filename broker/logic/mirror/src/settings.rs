@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use crate::acl_rules::AclRules;
-use crate::patterns::Patterns;
+use crate::patterns::{Patterns, check_meant, items};
 
 /// What a mirror copies, and how fast.
 #[derive(Debug, Clone)]
@@ -82,6 +82,21 @@ impl Settings {
     }
 }
 
+/// The keys whose patterns fail [`check_meant`], each with a message. [`Settings::parse`] accepts them, because a mirror
+/// keeps the values that it has.
+pub fn misread_keys(config: &BTreeMap<String, String>) -> impl Iterator<Item = (&String, String)> {
+    config.iter().filter_map(|(key, value)| {
+        let has_patterns = key.starts_with("mirror.") && (key.ends_with(".include") || key.ends_with(".exclude"));
+        let mut patterns = if has_patterns { items(value) } else { Vec::new() };
+        if key == "mirror.acl.include" {
+            // The last field is a principal, and a certificate's subject may end with a quote.
+            patterns = patterns.iter().flat_map(|rule| rule.trim_end_matches('"').splitn(5, ';')).collect();
+        }
+        let reason = patterns.into_iter().find_map(|pattern| check_meant(pattern).err())?;
+        Some((key, format!("{key:.100}: {reason}")))
+    })
+}
+
 fn number(value: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
     let number = value.parse::<u64>().ok().filter(|number| range.contains(number));
     number.ok_or_else(|| format!("the value must be a number from {} to {}", range.start(), range.end()))
@@ -103,6 +118,27 @@ mod tests {
         let settings = of_lines("mirror.groups.include=app.*\nmirror.groups.exclude=.*-test\nacks=1").unwrap();
         assert_eq!(["app", "app-test", "other"].map(|group| settings.copies_group(group)), [true, false, false]);
         assert!(Settings::default().copies_group("other"));
+    }
+
+    #[test]
+    fn a_misread_pattern_is_found_and_still_parsed() {
+        for (key, value, cause) in [
+            ("mirror.topics.exclude", "__.*,payroll  # stays here", Some("comment")),
+            ("mirror.topics.include", "a,\"b\",c", Some("quotes")),
+            ("mirror.groups.exclude", "~a", Some("[~]")),
+            ("mirror.topic.properties.exclude", "'a,b'", Some("quotes")),
+            ("mirror.acl.include", "TOPIC;\"a\";READ", Some("quotes")),
+            ("mirror.acl.include", "*;*;*;*;User:a # b", Some("comment")),
+            ("mirror.acl.include", "*;*;*;*;User:CN=\"a\"", None),
+            ("mirror.groups.include", "[~]a,b#c", None),
+            ("ssl.key.password", "~a # b", None),
+        ] {
+            let config = [(key.to_owned(), value.to_owned())].into();
+            let found = misread_keys(&config).next().map(|(_, message)| message);
+            assert_eq!(found.is_some(), cause.is_some(), "{value}");
+            assert!(found.unwrap_or_default().contains(cause.unwrap_or_default()), "{value}");
+            Settings::parse(&config).unwrap();
+        }
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Warns of values that have a special meaning for a shell, Windows or an editor, but that Kafka takes literally.
+//! Finds values that have a special meaning for a shell, Windows or an editor, but that are taken literally. Kafka's
+//! keys only get a warning, because Kafka accepts them.
 
 use std::{
     collections::BTreeMap,
@@ -6,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use milena_jvm::properties::check_literal;
 use milena_metadata::config_def::ConfigType;
 
 use super::{
@@ -40,6 +42,17 @@ pub(super) fn warnings(set: &BTreeMap<String, String>, origins: &Origins) -> Vec
         }
     }
     warnings
+}
+
+/// Returns a message for each misread path in the keys that Kafka does not have. The directory of a store has
+/// [its own rule](super::RemoteConfig::check_directory).
+pub(super) fn own_paths(set: &BTreeMap<String, String>, has_store: bool) -> Vec<String> {
+    let is_path = |key: &str| {
+        let is_of_store = key.ends_with("fetch.chunk.cache.path") || key.ends_with("storage.gcs.credentials.path");
+        (has_store && is_of_store) || (key.starts_with("console.") && key.ends_with("store.location"))
+    };
+    let paths = set.iter().filter(|(key, _)| is_path(key));
+    paths.filter_map(|(key, value)| Some(format!("In {key}, {}", check_literal(value).err()?))).collect()
 }
 
 /// Returns the remedy for a directory that is probably not meant literally.
@@ -118,6 +131,16 @@ mod tests {
             "/a$B,/c,/d/\u{ec}\u{95}\u{84}",
             Some("/a$B and /d/\u{ec}\\u{95}\\u{84}; replace the variable with its value"),
         );
+    }
+
+    #[test]
+    fn only_our_own_paths_are_refused() {
+        let keys =
+            ["console.oidc.ssl.truststore.location", "rsm.config.fetch.chunk.cache.path", "ssl.keystore.location"];
+        let set = keys.map(|key| (key.to_owned(), "~/a".to_owned())).into();
+        let expected = |key| format!("In {key}, ~ is not expanded: write the home directory in full");
+        assert_eq!(own_paths(&set, true), [expected(keys[0]), expected(keys[1])]);
+        assert_eq!(own_paths(&set, false), [expected(keys[0])]);
     }
 
     #[test]

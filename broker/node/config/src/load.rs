@@ -134,6 +134,7 @@ fn load_and(sources: &Sources, finish: fn(Loaded) -> Result<Loaded, ConfigError>
     warnings.extend(checked.warnings);
     let mut config = checked.config;
     config.providers = providers;
+    config.refused_if_new = literal::own_paths(&set, config.remote.is_some());
     config.cluster_id = environment::cluster_id(&sources.environment);
     if let Some(remote) = &mut config.remote {
         remote.take_environment(&sources.environment);
@@ -230,6 +231,7 @@ fn check_set(
         fitted_keys: Default::default(),
         providers: providers::Providers::default(),
         dynamic_sasl: BTreeMap::new(),
+        refused_if_new: Vec::new(),
     };
     Ok(Loaded { config, warnings, notes: Vec::new() })
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_jvm::properties::{Literal, check_literal};
 use milena_metadata::config_def::ConfigType;
 
 use super::{
@@ -121,13 +122,10 @@ pub(super) fn is_public(key: &str) -> bool {
 
 /// Returns the remedy if the value has a comment or quotes, which Kafka takes literally.
 pub(super) fn remedy_for_literal(value: &str) -> Option<&'static str> {
-    let value = value.trim();
-    if value.contains(" #") || value.contains("\t#") {
-        Some("move the comment to its own line")
-    } else if value.len() > 1 && (value.starts_with(['"', '\'']) || value.ends_with(['"', '\''])) {
-        Some("remove the quotes")
-    } else {
-        None
+    match check_literal(value) {
+        Err(Literal::Comment) => Some("move the comment to its own line"),
+        Err(Literal::Quotes) => Some("remove the quotes"),
+        Err(Literal::Tilde) | Ok(()) => None,
     }
 }
 

@@ -3,12 +3,14 @@
 mod keys;
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::PathBuf;
 
 use milena_jvm::JvmOptions;
+use milena_jvm::properties::check_literal;
 use milena_object_store::Location;
 
-use super::{ConfigError, values::Values};
+use super::{ConfigError, literal, values::Values};
 use keys::Keys;
 
 /// The values of `remote.log.storage.manager.class.name` whose keys are understood.
@@ -59,6 +61,8 @@ pub struct RemoteConfig {
     pub cache_dir: Option<PathBuf>,
     /// The size of that cache.
     pub cache_bytes: u64,
+    /// The key that names the store, if that is a directory.
+    directory_key: String,
 }
 
 /// Whether a key describes the store.
@@ -91,6 +95,10 @@ impl RemoteConfig {
         let keys = Keys { set, prefix: backup_prefix(set) };
         let jvm = JvmOptions::of_node(environment).map_err(|error| ConfigError::Invalid(error.to_string()))?;
         let mut config = Self::of_keys(&keys, &jvm)?;
+        let credentials = "storage.gcs.credentials.path";
+        if let Some(path) = keys.text(credentials).filter(|path| !fs::exists(path).unwrap_or(true)) {
+            check_literal(path).map_err(|cause| keys.invalid(credentials, &cause.to_string()))?;
+        }
         config.take_environment(environment);
         Ok(config)
     }
@@ -110,6 +118,7 @@ impl RemoteConfig {
         let location = keys.location(jvm)?;
 
         let key_prefix = keys.text("key.prefix").unwrap_or_default().to_owned();
+        check_literal(&key_prefix).map_err(|cause| keys.invalid("key.prefix", &cause.to_string()))?;
         let is_plain = key_prefix.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./=".contains(&byte));
         if !is_plain || key_prefix.split('/').rev().skip(1).any(|part| ["", ".", ".."].contains(&part)) {
             return Err(keys.invalid("key.prefix", "the value must be a relative path of letters, digits and -_.="));
@@ -127,7 +136,28 @@ impl RemoteConfig {
             key_prefix,
             cache_dir: keys.text("fetch.chunk.cache.path").map(PathBuf::from),
             cache_bytes,
+            directory_key: format!(
+                "{}{}",
+                keys.prefix,
+                if keys.text("dir").is_some() { "dir" } else { "storage.root" }
+            ),
         })
+    }
+
+    /// Checks the store's directory for quotes, a trailing comment and `~`. Such a directory stays in use if it already
+    /// has objects, and the result is then a warning.
+    ///
+    /// # Errors
+    /// Such a directory is missing or empty.
+    pub fn check_directory(&self) -> Result<Option<String>, ConfigError> {
+        let Location::Directory(dir) = &self.location else { return Ok(None) };
+        let Err(cause) = check_literal(&dir.to_string_lossy()) else { return Ok(None) };
+        let key = &self.directory_key;
+        if !fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
+            return Err(ConfigError::Invalid(format!("Invalid configuration {key}: {cause}")));
+        }
+        let dir = literal::absolute(dir);
+        Ok(Some(format!("The store stays in {dir}, which has data. In {key}, {cause}. Move the data when you do that")))
     }
 
     /// Takes the variables that may hold the credentials.
@@ -144,9 +174,7 @@ impl RemoteConfig {
     /// Names the store for an operator.
     pub fn describe(&self) -> String {
         match &self.location {
-            Location::Directory(dir) => {
-                dir.join(&self.key_prefix).display().to_string().trim_end_matches('/').to_owned()
-            }
+            Location::Directory(dir) => literal::absolute(&dir.join(&self.key_prefix)).trim_end_matches('/').to_owned(),
             Location::S3(config) => format!("s3://{}/{}", config.bucket, self.key_prefix),
             Location::Gcs(config) => format!("gs://{}/{}", config.bucket, self.key_prefix),
             Location::Azure(config) => format!("az://{}/{}", config.container, self.key_prefix),
@@ -214,6 +242,7 @@ mod tests {
             ("storage.s3.bucket.name=b storage.aws.secret.access.key=hidden", "together with"),
             ("dir=/d key.prefix=../hidden", "relative path"),
             ("dir=/d key.prefix=/hidden", "relative path"),
+            ("dir=/d key.prefix='hidden'", "remove the quotes"),
             ("dir=/d fetch.chunk.cache.size=0", "positive"),
         ] {
             let message = read(keys).unwrap_err();

@@ -102,6 +102,8 @@ pub struct ServerConfig {
     pub providers: Providers,
     /// The dynamic SASL configs that were loaded at this start. They override the file.
     pub dynamic_sasl: BTreeMap<String, String>,
+    /// Messages about settings that a new node refuses. A node that has data only logs them.
+    pub refused_if_new: Vec<String>,
 }
 
 impl ServerConfig {

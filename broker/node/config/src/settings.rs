@@ -52,6 +52,7 @@ settings! {
     default_replication_factor: i16 = values.int("default.replication.factor") as i16,
     unconfirmed_leader_reads_enable: bool = values.boolean("unconfirmed.leader.reads.enable"),
     unverified_device_reads_enable: bool = values.boolean("unverified.device.reads.enable"),
+    ssl_system_truststore_enable: bool = values.boolean("ssl.system.truststore.enable"),
     delete_topic_enable: bool = values.boolean("delete.topic.enable"),
     transaction_partition_verification_enable: bool = values.boolean("transaction.partition.verification.enable"),
     add_partitions_to_txn_retry_backoff_ms: i32 = values.int("add.partitions.to.txn.retry.backoff.ms"),

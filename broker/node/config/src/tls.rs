@@ -2,12 +2,13 @@
 //!
 //! Source: Kafka's `ChannelBuilders` and `SslFactory`. No store is read before the start: `storage format` needs none.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use milena_jvm::JvmOptions;
 use milena_tls::{Configs, Error, PrincipalRules, Role, Settings, Tls};
 
-use super::{ConfigError, SecurityProtocol, ServerConfig, broker_keys::base_name, of_listener};
+use super::{ConfigError, Listener, SecurityProtocol, ServerConfig, broker_keys::base_name, of_listener};
 
 type Keys = BTreeMap<String, String>;
 
@@ -76,10 +77,7 @@ impl TlsListeners {
     /// Warnings about keys that look as if they secured a listener, and do not.
     pub(super) fn warnings(&self, set: &Keys) -> Vec<String> {
         let prefix = |name: &str| format!("listener.name.{}.", name.to_lowercase());
-        let is_https =
-            |key| set.get(key).is_some_and(|address: &String| address.trim().to_lowercase().starts_with("https:"));
-        let serves_tls = !self.0.is_empty()
-            || ["metrics.listener", "console.listener", "schema.registry.listener"].into_iter().any(is_https);
+        let serves_tls = !self.0.is_empty() || https_ports(set).next().is_some();
         let is_used = |key: &str| {
             (serves_tls && key.starts_with("ssl.")) || self.0.keys().any(|name| key.starts_with(&prefix(name)))
         };
@@ -97,7 +95,9 @@ impl TlsListeners {
             if requests_certificates && listener.protocol.uses_sasl() && !set.contains_key(&own) {
                 warnings.push(format!("ssl.client.auth does not apply to a listener with SASL; set {own} instead"));
             }
-            if listener.tls.settings().checks_clients_by_system() {
+            // Startup checks a listener that requires certificates, when it knows the dynamic configs.
+            let settings = listener.tls.settings();
+            if settings.checks_clients_by_system() && !settings.requires_client_certificate() {
                 warnings.push(format!(
                     "the listener {name} accepts client certificates from all public certificate authorities: set \
                      ssl.truststore.location"
@@ -209,6 +209,34 @@ impl TlsListeners {
     }
 }
 
+impl ServerConfig {
+    /// Returns a message for each of these listeners, and each HTTPS port, that requires client certificates and has no
+    /// truststore. The dynamic configs that have been applied count, and so does the JVM's option.
+    pub fn missing_truststores(&self, is_wanted: impl Fn(&Listener) -> bool) -> Vec<String> {
+        if self.settings.ssl_system_truststore_enable {
+            return Vec::new();
+        }
+        let is_open =
+            |settings: &Settings| settings.requires_client_certificate() && settings.checks_clients_by_system();
+        let served = self.listeners.iter().chain(&self.controller_listeners).filter(|listener| is_wanted(listener));
+        let mut open: BTreeSet<String> = served
+            .filter(|listener| self.tls.get(&listener.name).is_some_and(|it| is_open(&it.tls.settings())))
+            .map(|listener| format!("The listener {}", listener.name))
+            .collect();
+        if Settings::read_under(&self.static_config, &self.jvm, Role::Listener).is_ok_and(|it| is_open(&it)) {
+            open.extend(https_ports(&self.static_config).map(|key| format!("The port in {key}")));
+        }
+        let message = |name| {
+            format!(
+                "{name} has ssl.client.auth=required and no truststore, so it accepts client certificates from all \
+                 public certificate authorities. Set ssl.truststore.location, or allow this with \
+                 \"ssl.system.truststore.enable=true\""
+            )
+        };
+        open.into_iter().map(message).collect()
+    }
+}
+
 impl TlsListener {
     fn settings(&self, name: &str, set: &Keys) -> Result<Settings, Error> {
         Settings::read_under(&keys_of(set, name, self.protocol), &self.jvm, self.role)
@@ -223,6 +251,12 @@ pub fn is_about_tls(key: &str) -> bool {
 /// The `ssl.*` key that `listener.name.<listener>.ssl.*` sets for one listener.
 pub(super) fn of_single_listener(key: &str) -> Option<&str> {
     Some(base_name(key)).filter(|base| *base != key && base.starts_with("ssl."))
+}
+
+/// The keys of the HTTP ports that use TLS.
+fn https_ports(set: &Keys) -> impl Iterator<Item = &'static str> {
+    let is_https = |key: &&str| set.get(*key).is_some_and(|it| it.trim().to_lowercase().starts_with("https:"));
+    ["metrics.listener", "console.listener", "schema.registry.listener"].into_iter().filter(is_https)
 }
 
 fn keys_of(set: &Keys, listener: &str, protocol: SecurityProtocol) -> Keys {

@@ -9,6 +9,7 @@ mod check;
 mod error;
 mod log_dirs;
 mod meeting;
+mod new_node;
 mod quorum;
 mod quorum_id;
 mod registration;
@@ -56,6 +57,7 @@ use adoption::join;
 pub use check::{check, check_security};
 pub use error::StartError;
 use meeting::Presence;
+use new_node::Age;
 use registration::{quarantine_own_metadata, register, unfence, unless_contradicted, unless_refused};
 pub use stopped::StoppedNode;
 
@@ -91,6 +93,8 @@ const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
+    new_node::check_store(&config)?;
+    let age = Age::of(&config, &*disk)?;
     if config.joins_kafka() {
         join::prepare(&mut config, &*disk).map_err(StartError::Moving)?;
     } else if let Some(source) = adoption::source_at_start(&config, &*disk)?
@@ -105,12 +109,16 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     Box::pin(adoption::await_adoption_by_others(&config, &*disk)).await?;
 
     let sasl = security::load(&mut config, &*disk)?;
+    let undecided = age.check(&config, &*disk)?;
     let to_brokers = security::to_brokers(&config)?;
     if config.is_one_of_several() {
         security::warn_of_own_certificates(&config);
     }
     let store = config.remote.as_ref().map(|remote| milena_object_store::open(&remote.location)).transpose()?;
     let mut listeners = bind(&config)?;
+    if !undecided.is_empty() {
+        new_node::mark(&config, &*disk)?;
+    }
     let entering = config.joins_kafka().then(|| Box::pin(join::enter(&mut config, &sasl, &disk)));
     let kafka = OptionFuture::from(entering).await.transpose().map_err(StartError::Moving)?;
 
@@ -141,7 +149,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
 
     let (stop, stopped) = watch::channel(false);
     let mut background_tasks = JoinSet::new();
-    let opened = Opened { config, disk: Arc::clone(&disk), directories, env, store, kafka };
+    let opened = Opened { config, disk: Arc::clone(&disk), age, directories, env, store, kafka };
     let joined =
         opened.join(&controller_config, presence.as_ref(), &listeners, &mut background_tasks, &stopped).await?;
     let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir)?;
@@ -190,6 +198,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
 struct Opened {
     config: ServerConfig,
     disk: Arc<dyn Disk>,
+    age: Age,
     directories: Arc<Directories>,
     env: Env,
     store: Option<Arc<dyn Store>>,
@@ -269,7 +278,7 @@ impl Opened {
 
     /// Opens the logs, and builds the components that handlers use.
     fn into_node(self, joined: &Joined, sasl: Sasl, to_brokers: Connector) -> Result<Arc<Node>, StartError> {
-        let Self { config, disk, directories, env, store, .. } = self;
+        let Self { config, disk, age, directories, env, store, .. } = self;
         let controller = joined.controller.clone();
         let broker_epoch = joined.broker_epoch;
         let is_broker = config.process_roles.broker;
@@ -290,6 +299,7 @@ impl Opened {
             tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");
         }
         kept_security::update(&*disk, &config, &image);
+        age.check_with_metadata(&config, &*disk)?;
         // This check needs the dynamic configs, which may name newer keystores and truststores than the configuration
         // file.
         if is_broker && (config.is_one_of_several() || image.brokers.iter().any(|broker| broker.id != config.node_id)) {

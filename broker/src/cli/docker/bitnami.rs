@@ -134,28 +134,35 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
         let is_named = |key: &str| setup.list(key).iter().any(|name| name.eq_ignore_ascii_case(&listener));
         let enabled = of_listener(&listener, "sasl.enabled.mechanisms");
         // The user with which this node logs in on this listener, and the other users.
-        let (own, clients) = if is_named("controller.listener.names") {
+        let (account, own, clients) = if is_named("controller.listener.names") {
             let mechanism = setup.key("sasl.mechanism.controller.protocol").unwrap_or("PLAIN").to_owned();
             setup.set_default("sasl.mechanism.controller.protocol", &mechanism);
             setup.set_default(&enabled, &mechanism);
-            (accounts(setup, CONTROLLER)?, Vec::new())
+            (CONTROLLER, accounts(setup, CONTROLLER)?, Vec::new())
         } else if is_named("inter.broker.listener.name") || is_named("security.inter.broker.protocol") {
             setup.set_default("sasl.mechanism.inter.broker.protocol", "PLAIN");
-            (accounts(setup, BROKER)?, accounts(setup, CLIENTS)?)
+            (BROKER, accounts(setup, BROKER)?, accounts(setup, CLIENTS)?)
         } else {
-            (Vec::new(), accounts(setup, CLIENTS)?)
+            (BROKER, Vec::new(), accounts(setup, CLIENTS)?)
         };
         let mechanisms = setup.key(&enabled).or(setup.key("sasl.enabled.mechanisms")).unwrap_or_default().to_owned();
         for mechanism in mechanisms.split(',').map(str::trim) {
             let Some(text) = jaas(mechanism, own.first(), &clients) else { continue };
-            if !has_jaas_file {
-                setup.set_default(&of_listener(&listener, &format!("{mechanism}.sasl.jaas.config")), &text);
+            let key = of_listener(&listener, &format!("{mechanism}.sasl.jaas.config"));
+            if !has_jaas_file && setup.key(&key).is_none() {
+                setup.set(&key, &text);
+                if mechanism == "PLAIN" {
+                    check_passwords(setup, account, &own);
+                    check_passwords(setup, CLIENTS, &clients);
+                }
             }
             if let Some(scram) = ScramMechanism::from_name(mechanism) {
                 let logs_in = setup.key("sasl.mechanism.inter.broker.protocol") == Some(mechanism);
                 let is_meant = !has_own_users || setup.variable(BROKER.1).is_some();
-                let users = own.iter().filter(|_| logs_in && is_meant).chain(&clients);
-                setup.extras.scram_users.extend(users.map(|user| (scram, user.clone())));
+                let own = if logs_in && is_meant { &own[..] } else { &[] };
+                check_passwords(setup, account, own);
+                check_passwords(setup, CLIENTS, &clients);
+                setup.extras.scram_users.extend(own.iter().chain(&clients).map(|user| (scram, user.clone())));
             }
         }
     }
@@ -229,7 +236,7 @@ fn name_jaas_file(setup: &mut Setup, file: Option<&str>) {
     setup.variables.insert("KAFKA_OPTS".to_owned(), options.join(" "));
 }
 
-fn accounts(setup: &mut Setup, account: Account) -> Result<Vec<User>, String> {
+fn accounts(setup: &Setup, account: Account) -> Result<Vec<User>, String> {
     let (of_names, of_passwords, default_name) = account;
     let items = |name: &str, default: &str| -> Vec<String> {
         let items = setup.variable(name).unwrap_or(default).split(|char| account == CLIENTS && ",; ".contains(char));
@@ -239,12 +246,18 @@ fn accounts(setup: &mut Setup, account: Account) -> Result<Vec<User>, String> {
     if names.len() != passwords.len() {
         return Err(format!("{of_passwords} must have one password for each user in {of_names}"));
     }
-    let warning =
-        format!("{of_passwords} is not set, so the publicly known default password of bitnami's image is used");
-    if setup.variable(of_passwords).is_none() && !setup.extras.warnings.contains(&warning) {
-        setup.extras.warnings.push(warning);
-    }
     Ok(names.into_iter().zip(passwords).map(|(name, password)| User { name, password }).collect())
+}
+
+/// Keeps a new node from accepting these users with the default password.
+fn check_passwords(setup: &mut Setup, (_, of_passwords, _): Account, users: &[User]) {
+    let message = format!(
+        "{of_passwords} is not set, so anybody can log in with the default password of Bitnami's image. Set a \
+         password, or keep the default with \"{of_passwords}={DEFAULT_PASSWORD}\""
+    );
+    if !users.is_empty() && setup.variable(of_passwords).is_none() && !setup.extras.refused_if_new.contains(&message) {
+        setup.extras.refused_if_new.push(message);
+    }
 }
 
 /// `None` for a mechanism without passwords.

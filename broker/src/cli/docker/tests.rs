@@ -363,11 +363,18 @@ fn bitnamis_older_names_set_the_sizes() {
 }
 
 #[test]
-fn a_start_warns_of_bitnamis_default_password() {
-    let warns = |more: &str| {
+fn bitnamis_default_password_is_refused_only_where_it_would_be_accepted() {
+    let unset = |more: &str| {
         let setup = check(&format!("KAFKA_CFG_LISTENERS=SASL_SSL://:1 & {more}"), &[], &[]);
-        setup.extras.warnings.iter().any(|warning| warning.contains("default password"))
+        let names = setup.extras.refused_if_new.iter().filter_map(|message| message.split(' ').next());
+        names.collect::<Vec<_>>().join(" ")
     };
-    assert!(warns("KAFKA_CLIENT_USERS=a"));
-    assert!(!warns("KAFKA_BROKER_USER=a & KAFKA_BROKER_PASSWORD=x"));
+    assert_eq!(unset("KAFKA_CLIENT_USERS=a"), "KAFKA_CLIENT_PASSWORDS");
+    assert_eq!(unset("KAFKA_CFG_SASL_ENABLED_MECHANISMS=SCRAM-SHA-512"), "KAFKA_CLIENT_PASSWORDS");
+    assert_eq!(unset("KAFKA_CFG_CONTROLLER_LISTENER_NAMES=SASL_SSL"), "KAFKA_CONTROLLER_PASSWORD");
+    let between_brokers =
+        "KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_SSL & KAFKA_CLIENT_USERS=a & KAFKA_CLIENT_PASSWORDS=x";
+    assert_eq!(unset(between_brokers), "KAFKA_INTER_BROKER_PASSWORD");
+    assert_eq!(unset("KAFKA_BROKER_USER=a & KAFKA_BROKER_PASSWORD=x"), "");
+    assert_eq!(unset("KAFKA_CFG_SASL_ENABLED_MECHANISMS=GSSAPI"), "");
 }

@@ -50,7 +50,10 @@ pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
         let mut result = adoption::dry_run_adoption(config.clone(), milena_replica::env::system().clock.now()).await?;
         let differing = Binding::of_listeners(&config).into_iter().filter(Binding::differs_from_kafka);
         result.findings.warnings.extend(differing.map(|binding| binding.describe()));
-        startup::check_security(config)?;
+        let config = startup::check_security(config)?;
+        if let Some(remote) = &config.remote {
+            result.findings.warnings.extend(remote.check_directory()?);
+        }
         result.findings.warnings.extend(warnings);
         show(&result, "Milena")
     })

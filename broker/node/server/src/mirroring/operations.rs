@@ -9,7 +9,7 @@ use milena_metadata::decide::validate_topic_name;
 use milena_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState, UPGRADE_FIRST};
 use milena_mirror::api::{Change, MirrorError};
 use milena_mirror::selection::{self, Mirrored, Selection};
-use milena_mirror::settings::Settings;
+use milena_mirror::settings::{Settings, misread_keys};
 
 use super::admin::{self, CONTROLLER_TIMEOUT, no_controller};
 use super::source::Source;
@@ -71,13 +71,15 @@ pub(crate) async fn check_version(node: &Node) -> Result<(), OperationError> {
 }
 
 pub(crate) async fn create(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), OperationError> {
+    check_new_patterns(&config, &BTreeMap::new())?;
     let config = MirrorConfig(config);
     let source_cluster_id = Box::pin(fetch_source_cluster_id(node, name, &config)).await?;
     submit(node, name, MirrorChange::Create { config, source_cluster_id }).await.map(drop)
 }
 
 pub(crate) async fn alter(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), OperationError> {
-    newest(node, name).await?;
+    let (_, mirror) = newest(node, name).await?;
+    check_new_patterns(&config, &mirror.config.0)?;
     let config = MirrorConfig(config);
     let source_cluster_id = Box::pin(fetch_source_cluster_id(node, name, &config)).await?;
     submit(node, name, MirrorChange::Alter { config, source_cluster_id }).await.map(drop)
@@ -161,6 +163,14 @@ pub(super) async fn submit(
     match outcome.error {
         Some((code, message)) => Err(OperationError { code, message }),
         None => Ok(outcome.refused),
+    }
+}
+
+/// Refuses a pattern that would be misread, unless the mirror already has that value.
+fn check_new_patterns(new: &BTreeMap<String, String>, old: &BTreeMap<String, String>) -> Result<(), OperationError> {
+    match misread_keys(new).find(|(key, _)| new.get(*key) != old.get(*key)) {
+        Some((_, message)) => Err(OperationError::invalid_config(message)),
+        None => Ok(()),
     }
 }
 

@@ -9,20 +9,29 @@ use milena_controller::{ControllerConfig, Recovery};
 use milena_storage::disk::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, OsDisk, Space};
 use uuid::Uuid;
 
+use super::new_node::{self, Age};
 use super::{StartError, addresses, adoption, log_dirs, meeting, security, warn_of_missing_brokers};
 use crate::kept_security;
 
 /// Returns the first reason for which a start would fail. Warnings are logged, as at a start.
 pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
-    check_security(config.clone())?;
+    let secured = check_security(config.clone())?;
     crate::server::warn_of_large_requests(&config);
     if disk.read_dir(&config.metadata_log_dir).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
         let dir = config.metadata_log_dir.display();
         tracing::warn!("The log dirs are not checked, because this user has no permission to read {dir}");
+        Age::HasData.check(&secured, &*disk)?;
+        if let Err(error) = new_node::check_store(&config) {
+            tracing::warn!("{error}");
+        }
         return Ok(());
     }
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
+    new_node::check_store(&config)?;
+    for message in Age::of(&config, &*disk)?.check(&secured, &*disk)? {
+        tracing::warn!("Unless the cluster has a dynamic truststore for this new node, startup will fail: {message}");
+    }
     if config.joins_kafka() {
         adoption::join::prepare(&mut config, &*disk).map_err(StartError::Moving)?;
         tracing::warn!(
@@ -60,8 +69,9 @@ pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Checks the keystores, the JAAS configuration, and the settings for connections to other nodes.
-pub fn check_security(mut config: ServerConfig) -> Result<(), StartError> {
+/// Checks the keystores, the JAAS configuration, and the settings for connections to other nodes. Returns the
+/// configuration with the node's dynamic configs for them.
+pub fn check_security(mut config: ServerConfig) -> Result<ServerConfig, StartError> {
     match kept_security::apply(&ReadOnly, &mut config) {
         // The broker may run as another user.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => tracing::warn!("{error}"),
@@ -78,7 +88,7 @@ pub fn check_security(mut config: ServerConfig) -> Result<(), StartError> {
     if config.process_roles.broker && config.is_one_of_several() {
         security::check_reaches_brokers(&config, &sasl)?;
     }
-    Ok(())
+    Ok(config)
 }
 
 /// The machine's disk in read-only mode. It takes no locks.

@@ -21,6 +21,9 @@ pub enum StartError {
     /// A keystore or a truststore cannot be used.
     #[error(transparent)]
     Tls(#[from] milena_config::ConfigError),
+    /// A new node has settings that only a node with data may keep.
+    #[error("this new node does not start with these settings. {0}")]
+    UnsafeForNewNode(String),
     /// The client of the remote store cannot be made.
     #[error("the object store for tiered storage cannot be used: {0}")]
     Store(#[from] milena_object_store::StoreError),
@@ -165,6 +168,12 @@ pub enum StartError {
         /// The lines to add to this node's configuration file.
         lines: String,
     },
+    /// A new node cannot use a remote ZooKeeper, and waiting would not change that.
+    #[error(
+        "{0}. This new node needs ZooKeeper to find out whether its cluster exists. Correct this, or remove \
+         zookeeper.connect to start a separate single-node cluster"
+    )]
+    UnusableMeetingPoint(milena_zookeeper::Error),
     /// The roster may list this node, so the node must not create its own cluster.
     #[error("this node began to form or join a cluster through ZooKeeper and cannot finish: {0}")]
     UnfinishedMeeting(milena_zookeeper::Error),
