@@ -309,17 +309,16 @@ fn chosen_ports(place: &Place<'_>) -> Outcome {
 fn no_ensemble(place: &Place<'_>) -> Outcome {
     let port = free_port()?;
     let several = place.at(format!("127.0.0.1:{port},localhost:{port}/kafka"));
-    // The first address is not awaited, however long the timeout.
-    for (host, timeout_ms) in [("localhost", i32::MAX), ("0.0.0.0", 100)] {
-        let mut lone = place.at(format!("{host}:{port}")).node(1)?;
-        lone.add_settings(&format!("zookeeper.connection.timeout.ms={timeout_ms}\n"))?;
-        place.start(&mut lone)?;
-        until_logged(&lone, "starts as a separate single-node cluster")?;
-        // A formatted directory starts without asking.
-        lone.stop()?;
-        lone.add_settings(&format!("zookeeper.connect={}\n", several.connect))?;
-        place.start(&mut lone)?;
-    }
+    // A loopback address is not awaited, however long the timeout.
+    let mut lone = place.at(format!("localhost:{port}")).node(1)?;
+    lone.add_settings(&format!("zookeeper.connection.timeout.ms={}\n", i32::MAX))?;
+    place.start(&mut lone)?;
+    until_logged(&lone, "starts as a separate single-node cluster")?;
+    // A formatted directory starts without asking.
+    lone.stop()?;
+    lone.add_settings(&format!("zookeeper.connect={}\n", several.connect))?;
+    place.start(&mut lone)?;
+    drop(lone);
 
     let (mut nodes, mut voters) = (several.nodes(3)?, Vec::new());
     for node in &mut nodes {

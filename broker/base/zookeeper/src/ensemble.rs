@@ -49,6 +49,11 @@ pub struct Ensemble {
 }
 
 impl Ensemble {
+    /// Whether all servers are loopback addresses.
+    pub fn is_loopback(&self) -> bool {
+        self.servers.iter().all(Address::is_loopback)
+    }
+
     /// How many nodes get a vote. A cluster beside five ZooKeepers is meant to survive two failures.
     pub(crate) fn voters_max(&self) -> usize {
         if self.servers.len() >= 5 { 5 } else { 3 }
@@ -94,6 +99,12 @@ mod tests {
         for text in ["", "/kafka", "zk:port", "zk:70000", "zk://a:1", "zk/a//b"] {
             assert!(text.parse::<Ensemble>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn one_remote_server_makes_the_ensemble_remote() {
+        let texts = ["localhost", "127.0.0.2:1,[::1]/kafka", "zk", "localhost,192.0.2.1"];
+        assert_eq!(texts.map(|text| text.parse::<Ensemble>().unwrap().is_loopback()), [true, true, false, false]);
     }
 
     #[test]

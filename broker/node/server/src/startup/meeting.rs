@@ -16,7 +16,7 @@ use milena_config::{ClusterSizeHint, SecurityProtocol, ServerConfig, ZooKeeperCo
 use milena_controller::METADATA_DIRECTORY;
 use milena_protocol::kafka_uuid;
 use milena_storage::disk::Disk;
-use milena_zookeeper::{Address, Deadlines, Error, MeetingPoint, Member, Newcomer, Roster};
+use milena_zookeeper::{Address, Deadlines, Ensemble, Error, MeetingPoint, Member, Newcomer, Roster};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -35,6 +35,8 @@ const EXPIRY_DELAY: Duration = Duration::from_secs(4);
 /// How long a single broker waits for a loopback port that refuses connections. `zookeeper-server-start.sh` may have
 /// been started in the background a moment ago.
 const CONNECTION_REFUSED_GRACE: Duration = Duration::from_millis(500);
+/// Minimum time between two warnings about an unreachable ZooKeeper.
+const WARNING_INTERVAL: Duration = Duration::from_secs(15);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A node that meets the others in ZooKeeper, or did so at an earlier start.
@@ -77,13 +79,16 @@ impl Meeting {
             "This new node is looking for the other nodes in ZooKeeper at {}",
             zookeeper.connect
         );
-        let mut point = match (reach(zookeeper).await, &zookeeper.size_hint) {
+        let is_remote = !zookeeper.connect.parse().is_ok_and(|ensemble: Ensemble| ensemble.is_loopback());
+        let reached = if is_remote { wait_for(zookeeper, config).await } else { reach(zookeeper).await };
+        let mut point = match (reached, &zookeeper.size_hint) {
             (Ok(point), _) => point,
             (Err(error @ Error::KafkaRuns { .. }), _) => return Err(error.into()),
             (Err(source), Some(ClusterSizeHint { line, .. })) => {
                 let lines = address::lines_to_add(config);
                 return Err(StartError::NoMeetingPoint { source, size_hint: line.clone(), lines });
             }
+            (Err(error), None) if is_remote => return Err(StartError::UnusableMeetingPoint(error)),
             (Err(error), None) => {
                 tracing::warn!(
                     target: LOG,
@@ -160,6 +165,30 @@ pub(super) fn check(config: &ServerConfig, disk: &Arc<dyn Disk>) {
 fn warn_of_changed_security(config: &ServerConfig, note: &Note) {
     if let Some(warning) = address::changed_security(config, note) {
         tracing::warn!(target: LOG, "{warning}");
+    }
+}
+
+/// As [`reach`], but tries until ZooKeeper responds. A signal ends the wait with the process.
+async fn wait_for(zookeeper: &ZooKeeperConfig, config: &ServerConfig) -> Result<MeetingPoint, Error> {
+    let mut warn_at = Instant::now();
+    loop {
+        let error = match reach(zookeeper).await {
+            Err(error @ (Error::Unreachable(_) | Error::Broken(_))) => error,
+            reached => return reached,
+        };
+        if Instant::now() >= warn_at {
+            warn_at = Instant::now() + WARNING_INTERVAL;
+            let instead = match zookeeper.size_hint {
+                Some(_) => format!("add these lines to the file of each node: {}", address::lines_to_add(config)),
+                None => "remove zookeeper.connect".to_owned(),
+            };
+            tracing::warn!(
+                target: LOG,
+                "{error}. This new node waits for ZooKeeper, because its cluster may already exist. To form a new \
+                 cluster without ZooKeeper, stop the node, and {instead}"
+            );
+        }
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
