@@ -9,6 +9,7 @@
 
 mod os;
 mod os_lock;
+mod patient;
 #[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "disk/linux/mod.rs")]
 #[cfg_attr(any(not(target_os = "linux"), feature = "portable"), path = "disk/portable.rs")]
 mod platform;
@@ -26,6 +27,7 @@ use milena_protocol::file_range::FileSource;
 use milena_protocol::types::Timestamp;
 
 pub use os::OsDisk;
+pub use patient::PatientDisk;
 pub(crate) use platform::PageCache;
 pub use platform::{make_resident, read_resident};
 #[cfg(feature = "sim-disk")]

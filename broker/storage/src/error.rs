@@ -34,8 +34,7 @@ impl DiskError {
 
     /// Whether a file could not be opened for lack of descriptors. Nothing was written then.
     pub fn is_out_of_descriptors(&self) -> bool {
-        // EMFILE and ENFILE have no kind of their own.
-        matches!(self.source.raw_os_error(), Some(23 | 24))
+        is_out_of_descriptors(&self.source)
     }
 
     /// Whether the device or its file system has failed, whatever the operation was: EIO and similar errors.
@@ -43,6 +42,11 @@ impl DiskError {
         // EIO ENXIO ENODEV EROFS EBADMSG ESHUTDOWN ESTALE EUCLEAN EREMOTEIO ENOMEDIUM
         matches!(self.source.raw_os_error(), Some(5 | 6 | 19 | 30 | 74 | 108 | 116 | 117 | 121 | 123))
     }
+}
+
+/// Whether the error is EMFILE or ENFILE, which have no kind of their own.
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
 /// A file has corrupt bytes.

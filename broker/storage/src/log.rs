@@ -341,10 +341,7 @@ impl Log {
         // compaction.
         if self.reader.is_compacted() && self.recovery_point < self.log_end_offset {
             let closing = Arc::clone(self.active());
-            // A lack of file descriptors is not a failed sync, so the log stays online.
-            closing
-                .sync(false)
-                .map_err(|error| if error.is_out_of_descriptors() { error } else { self.go_offline(error) })?;
+            closing.sync(false).map_err(|error| self.on_sync_error(error))?;
         } else {
             self.closed_unsynced = self.log_end_offset;
         }
@@ -357,10 +354,15 @@ impl Log {
     /// Makes the names of all segments durable.
     fn sync_names(&mut self) -> Result<(), DiskError> {
         if self.unsynced.has_names() {
-            self.sync_dir().map_err(|error| self.go_offline(error))?;
+            self.sync_dir().map_err(|error| self.on_sync_error(error))?;
         }
         self.is_oldest_name_unsynced = false;
         Ok(())
+    }
+
+    /// Takes the log offline, unless the sync only lacked a file descriptor.
+    fn on_sync_error(&mut self, error: DiskError) -> DiskError {
+        if error.is_out_of_descriptors() { error } else { self.go_offline(error) }
     }
 
     /// Begins the next segment; the log ends at its base offset from now on.

@@ -175,8 +175,8 @@ impl SyncHandle {
     ///
     /// # Errors
     /// A disk operation fails. The log dir must go offline, and the sync must not be retried. The only exception is a
-    /// lack of file descriptors: the error's operation is then "open", it [`DiskError::is_full`], and no sync has
-    /// failed.
+    /// file that cannot be opened: the error [`DiskError::is_out_of_descriptors`], or its operation is "open" and it
+    /// [`DiskError::is_full`]. No sync has failed then.
     pub fn sync(self) -> Result<Synced, DiskError> {
         if let Some(segment) = &self.write_back {
             segment.write_back()?;

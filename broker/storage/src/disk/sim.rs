@@ -7,7 +7,7 @@
 
 mod file;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::io;
 use std::path::{Component, Path, PathBuf};
@@ -71,6 +71,8 @@ struct State {
     bytes_read: u64,
     /// The next opening of this file finds no descriptor.
     lacks_descriptor: Option<PathBuf>,
+    /// While descriptors are scarce: the paths whose last call has failed.
+    refused_paths: Option<BTreeSet<PathBuf>>,
     /// The directories that cannot be renamed.
     lower_layer: Vec<usize>,
     /// Whether the files belong to another user.
@@ -107,6 +109,7 @@ impl SimDisk {
             failing_read: None,
             bytes_read: 0,
             lacks_descriptor: None,
+            refused_paths: None,
             lower_layer: Vec::new(),
             is_foreign: false,
             capacity: None,
@@ -119,6 +122,11 @@ impl SimDisk {
     /// The next opening of this file fails with EMFILE.
     pub fn lack_descriptor_for(&self, path: &Path) {
         self.state.lock().lacks_descriptor = Some(path.to_owned());
+    }
+
+    /// From now on, every call that needs a descriptor fails with EMFILE, and succeeds when it is repeated.
+    pub fn make_descriptors_scarce(&self) {
+        self.state.lock().refused_paths = Some(BTreeSet::new());
     }
 
     /// Renaming this directory fails with EXDEV, as on overlayfs.
@@ -348,6 +356,15 @@ impl State {
         }
     }
 
+    fn take_descriptor(&mut self, path: &Path) -> io::Result<()> {
+        let is_scarce =
+            self.refused_paths.as_mut().is_some_and(|refused| !refused.remove(path) && refused.insert(path.to_owned()));
+        if is_scarce || self.lacks_descriptor.take_if(|lacking| lacking == path).is_some() {
+            return Err(io::Error::from_raw_os_error(24));
+        }
+        Ok(())
+    }
+
     /// Counts a mutating operation and applies its fault. With `Some(error)`, the caller does a part of the operation
     /// and then returns that error.
     fn change(&mut self) -> io::Result<Option<io::Error>> {
@@ -404,9 +421,7 @@ impl Disk for SimDisk {
         if state.stopped {
             return Err(stopped());
         }
-        if state.lacks_descriptor.take_if(|lacking| lacking == path).is_some() {
-            return Err(io::Error::from_raw_os_error(24));
-        }
+        state.take_descriptor(path)?;
         let index = match state.find(path) {
             Ok(index) if matches!(state.nodes.get(index), Some(Node::File { .. })) => index,
             Ok(_) => return Err(io::Error::from(io::ErrorKind::IsADirectory)),
@@ -478,7 +493,8 @@ impl Disk for SimDisk {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let state = self.state.lock();
+        let mut state = self.state.lock();
+        state.take_descriptor(path)?;
         let index = state.find(path)?;
         let Some(Node::Dir { names, .. }) = state.nodes.get(index) else {
             return Err(io::Error::from(io::ErrorKind::NotADirectory));
@@ -501,6 +517,7 @@ impl Disk for SimDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
+        state.take_descriptor(path)?;
         let index = state.find(path)?;
         state.change_whole()?;
         match state.nodes.get_mut(index) {

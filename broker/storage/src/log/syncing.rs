@@ -50,7 +50,7 @@ impl Log {
     pub fn flush(&mut self, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
         self.active().write_indexes().map_err(|error| self.go_offline_unless_full(error))?;
-        let synced = self.sync_handle().sync().map_err(|error| self.go_offline(error))?;
+        let synced = self.sync_handle().sync().map_err(|error| self.on_sync_error(error))?;
         self.on_synced(&synced, now);
         Ok(())
     }

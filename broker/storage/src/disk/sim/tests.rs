@@ -25,7 +25,7 @@ fn a_process_that_dies_loses_nothing_and_its_handles_are_dead() {
 #[test]
 fn a_power_cut_keeps_what_was_synced_and_tears_the_rest() {
     let unsynced = [7; 3000];
-    let mut lengths = std::collections::BTreeSet::new();
+    let mut lengths = BTreeSet::new();
     for seed in 0..50 {
         let disk = disk_with("/file", b"synced", &unsynced);
         disk.crash(Crash::Power(seed));
@@ -38,7 +38,7 @@ fn a_power_cut_keeps_what_was_synced_and_tears_the_rest() {
 
 #[test]
 fn names_that_were_not_synced_may_be_gone_or_old() {
-    let outcomes: std::collections::BTreeSet<(bool, bool)> = (0..50)
+    let outcomes: BTreeSet<(bool, bool)> = (0..50)
         .map(|seed| {
             let disk = disk_with("/file", b"x", b"");
             disk.rename(Path::new("/file"), Path::new("/other")).unwrap();

@@ -31,6 +31,11 @@ pub(super) fn note_config(host: &Host, config: &LogConfig) {
     }
 }
 
+/// Whether a sync could not open a file or a directory, for lack of descriptors or space.
+fn is_unopened(error: &DiskError) -> bool {
+    error.is_out_of_descriptors() || (error.operation == "open" && error.is_full())
+}
+
 impl Partition {
     pub(crate) fn request_commit(&self, need: Need) {
         let this: Weak<dyn Commit> = self.weak();
@@ -291,7 +296,7 @@ impl Commit for Partition {
             let has_synced = !handle.is_empty();
             match handle.sync() {
                 // The sync has not failed: it lacks a file descriptor, so it tries again.
-                Err(error) if error.operation == "open" && error.is_full() && !self.is_retired() => {
+                Err(error) if is_unopened(&error) && !self.is_retired() => {
                     let name = &self.topic_partition;
                     tracing::warn!(
                         target: "kafka.log.LogManager",
