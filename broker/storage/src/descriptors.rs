@@ -3,9 +3,6 @@
 //! Each segment has slots that are empty until its first read or write. When a pool exceeds its limit, it empties the
 //! slots that were not used recently (second chance). A thread that still uses an evicted file keeps it open through
 //! its own `Arc`, so the limit applies to idle files. Index files are never kept open, and only small ones are cached.
-//!
-//! Up to half of a pool keeps idle files with unsynced bytes open. Linux notes a write-back error in the inode, and may forget the
-//! inode of a closed file, so that a later sync succeeds.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -64,12 +61,11 @@ impl Descriptors {
 pub(crate) struct Slot<T> {
     value: Mutex<Option<T>>,
     used: AtomicBool,
-    is_unsynced: AtomicBool,
 }
 
 impl<T> Default for Slot<T> {
     fn default() -> Slot<T> {
-        Slot { value: Mutex::new(None), used: AtomicBool::new(false), is_unsynced: AtomicBool::new(false) }
+        Slot { value: Mutex::new(None), used: AtomicBool::new(false) }
     }
 }
 
@@ -77,11 +73,6 @@ impl<T> Slot<T> {
     /// Drops the value. Call it when the value no longer matches the disk.
     pub(crate) fn clear(&self) {
         *self.value.lock() = None;
-    }
-
-    /// Tells the pool whether the file in this slot has bytes that are not synced.
-    pub(crate) fn set_unsynced(&self, is_unsynced: bool) {
-        self.is_unsynced.store(is_unsynced, Ordering::Relaxed);
     }
 
     /// Changes the value if there is one, and forgets it unless `keep` returns true. This does not count as a use.
@@ -101,8 +92,6 @@ pub(crate) struct Pool<T> {
 struct Held<T> {
     weight: usize,
     queue: VecDeque<(Weak<Slot<T>>, usize)>,
-    /// Idle entries that had unsynced bytes when they left the queue.
-    spared: VecDeque<(Weak<Slot<T>>, usize)>,
     /// The length of the queue after the last sweep.
     swept: usize,
 }
@@ -112,8 +101,7 @@ impl<T> Held<T> {
     /// otherwise accumulate for ever below the limit.
     fn sweep(&mut self) {
         let mut seen = BTreeSet::new();
-        for (slot, weight) in std::mem::take(&mut self.spared).into_iter().chain(std::mem::take(&mut self.queue)).rev()
-        {
+        for (slot, weight) in std::mem::take(&mut self.queue).into_iter().rev() {
             if slot.strong_count() > 0 && seen.insert(slot.as_ptr()) {
                 self.queue.push_front((slot, weight));
             } else {
@@ -126,10 +114,7 @@ impl<T> Held<T> {
 
 impl<T: Clone> Pool<T> {
     fn new(weight_max: usize) -> Pool<T> {
-        Pool {
-            weight_max,
-            held: Mutex::new(Held { weight: 0, queue: VecDeque::new(), spared: VecDeque::new(), swept: 0 }),
-        }
+        Pool { weight_max, held: Mutex::new(Held { weight: 0, queue: VecDeque::new(), swept: 0 }) }
     }
 
     /// The value in `slot`, or the one that `load` makes together with its weight.
@@ -156,21 +141,17 @@ impl<T: Clone> Pool<T> {
             held.sweep();
         }
 
-        // Each entry is visited at most three times: for its second chance, to spare it, and to empty it.
-        let mut visits_left = (held.queue.len() + held.spared.len()) * 3;
+        // Each entry is visited at most twice: for its second chance, and to empty it.
+        let mut visits_left = held.queue.len() * 2;
         while held.weight > self.weight_max && visits_left > 0 {
             visits_left -= 1;
-            let may_spare = held.spared.len() <= self.weight_max / 2 && !held.queue.is_empty();
-            let oldest = if may_spare { held.queue.pop_front() } else { held.spared.pop_front() };
-            let Some((candidate, weight)) = oldest else { break };
+            let Some((candidate, weight)) = held.queue.pop_front() else { break };
             let Some(live) = candidate.upgrade() else {
                 held.weight -= weight;
                 continue;
             };
             let in_use = live.used.swap(false, Ordering::Relaxed);
-            let is_spared = may_spare && !in_use && live.is_unsynced.load(Ordering::Relaxed);
             match live.value.try_lock() {
-                Some(value) if is_spared && value.is_some() => held.spared.push_back((candidate, weight)),
                 Some(mut value) if !in_use || value.is_none() => {
                     dropped.push(value.take());
                     held.weight -= weight;
@@ -224,20 +205,6 @@ mod tests {
             get(&pool, slot, 2);
             assert_eq!(get(&pool, &hot, 99), 1);
         }
-    }
-
-    #[test]
-    fn unsynced_files_stay_open_in_half_of_the_pool() {
-        let open_among = |unsynced_count: usize| {
-            let (pool, slots) = (Pool::new(8), [(); 100].map(|()| Arc::new(Slot::default())));
-            for (index, slot) in slots.iter().enumerate() {
-                get(&pool, slot, 0);
-                slot.set_unsynced(index < unsynced_count);
-                assert!(slots.iter().filter(|slot| slot.value.lock().is_some()).count() <= 8);
-            }
-            slots[..unsynced_count].iter().filter(|slot| slot.value.lock().is_some()).count()
-        };
-        assert_eq!([1, 4, 50, 100].map(open_among), [1, 4, 4, 8]);
     }
 
     /// Each segment that had ever existed kept an entry.

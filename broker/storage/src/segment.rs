@@ -8,6 +8,7 @@
 mod find;
 mod index_file;
 mod indexes;
+mod read_back;
 mod recent;
 mod stage;
 mod syncing;
@@ -36,6 +37,7 @@ use crate::scan::{HeaderScan, ScanError, headers};
 use crate::time_index::{self, TimeIndexEntry};
 use crate::transaction_index;
 
+use read_back::{UnconfirmedAborts, UnconfirmedBatches};
 pub(crate) use recent::Written;
 use recent::{Recent, RecentBatch};
 pub(crate) use stage::Stage;
@@ -148,6 +150,11 @@ struct State {
     size: u64,
     /// The bytes below need no write-back. Only a sync makes them durable.
     written_back: u64,
+    /// A batch boundary at or below the end of the next write-back step.
+    step_boundary: u64,
+    unconfirmed_batches: UnconfirmedBatches,
+    unconfirmed_aborts: Option<UnconfirmedAborts>,
+    /// When this process created or opened the segment.
     created: Timestamp,
     bytes_since_index_entry: u64,
     /// Largest timestamp of the first batch; `None` while not read.
@@ -194,6 +201,7 @@ impl Segment {
         let state = State {
             size: files.log_bytes,
             written_back: files.log_bytes,
+            unconfirmed_batches: UnconfirmedBatches::starting_at(files.log_bytes),
             created: now,
             offset_entries_written: entries_in(files.offset_index_bytes, offset_index::ENTRY_BYTES),
             time_entries_written: entries_in(files.time_index_bytes, time_index::ENTRY_BYTES),
@@ -272,8 +280,12 @@ impl Segment {
         })
     }
 
-    /// Closes the .log, unless a reader uses it. The disk frees a removed file only then.
+    /// Closes a .log that leaves its log, unless a reader uses it. The disk frees a removed file only then.
     pub(crate) fn close_file(&self) {
+        // A late sync must not compare another file of this name with our batches.
+        let size = self.size();
+        self.state.lock().unconfirmed_batches.confirm(size);
+        self.forget_unconfirmed_aborts();
         self.log.clear();
     }
 
@@ -292,7 +304,7 @@ impl Segment {
         piece_bytes: usize,
         index_interval_bytes: i32,
     ) -> Result<(), DiskError> {
-        let file = self.log_file()?;
+        let file = self.open_log()?;
         self.times()?;
         let position = self.size();
         let mut written = position;
@@ -303,7 +315,7 @@ impl Segment {
         }
 
         let mut state = self.state.lock();
-        self.log.set_unsynced(true);
+        state.unconfirmed_batches.note_file(&file, position);
         for header in headers(bytes) {
             state.note(self.base_offset, &header, index_interval_bytes);
         }
@@ -391,6 +403,7 @@ impl Segment {
     pub(crate) fn after_recovery(&self, recovered: Recovered, is_written: bool) {
         let mut state = self.state.lock();
         state.size = recovered.valid_bytes;
+        state.unconfirmed_batches = UnconfirmedBatches::starting_at(recovered.valid_bytes);
         state.first_timestamp = None;
         state.bytes_since_index_entry = 0;
 
@@ -442,6 +455,8 @@ impl Segment {
 
     /// Removes the batch that holds `offset` and all later ones, and truncates the index files to match.
     pub(crate) fn truncate_to(&self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), ReadError> {
+        // A running sync may read the batches back.
+        let _no_sync = self.has_failed_sync.lock();
         self.copies.clear();
         self.write_indexes()?;
         let Some(found) = self.find(offset, self.size())? else { return Ok(()) };
@@ -453,6 +468,8 @@ impl Segment {
         let mut state = self.state.lock();
         state.size = found.position;
         state.written_back = state.written_back.min(found.position);
+        state.step_boundary = state.step_boundary.min(found.position);
+        state.unconfirmed_batches.truncate(found.position);
         if found.position == 0 {
             state.created = now;
         }
@@ -572,6 +589,9 @@ impl State {
         let last_offset = header.last_offset();
         self.recent.push(RecentBatch { base_offset, last_offset, position, size: size as u32 });
         self.size += size as u64;
+        if self.size <= self.step_end() {
+            self.step_boundary = self.size;
+        }
         self.bytes_since_index_entry += size as u64;
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_storage::disk::{DirEntry, DiskFile, DiskLock, Metadata, Open, Space};
-use milena_storage::{AppendError, Disk, Log, SimDisk};
+use milena_storage::{AppendError, Disk, SimDisk};
 
 use crate::support::*;
 
@@ -83,28 +83,4 @@ fn an_append_without_a_descriptor_is_refused_and_the_next_one_succeeds() {
     disk.used_up.store(false, Ordering::Relaxed);
     assert_eq!(append(&mut log, &["two"]).first_offset, 1);
     assert_eq!(values(&log), [(0, "one".to_owned()), (1, "two".to_owned())]);
-}
-
-/// Reading other segments closed a file with unsynced bytes. Linux may then forget its write-back error.
-#[test]
-fn only_a_file_with_unsynced_bytes_stays_open() {
-    let disk = SimDisk::new(1);
-    let opener = Opener::sim(&disk);
-    let mut written = opener.open();
-    let mut other = Opener { dir: "/data/topic-1".into(), ..opener.clone() }.open();
-    let mut opens_again = |written: &mut Log| {
-        for _ in 0..30 {
-            append(&mut other, &["other"]);
-            other.roll(NOW).unwrap();
-            other.flush(NOW).unwrap();
-        }
-        disk.lack_descriptor_for(&opener.dir.join("00000000000000000000.log"));
-        append_batch(written, batch(NOW, &["next"])).is_err()
-    };
-
-    append(&mut written, &["first"]);
-    written.flush(NOW).unwrap();
-    assert!(opens_again(&mut written));
-    append(&mut written, &["second"]);
-    assert!(!opens_again(&mut written));
 }

@@ -155,6 +155,21 @@ fn transactions_hold_the_last_stable_offset_and_aborted_ones_are_listed() {
     assert_eq!(aborted(&log), [(1, 0, 3, 1), (2, 1, 5, 6)]);
 }
 
+/// The index is closed after each write, so Linux may forget its write-back error.
+#[test]
+fn a_sync_fails_if_the_disk_has_lost_an_abort() {
+    let disk = SimDisk::new(1);
+    let opener = Opener::sim(&disk);
+    let mut log = opener.open();
+    append_batch(&mut log, transactional(1, 0, "aborted")).unwrap();
+    end_transaction(&mut log, 1, TransactionResult::Abort);
+
+    let path = opener.dir.join("00000000000000000000.txnindex");
+    disk.set_bytes(&path, &vec![0; disk.bytes(&path).unwrap().len()]);
+    log.flush(NOW).unwrap_err();
+    assert_eq!(log.recovery_point(), 0);
+}
+
 #[test]
 fn a_full_disk_at_an_abort_marker_leaves_no_trace() {
     for after in 0..3 {

@@ -4,6 +4,7 @@
 //! entries that a crash loses. Only `.txnindex` is written at once, before its marker. Source: `AbstractIndex`,
 //! `LogSegment.append`, `onBecomeInactiveSegment`.
 
+use super::read_back::UnconfirmedAborts;
 use super::{INDEX, Segment, TIME_INDEX, TRANSACTION_INDEX};
 use crate::disk::Open;
 use crate::error::DiskError;
@@ -91,6 +92,9 @@ impl Segment {
             Ok(len)
         };
         let before = append().map_err(DiskError::new("append to", &path))?;
+        let mut state = self.state.lock();
+        state.unconfirmed_aborts = Some(UnconfirmedAborts::extended(state.unconfirmed_aborts, before, &entries));
+        drop(state);
         self.set_transaction_index(true);
         Ok(Some(before))
     }
@@ -105,6 +109,9 @@ impl Segment {
     }
 
     pub(super) fn cut(&self, suffix: &str, len: u64) -> Result<(), DiskError> {
+        if suffix == TRANSACTION_INDEX {
+            self.forget_unconfirmed_aborts();
+        }
         let path = self.path(suffix);
         let cut = || self.location.disk().open(&path, Open::Create)?.truncate(len);
         cut().map_err(DiskError::new("truncate", &path))

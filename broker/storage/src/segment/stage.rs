@@ -115,6 +115,10 @@ impl Segment {
         *self.stage.read() == Stage::Live
     }
 
+    pub(super) fn is_deleted(&self) -> bool {
+        *self.stage.read() == Stage::Deleted
+    }
+
     /// Renames the `.cleaned` segments of one exchange to `.swap`. The first segment is renamed last: while it is
     /// `.cleaned`, a startup discards them all.
     pub(crate) fn all_to_swap(new: &[Arc<Segment>]) -> Result<(), DiskError> {

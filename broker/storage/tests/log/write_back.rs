@@ -100,3 +100,57 @@ fn an_earlier_sync_of_the_topic_id_spares_the_first_append() {
     disk.crash(Crash::Power(1));
     assert!(disk.bytes(Path::new("/data/topic-0/partition.metadata")).is_some_and(|bytes| !bytes.is_empty()));
 }
+
+/// Closes the files of all other logs of `opener`.
+fn take_all_descriptors(opener: &Opener) {
+    let mut other = Opener { dir: "/data/topic-1".into(), ..opener.clone() }.open();
+    for _ in 0..30 {
+        append(&mut other, &["other"]);
+        other.roll(NOW).unwrap();
+    }
+}
+
+/// The write-back of a closed file failed. Linux dropped the inode with its error and its pages, and the next sync succeeded.
+#[test]
+fn a_sync_fails_if_the_disk_has_lost_bytes_of_a_file_that_was_closed() {
+    let path = Path::new("/data/topic-0/00000000000000000000.log");
+    // The loss is in the first write-back step, in the batch across its end, and after the last step.
+    for lost_at in [Some(4096), Some(1 << 20), Some(1_300_000), None] {
+        for appends_again in [false, true] {
+            let disk = disk_with_log_dir();
+            let (opener, mut log) = grown(&disk, 4);
+            take_all_descriptors(&opener);
+            if let Some(position) = lost_at {
+                let mut bytes = disk.bytes(path).unwrap();
+                bytes[position..][..512].fill(0);
+                disk.set_bytes(path, &bytes);
+            }
+            if appends_again {
+                append(&mut log, &["later"]);
+            }
+
+            _ = log.write_back_handle().unwrap().sync();
+            assert_eq!(log.flush(NOW).is_ok(), lost_at.is_none(), "{lost_at:?}");
+            assert_eq!(log.recovery_point(), if lost_at.is_none() { log.log_end_offset() } else { 0 });
+        }
+    }
+}
+
+#[test]
+fn a_sync_reads_back_only_what_a_closed_file_has_not_written_back() {
+    let read_by_sync = |is_closed: bool| {
+        let disk = disk_with_log_dir();
+        let (opener, mut log) = grown(&disk, 0);
+        for _ in 0..7 {
+            append(&mut log, &[&"x".repeat(350_000)]);
+            write_back(&mut log);
+        }
+        if is_closed {
+            take_all_descriptors(&opener);
+        }
+        let before = disk.bytes_read();
+        log.flush(NOW).unwrap();
+        (disk.bytes_read() - before) / 350_000
+    };
+    assert_eq!([false, true].map(read_by_sync), [0, 2]);
+}

@@ -116,6 +116,7 @@ impl Aborts {
             );
             // The rest of a corrupt file stays for the repair of its own segment.
             if new != old && transaction_index::entries(&old).count() == old.len() / transaction_index::ENTRY_BYTES {
+                segment.forget_unconfirmed_aborts();
                 segment.disk().replace(&path, &new).map_err(DiskError::new("write", &path))?;
                 segment.set_transaction_index(true);
             }
