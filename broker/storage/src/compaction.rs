@@ -110,6 +110,7 @@ pub struct Cleanable {
     pub(crate) recovery_point: Offset,
     pub(crate) truncations: u64,
     pub(crate) cleaned_everywhere: Offset,
+    pub(crate) sets_horizons: bool,
 }
 
 impl Cleanable {
@@ -118,6 +119,13 @@ impl Cleanable {
     #[must_use]
     pub fn cleaned_everywhere_below(self, offset: Offset) -> Cleanable {
         Cleanable { cleaned_everywhere: offset, ..self }
+    }
+
+    /// Leaves it to a later cleaning to give tombstones and markers their delete horizon. A horizon is stored for good,
+    /// so it must not come from a doubtful clock.
+    #[must_use]
+    pub fn without_new_horizons(self) -> Cleanable {
+        Cleanable { sets_horizons: false, ..self }
     }
 
     /// The part of the log that can be cleaned at `now`.
@@ -441,7 +449,7 @@ impl Round<'_> {
                 keys: &self.keys,
                 last_records,
                 now: self.now,
-                delete_retention_ms: config.delete_retention_ms,
+                new_horizon: self.log.sets_horizons.then(|| self.now.saturating_add(config.delete_retention_ms)),
                 record_bytes_max: config.record_bytes_max(),
                 retains_old_tombstones: source.last_modified()? > self.clean_until,
                 cleaned_everywhere: self.log.cleaned_everywhere,

@@ -2,18 +2,33 @@
 //!
 //! The broker builds these once and passes them down; the simulation builds others. Nothing here reads a clock, draws randomness or knows tokio.
 
+mod steps;
+
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::types::Timestamp;
 
-/// The two clocks. Leases and timeouts use the monotonic one only.
+pub use steps::{ClockSteps, STEP_MS_MIN, TimeBounds};
+
+/// The clocks. Leases and timeouts use the monotonic one only.
 pub trait Clock: Send + Sync + Debug {
     /// Wall clock, milliseconds since the epoch.
     fn now(&self) -> Timestamp;
     /// Time since some fixed moment; never goes back.
     fn monotonic(&self) -> Duration;
+
+    /// As [`Clock::monotonic`], but it also counts the time in which the machine was suspended.
+    fn uptime(&self) -> Duration {
+        self.monotonic()
+    }
+
+    /// The range in which the true time lies, if a recent step of the wall clock may be an error.
+    fn bounds(&self) -> TimeBounds {
+        let now = self.now();
+        TimeBounds { earliest: now, latest: now }
+    }
 }
 
 /// A job for a disk thread.

@@ -11,6 +11,7 @@ mod cleaner;
 #[expect(dead_code, reason = "each test program uses another part of the client")]
 #[path = "../client/mod.rs"]
 mod client;
+mod clock;
 mod cluster;
 mod cluster_mirrors;
 mod commit_hold;

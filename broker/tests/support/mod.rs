@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use milena::config::{ServerConfig, Sources, load};
 use milena::{Broker, StartError};
 use milena_storage::disk::Disk;
+use milena_storage::env::Env;
 use milena_test_nodes::{Nodes, PATIENCE, Voters, command_of, until};
 use tokio::runtime::Runtime;
 use tracing_subscriber::filter::Targets;
@@ -70,8 +71,19 @@ pub(crate) struct InProcess(Option<(Broker, Runtime)>);
 impl InProcess {
     /// Starts a node, and waits until it serves.
     pub(crate) fn start(config: ServerConfig, disk: impl Disk + 'static, threads: usize) -> Self {
+        Self::start_in(config, disk, threads, |env| env)
+    }
+
+    /// As [`InProcess::start`], with a changed environment.
+    pub(crate) fn start_in(
+        config: ServerConfig,
+        disk: impl Disk + 'static,
+        threads: usize,
+        change: impl FnOnce(Env) -> Env,
+    ) -> Self {
         let runtime = runtime(threads);
-        let broker = runtime.block_on(Broker::start_on(config, Arc::new(disk))).unwrap();
+        let env = change(runtime.block_on(async { milena::env::system() }));
+        let broker = runtime.block_on(Broker::start_in(config, Arc::new(disk), env)).unwrap();
         Self(Some((broker, runtime)))
     }
 

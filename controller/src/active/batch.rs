@@ -72,9 +72,10 @@ impl BatchContext {
     fn decide(&mut self, batch: &mut Batch, request: Request) {
         let mut log_reports = self.log_reports.lock();
         log_reports.note(&batch.image, &request.operation);
+        let deletes_by_age = matches!(request.operation, Operation::RemoveExpiredTokens);
         let context = Context {
             image: &batch.image,
-            now: self.clock.now(),
+            now: if deletes_by_age { self.clock.bounds().earliest } else { self.clock.now() },
             next_offset: batch.image.offset + 1,
             node_id: self.node_id,
             controllers: &self.controllers,

@@ -23,6 +23,8 @@ pub struct Activity {
     pub is_joined: bool,
     /// The broker's clock.
     pub now_ms: i64,
+    /// How far that clock is ahead of the time that deletions by age go by. 0 unless it has jumped in the last hour.
+    pub clock_ahead_ms: i64,
     /// When the broker started.
     pub started_ms: i64,
     /// One sample every five seconds, for the last quarter of an hour. The oldest comes first.

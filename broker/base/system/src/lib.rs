@@ -10,6 +10,7 @@ mod platform;
 pub mod signals;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 pub use platform::{
     SIGNALS_OF_JVM, boot_id, describe, end_with_parent, is_single_threaded, limit_arenas, lower_priority_of_thread,
@@ -60,12 +61,26 @@ pub fn memory_of_this_process() -> u64 {
     ulimits.fold(platform::memory_bytes(), u64::min)
 }
 
+/// The time since the boot, including the time in which the machine was suspended. `None` if the system lacks that clock.
+#[expect(unsafe_code, reason = "the standard library has no such clock")]
+pub fn uptime() -> Option<Duration> {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes only to `time`.
+    let code = unsafe { libc::clock_gettime(platform::UPTIME_CLOCK, &raw mut time) };
+    (code == 0).then(|| Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
+}
+
 #[cfg(test)]
 mod tests {
     #[test]
     fn no_more_files_are_planned_than_the_soft_limit_allows() {
         let soft = super::getrlimit(super::Resource::Nofile).current.unwrap_or(u64::MAX);
         assert!((64..=soft).contains(&super::open_files_max()));
+    }
+
+    #[test]
+    fn the_uptime_is_known() {
+        assert!(super::uptime().is_some_and(|uptime| !uptime.is_zero()));
     }
 
     #[test]

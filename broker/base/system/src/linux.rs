@@ -14,6 +14,8 @@ use crate::{Process, Usage};
 /// The signals that a JVM uses internally, and survives: SIGUSR2 suspends a thread, and `SIGRTMAX - 2` interrupts its I/O.
 pub const SIGNALS_OF_JVM: &[c_int] = &[libc::SIGUSR2, 62];
 
+pub(crate) const UPTIME_CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
+
 /// The unit of times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 /// A background thread raises its nice value by this much. If all processors are busy, it still gets a tenth of the time of a thread

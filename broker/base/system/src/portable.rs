@@ -13,6 +13,9 @@ use crate::{Process, Usage};
 /// The signals that a JVM uses internally, and survives: SIGUSR2 suspends a thread.
 pub const SIGNALS_OF_JVM: &[c_int] = &[libc::SIGUSR2];
 
+/// On macOS this clock also runs while the machine sleeps.
+pub(crate) const UPTIME_CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
+
 /// The machine's memory.
 pub(crate) fn memory_bytes() -> u64 {
     // SAFETY: the call only reads a constant of the system.

@@ -288,6 +288,13 @@ kinds! {
         cure: "Check the disk, and the network if the disk is remote. The broker resumes automatically when the disk \
             responds.",
     }
+    CLOCK_JUMPED "clock-jumped" Error {
+        title: "A broker's clock has jumped ahead, or was ahead of the controller's at startup",
+        consequence: "For one hour, the broker deletes records and group offsets by the old time. Then it goes by the \
+            new time, and deletes all that has expired by that time.",
+        cure: "If the new time is wrong, correct the clock or stop the broker within that hour. If it is right, do \
+            nothing.",
+    }
     LEADER_UNREACHABLE "leader-unreachable" Error {
         title: "A broker cannot connect to another broker",
         consequence: "Follower replicas cannot fetch from the leaders on the unreachable broker, and fall behind.",

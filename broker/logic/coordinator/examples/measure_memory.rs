@@ -78,7 +78,14 @@ fn main() {
 
 fn measure<S: Shard>(name: &str, settings: &S::Settings, requests: impl Fn(u64) -> Vec<S::Request>) -> S {
     let image = MetadataImage::default();
-    let at = Moment { now: 0, wall: 1_700_000_000_000, image: &image, settings, memory_available: usize::MAX };
+    let at = Moment {
+        now: 0,
+        wall: 1_700_000_000_000,
+        expiry_time: 0,
+        image: &image,
+        settings,
+        memory_available: usize::MAX,
+    };
     let (before, mut logged, mut offset) = (resident_bytes(), 0, 0);
     let mut shard = S::new(0);
     let (mut key, mut value) = (BytesMut::new(), BytesMut::new());

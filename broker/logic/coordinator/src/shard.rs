@@ -34,6 +34,8 @@ pub struct Moment<'a, S> {
     pub now: Millis,
     /// The wall clock, for timestamps in records, and for ages that span restarts.
     pub wall: Timestamp,
+    /// The wall clock for the expiry of offsets and transactional ids. It follows a forward step only after an hour.
+    pub expiry_time: Timestamp,
     /// The metadata that this broker acts on.
     pub image: &'a MetadataImage,
     /// The coordinator's part of the configuration, as it is now.

@@ -147,6 +147,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
         Moment {
             now: self.now,
             wall: WALL_AT_ZERO + self.now,
+            expiry_time: WALL_AT_ZERO + self.now,
             image: &self.image,
             settings: &self.settings,
             memory_available: self.memory.saturating_sub(self.shard.weight()),

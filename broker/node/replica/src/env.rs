@@ -1,6 +1,8 @@
 //! The process's clocks, threads and random seed. The broker reads clocks and hands work to other threads through this
 //! module.
 
+mod guarded_clock;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -8,6 +10,8 @@ use milena_protocol::Timestamp;
 use milena_storage::env::{Clock, DiskJob, DiskThreads, Env};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinError;
+
+pub use guarded_clock::GuardedClock;
 
 /// The machine's clocks.
 #[derive(Debug)]
@@ -22,6 +26,10 @@ impl Clock for SystemClock {
 
     fn monotonic(&self) -> Duration {
         self.started.elapsed()
+    }
+
+    fn uptime(&self) -> Duration {
+        milena_system::uptime().unwrap_or_else(|| self.monotonic())
     }
 }
 

@@ -62,6 +62,13 @@ impl ReplicaNode {
         self.clock.now()
     }
 
+    /// How far the wall clock is ahead of the time that deletions by age go by.
+    pub fn clock_ahead_ms(&self) -> i64 {
+        // Read first, so that the time between the two readings does not count.
+        let now = self.now();
+        now.saturating_sub(self.clock.bounds().earliest).max(0)
+    }
+
     /// The part of the session timeout that this broker relies on. The controller's timeout may be shorter than the one
     /// configured here.
     pub fn certain_session(&self) -> Duration {

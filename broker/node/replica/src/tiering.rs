@@ -136,7 +136,7 @@ async fn verify_objects_for_retention(context: Arc<TieringContext>, partition: A
         partition.tier_state.set_verified_end(wanted_end);
         let (node, partition) = (Arc::clone(&context.node), Arc::clone(&partition));
         // Only a panic makes it fail.
-        _ = crate::env::spawn_blocking(move || crate::maintenance::retain(&node, &partition, node.now())).await;
+        _ = crate::env::spawn_blocking(move || crate::maintenance::retain(&node, &partition)).await;
     }
 }
 

@@ -6,6 +6,7 @@
 mod addresses;
 pub mod adoption;
 mod check;
+mod clock;
 mod error;
 mod log_dirs;
 mod meeting;
@@ -92,6 +93,9 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
+    let disk: Arc<dyn Disk> = Arc::new(milena_storage::disk::PatientDisk::new(disk, std::thread::sleep));
+    let guarded_clock = Arc::new(milena_replica::env::GuardedClock::new(env.clock));
+    let env = Env { clock: Arc::clone(&guarded_clock) as _, ..env };
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
     new_node::check_store(&config)?;
     let age = Age::of(&config, &*disk)?;
@@ -152,6 +156,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let opened = Opened { config, disk: Arc::clone(&disk), age, directories, env, store, kafka };
     let joined =
         opened.join(&controller_config, presence.as_ref(), &listeners, &mut background_tasks, &stopped).await?;
+    Box::pin(clock::compare(&guarded_clock, &joined.controller)).await;
     let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir)?;
     let node = opened.into_node(&joined, sasl, to_brokers)?;
 

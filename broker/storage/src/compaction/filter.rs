@@ -75,7 +75,8 @@ pub(super) struct Filter<'a> {
     pub(super) keys: &'a KeyMap,
     pub(super) last_records: &'a BTreeMap<ProducerId, LastRecord>,
     pub(super) now: Timestamp,
-    pub(super) delete_retention_ms: i64,
+    /// The delete horizon for tombstones and markers that have none yet.
+    pub(super) new_horizon: Option<Timestamp>,
     /// `max.decompressed.message.bytes`.
     pub(super) record_bytes_max: usize,
     /// Whether tombstones of formats 0 and 1 stay: they have no delete horizon, the age of their segment decides.
@@ -194,13 +195,12 @@ impl Filter<'_> {
             return Ok(());
         }
         let known_horizon = header.delete_horizon_ms();
-        let needs_horizon = (has_tombstones || verdict.is_marker_without_records) && known_horizon.is_none();
-        if kept == header.records_count && !needs_horizon {
+        let needs_horizon = has_tombstones || verdict.is_marker_without_records;
+        let horizon = if needs_horizon { known_horizon.or(self.new_horizon) } else { known_horizon };
+        if kept == header.records_count && horizon == known_horizon {
             output.extend_from_slice(batch.bytes());
             return Ok(());
         }
-        let horizon =
-            if needs_horizon { Some(self.now.saturating_add(self.delete_retention_ms)) } else { known_horizon };
         let codec = header.attributes.codec().map_err(Undecodable::Codec)?;
         let mut builder = BatchBuilder::replacing(header, codec, horizon);
         for (record, stays) in records(plain, header.records_count).zip(&*keeps) {
@@ -258,7 +258,7 @@ impl Filter<'_> {
             return Ok(());
         };
         let replaced = BatchHeader { base_offset: first, last_offset_delta: (last - first) as i32, ..header };
-        let horizon = has_tombstones.then(|| self.now.saturating_add(self.delete_retention_ms));
+        let horizon = if has_tombstones { self.new_horizon } else { None };
         let mut builder = BatchBuilder::replacing(&replaced, message.codec()?, horizon);
         for (offset, timestamp, key, value) in kept {
             builder.append_with_offset_delta((offset - first) as i32, timestamp, key, value, []);

@@ -47,6 +47,7 @@ impl Log {
             recovery_point: if may_tear && self.first_dirty_offset.is_none() { 0 } else { self.recovery_point },
             truncations: self.truncations,
             cleaned_everywhere: Offset::MAX,
+            sets_horizons: true,
         }
     }
 

@@ -59,6 +59,10 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)], kafka: &[i32]) -> 
         for log_dir in &activity.hanging {
             seen.add(&kinds::LOG_DIR_HANGING, format!("{log_dir} on broker {id}"), []);
         }
+        if activity.clock_ahead_ms > 0 {
+            let evidence = format!("the clock of broker {id} is {} seconds ahead", activity.clock_ahead_ms / 1000);
+            seen.add(&kinds::CLOCK_JUMPED, evidence, []);
+        }
         if activity.refuses_reads {
             seen.add(
                 &kinds::READS_REFUSED,

@@ -99,7 +99,7 @@ impl TransactionShard {
         if self.timers.expire_at.is_none_or(|due| due > at.now) {
             return Outcome::default();
         }
-        let expires_before = at.wall - Timestamp::from(at.settings.transactional_id_expiration_ms);
+        let expires_before = at.expiry_time - Timestamp::from(at.settings.transactional_id_expiration_ms);
         let expired = self.ages.idle.iter().take_while(|(last_update, _)| *last_update <= expires_before);
         let tombstone = |id: &Arc<str>| TransactionRecord { transactional_id: Arc::clone(id), value: None };
         let records: Vec<_> = expired.take(EXPIRED_AT_ONCE).map(|(_, id)| tombstone(id)).collect();

@@ -288,7 +288,7 @@ impl Shared {
         if !log.config().cleanup_policy.compact || log.config().is_retention_paused {
             return None;
         }
-        match log.dirtiness(partition.last_stable_offset().min(end), self.node.now()) {
+        match log.dirtiness(partition.last_stable_offset().min(end), self.node.clock.bounds().earliest) {
             Ok(dirtiness) => Some((log, log_dir, dirtiness)),
             Err(error) => {
                 self.on_failure(partition, &log, error.into());
@@ -397,7 +397,9 @@ impl Shared {
             CleaningError::Stopped => Ok(Outcome::Aborted),
             error @ CleaningError::Read(_) => Err(error),
         };
-        let mut round = match cleaner.begin(source.clone(), dirtiness, self.node.now(), &mut pace) {
+        let now = self.node.clock.bounds();
+        let log = if now.is_certain() { source.clone() } else { source.clone().without_new_horizons() };
+        let mut round = match cleaner.begin(log, dirtiness, now.earliest, &mut pace) {
             Ok(round) => round,
             Err(error) => return ended(error),
         };
@@ -465,10 +467,9 @@ impl Shared {
             });
             self.node.log_cleaner_metrics.uncleanable(uncleanable.values().map(|(log_dir, _)| *log_dir));
         }
-        let now = self.node.now();
         for partition in partitions.iter().filter(|partition| partition.reader().is_compacted()) {
             if let Some(_turn) = self.take(partition) {
-                retain(&self.node, partition, now);
+                retain(&self.node, partition);
             }
         }
     }

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use milena_protocol::Timestamp;
 use milena_storage::Log;
 use milena_storage::disk::Disk;
+use milena_storage::env::TimeBounds;
 use milena_storage::error::StorageError;
 use milena_storage::log_dir::OffsetCheckpoint;
 use tokio::sync::watch;
@@ -76,6 +76,8 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
             // Every append that finds the disk full sends this signal. One extra round per step is enough.
             () = node.replicas.directories().space_needed(), if !frees_space => true,
         };
+        // A step of the wall clock is noticed, and begins to age, only when the clock is read.
+        node.clock.bounds();
         let now_ms = node.clock.monotonic().as_millis() as i64;
         let due = Due {
             flushes: node.replicas.host().flushes_by_time.load(Ordering::Relaxed),
@@ -177,11 +179,11 @@ impl Due {
                 );
             }
             if self.retention {
-                read_ages(partition, now);
-                retain(node, partition, now);
+                read_ages(partition, node.clock.bounds());
+                retain(node, partition);
             }
             if self.producers {
-                partition.with_log_blocking(|log| log.expire_producers(now));
+                partition.with_log_blocking(|log| log.expire_producers(node.clock.bounds().earliest));
             }
         }
         let directories = node.replicas.directories();
@@ -218,14 +220,14 @@ impl Due {
 }
 
 /// Reads the segment timestamps that retention needs, without the append lock.
-fn read_ages(partition: &Partition, now: Timestamp) {
+fn read_ages(partition: &Partition, now: TimeBounds) {
     let config = partition.config();
     if !config.cleanup_policy.delete || config.retention_ms < 0 {
         return;
     }
     // After an error here, retention gets the same error and reports it.
-    let kept = partition.reader().first_unexpired_timestamp(now.saturating_sub(config.retention_ms));
-    if kept.is_ok_and(|kept| kept > Some(now.saturating_add(CLOCK_ERROR_MS_MAX))) {
+    let kept = partition.reader().first_unexpired_timestamp(now.earliest.saturating_sub(config.retention_ms));
+    if kept.is_ok_and(|kept| kept > Some(now.latest.saturating_add(CLOCK_ERROR_MS_MAX))) {
         tracing::warn!(
             target: "kafka.log.UnifiedLog",
             "[UnifiedLog partition={}] The oldest remaining segment has a timestamp in the future, so retention.ms \
@@ -235,7 +237,7 @@ fn read_ages(partition: &Partition, now: Timestamp) {
     }
 }
 
-pub(crate) fn retain(node: &ReplicaNode, partition: &Partition, now: Timestamp) {
+pub(crate) fn retain(node: &ReplicaNode, partition: &Partition) {
     if node.remote.is_none() && partition.config().remote_storage_enable {
         tracing::warn!(
             target: "kafka.log.UnifiedLog",
@@ -246,6 +248,7 @@ pub(crate) fn retain(node: &ReplicaNode, partition: &Partition, now: Timestamp) 
         );
     }
     let high_watermark = partition.high_watermark();
+    let now = node.clock.bounds().earliest;
     let begin = |log: &mut Log| {
         partition.apply_local_retention(log, now)?;
         if partition.awaits_objects() { Ok(None) } else { log.begin_retention(now, high_watermark) }

@@ -221,7 +221,8 @@ impl LedPartition {
         let (partition, local_start) = (&self.partition, self.partition.reader().log_start_offset());
         // If the log starts after the tier, the store may have segments that the metadata lacks.
         let Some(tier) = partition.tier().filter(|tier| local_start <= tier.end()) else { return Ok(()) };
-        let (config, high_watermark, now) = (partition.config(), partition.high_watermark(), self.context.node.now());
+        let (config, high_watermark) = (partition.config(), partition.high_watermark());
+        let now = self.context.node.clock.bounds().earliest;
         let local = self.read(move |reader| reader.segments_from(tier.end())).await?;
 
         // The manifest's summary shows whether anything has expired, without a request to the store.

@@ -85,6 +85,7 @@ impl<S: Shard> ShardContext<S> {
         decide(Moment {
             now: self.now(),
             wall: self.wall(),
+            expiry_time: self.clock.bounds().earliest,
             image: &image,
             settings,
             memory_available: self.memory.free_bytes(),

@@ -13,8 +13,8 @@ use kafka_protocol::messages::fetch_snapshot_response::{PartitionSnapshot, Topic
 use kafka_protocol::messages::{
     AllocateProducerIdsResponse, AlterPartitionResponse, ApiKey, ApiVersionsResponse, AssignReplicasToDirsResponse,
     BrokerHeartbeatResponse, BrokerRegistrationResponse, CreateTopicsRequest, CreateTopicsResponse,
-    DescribeClusterResponse, EnvelopeRequest, EnvelopeResponse, FetchRequest, FetchResponse, FetchSnapshotRequest,
-    FetchSnapshotResponse, RequestHeader, ResponseHeader,
+    DescribeClusterResponse, DescribeQuorumResponse, EnvelopeRequest, EnvelopeResponse, FetchRequest, FetchResponse,
+    FetchSnapshotRequest, FetchSnapshotResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 use milena_metadata::{Operation, Response};
@@ -111,6 +111,7 @@ impl Controller {
             ApiKey::DescribeCluster => {
                 return head.respond(&DescribeClusterResponse::default().with_cluster_id(files::cluster_id().into()));
             }
+            ApiKey::DescribeQuorum => return head.respond(&self.describe_quorum()),
             ApiKey::Fetch => return head.respond(&self.fetch(&decode(&mut body, version)).await),
             ApiKey::FetchSnapshot => return head.respond(&self.snapshot(&decode(&mut body, version))),
             ApiKey::Envelope => {
@@ -190,6 +191,16 @@ impl Controller {
         let mut response = ApiVersionsResponse::default().with_api_keys(ApiKey::iter().map(row).collect());
         sessions::limit_versions(&self.quorum.lock().world, &mut response);
         response
+    }
+
+    /// Lists only the leader, from which a starting broker learns the time.
+    fn describe_quorum(&self) -> DescribeQuorumResponse {
+        use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState, TopicData};
+
+        let leader = self.quorum.lock().leader.into();
+        let voter = ReplicaState::default().with_replica_id(leader).with_last_fetch_timestamp(process::wall_clock_ms());
+        let partition = PartitionData::default().with_leader_id(leader).with_current_voters(vec![voter]);
+        DescribeQuorumResponse::default().with_topics(vec![TopicData::default().with_partitions(vec![partition])])
     }
 
     async fn fetch(&self, request: &FetchRequest) -> FetchResponse {

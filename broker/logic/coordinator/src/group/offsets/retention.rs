@@ -96,8 +96,8 @@ impl Committed {
             RetentionStart::Never => return false,
         };
         if self.value.expire_timestamp != NO_TIMESTAMP {
-            return at.wall >= self.value.expire_timestamp;
+            return at.expiry_time >= self.value.expire_timestamp;
         }
-        at.wall.saturating_sub(start) >= Timestamp::from(at.settings.offsets_retention_minutes) * 60_000
+        at.expiry_time.saturating_sub(start) >= Timestamp::from(at.settings.offsets_retention_minutes) * 60_000
     }
 }

@@ -80,6 +80,7 @@ impl Driver {
         let at = Moment {
             now: self.now,
             wall: self.wall(),
+            expiry_time: self.wall(),
             image: &self.image,
             settings: &self.settings,
             memory_available: self.memory_available,

@@ -200,6 +200,7 @@ async fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         is_joined: node.image().is_joined(),
         now_ms: node.now(),
+        clock_ahead_ms: node.clock_ahead_ms(),
         started_ms: counters.started,
         history,
         topics: topics(context),
