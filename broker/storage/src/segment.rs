@@ -156,6 +156,8 @@ struct State {
     unconfirmed_aborts: Option<UnconfirmedAborts>,
     /// When this process created or opened the segment.
     created: Timestamp,
+    /// Whether this process created it.
+    is_new: bool,
     bytes_since_index_entry: u64,
     /// Largest timestamp of the first batch; `None` while not read.
     first_timestamp: Option<Timestamp>,
@@ -244,6 +246,7 @@ impl Segment {
             let mut state = segment.state.lock();
             state.times = Some(NO_TIMES);
             state.recent.first_offset = base_offset;
+            state.is_new = true;
         }
         Ok(segment)
     }
@@ -367,13 +370,28 @@ impl Segment {
         Ok(waited > segment_ms)
     }
 
+    /// Whether its first batch is older than `age_ms`. A segment that this process created must itself be that old, or a
+    /// producer of old timestamps would get a roll at each check.
+    pub(crate) fn has_batch_older_than(&self, age_ms: i64, now: Timestamp) -> Result<bool, DiskError> {
+        let (size, is_new, has_lasted) = {
+            let state = self.state.lock();
+            (state.size, state.is_new, now.abs_diff(state.created) > age_ms.unsigned_abs())
+        };
+        if size == 0 || (is_new && !has_lasted) {
+            return Ok(false);
+        }
+        let first = self.first_timestamp()?;
+        Ok(if first < 0 { has_lasted } else { now.saturating_sub(first) > age_ms })
+    }
+
     /// Largest timestamp of the first batch, by which the segment is rolled; -1 if there is none.
     pub(crate) fn first_timestamp(&self) -> Result<Timestamp, DiskError> {
         let (known, size) = {
             let state = self.state.lock();
             (state.first_timestamp, state.size)
         };
-        if let Some(first) = known {
+        // The result for an empty segment is not stored, because an append may run meanwhile.
+        if let Some(first) = known.or((size == 0).then_some(NO_TIMESTAMP)) {
             return Ok(first);
         }
         let file = self.log_file()?;

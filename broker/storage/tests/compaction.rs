@@ -439,3 +439,40 @@ fn a_compaction_needs_no_permission_to_set_times() {
     roll_and_clean(&mut log, &disk, NOW);
     check(&log, &[(1, "a", Some("2"))]);
 }
+
+#[test]
+fn a_tombstone_gets_no_horizon_from_a_doubtful_clock() {
+    let disk = SimDisk::new(1);
+    let mut log = opener(&disk).open();
+    append_batch(&mut log, keyed(&[("a", Some("1")), ("a", None)])).unwrap();
+    log.roll(NOW).unwrap();
+    log.flush(NOW).unwrap();
+    let (source, limits) = (log.cleanable().without_new_horizons(), KeyMapLimits { bytes: 1 << 16, load_factor: 0.9 });
+    clean_source(&mut log, source, &disk, NOW - 1_000_000, limits).unwrap();
+
+    for (now, expected) in [(NOW, 2), (NOW + 999, 2), (NOW + 1000, 1)] {
+        append_batch(&mut log, keyed(&[("b", Some("2"))])).unwrap();
+        roll_and_clean(&mut log, &disk, now);
+        assert_eq!(entries(&log).len(), expected);
+    }
+}
+
+#[test]
+fn old_timestamps_roll_an_idle_log_once_in_the_maximum_lag_or_after_a_restart() {
+    let disk = SimDisk::new(1);
+    let mut opener = opener(&disk);
+    opener.config.max_compaction_lag_ms = 1000;
+    let old = || {
+        let mut builder = BatchBuilder::new();
+        builder.append(1, Some(b"key".as_slice()), None, []);
+        builder.build().unwrap()
+    };
+    let mut log = opener.open();
+    append_batch(&mut log, old()).unwrap();
+    let rolls = [1000, 1001, 5000].map(|later| log.roll_for_compaction(NOW + later).unwrap());
+    assert_eq!(rolls, [false, true, false]);
+
+    append_batch(&mut log, old()).unwrap();
+    log.close(NOW).unwrap();
+    assert!(opener.open().roll_for_compaction(NOW).unwrap());
+}

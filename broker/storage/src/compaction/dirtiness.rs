@@ -55,7 +55,7 @@ pub struct Dirtiness {
     pub clean_bytes: u64,
     /// Bytes of the segments from `first_dirty_offset` to `first_uncleanable_offset`.
     pub cleanable_bytes: u64,
-    /// The time by which the cleaning exceeds `max.compaction.lag.ms`.
+    /// The time by which the cleaning exceeds `max.compaction.lag.ms`. The active segment counts too.
     pub overdue_ms: i64,
 }
 
@@ -113,13 +113,13 @@ pub(super) fn dirtiness(segments: &[SegmentAge], bounds: &Bounds, config: &LogCo
         } else {
             0
         },
-        overdue_ms: overdue_ms(dirty, config, now),
+        overdue_ms: overdue_ms(dirty.iter().chain(segments.last()), config, now),
     }
 }
 
-fn overdue_ms(dirty: &[SegmentAge], config: &LogConfig, now: Timestamp) -> i64 {
+fn overdue_ms<'a>(dirty: impl Iterator<Item = &'a SegmentAge>, config: &LogConfig, now: Timestamp) -> i64 {
     let clean_until = now.saturating_sub(config.max_compaction_lag_ms.max(0));
-    let first_batches = dirty.iter().map(|segment| segment.first_batch_timestamp);
+    let first_batches = dirty.map(|segment| segment.first_batch_timestamp);
     let earliest = first_batches.filter(|timestamp| *timestamp > 0).min();
     earliest.map_or(0, |earliest| clean_until.saturating_sub(earliest).max(0))
 }
@@ -196,6 +196,7 @@ mod tests {
         check(ALL, &lag(972, i64::MAX), (0, 20, 0, 200, 0));
         check(ALL, &lag(0, 900), (0, 40, 0, 400, 100));
         check(Bounds { first_dirty_offset: Some(20), ..ALL }, &lag(0, 900), (20, 40, 200, 200, 80));
+        check(Bounds { first_dirty_offset: Some(40), ..ALL }, &lag(0, 900), (40, 40, 400, 0, 60));
         check(ALL, &lag(0, 1000), (0, 40, 0, 400, 0));
     }
 

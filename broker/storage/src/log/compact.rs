@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use milena_protocol::types::{Offset, ProducerId};
+use milena_protocol::types::{Offset, ProducerId, Timestamp};
 
 use super::Log;
 use super::cut::ScheduledDeletion;
@@ -49,6 +49,21 @@ impl Log {
             cleaned_everywhere: Offset::MAX,
             sets_horizons: true,
         }
+    }
+
+    /// Closes the active segment of a compacted log if it has a batch older than `max.compaction.lag.ms`, because only
+    /// closed segments are compacted. Returns whether it did.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub fn roll_for_compaction(&mut self, now: Timestamp) -> Result<bool, StorageError> {
+        let lag_ms = self.config.max_compaction_lag_ms;
+        let has_limit = self.config.cleanup_policy.compact && !self.config.is_retention_paused && lag_ms < i64::MAX;
+        let is_due = has_limit && self.active().has_batch_older_than(lag_ms, now)?;
+        if is_due {
+            self.roll(now)?;
+        }
+        Ok(is_due)
     }
 
     /// Whether the log was truncated after `earlier` was taken. Corruption that the cleaner has found may then be due

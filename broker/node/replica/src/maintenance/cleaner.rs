@@ -27,6 +27,7 @@ use tokio::sync::watch;
 use super::retain;
 use crate::env;
 use crate::node::ReplicaNode;
+use crate::replica::log_dirs::committer::Need;
 use crate::replica::partition::Partition;
 use crate::replica::repair::rewrite_locks::RewriteGuard;
 use throttle::Throttle;
@@ -258,6 +259,7 @@ impl Shared {
         for partition in self.node.replicas.all().into_iter().filter(|partition| partition.reader().is_compacted()) {
             let Some(_turn) = self.take(&partition) else { continue };
             let Some((log, log_dir, dirtiness)) = self.rate(&partition, Offset::MAX) else { continue };
+            self.roll_if_overdue(&partition, &log);
             dirtiest = dirtiest.max(dirtiness.cleanable_ratio());
             overdue_ms = overdue_ms.max(dirtiness.overdue_ms);
             if !dirtiness.is_due(log.config()) {
@@ -273,6 +275,19 @@ impl Shared {
         self.node.log_cleaner_metrics.looked(self.node.now(), dirtiest, overdue_ms);
         candidates.sort_by(|one, other| other.dirtiness.cleanable_ratio().total_cmp(&one.dirtiness.cleanable_ratio()));
         candidates
+    }
+
+    /// An idle log gets no append that would roll it. A later pass compacts the closed segment, when it is synced.
+    fn roll_if_overdue(&self, partition: &Partition, rated: &Cleanable) {
+        if rated.config().max_compaction_lag_ms == i64::MAX {
+            return;
+        }
+        match partition.with_log_in_background(|log| log.roll_for_compaction(self.node.clock.bounds().earliest)) {
+            Ok(true) => partition.request_commit(Need::Sync),
+            Err(StorageError::Disk(error)) => self.on_failure(partition, rated, error.into()),
+            // An earlier line has reported why the log is offline.
+            Ok(false) | Err(_) => {}
+        }
     }
 
     /// Returns a snapshot of the log, its log dir, and its dirtiness below `end`. `None` if the log cannot be
