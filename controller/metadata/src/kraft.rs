@@ -240,6 +240,7 @@ impl State {
             Record::Cluster(_)
             | Record::Adopted(_)
             | Record::Guard
+            | Record::MinIsrFromFile
             | Record::Tier(_)
             | Record::DeletedTier { .. }
             | Record::Mirror(_) => {

@@ -19,7 +19,10 @@ use std::{
 use bytes::Bytes;
 use milena_metadata::{
     MetadataImage, Operation, Record,
-    decide::{ControllerVersions, LogReports, MutationQuotas, common_levels, formatted_records, raises_kraft_version},
+    decide::{
+        ControllerVersions, LogReports, MutationQuotas, common_levels, formatted_records, raise_min_isr,
+        raises_kraft_version,
+    },
     image::BrokerRegistration,
     mirror::{ChangeMirror, MirrorChange},
     record::{ClusterRecord, encode_all},
@@ -249,13 +252,20 @@ impl Writer {
         ControlFlow::Continue(())
     }
 
-    /// The first records of a new cluster. Empty if the metadata already has them.
+    /// The records that a term begins with: those of a new cluster, or a higher `min.insync.replicas` from this node's file.
     fn initial_records(&mut self) -> Vec<Record> {
         let image = self.published.image();
         let mut records = Vec::new();
         if image.features.metadata_version() == 0 {
             let formatted = [self.bootstrap_records.clone(), common_levels(&self.controller_versions())].concat();
             records = formatted_records(&self.static_config, &formatted);
+        } else if let Some((value, raising)) = raise_min_isr(&image, &self.static_config) {
+            tracing::warn!(
+                "Raising the cluster's min.insync.replicas to {value}, as in this node's configuration file. A file \
+                 cannot lower it again. For that, run kafka-configs.sh --bootstrap-server HOST:PORT --alter \
+                 --entity-type brokers --entity-default --add-config min.insync.replicas=N"
+            );
+            records = raising;
         }
         if image.cluster.is_none() {
             records.push(Record::Cluster(self.new_cluster_record()));

@@ -77,16 +77,21 @@ impl LiveConfig {
         }
     }
 
-    /// Returns a warning if the file asks for a higher `min.insync.replicas` than the one in effect. A cluster stores
-    /// the value when it is created, so an operator may not know that it overrides the file.
+    /// Returns a warning if the file asks for a higher `min.insync.replicas` than the one in effect. The cluster's
+    /// stored value overrides the file, and follows only the file of the active controller.
     pub fn lowered_min_isr(&self, file: &ServerConfig, image: &MetadataImage) -> Option<String> {
         let (wanted, effective) = (file.settings.min_insync_replicas, self.settings().min_insync_replicas);
         let has_own_value = image.configs.broker(self.node_id).contains_key("min.insync.replicas");
         let entity = if has_own_value { format!("--entity-name {}", self.node_id) } else { "--entity-default".into() };
+        let other_way = if image.is_min_isr_from_file && !has_own_value {
+            "set it in the files of all controllers and restart them, or "
+        } else {
+            ""
+        };
         (effective < wanted).then(|| {
             format!(
                 "min.insync.replicas={wanted} in the configuration file is ignored, because the cluster has stored \
-                 the value {effective}. To change that, run kafka-configs.sh --bootstrap-server HOST:PORT --alter \
+                 the value {effective}. To change that, {other_way}run kafka-configs.sh --bootstrap-server HOST:PORT --alter \
                  --entity-type brokers {entity} --add-config min.insync.replicas={wanted}"
             )
         })

@@ -9,10 +9,10 @@ use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use crate::image::ConfigResourceType;
+use crate::image::{ConfigResource, ConfigResourceType, MIN_INSYNC_REPLICAS};
 use crate::record::Record;
 
-use super::config_change::{MIN_INSYNC_REPLICAS, check, check_resource_shape, decide_each, records};
+use super::config_change::{check, check_resource_shape, decide_each, records};
 use super::response::ApiError;
 use super::{Context, Decision, Response};
 
@@ -47,6 +47,11 @@ fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_duplicate: boo
     }
     for config in &wanted.configs {
         changes.insert(Arc::from(config.name.as_str()), config.value.as_deref().map(Arc::from));
+    }
+    // Old tools send back every default that they have read. That is no choice of an operator.
+    if context.image.is_min_isr_from_file && resource == ConfigResource::default_broker() {
+        let stored = context.image.configs.default_broker().get(MIN_INSYNC_REPLICAS);
+        changes.retain(|key, value| &**key != MIN_INSYNC_REPLICAS || value.as_ref() != stored);
     }
     check(context, &resource, &changes)?;
     Ok(records(context, &resource, changes))

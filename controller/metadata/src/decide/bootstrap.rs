@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use super::ControllerVersions;
+use super::{ControllerVersions, min_isr};
 use crate::image::{
-    ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, KAFKA_4_3_FEATURES, KRAFT_VERSION, MILENA_VERSION,
-    MILENA_VERSION_MAX, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES,
+    KAFKA_4_3_FEATURES, KRAFT_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, MetadataImage, SHARE_VERSION,
+    STREAMS_VERSION, SUPPORTED_FEATURES,
 };
-use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
+use crate::record::{FeatureLevelRecord, Record};
 
 /// The records that a cluster begins with if it was not formatted.
 pub fn bootstrap_records(static_config: &BTreeMap<String, String>) -> Vec<Record> {
@@ -34,14 +34,9 @@ pub fn formatted_records(static_config: &BTreeMap<String, String>, formatted: &[
         .map(|(name, feature_level)| Record::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level }))
         .collect();
 
-    if chosen(ELIGIBLE_LEADER_REPLICAS_VERSION) != Some(0) {
-        let min_insync_replicas = static_config.get("min.insync.replicas").map_or("1", |value| value.trim());
-        records.push(Record::Config(ConfigRecord {
-            resource_type: ConfigResourceType::Broker.id(),
-            resource_name: "".into(),
-            name: "min.insync.replicas".into(),
-            value: Some(min_insync_replicas.into()),
-        }));
+    let features = MetadataImage::from_records(&records, 0, 0).features;
+    if features.elr_enabled() {
+        records.extend(min_isr::from_file(static_config, &features));
     }
 
     records.extend(formatted.iter().filter(|record| !matches!(record, Record::FeatureLevel(_))).cloned());

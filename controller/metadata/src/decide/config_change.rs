@@ -10,7 +10,9 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use crate::client_metrics_config::{InvalidSubscription, Subscription};
-use crate::image::{ConfigMap, ConfigResource, ConfigResourceType, MetadataImage, REMOTE_STORAGE_ENABLE, is_true};
+use crate::image::{
+    ConfigMap, ConfigResource, ConfigResourceType, MIN_INSYNC_REPLICAS, MetadataImage, REMOTE_STORAGE_ENABLE, is_true,
+};
 use crate::record::{ClearElrRecord, ConfigRecord, Record};
 use crate::{group_config, topic_config};
 
@@ -18,7 +20,6 @@ use super::Context;
 use super::response::ApiError;
 use super::topic_name::{is_internal, validate_topic_name};
 
-pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// `Short.MAX_VALUE`: the maximum length of a string in the record.
 const MAX_VALUE_LENGTH: usize = 32_767;
 
@@ -50,7 +51,7 @@ pub(super) fn decide_each<'a, R>(
             Err(error) => errors.push(Some(error)),
         }
     }
-    clear_elr(context, &mut decided);
+    clear_elr(context.image, &mut decided);
     if validate_only {
         decided.clear();
     }
@@ -236,8 +237,8 @@ pub(super) fn records(
 }
 
 /// Clears the ELR where `min.insync.replicas` changes, because eligibility was decided under the old value.
-fn clear_elr(context: &Context<'_>, records: &mut Vec<Record>) {
-    if !context.image.features.elr_enabled() {
+pub(super) fn clear_elr(image: &MetadataImage, records: &mut Vec<Record>) {
+    if !image.features.elr_enabled() {
         return;
     }
     let mut topics = BTreeSet::new();

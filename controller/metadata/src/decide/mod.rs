@@ -32,6 +32,7 @@ mod elect_leaders;
 mod leadership;
 mod list_partition_reassignments;
 mod log_reports;
+mod min_isr;
 mod mutation_quota;
 mod new_partitions;
 mod older_brokers;
@@ -76,6 +77,7 @@ pub use bootstrap::{bootstrap_records, common_levels, formatted_records};
 pub use change_tier::{ChangeTier, TierChange};
 pub use config_change::{check_resource_shape, repeated_resources};
 pub use log_reports::LogReports;
+pub use min_isr::raise_min_isr;
 pub use mutation_quota::MutationQuotas;
 pub use register_broker::replaces_incarnation;
 pub use topic_name::{

@@ -18,19 +18,18 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::image::{
-    ConfigResource, ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GUARD_LEVEL,
-    KAFKA_4_3_FEATURES, KRAFT_VERSION, METADATA_VERSION, MILENA_VERSION, SHARE_VERSION, STREAMS_VERSION,
+    ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GUARD_LEVEL, KAFKA_4_3_FEATURES,
+    KRAFT_VERSION, METADATA_VERSION, MILENA_VERSION, MIN_INSYNC_REPLICAS, SHARE_VERSION, STREAMS_VERSION,
     SUPPORTED_FEATURES,
 };
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
 use super::older_brokers::milena_brokers;
 use super::response::ApiError;
-use super::{Context, Decision, Response};
+use super::{Context, Decision, Response, min_isr};
 
 const UPGRADE: i8 = 1;
 const UNSAFE_DOWNGRADE: i8 = 3;
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// The lowest `metadata.version` with eligible leader replicas: 4.0-IV1.
 const ELR_METADATA_VERSION: i16 = 23;
@@ -253,23 +252,19 @@ fn reason_not_supported(context: &Context<'_>, name: &str, level: i16) -> Option
 /// single broker.
 fn elr_safety_records(context: &Context<'_>) -> Vec<Record> {
     let configs = &context.image.configs;
-    let record = |resource_name: &Arc<str>, value: Option<Arc<str>>| {
-        Record::Config(ConfigRecord {
-            resource_type: ConfigResourceType::Broker.id(),
-            resource_name: Arc::clone(resource_name),
-            name: MIN_INSYNC_REPLICAS.into(),
-            value,
-        })
-    };
     let mut records = Vec::new();
     if !configs.default_broker().contains_key(MIN_INSYNC_REPLICAS) {
-        let value = context.static_config.get(MIN_INSYNC_REPLICAS).map_or("1", |value| value.trim());
-        records.push(record(&ConfigResource::default_broker().name, Some(value.into())));
+        records.extend(min_isr::from_file(context.static_config, &context.image.features));
     }
     for (resource, keys) in configs.iter() {
         let is_broker = resource.resource_type == ConfigResourceType::Broker && !resource.name.is_empty();
         if is_broker && keys.contains_key(MIN_INSYNC_REPLICAS) {
-            records.push(record(&resource.name, None));
+            records.push(Record::Config(ConfigRecord {
+                resource_type: ConfigResourceType::Broker.id(),
+                resource_name: Arc::clone(&resource.name),
+                name: MIN_INSYNC_REPLICAS.into(),
+                value: None,
+            }));
         }
     }
     records

@@ -7,8 +7,8 @@ use milena_protocol::TopicIdPartition;
 use crate::record::{BrokerRegistrationChangeRecord, NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, Record};
 
 use super::{
-    BrokerRegistration, ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration,
-    ProducerIdsImage, REMOTE_STORAGE_ENABLE, TopicImage,
+    BrokerRegistration, ConfigResource, ConfigResourceType, MIN_INSYNC_REPLICAS, MetadataDelta, MetadataImage,
+    PartitionRegistration, ProducerIdsImage, REMOTE_STORAGE_ENABLE, TopicImage,
 };
 
 impl MetadataImage {
@@ -57,6 +57,9 @@ impl MetadataImage {
             Record::Config(record) => {
                 let resource_type = ConfigResourceType::from_id(record.resource_type)?;
                 let resource = ConfigResource { resource_type, name: Arc::clone(&record.resource_name) };
+                if &*record.name == MIN_INSYNC_REPLICAS && resource == ConfigResource::default_broker() {
+                    self.is_min_isr_from_file = false;
+                }
                 self.configs.set(resource, Arc::clone(&record.name), record.value.clone());
                 if resource_type == ConfigResourceType::Topic
                     && &*record.name == REMOTE_STORAGE_ENABLE
@@ -107,6 +110,7 @@ impl MetadataImage {
             Record::Cluster(record) => self.cluster = Some(record.clone()),
             Record::Adopted(record) => self.adopted = Some(record.clone()),
             Record::Guard => self.is_guarded = true,
+            Record::MinIsrFromFile => self.is_min_isr_from_file = true,
             Record::Tier(record) => {
                 self.topics.partition_by_id(record.topic_id, record.partition_id)?;
                 self.tiers

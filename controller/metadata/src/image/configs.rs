@@ -6,6 +6,9 @@ use imbl::OrdMap;
 
 use crate::record::{ConfigRecord, Record};
 
+/// The key of a topic, and of the brokers' default for it.
+pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+
 /// The keys and values set on one resource.
 pub type ConfigMap = OrdMap<Arc<str>, Arc<str>>;
 
@@ -136,4 +139,14 @@ impl ConfigsImage {
             }
         }
     }
+}
+
+/// The record that sets a default of all brokers.
+pub(crate) fn default_broker_config(name: &str, value: &str) -> Record {
+    Record::Config(ConfigRecord {
+        resource_type: ConfigResourceType::Broker.id(),
+        resource_name: "".into(),
+        name: name.into(),
+        value: Some(value.into()),
+    })
 }

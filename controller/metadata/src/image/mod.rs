@@ -26,7 +26,8 @@ use crate::record::{AdoptedRecord, ClusterRecord, ProducerIdsRecord, Record};
 pub use acls::AclsImage;
 pub use brokers::{BrokerRegistration, BrokersImage};
 pub use client_quotas::ClientQuotasImage;
-pub use configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
+pub(crate) use configs::default_broker_config;
+pub use configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage, MIN_INSYNC_REPLICAS};
 pub use credentials::{DelegationTokensImage, ScramImage};
 pub use delta::{ConfigsDelta, MetadataDelta, TopicChange, TopicsDelta};
 pub(crate) use features::GUARD_LEVEL;
@@ -56,6 +57,8 @@ pub struct MetadataImage {
     pub brokers: BrokersImage,
     /// The dynamic configurations.
     pub configs: ConfigsImage,
+    /// Whether the cluster's `min.insync.replicas` came from a controller's file, and no operator has set it since.
+    pub is_min_isr_from_file: bool,
     /// The finalized feature levels.
     pub features: FeaturesImage,
     /// The state of the allocation of producer ids.
@@ -148,6 +151,7 @@ impl MetadataImage {
         self.brokers.records(&mut records);
         self.topics.records(&mut records);
         self.configs.records(&mut records);
+        records.extend(self.is_min_isr_from_file.then_some(Record::MinIsrFromFile));
         self.tiers.records(&mut records);
         self.acls.records(&mut records);
         self.mirrors.records(&mut records);

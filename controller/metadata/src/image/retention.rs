@@ -3,8 +3,7 @@
 //! Restored metadata has the topic settings of its backup, which may remove records that the newer settings kept. The pause is a
 //! default of all brokers, so it reaches brokers that start later, and every release reads its record.
 
-use super::MetadataImage;
-use super::tiers::default_broker_config;
+use super::{MetadataImage, default_broker_config};
 use crate::record::Record;
 
 /// While this default of all brokers is true, no broker applies retention or compaction.

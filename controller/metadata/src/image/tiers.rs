@@ -5,8 +5,8 @@ use milena_protocol::TopicIdPartition;
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
-use super::{ConfigResourceType, MetadataImage};
-use crate::record::{ConfigRecord, Record, Tier, TierRecord};
+use super::{MetadataImage, default_broker_config};
+use crate::record::{Record, Tier, TierRecord};
 
 /// The topic's key that switches tiering on.
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
@@ -102,15 +102,6 @@ pub(crate) fn pause_removal() -> Record {
 /// The record that names the store.
 pub(crate) fn name_store(id: Uuid) -> Record {
     default_broker_config(STORE_ID, &kafka_uuid::encode(id))
-}
-
-pub(super) fn default_broker_config(name: &str, value: &str) -> Record {
-    Record::Config(ConfigRecord {
-        resource_type: ConfigResourceType::Broker.id(),
-        resource_name: "".into(),
-        name: name.into(),
-        value: Some(value.into()),
-    })
 }
 
 /// Reads a value as Kafka's type BOOLEAN does.

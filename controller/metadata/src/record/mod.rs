@@ -43,6 +43,7 @@ const GUARD_RECORD: u32 = 20_002;
 const TIER_RECORD: u32 = 20_003;
 const DELETED_TIER_RECORD: u32 = 20_004;
 const MIRROR_RECORD: u32 = 20_005;
+const MIN_ISR_FROM_FILE_RECORD: u32 = 20_006;
 
 /// Sets or removes one configuration value of one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,6 +141,8 @@ pub enum Record {
         has_objects: bool,
     },
     Mirror(MirrorRecord),
+    /// The cluster's present `min.insync.replicas` came from a controller's file. A record of our own.
+    MinIsrFromFile,
     AccessControlEntry(AccessControlEntryRecord),
     RemoveAccessControlEntry {
         id: Uuid,
@@ -204,6 +207,7 @@ impl Record {
             Record::Tier(_) => TIER_RECORD,
             Record::DeletedTier { .. } => DELETED_TIER_RECORD,
             Record::Mirror(_) => MIRROR_RECORD,
+            Record::MinIsrFromFile => MIN_ISR_FROM_FILE_RECORD,
         }
     }
 
@@ -222,7 +226,9 @@ impl Record {
             0 => Some(4),
             3 | 5 => Some(2),
             17 => Some(3),
-            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD..=MIRROR_RECORD => Some(0),
+            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD..=MIN_ISR_FROM_FILE_RECORD => {
+                Some(0)
+            }
             _ => None,
         }
     }
@@ -276,7 +282,7 @@ impl Record {
                 writer.no_tagged_fields();
             }
             Record::BrokerRegistrationChange(record) => record.encode(&mut writer),
-            Record::NoOp | Record::Guard => writer.no_tagged_fields(),
+            Record::NoOp | Record::Guard | Record::MinIsrFromFile => writer.no_tagged_fields(),
             Record::Adopted(record) => {
                 writer.int64(record.end_offset);
                 writer.int32(record.epoch);
@@ -408,6 +414,7 @@ impl Record {
                 end(Record::DeletedTier { topic_id: reader.uuid()?, has_objects: reader.boolean()? }, reader)?
             }
             MIRROR_RECORD => Record::Mirror(MirrorRecord::decode(reader)?),
+            MIN_ISR_FROM_FILE_RECORD => end(Record::MinIsrFromFile, reader)?,
             unknown => return Err(RecordError::UnknownRecord(unknown)),
         })
     }

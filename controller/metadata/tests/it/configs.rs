@@ -6,9 +6,11 @@ use std::sync::Arc;
 use kafka_protocol::messages::alter_configs_request;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
-use milena_metadata::image::ConfigMap;
+use milena_metadata::decide::raise_min_isr;
+use milena_metadata::image::{ConfigMap, MILENA_VERSION, MIN_INSYNC_REPLICAS};
+use milena_metadata::record::{decode_all, encode_all};
 use milena_metadata::topic_config::{self, ConfigSource, Layers, TOPIC_CONFIGS};
-use milena_metadata::{Operation, Record, Response};
+use milena_metadata::{MetadataImage, Operation, Record, Response};
 
 use crate::support::{Cluster, text};
 use crate::topics::{create, new_topic};
@@ -326,24 +328,26 @@ fn a_new_min_insync_replicas_clears_who_was_eligible_beside_a_leader() {
     }
 }
 
+/// Sends AlterConfigs, and returns its error code.
+fn replace(cluster: &mut Cluster, kind: i8, name: &str, configs: &[(&str, Option<&str>)]) -> i16 {
+    let config = |(key, value): &(&str, Option<&str>)| {
+        alter_configs_request::AlterableConfig::default().with_name(text(key)).with_value(value.map(text))
+    };
+    let request = AlterConfigsRequest::default().with_resources(vec![
+        alter_configs_request::AlterConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(text(name))
+            .with_configs(configs.iter().map(config).collect()),
+    ]);
+    match cluster.run(Operation::AlterConfigs { version: 2, request }).response {
+        Response::AlterConfigs(response) => response.responses[0].error_code,
+        other => panic!("{other:?}"),
+    }
+}
+
 #[test]
 fn the_older_request_replaces_everything() {
     let mut cluster = cluster();
-    let replace = |cluster: &mut Cluster, kind: i8, name: &str, configs: &[(&str, Option<&str>)]| {
-        let config = |(key, value): &(&str, Option<&str>)| {
-            alter_configs_request::AlterableConfig::default().with_name(text(key)).with_value(value.map(text))
-        };
-        let request = AlterConfigsRequest::default().with_resources(vec![
-            alter_configs_request::AlterConfigsResource::default()
-                .with_resource_type(kind)
-                .with_resource_name(text(name))
-                .with_configs(configs.iter().map(config).collect()),
-        ]);
-        match cluster.run(Operation::AlterConfigs { version: 2, request }).response {
-            Response::AlterConfigs(response) => response.responses[0].error_code,
-            other => panic!("{other:?}"),
-        }
-    };
     alter(&mut cluster, vec![resource(2, "t", &[("retention.ms", 0, Some("5")), ("segment.ms", 0, Some("5"))])]);
     assert_eq!(replace(&mut cluster, 2, "t", &[("retention.ms", Some("9"))]), 0);
     let left: Vec<_> = cluster.image.configs.topic("t").iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -357,4 +361,38 @@ fn the_older_request_replaces_everything() {
     assert_eq!(cluster.image.configs, with_min_isr, "an omitted min.insync.replicas stays");
     assert_eq!(replace(&mut cluster, 2, "t", &[]), 0);
     assert!(cluster.image.configs.topic("t").is_empty());
+}
+
+/// Starts a controller from a snapshot, with this value in its file. Returns the cluster's value.
+fn activate(cluster: &mut Cluster, in_file: &str) -> String {
+    let snapshot = decode_all(&encode_all(&cluster.image.records())).unwrap();
+    cluster.image = MetadataImage::from_records(&snapshot, cluster.image.offset, 1);
+    let file = BTreeMap::from([(MIN_INSYNC_REPLICAS.to_owned(), in_file.to_owned())]);
+    if let Some((_, records)) = raise_min_isr(&cluster.image, &file) {
+        assert!(matches!(records.last(), Some(Record::ClearElr(record)) if record.topic_name.is_empty()));
+        cluster.apply(&records);
+    }
+    cluster.image.configs.default_broker()[MIN_INSYNC_REPLICAS].to_string()
+}
+
+#[test]
+fn a_file_raises_min_insync_replicas_until_an_operator_sets_it() {
+    let mut cluster = cluster();
+    assert_eq!(["2", "1", " 3"].map(|in_file| activate(&mut cluster, in_file)), ["2", "2", "3"]);
+
+    // Neither a topic's value nor an old tool that sends the value back ends that.
+    alter(&mut cluster, vec![resource(2, "t", &[(MIN_INSYNC_REPLICAS, 0, Some("1"))])]);
+    assert_eq!(replace(&mut cluster, 4, "", &[(MIN_INSYNC_REPLICAS, Some("3"))]), 0);
+    assert_eq!(activate(&mut cluster, "4"), "4");
+
+    let mut by_old_tool = cluster.clone();
+    assert_eq!(replace(&mut by_old_tool, 4, "", &[(MIN_INSYNC_REPLICAS, Some("1"))]), 0);
+    assert_eq!(activate(&mut by_old_tool, "5"), "1");
+    alter(&mut cluster, vec![resource(4, "", &[(MIN_INSYNC_REPLICAS, 0, Some("4"))])]);
+    assert_eq!(activate(&mut cluster, "5"), "4");
+}
+
+#[test]
+fn a_min_insync_replicas_of_unknown_origin_stays() {
+    assert_eq!(activate(&mut crate::features::formatted(&[(MILENA_VERSION, 9)]), "2"), "1");
 }

@@ -112,6 +112,7 @@ fn eligible_leader_replicas_bring_a_cluster_wide_min_insync_replicas() {
     cluster.apply(&[Record::Config(removed)]);
     assert_eq!(update(&mut cluster, 1, &[(ELR, 1, 1)]).0, 0);
     assert_eq!(&*cluster.image.configs.default_broker()["min.insync.replicas"], "1");
+    assert!(cluster.image.is_min_isr_from_file);
 }
 
 /// A cluster that was formatted with these levels.

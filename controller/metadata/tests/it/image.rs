@@ -19,7 +19,7 @@ fn a_fresh_cluster_begins_as_kafkas_does() {
     assert_eq!((image.features.level("group.version"), image.features.transaction_version()), (1, 2));
     assert_eq!(&*image.configs.default_broker()["min.insync.replicas"], "1");
     let names: Vec<_> = bootstrap_records(&Default::default()).iter().map(Record::api_key).collect();
-    assert_eq!(names, [12, 12, 12, 12, 12, 12, 12, 4]);
+    assert_eq!(names, [12, 12, 12, 12, 12, 12, 12, 4, 20_006]);
 }
 
 #[test]

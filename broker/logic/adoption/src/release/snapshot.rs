@@ -58,7 +58,12 @@ fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
     let mut records = Vec::new();
     for record in image.records() {
         match record {
-            Record::Cluster(_) | Record::Guard | Record::Tier(_) | Record::DeletedTier { .. } | Record::Mirror(_) => {}
+            Record::Cluster(_)
+            | Record::Guard
+            | Record::MinIsrFromFile
+            | Record::Tier(_)
+            | Record::DeletedTier { .. }
+            | Record::Mirror(_) => {}
             Record::Adopted(adopted) => {
                 // An image that release 0.4.0 has built can have a feature in both places.
                 let kept = adopted.kept_features.into_iter().filter(|kept| image.features.level(&kept.name) == 0);

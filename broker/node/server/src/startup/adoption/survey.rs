@@ -41,7 +41,7 @@ pub(super) fn kraft(
     if log.end_offset == 0 && image.features.elr_enabled() {
         // Kafka's first leader would have written the cluster's `min.insync.replicas`.
         let mut records = bootstrap_records(&config.static_config);
-        records.retain(|record| matches!(record, Record::Config(_)));
+        records.retain(|record| matches!(record, Record::Config(_) | Record::MinIsrFromFile));
         image = image.apply(&records, image.offset, image.epoch).0;
     }
 
