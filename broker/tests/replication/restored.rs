@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use milena_test_nodes::free_port;
 
 use super::lost::quarantined;
@@ -136,6 +138,33 @@ fn a_restored_combined_node_deletes_nothing_until_the_operator_resumes() {
     cluster.start(3);
     cluster.until_all_expired(3);
     assert!(!cluster.try_run("doctor --json").stdout.contains("retention-paused"));
+}
+
+/// An older client changed another default of the brokers. That ended the pause, and retention deleted all records.
+#[test]
+fn alter_configs_ends_the_pause_only_if_it_names_it() {
+    let mut cluster = with_one_controller(&[1]);
+    cluster.back_up_metadata();
+    cluster.keep_old_records();
+    cluster.restore_metadata(&[]);
+    let replace_defaults = |key: &'static str, value: &'static str| {
+        let config = AlterableConfig::default().with_name(key.into()).with_value(Some(value.into()));
+        let resource = AlterConfigsResource::default().with_resource_type(4).with_configs(vec![config]);
+        let request = AlterConfigsRequest::default().with_resources(vec![resource]);
+        let response: AlterConfigsResponse = cluster.call(1, ApiKey::AlterConfigs, 2, &request).unwrap();
+        assert_eq!(response.responses[0].error_code, 0);
+    };
+
+    replace_defaults("log.cleaner.threads", "2");
+    cluster.check_deletes_only_below(1);
+    // An old `kafka-configs.sh` refuses every change while a default is sensitive, and sends the others back.
+    let described = cluster.run("configs --describe --entity-type brokers --entity-default");
+    assert!(described.contains("log.retention.paused=true sensitive=false"), "{described}");
+    replace_defaults("log.retention.paused", "true");
+    cluster.check_deletes_only_below(2);
+
+    replace_defaults("log.retention.paused", "false");
+    cluster.until_all_expired(1);
 }
 
 /// A single node had no earlier metadata to compare with, and paused nothing.

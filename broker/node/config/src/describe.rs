@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_metadata::{ConfigDef, ConfigType, MetadataImage, image::ConfigMap, topic_config::ConfigSource};
+use milena_metadata::image::{ConfigMap, own_config};
+use milena_metadata::{ConfigDef, ConfigType, MetadataImage, topic_config::ConfigSource};
 
 use super::broker_keys::{UpdateMode, base_name, broker_key, broker_keys, replication_rate};
 use super::session;
@@ -31,9 +32,9 @@ pub struct ConfigEntry {
     pub source: ConfigSource,
     /// Whether the key cannot be altered while the broker runs.
     pub read_only: bool,
-    /// A password, or a key that Kafka does not define.
+    /// A password, or an unknown key.
     pub sensitive: bool,
-    /// The type; `None` for a key that Kafka does not define.
+    /// The type; `None` for an unknown key.
     pub kind: Option<ConfigType>,
     /// The layers that have a value, in the order of their precedence.
     pub synonyms: Vec<ConfigSynonym>,
@@ -92,12 +93,10 @@ pub fn describe_default_broker(image: &MetadataImage) -> Vec<ConfigEntry> {
 }
 
 /// Returns the definition of a key. `listener.name.<listener>.<key>` and `listener.name.<listener>.<mechanism>.<key>`
-/// use the definition of `<key>`. The replication rates are defined only as dynamic keys.
+/// use the definition of `<key>`. The replication rates and the keys that Milena sets itself exist only as dynamic keys.
 fn definition(name: &str) -> Option<ConfigDef> {
-    if let Some(rate) = replication_rate(name) {
-        return Some(rate);
-    }
-    broker_key(base_name(name)).map(|key| key.definition)
+    let dynamic = replication_rate(name).or_else(|| own_config(name));
+    dynamic.or_else(|| broker_key(base_name(name)).map(|key| key.definition))
 }
 
 fn is_dynamic(name: &str) -> bool {

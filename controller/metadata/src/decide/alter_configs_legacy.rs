@@ -1,6 +1,7 @@
 //! AlterConfigs (key 33): replaces the whole configuration of resources. Each resource succeeds or fails independently.
 //!
-//! Versions 0-2. The API is deprecated, but older admin clients still use it. A key that the request omits is deleted.
+//! Versions 0-2. The API is deprecated, but older admin clients still use it. A key that the request omits is deleted,
+//! unless Milena has set it itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use crate::image::{ConfigResource, ConfigResourceType, MIN_INSYNC_REPLICAS};
+use crate::image::{ConfigResource, MIN_INSYNC_REPLICAS};
 use crate::record::Record;
 
 use super::config_change::{check, check_resource_shape, decide_each, records};
@@ -39,19 +40,15 @@ fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_duplicate: boo
     let keys: Vec<_> = wanted.configs.iter().map(|config| (config.name.as_str(), config.value.is_none())).collect();
     let resource = check_resource_shape(wanted.resource_type, &wanted.resource_name, is_duplicate, &keys)
         .map_err(ApiError::invalid_request)?;
-    let mut changes: BTreeMap<Arc<str>, Option<Arc<str>>> =
-        context.image.configs.get(&resource).keys().map(|key| (Arc::clone(key), None)).collect();
-    // Eligible leader replicas need this cluster default, which an application for Kafka 3 does not know about.
-    if resource.resource_type == ConfigResourceType::Broker && context.image.features.elr_enabled() {
-        changes.remove(MIN_INSYNC_REPLICAS);
-    }
+    let stored = context.image.configs.get(&resource);
+    let removed = stored.keys().filter(|key| !context.image.outlasts_alter_configs(&resource, key));
+    let mut changes: BTreeMap<Arc<str>, Option<Arc<str>>> = removed.map(|key| (Arc::clone(key), None)).collect();
     for config in &wanted.configs {
         changes.insert(Arc::from(config.name.as_str()), config.value.as_deref().map(Arc::from));
     }
     // Old tools send back every default that they have read. That is no choice of an operator.
     if context.image.is_min_isr_from_file && resource == ConfigResource::default_broker() {
-        let stored = context.image.configs.default_broker().get(MIN_INSYNC_REPLICAS);
-        changes.retain(|key, value| &**key != MIN_INSYNC_REPLICAS || value.as_ref() != stored);
+        changes.retain(|key, value| &**key != MIN_INSYNC_REPLICAS || value.as_ref() != stored.get(key));
     }
     check(context, &resource, &changes)?;
     Ok(records(context, &resource, changes))

@@ -17,6 +17,7 @@ mod credentials;
 mod delta;
 mod features;
 mod mirrors;
+mod own_configs;
 mod retention;
 mod tiers;
 mod topics;
@@ -38,6 +39,7 @@ pub use features::{
     TRANSACTION_VERSION, registered_features,
 };
 pub use mirrors::MirrorsImage;
+pub use own_configs::own_config;
 pub use retention::RETENTION_PAUSED;
 pub(crate) use retention::pause_retention;
 pub use tiers::{REMOTE_STORAGE_ENABLE, REMOVAL_PAUSED, TiersImage};

@@ -13,9 +13,8 @@ pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 /// While this default of all brokers is true, no object is removed from the store. A recovery of the metadata sets it.
 pub const REMOVAL_PAUSED: &str = "remote.log.orphan.removal.paused";
 
-/// This default of all brokers has the id of the store that holds the tiers. The first commit sets it. It is a config, so that
-/// every release reads its record.
-const STORE_ID: &str = "remote.log.store.id";
+/// This default of all brokers has the id of the store that holds the tiers. The first commit sets it.
+pub(super) const STORE_ID: &str = "remote.log.store.id";
 
 /// The state of remote storage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

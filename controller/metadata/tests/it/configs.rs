@@ -396,3 +396,16 @@ fn a_file_raises_min_insync_replicas_until_an_operator_sets_it() {
 fn a_min_insync_replicas_of_unknown_origin_stays() {
     assert_eq!(activate(&mut crate::features::formatted(&[(MILENA_VERSION, 9)]), "2"), "1");
 }
+
+#[test]
+fn the_older_request_keeps_what_milena_has_set_unless_it_names_it() {
+    let mut cluster = cluster();
+    let own = ["log.retention.paused", "remote.log.orphan.removal.paused", "remote.log.store.id"];
+    alter(&mut cluster, vec![resource(4, "", &own.map(|key| (key, 0, Some("true"))))]);
+    let before = cluster.image.configs.clone();
+    assert_eq!(replace(&mut cluster, 4, "", &[]), 0);
+    assert_eq!(cluster.image.configs, before);
+
+    assert_eq!(replace(&mut cluster, 4, "", &[(own[0], Some("false"))]), 0);
+    assert!(!cluster.image.is_retention_paused() && cluster.image.is_removal_paused());
+}
