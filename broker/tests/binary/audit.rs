@@ -415,6 +415,16 @@ fn only_its_own_level_turns_the_log_off_and_that_is_written() {
     let mut client = cluster.connect();
     let level = |options: &str| format!("configs --alter --broker-logger 1 {options}");
     let line = |values: &str| format!("IncrementalAlterConfigs broker-logger 1 success {values}");
+    // A config that was meant for the broker showed its password.
+    for (key, values) in
+        [("ssl.key.password", "{} {ssl.key.password=[hidden]}"), ("root", "{root=INFO} {root=[hidden]}")]
+    {
+        let request = config_change(ConfigResourceType::BrokerLogger, "1", key, Some("pencil"));
+        let refused = format!("IncrementalAlterConfigs broker-logger 1 failed INVALID_CONFIG {values}");
+        cluster.check_request(1, &request, &refused);
+    }
+    assert!(!cluster.nodes.log(1).contains("pencil"));
+
     cluster.check(&level("--add-config root=ERROR"), &[&line("{root=INFO} {root=ERROR}")]);
     client.create_topic("seen", 1, &[]);
     assert_eq!(cluster.take().len(), 1);

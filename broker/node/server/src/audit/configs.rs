@@ -22,7 +22,7 @@ pub(super) fn field(kind: ConfigResourceType, key: &str, old: Option<&str>, new:
             topic_config::definition(key).is_some() || topic_config::removed_definition(key).is_some()
         }
         ConfigResourceType::Broker => !milena_config::is_sensitive_key(key),
-        ConfigResourceType::BrokerLogger => true,
+        ConfigResourceType::BrokerLogger => false,
         ConfigResourceType::ClientMetrics => client_metrics_config::definition(key).is_some(),
         ConfigResourceType::Group => group_config::definitions().any(|(definition, _)| definition.name == key),
     };
@@ -34,6 +34,17 @@ pub(super) fn field(kind: ConfigResourceType, key: &str, old: Option<&str>, new:
     let is_in_key = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"._-".contains(&byte);
     let looks_like_a_key = key.contains('.') && key.bytes().all(is_in_key);
     Field::changed(if is_harmless || looks_like_a_key { key } else { HIDDEN }, old, new)
+}
+
+/// A logger with its old and its new level. A refused change may be a config that was meant for the broker.
+fn logger_field(audit: &Audit, outcome: Outcome, logger: &str, new: Option<&str>) -> Field {
+    if outcome == Outcome::SUCCESS {
+        Field::changed(logger, audit.levels.name_of(logger), new)
+    } else if audit.levels.has_logger(logger) {
+        Field::changed(logger, audit.levels.name_of(logger), new.and(Some(HIDDEN)))
+    } else {
+        field(ConfigResourceType::BrokerLogger, logger, None, new)
+    }
 }
 
 fn resource(kind: ConfigResourceType, name: &str) -> Resource<'_> {
@@ -70,10 +81,6 @@ impl Audited for IncrementalAlterConfigsRequest {
 
             let fields = wanted.configs.iter().map(|config| {
                 let (key, value) = (config.name.as_str(), config.value.as_deref().unwrap_or_default());
-                let old = match kind {
-                    ConfigResourceType::BrokerLogger => Some(audit.levels.name_of(key)),
-                    _ => old.get(key).map(ToString::to_string),
-                };
                 let new = match config.config_operation {
                     0 => Some(value.to_owned()),
                     1 => None,
@@ -81,7 +88,10 @@ impl Audited for IncrementalAlterConfigsRequest {
                     2 => Some(format!("append {value}")),
                     _ => Some(format!("subtract {value}")),
                 };
-                field(kind, key, old.as_deref(), new.as_deref())
+                match kind {
+                    ConfigResourceType::BrokerLogger => logger_field(audit, outcome, key, new.as_deref()),
+                    _ => field(kind, key, old.get(key).map(|old| &**old), new.as_deref()),
+                }
             });
             audit.write(resource(kind, name), outcome, fields);
         }
@@ -107,9 +117,11 @@ impl Audited for AlterConfigsRequest {
                 .iter()
                 .map(|it| field(kind, &it.name, old.get(&*it.name).map(|old| &**old), it.value.as_deref()));
 
-            // The request removes the keys that it does not name.
+            // The request removes the keys that it does not name, except those that Milena has set.
             let named: BTreeSet<&str> = wanted.configs.iter().map(|it| it.name.as_str()).collect();
-            let removed = old.iter().filter(|(key, _)| !named.contains(&***key));
+            let changed = ConfigResource { resource_type: kind, name: name.as_str().into() };
+            let stays = |key: &str| named.contains(key) || audit.before.outlasts_alter_configs(&changed, key);
+            let removed = old.iter().filter(|(key, _)| !stays(key));
             let fields = set.chain(removed.map(|(key, old)| field(kind, key, Some(old), None)));
             audit.write(resource(kind, name), audit.outcome(codes.get(&(wanted.resource_type, name))), fields);
         }
@@ -118,7 +130,7 @@ impl Audited for AlterConfigsRequest {
 
 #[cfg(test)]
 mod tests {
-    use ConfigResourceType::{Broker, Group, Topic};
+    use ConfigResourceType::{Broker, BrokerLogger, Group, Topic};
 
     use super::*;
 
@@ -134,6 +146,7 @@ mod tests {
             (Broker, "sasl.oauthbearer.jwks.endpoint.url", "https://ann:pencil@login.test", false),
             (Topic, "ssl.key.password", "pencil", false),
             (Group, "ssl.key.password", "pencil", false),
+            (BrokerLogger, "ssl.key.password", "pencil", false),
         ] {
             let shown = if is_shown { value } else { HIDDEN };
             assert_eq!(field(kind, key, Some(value), Some(value)), Field::changed(key, shown, shown));

@@ -56,6 +56,11 @@ impl Field {
     pub fn removed(key: &str, old: impl Into<Value>) -> Self {
         Self::changed(key, old, Value::Null)
     }
+
+    /// The opposite change.
+    pub(super) fn reversed(self) -> Self {
+        Self { key: self.key, old: self.new, new: self.old }
+    }
 }
 
 /// The members that every line has.

@@ -1,6 +1,7 @@
 //! The audit lines of requests that change topics and their partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterReplicaLogDirsRequest,
@@ -12,29 +13,28 @@ use milena_metadata::decide::AutoCreatedTopic;
 use milena_metadata::image::{ConfigResourceType, MetadataImage, TopicImage};
 use milena_protocol::kafka_uuid;
 use milena_protocol::messages::write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
-use serde_json::Value;
 use uuid::Uuid;
 
 use super::{Audit, Audited, CLUSTER, Codes, Field, Outcome, configs, list, partition_name};
 
 pub(super) const TOPIC: &str = "topic";
 
-/// The id, the size and the own configs of a topic.
-pub(super) fn properties(image: &MetadataImage, topic: &TopicImage) -> Vec<(String, Value)> {
+/// The id, the size and the own configs of a topic, as new values. An adopted topic may have a vendor's secret.
+fn properties(image: &MetadataImage, topic: &TopicImage) -> Vec<Field> {
     let shape = [
-        ("id".to_owned(), kafka_uuid::encode(topic.id).into()),
-        ("partitions".to_owned(), topic.partition_count().into()),
-        ("replication_factor".to_owned(), topic.replication_factor().into()),
+        Field::added("id", kafka_uuid::encode(topic.id)),
+        Field::added("partitions", topic.partition_count()),
+        Field::added("replication_factor", topic.replication_factor()),
     ];
-    let configs = image.configs.topic(&topic.name).iter().map(|(key, value)| (key.to_string(), (&**value).into()));
-    shape.into_iter().chain(configs).collect()
+    let config =
+        |(key, value): (&Arc<str>, &Arc<str>)| configs::field(ConfigResourceType::Topic, key, None, Some(value));
+    shape.into_iter().chain(image.configs.topic(&topic.name).iter().map(config)).collect()
 }
 
 /// The properties of a topic that has just been created. `None` if it is already deleted again.
 pub(super) fn created(audit: &Audit, name: &str) -> Option<Vec<Field>> {
     let image = audit.after();
-    let properties = properties(&image, image.topics.by_name(name)?);
-    Some(properties.into_iter().map(|(key, value)| Field::added(&key, value)).collect())
+    Some(properties(&image, image.topics.by_name(name)?))
 }
 
 impl Audited for CreateTopicsRequest {
@@ -107,7 +107,7 @@ impl Audited for DeleteTopicsRequest {
             };
             let old = topic.into_iter().flat_map(|topic| properties(&audit.before, topic));
             let resource = (TOPIC, topic.map_or(name, |topic| &topic.name));
-            audit.write(resource, audit.outcome(code), old.map(|(key, value)| Field::removed(&key, value)));
+            audit.write(resource, audit.outcome(code), old.map(Field::reversed));
         }
     }
 }
@@ -291,5 +291,24 @@ impl Audited for WriteTxnMarkersRequest {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_metadata::record::{ConfigRecord, Record, TopicRecord};
+
+    use super::*;
+
+    #[test]
+    fn the_unknown_config_of_an_adopted_topic_is_hidden() {
+        let (name, value) = ("vendor.password".into(), Some("pencil".into()));
+        let records = [
+            Record::Topic(TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(7) }),
+            Record::Config(ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value }),
+        ];
+        let image = MetadataImage::from_records(&records, 1, 1);
+        let fields = properties(&image, image.topics.by_name("t").unwrap());
+        assert_eq!(fields.last(), Some(&Field::added("vendor.password", configs::HIDDEN)));
     }
 }

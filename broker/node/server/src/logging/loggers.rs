@@ -51,6 +51,13 @@ pub fn describe_loggers() -> Vec<ConfigEntry> {
     entries
 }
 
+impl Levels {
+    /// Whether the level of this logger can be changed.
+    pub(crate) fn has_logger(&self, name: &str) -> bool {
+        name == ROOT || KNOWN.contains(&name) || self.loggers.iter().any(|(known, _)| known == name)
+    }
+}
+
 fn names(levels: &Levels) -> BTreeSet<String> {
     let set = levels.loggers.iter().map(|(name, _)| name.clone());
     KNOWN.iter().map(|name| (*name).to_owned()).chain(set).collect()
@@ -64,7 +71,7 @@ fn names(levels: &Levels) -> BTreeSet<String> {
 pub fn alter_loggers(alterations: &[Alteration<'_>], validate_only: bool) -> Result<(), InvalidAlteration> {
     let mut levels = Levels::clone(&LEVELS.load());
     for Alteration { name, operation, value } in alterations {
-        let exists = *name == ROOT || names(&levels).contains(*name);
+        let exists = levels.has_logger(name);
         match operation {
             AlterOperation::Append | AlterOperation::Subtract => {
                 let operation = if *operation == AlterOperation::Append { "APPEND" } else { "SUBTRACT" };
