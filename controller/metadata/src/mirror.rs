@@ -14,6 +14,11 @@ pub const UPGRADE_FIRST: &str = "Mirrors need milena.version 4. Upgrade all node
 /// Why a restore is refused below `milena.version` 8.
 pub const RESTORE_UPGRADE_FIRST: &str = "A restore needs milena.version 8. Upgrade all nodes, then run \
     \"kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature milena.version=8\".";
+/// The key of a mirror that allows a cutover although it ends the schema validation of a topic.
+pub const VALIDATION_FORCE: &str = "mirror.schema.validation.force";
+/// The advice for a cutover that is refused because of schema validation.
+pub const VALIDATION_ADVICE: &str =
+    "To cut over without validation, use --alter to add mirror.schema.validation.force=true to the mirror's config";
 /// The name in a [`ChangeMirror`] for the topics of restores. No mirror can have it.
 pub const RESTORE: &str = "";
 

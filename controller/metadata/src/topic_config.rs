@@ -22,7 +22,8 @@ pub use inherit::{EffectiveConfig, ResolvedConfig, describe, effective, own_valu
 pub use removed::removed_definition;
 pub(crate) use schema_validation::validate_schema_validation;
 pub use schema_validation::{
-    RequiredSubject, SCHEMA_VALIDATION_CONFIGS, has_schema_validation, is_of_schema_validation, required_subjects,
+    RequiredSubject, SCHEMA_VALIDATION_CONFIGS, SWITCHES as SCHEMA_VALIDATION_SWITCHES, awaits_cutover,
+    has_schema_validation, is_of_schema_validation, required_subjects, switches_of, validation_obstacle,
 };
 pub(crate) use tiering::validate_tiering;
 pub use validate::validate;

@@ -52,6 +52,9 @@ pub(crate) struct Options {
     /// Do not restore group offsets
     #[arg(long)]
     no_groups: bool,
+    /// Restore a topic without its schema validation if the cluster cannot validate it
+    #[arg(long)]
+    allow_unvalidated: bool,
     /// By default the saved one, or the number of running brokers if that is smaller
     #[arg(long, value_name = "count", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,

@@ -140,8 +140,9 @@ fn merge_topic(mut views: Vec<Topic>) -> Option<Topic> {
     let partitions = grouped(partitions, |partition| partition.index).into_iter().filter_map(merge_partition).collect();
     let configs = views.iter().filter_map(|view| view.configs.clone()).max();
     let source_registry = views.iter().find_map(|view| view.source_registry.clone());
+    let validation_refusal = views.iter().find_map(|view| view.validation_refusal.clone());
     let topic = grouped(views, |view| (view.state, view.is_ending)).into_iter().max_by_key(Vec::len)?.pop()?;
-    Some(Topic { partitions, configs, source_registry, ..topic })
+    Some(Topic { partitions, configs, source_registry, validation_refusal, ..topic })
 }
 
 /// If a former leader also reports its progress, the report with the higher end offset wins.

@@ -180,6 +180,8 @@ pub struct Topic {
     pub has_schemas: bool,
     /// The group of a registry that writes to this topic at the source.
     pub source_registry: Option<String>,
+    /// Why a cutover would end the source's schema validation. Only the broker that copies the configs reports it.
+    pub validation_refusal: Option<String>,
 }
 
 /// A partition of a mirrored topic.

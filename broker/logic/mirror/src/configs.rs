@@ -1,6 +1,7 @@
 //! Decides which configs a mirrored topic copies from the source.
 //!
 //! A key in neither list is specific to one cluster: it concerns replicas, throttles, remote storage or a vendor.
+//! The configs of schema validation have their own rules, in [`crate::validation`].
 //! `retention.ms` and `retention.bytes` of a tiered topic include remote storage, so the copy keeps all records that
 //! the source keeps.
 

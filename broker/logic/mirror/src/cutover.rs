@@ -52,7 +52,7 @@ impl CutOver {
         }
 
         let Some(stopped_at_ms) = self.stopped_at_ms else {
-            return if self.is_refreshed { unless_registry(&open, Step::Stop) } else { Step::Refresh };
+            return if self.is_refreshed { unless_refused(&open, Step::Stop) } else { Step::Refresh };
         };
         let is_new = |topic: &&Topic| self.early_quiet_ms.get(&topic.name).map_or(0, Vec::len) < topic.partitions.len();
         if open.iter().any(is_new) {
@@ -83,7 +83,7 @@ impl CutOver {
             self.is_refreshed = false;
             return Step::Wait(obstacles.lines());
         }
-        if self.is_refreshed { unless_registry(&open, Step::End) } else { Step::Refresh }
+        if self.is_refreshed { unless_refused(&open, Step::End) } else { Step::Refresh }
     }
 
     /// Notes that a step has succeeded. `topics` are those for which it was chosen.
@@ -99,8 +99,12 @@ impl CutOver {
     }
 }
 
-/// Two registries would give the same id to different schemas.
-fn unless_registry(topics: &[&Topic], step: Step) -> Step {
+fn unless_refused(topics: &[&Topic], step: Step) -> Step {
+    if let Some(refusal) = topics.iter().find_map(|topic| topic.validation_refusal.clone()) {
+        return Step::GiveUp(refusal);
+    }
+
+    // Two registries would give the same id to different schemas.
     let written = topics.iter().find_map(|topic| Some((&topic.name, topic.source_registry.as_ref()?)));
     written.map_or(step, |(topic, group)| {
         Step::GiveUp(format!("A schema registry in the source's group {group} still writes to {topic}. Stop it first"))
@@ -281,9 +285,11 @@ mod tests {
     }
 
     #[test]
-    fn it_changes_nothing_beside_a_paused_topic_or_a_running_registry() {
+    fn it_changes_nothing_beside_a_paused_topic_a_running_registry_or_a_lost_validation() {
         let step_for = |topic: Topic| CutOver { is_refreshed: true, ..CutOver::default() }.next(&[topic], 0);
         assert!(matches!(step_for(topic(State::Paused, None)), Step::GiveUp(reason) if reason.contains("--force")));
+        let validation_refusal = Some("reason".to_owned());
+        assert!(matches!(step_for(Topic { validation_refusal, ..topic(State::Mirroring, None) }), Step::GiveUp(_)));
         let source_registry = Some("registry".to_owned());
         assert!(matches!(step_for(Topic { source_registry, ..topic(State::Mirroring, None) }), Step::GiveUp(_)));
     }

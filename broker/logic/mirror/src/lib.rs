@@ -18,4 +18,5 @@ pub mod secrets;
 pub mod selection;
 pub mod settings;
 pub mod topics;
+pub mod validation;
 pub mod verify;

@@ -12,18 +12,20 @@ pub const FILE_KEYS: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.locat
 const EMBEDDED: &str = "base64:";
 
 /// The keys whose values are shown. Any other key may hold a secret, also one with a mistake in its name.
-const HARMLESS: [&str; 30] = [
+const HARMLESS: [&str; 32] = [
     "acks",
     "bootstrap.servers",
     "client.dns.lookup",
     "client.id",
     "default.api.timeout.ms",
+    "mirror.acl.force",
     "mirror.acl.include",
     "mirror.groups.exclude",
     "mirror.groups.include",
     "mirror.metadata.refresh.interval.ms",
     "mirror.num.replica.fetchers",
     "mirror.replication.throttled.rate",
+    "mirror.schema.validation.force",
     "mirror.topic.properties.exclude",
     "mirror.topics.exclude",
     "mirror.topics.include",

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use milena_metadata::mirror::VALIDATION_FORCE;
+
 use crate::acl_rules::AclRules;
 use crate::patterns::{Patterns, check_meant, items};
 
@@ -19,6 +21,8 @@ pub struct Settings {
     pub acls: AclRules,
     /// `mirror.acl.force`: copy ACLs even if a DENY for a group does not apply in this cluster.
     pub(crate) forces_acls: bool,
+    /// `mirror.schema.validation.force`: allow a cutover even if it ends the schema validation of a topic.
+    pub may_end_validation: bool,
     pub(crate) topics_include: Patterns,
     pub(crate) topics_exclude: Patterns,
     pub(crate) properties_exclude: Patterns,
@@ -35,6 +39,7 @@ impl Default for Settings {
             throttled_rate: None,
             acls: AclRules::default(),
             forces_acls: false,
+            may_end_validation: false,
             topics_include: Patterns::default(),
             topics_exclude: patterns("__.*"),
             properties_exclude: Patterns::default(),
@@ -67,9 +72,8 @@ impl Settings {
             "mirror.groups.exclude" => self.groups_exclude = Patterns::parse(value)?,
             "mirror.topic.properties.exclude" => self.properties_exclude = Patterns::parse(value)?,
             "mirror.acl.include" => self.acls = AclRules::parse(value)?,
-            "mirror.acl.force" => {
-                self.forces_acls = value.to_lowercase().parse().map_err(|_| "the value must be true or false")?;
-            }
+            "mirror.acl.force" => self.forces_acls = boolean(value)?,
+            VALIDATION_FORCE => self.may_end_validation = boolean(value)?,
             "mirror.metadata.refresh.interval.ms" => self.refresh_interval_ms = number(value, 100..=86_400_000)?,
             "mirror.num.replica.fetchers" => self.fetchers = number(value, 1..=64)? as u8,
             "mirror.replication.throttled.rate" => {
@@ -95,6 +99,10 @@ pub fn misread_keys(config: &BTreeMap<String, String>) -> impl Iterator<Item = (
         let reason = patterns.into_iter().find_map(|pattern| check_meant(pattern).err())?;
         Some((key, format!("{key:.100}: {reason}")))
     })
+}
+
+fn boolean(value: &str) -> Result<bool, &'static str> {
+    value.to_lowercase().parse().map_err(|_| "the value must be true or false")
 }
 
 fn number(value: &str, range: RangeInclusive<u64>) -> Result<u64, String> {

@@ -14,6 +14,7 @@ mod groups;
 pub(crate) mod operations;
 mod source;
 mod topics;
+mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -62,6 +63,7 @@ impl MirrorLink for Link {
         described.errors.extend(found.errors.iter().cloned().chain(self.groups.errors()));
         if admin::is_in_charge(&self.node, &image) {
             found.add_comparisons(described);
+            validation::add_refusals(&image, &found, described);
         }
         self.groups.add_list(described);
         described.groups = self.groups.groups(self.node.now());

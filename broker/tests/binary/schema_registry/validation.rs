@@ -6,7 +6,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::{Codec, Level};
-use milena_test_nodes::{Nodes, run_line, until};
+use milena_test_nodes::{Nodes, Ran, run_line, until};
 
 use super::{Http, nodes};
 use crate::client::Client;
@@ -217,4 +217,102 @@ fn the_key_needs_the_level_and_a_registry_and_a_rollback_names_its_topics() {
     );
     nodes.start(1);
     assert!(!nodes.run("configs --describe --topic orders").contains("confluent"));
+}
+
+/// A source whose topic `orders` validates its values, and the id of their schema.
+fn validating_source() -> (Nodes, i64) {
+    let mut source = nodes(1);
+    let registry = Http::of(&mut source, 1);
+    source.start_all();
+    let id = registry.id("orders-value");
+    assert_eq!(produce(&mut create(&source, "orders", "1"), "orders", one(id)).error_code, 0);
+    (source, id)
+}
+
+/// The error code for these records, once it is not retriable.
+fn verdict(nodes: &Nodes, topic: &str, records: &Bytes) -> i16 {
+    let mut client = Client::connect(nodes.address(1));
+    until("the topic decides", || {
+        Some(produce(&mut client, topic, records.clone()).error_code)
+            .filter(|it| [0, InvalidRecord.code()].contains(it))
+    })
+}
+
+fn plain_text() -> Bytes {
+    batch(BatchBuilder::new(), &[Some(b"plain text")])
+}
+
+#[track_caller]
+fn is_refused(ran: &Ran, words: &str) {
+    assert!(ran.code == Some(1) && (ran.stdout.clone() + &ran.stderr).contains(words), "{ran:?}");
+}
+
+/// `--verify` found no difference, `--stop` succeeded, and the topic then accepted plain text.
+#[test]
+fn a_cutover_keeps_the_validation_unless_a_key_gives_it_up() {
+    let ((mut source, id), mut target) = (validating_source(), nodes(1));
+    target.start_all();
+    source.run("topics --create --topic payments");
+    let file = target.dir().join("mirror.properties");
+    let keys = format!(
+        "bootstrap.servers={}\nmirror.metadata.refresh.interval.ms=100\nmirror.topics.include=orders,payments,_schemas",
+        source.bootstrap()
+    );
+    let configure = |target: &Nodes, action: &str, more: &str| {
+        std::fs::write(&file, format!("{keys}\n{more}")).unwrap();
+        target.run(&format!("cluster-mirrors {action} --mirror old --mirror-config {}", file.display()));
+    };
+    let stop =
+        |target: &Nodes, options: &str| target.try_run(&format!("cluster-mirrors --stop --mirror old {options}"));
+
+    // Without a registry, the mirror still copies records and configs, also those that change later.
+    configure(&target, "--create", "");
+    until("the topics exist", || target.run("topics --list").contains("payments").then_some(()));
+    source.run(&format!("configs --alter --topic payments --add-config {VALIDATION},retention.ms=-1"));
+    until("all is copied", || {
+        let configs = target.run("configs --describe --topic payments");
+        let offsets = target.try_run("get-offsets --topic orders|_schemas").stdout;
+        let has_records =
+            offsets.contains("orders:0:2") && offsets.contains("_schemas:0:") && !offsets.contains("_schemas:0:0");
+        (configs.contains(VALIDATION) && configs.contains("retention.ms=-1") && has_records).then_some(())
+    });
+    is_refused(&stop(&target, "--topics orders"), "needs a schema registry");
+
+    // The refusal needs neither the source nor a broker's memory, and neither do the two ways on.
+    source.kill(1);
+    target.restart(1);
+    is_refused(&stop(&target, "--topics payments --force"), "mirror.schema.validation.force=true");
+    configure(&target, "--alter", "mirror.schema.validation.force=true");
+    assert_eq!(stop(&target, "--topics payments --force").code, Some(0));
+    assert_eq!(verdict(&target, "payments", &plain_text()), 0);
+
+    Http::of(&mut target, 1);
+    target.restart(1);
+    assert_eq!(stop(&target, "--topics orders|_schemas --force").code, Some(0));
+    assert_eq!([plain_text(), one(id)].map(|it| verdict(&target, "orders", &it)), [InvalidRecord.code(), 0]);
+}
+
+/// The restore only warned, and the topic then accepted plain text.
+#[test]
+fn a_restore_keeps_the_validation_unless_an_option_gives_it_up() {
+    let ((source, id), mut target) = (validating_source(), nodes(1));
+    target.start_all();
+    let store = source.dir().join("store.properties");
+    std::fs::write(&store, format!("rsm.config.dir={}", source.dir().join("store").display())).unwrap();
+    let backup = |nodes: &Nodes, words: &str| {
+        run_line(&format!("milena backup --store {} {words} --bootstrap-server {}", store.display(), nodes.bootstrap()))
+    };
+    assert_eq!(backup(&source, "run").code, Some(0));
+
+    let refused = backup(&target, "restore --schemas");
+    is_refused(&refused, "Set schema.registry.listener");
+    is_refused(&refused, "add --allow-unvalidated");
+    assert!(!target.run("topics --list").contains("orders"));
+    assert_eq!(backup(&target, "restore --topics orders --as plain --allow-unvalidated").code, Some(0));
+    assert_eq!(verdict(&target, "plain", &plain_text()), 0);
+
+    Http::of(&mut target, 1);
+    target.restart(1);
+    assert_eq!(backup(&target, "restore --schemas").code, Some(0));
+    assert_eq!([plain_text(), one(id)].map(|it| verdict(&target, "orders", &it)), [InvalidRecord.code(), 0]);
 }

@@ -2,6 +2,7 @@
 
 use crate::config_def::{ConfigDef, ConfigType, InvalidConfig, Validator, Value};
 use crate::image::{ConfigMap, MetadataImage, is_true};
+use crate::mirror::MirrorState;
 
 const TOPIC_NAME: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 const RECORD_NAME: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
@@ -11,8 +12,8 @@ const STRATEGIES: Validator = Validator::OneOf(&[TOPIC_NAME, RECORD_NAME, TOPIC_
 const CONTEXT: &str = "confluent.schema.validation.context.name";
 const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const DEFAULT_CONTEXT: &str = "default";
-/// For the keys of records, and then for their values.
-const SWITCHES: [&str; 2] = ["confluent.key.schema.validation", "confluent.value.schema.validation"];
+/// The configs that turn validation on: for the keys of records, and then for their values.
+pub const SWITCHES: [&str; 2] = ["confluent.key.schema.validation", "confluent.value.schema.validation"];
 const STRATEGY_KEYS: [&str; 2] = ["confluent.key.subject.name.strategy", "confluent.value.subject.name.strategy"];
 
 /// The keys, sorted by name.
@@ -70,7 +71,26 @@ pub fn required_subjects(image: &MetadataImage, topic: &str) -> [Option<Required
     })
 }
 
+/// The switches whose checks depend on this config.
+pub fn switches_of(key: &str) -> impl Iterator<Item = &'static str> {
+    let pairs = SWITCHES.into_iter().zip(STRATEGY_KEYS);
+    pairs.filter(move |(switch, strategy)| [*switch, *strategy, CONTEXT].contains(&key)).map(|(switch, _)| switch)
+}
+
+/// What the cluster lacks to validate schemas. The text continues a sentence about the validation.
+pub fn validation_obstacle(image: &MetadataImage) -> Option<&'static str> {
+    if !image.features.validates_schemas() {
+        Some("needs milena.version 9. Upgrade all nodes, then raise milena.version with kafka-features.sh.")
+    } else if image.schema_topics().next().is_none() {
+        Some("needs a schema registry. Set schema.registry.listener on a broker first.")
+    } else {
+        None
+    }
+}
+
 /// Checks the keys that a change gives a topic. Unchanged keys pass, so that a missing registry blocks no other change.
+///
+/// A mirrored topic has no producers, so it may have the keys in any cluster. Its cutover checks the cluster instead.
 pub(crate) fn validate_schema_validation(
     image: &MetadataImage,
     topic: &str,
@@ -85,22 +105,28 @@ pub(crate) fn validate_schema_validation(
              share group."
         )));
     }
+    let obstacle = validation_obstacle(image).filter(|_| !awaits_cutover(image, topic));
     let keys = SCHEMA_VALIDATION_CONFIGS.iter().map(|definition| definition.name);
     for key in keys.filter(|key| all.contains_key(*key) && all.get(*key) != before.get(*key)) {
-        let reason = if !image.features.validates_schemas() {
-            "needs milena.version 9. Upgrade all nodes, then raise milena.version with kafka-features.sh."
-        } else if !SWITCHES.contains(&key) || !is_on(all, key) {
-            continue;
-        } else if image.schema_topics().next().is_none() {
-            "needs a schema registry. Set schema.registry.listener on a broker first."
-        } else if is_internal || image.schema_topics().any(|name| name == topic) {
-            "cannot be enabled for an internal topic, or for the topic of the schema registry."
-        } else {
-            continue;
+        let turns_on = SWITCHES.contains(&key) && is_on(all, key);
+        let reason = match obstacle {
+            Some(obstacle) if turns_on || !image.features.validates_schemas() => obstacle,
+            _ if turns_on && (is_internal || image.schema_topics().any(|name| name == topic)) => {
+                "cannot be enabled for an internal topic, or for the topic of the schema registry."
+            }
+            _ => continue,
         };
         return Err(InvalidConfig(format!("{key} {reason}")));
     }
     Ok(())
+}
+
+/// Whether a mirror has the topic, and its cutover can still be refused.
+pub fn awaits_cutover(image: &MetadataImage, topic: &str) -> bool {
+    let mirrored = image.topics.by_name(topic).and_then(|topic| image.mirrors.topic(topic.id));
+    mirrored.is_some_and(|it| {
+        it.mirror.is_some() && !matches!(it.state, MirrorState::Ending | MirrorState::Forced | MirrorState::Stopped)
+    })
 }
 
 fn is_on(topic: &ConfigMap, key: &str) -> bool {

@@ -17,7 +17,7 @@ use milena_metadata::recovery::{Origin, recover};
 use milena_metadata::{MetadataImage, Operation, Record, Response};
 use uuid::Uuid;
 
-use crate::configs::map;
+use crate::configs::{alter, map, resource};
 use crate::features::formatted;
 use crate::support::{Cluster, topic_name};
 use crate::topics::{create, new_topic};
@@ -429,5 +429,25 @@ fn recovered_metadata_copies_nothing_until_the_operator_decides() {
         let mut cluster = in_state(present);
         cluster.image = recover(&cluster.image, &BTreeSet::new(), Uuid::max(), Origin::Current).image;
         assert_eq!(state(&cluster), if matches!(present, Paused | Stopped) { present } else { Failed });
+    }
+}
+
+#[test]
+fn a_copy_keeps_a_validation_that_the_cluster_lacks_and_is_not_cut_over() {
+    const SWITCH: &str = "confluent.value.schema.validation";
+    for (level, words) in [(8, "needs milena.version 9"), (9, "needs a schema registry")] {
+        let mut cluster = formatted(&[(MILENA_VERSION, level)]);
+        cluster.start_broker(1, 1, -1);
+        accepts(&mut cluster, "old", creation("source"));
+        let configs = BTreeMap::from([(SWITCH.to_owned(), "true".to_owned())]);
+        accepts(&mut cluster, "old", MirrorChange::Follow(vec![SourceTopic { configs, ..source("t", 1) }]));
+        assert_eq!(*cluster.image.configs.topic("t"), map(&[(SWITCH, "true")]));
+
+        for wanted in [Stopping, Forced].map(|state| set(&cluster, state)) {
+            refuses(&mut cluster, "old", wanted, ResponseError::PolicyViolation, words);
+        }
+        alter(&mut cluster, vec![resource(2, "t", &[(SWITCH, 1, None)])]);
+        step(&mut cluster, |cluster| set(cluster, Forced));
+        assert_eq!(alter(&mut cluster, vec![resource(2, "t", &[(SWITCH, 0, Some("true"))])])[0].0, 40);
     }
 }

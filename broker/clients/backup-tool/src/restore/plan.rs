@@ -13,6 +13,7 @@ use milena_client::{
     amounts::{counted, size},
     pattern::Pattern,
 };
+use milena_mirror::validation;
 use milena_protocol::Timestamp;
 
 use super::groups::Groups;
@@ -78,10 +79,7 @@ impl Plan {
                 replication_factor: options.replication_factor.unwrap_or(fitting),
                 ..new_topic(options, name, topic)
             };
-            topics.push(
-                PlannedTopic::new(saved, new, replay, topic == manifest.schemas_topic, &options.cluster, client)
-                    .await?,
-            );
+            topics.push(PlannedTopic::new(saved, new, replay, topic == manifest.schemas_topic, options, client).await?);
         }
         let acls = if options.acls { missing_acls(&manifest, client).await? } else { Vec::new() };
         refuse_finished(&topics, &acls)?;
@@ -154,7 +152,7 @@ impl PlannedTopic {
         mut new: NewTopic,
         replay: Replay,
         has_schemas: bool,
-        cluster: &Cluster,
+        options: &Options,
         client: &mut Client,
     ) -> Result<Self, Error> {
         // Without configs, the plan of a new topic shows the cluster's defaults.
@@ -163,6 +161,12 @@ impl PlannedTopic {
         new.configs = configs.values;
         if status.state == State::Absent {
             status = restore::plan(client, &new).await.map_err(with_advice)?;
+        }
+        if let Some(reason) = validation::drop_if_refused(&mut new.configs, &status.refused_configs)
+            && !options.allow_unvalidated
+        {
+            return Err(Error::refused(format_args!("{} would lose its schema validation: {reason}", new.name))
+                .and("Nothing was changed. To restore it without validation, add --allow-unvalidated."));
         }
 
         // Records may have grown too old since an interrupted restore began. Once a topic finishes, retention runs anyway.
@@ -174,7 +178,7 @@ impl PlannedTopic {
                 "{key} would now delete saved records of {0}. Turn it off, and repeat the restore: milena configs {1} \
                  --alter --topic {0} --add-config {key}={NO_LIMIT}",
                 new.name,
-                cluster.as_arguments()
+                options.cluster.as_arguments()
             )));
         }
         configs.suspended.retain(|key, _| is_off(key));

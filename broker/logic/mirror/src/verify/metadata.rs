@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use milena_metadata::acl::{Acl, PatternType, ResourceType, WILDCARD};
+use milena_metadata::topic_config::SCHEMA_VALIDATION_SWITCHES;
 
 use super::Finding;
 use crate::acls::{self, TargetCluster};
 use crate::api::State;
 use crate::configs::{self, SourceConfig};
 use crate::settings::Settings;
+use crate::validation;
 
 /// The effective configs of a topic, by name.
 pub type Configs<'a> = BTreeMap<&'a str, SourceConfig<'a>>;
@@ -24,15 +26,26 @@ pub fn compare_configs(source: &Configs<'_>, copy: &Configs<'_>, settings: &Sett
         Ok(wanted) => wanted,
         Err(reason) => return vec![Finding::NotSeen(reason)],
     };
-    let mut findings = Vec::new();
-    for (key, wanted) in wanted {
-        let value = copy.get(key.as_str()).map_or("not set", |config| config.value);
-        if value != wanted {
-            let text = format!("{key} is {value} here, and {wanted} at the source");
-            let is_copied = matches!(state, State::Mirroring | State::Stopping);
-            findings.push(if is_copied { Finding::Different(text) } else { Finding::Note(text) });
-        }
+    let differences = |wanted: BTreeMap<String, String>| {
+        wanted.into_iter().filter_map(|(key, wanted)| {
+            let value = copy.get(key.as_str()).map_or("not set", |config| config.value);
+            (value != wanted).then(|| format!("{key} is {value} here, and {wanted} at the source"))
+        })
+    };
+    let finding = |must_be_equal: bool| if must_be_equal { Finding::Different } else { Finding::Note };
+    let is_copied = matches!(state, State::Mirroring | State::Stopping);
+    let mut findings: Vec<_> = differences(wanted).map(finding(is_copied)).collect();
+
+    let of_validation = finding(is_copied && !settings.may_end_validation);
+    match validation::copied(source, settings) {
+        Ok(wanted) => findings.extend(differences(wanted).map(of_validation)),
+        Err(reason) => findings.push(of_validation(reason)),
     }
+
+    // The mirror removes no config, because the operator may have set it.
+    let is_on = |configs: &Configs<'_>, key| configs.get(key).is_some_and(|config| config.value == "true");
+    let only_here = SCHEMA_VALIDATION_SWITCHES.into_iter().filter(|key| is_on(copy, *key) && !is_on(source, *key));
+    findings.extend(only_here.map(|key| Finding::Note(format!("only this cluster has {key}=true"))));
     findings
 }
 
@@ -101,6 +114,21 @@ mod tests {
         assert!(compare(topic("9", "1"), State::Mirroring).is_empty());
         assert_eq!(compare(topic("7", "2"), State::Mirroring), [Finding::Different(text())]);
         assert_eq!(compare(topic("7", "2"), State::Stopped), [Finding::Note(text())]);
+    }
+
+    #[test]
+    fn a_missing_validation_differs_unless_it_may_end() {
+        let (plain, mut validated) = (topic("9", "1"), topic("9", "1"));
+        validated.insert(SCHEMA_VALIDATION_SWITCHES[1], SourceConfig { value: "true", is_set: true });
+        let compare = |source, copy, may_end_validation: bool| {
+            let settings =
+                crate::settings::of_lines(&format!("mirror.schema.validation.force={may_end_validation}")).unwrap();
+            compare_configs(source, copy, &settings, State::Mirroring)
+        };
+        let text = || "confluent.value.schema.validation is not set here, and true at the source".to_owned();
+        assert!(compare(&validated, &plain, false).contains(&Finding::Different(text())));
+        assert!(compare(&validated, &plain, true).contains(&Finding::Note(text())));
+        assert!(matches!(compare(&plain, &validated, false)[..], [Finding::Note(_)]));
     }
 
     #[test]

@@ -10,7 +10,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use milena_metadata::MetadataImage;
 use milena_metadata::mirror::{Mirror, MirrorState};
+use milena_metadata::topic_config::awaits_cutover;
 use milena_mirror::api::{self, Comparison, Diverged, MirrorError};
+use milena_mirror::validation::Wanted;
 use milena_protocol::errors;
 use parking_lot::Mutex;
 
@@ -40,6 +42,8 @@ pub(super) struct RoundReport {
     pub(super) acls: Option<Comparison>,
     /// By topic.
     pub(super) configs: BTreeMap<String, Comparison>,
+    /// The topics that the source validates. An entry outlasts the rounds that do not see its topic.
+    pub(super) validated: BTreeMap<String, Wanted>,
     pub(super) diverged: Vec<Diverged>,
     /// Why no cutover may begin. The round does all its work, and then fails with this reason.
     pub(super) refusal: Option<String>,
@@ -97,9 +101,10 @@ pub(super) async fn run(link: Arc<Link>) {
 /// the round's report.
 pub(super) async fn round(link: &Link) -> Result<(), String> {
     let _turn = link.admin.turn.lock().await;
-    let mut found = RoundReport::default();
-    let outcome = Box::pin(copy(link, &mut found)).await;
     let before = link.admin.found();
+    let mut found = RoundReport { validated: before.validated.clone(), ..RoundReport::default() };
+    let outcome = Box::pin(copy(link, &mut found)).await;
+    found.validated.retain(|topic, _| awaits_cutover(&link.node.image(), topic));
     if let Err(reason) = &outcome {
         found.error(None, reason.as_str());
         found.failure = Some(reason.replace(char::is_control, " "));

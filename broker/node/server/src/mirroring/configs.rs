@@ -14,9 +14,9 @@ use milena_mirror::configs::{SourceConfig, copied, described};
 use milena_mirror::topics::{Listed, LocalTopic};
 use milena_protocol::errors;
 
-use super::Link;
 use super::admin::{CONTROLLER_TIMEOUT, RoundReport, no_controller};
 use super::topics::{Topics, list};
+use super::{Link, validation};
 
 /// A topic of the source, and configs for its copy.
 type Configured<'a> = (&'a str, Listed, BTreeMap<String, String>);
@@ -101,7 +101,10 @@ fn configured<'a>(
         if result.is_some_and(|result| result.error_code == ResponseError::UnknownTopicOrPartition.code()) {
             continue;
         }
-        let configs = in_force(result).and_then(|configs| copied(&configs, &link.settings));
+        let configs = in_force(result).and_then(|source| {
+            let of_validation = validation::configs(link, name, &source, found);
+            Ok(copied(&source, &link.settings)?.into_iter().chain(of_validation).collect())
+        });
         let comparison =
             configs.as_ref().map_or_else(|reason| Comparison::NotSeen(reason.clone()), |_| Comparison::Equal);
         found.configs.insert(name.to_owned(), comparison);

@@ -6,13 +6,18 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use milena_metadata::MetadataImage;
 use milena_metadata::decide::validate_topic_name;
-use milena_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState, UPGRADE_FIRST};
+use milena_metadata::image::MILENA_VERSION;
+use milena_metadata::mirror::{
+    ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState, UPGRADE_FIRST, VALIDATION_FORCE,
+};
+use milena_metadata::record::BrokerFeature;
 use milena_mirror::api::{Change, MirrorError};
 use milena_mirror::selection::{self, Mirrored, Selection};
 use milena_mirror::settings::{Settings, misread_keys};
 
 use super::admin::{self, CONTROLLER_TIMEOUT, no_controller};
 use super::source::Source;
+use super::validation;
 use crate::mirror_links::MirrorLink;
 use crate::node::Node;
 
@@ -73,6 +78,7 @@ pub(crate) async fn check_version(node: &Node) -> Result<(), OperationError> {
 pub(crate) async fn create(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), OperationError> {
     check_new_patterns(&config, &BTreeMap::new())?;
     let config = MirrorConfig(config);
+    check_brokers_know(node, &config)?;
     let source_cluster_id = Box::pin(fetch_source_cluster_id(node, name, &config)).await?;
     submit(node, name, MirrorChange::Create { config, source_cluster_id }).await.map(drop)
 }
@@ -81,7 +87,16 @@ pub(crate) async fn alter(node: &Node, name: &str, config: BTreeMap<String, Stri
     let (_, mirror) = newest(node, name).await?;
     check_new_patterns(&config, &mirror.config.0)?;
     let config = MirrorConfig(config);
-    let source_cluster_id = Box::pin(fetch_source_cluster_id(node, name, &config)).await?;
+    check_brokers_know(node, &config)?;
+
+    // A forced cutover may need this key after the source is lost.
+    let [old, new] = [&mirror.config, &config].map(|it| it.0.iter().filter(|(key, _)| *key != VALIDATION_FORCE));
+    let source_cluster_id = if mirror.config != config && old.eq(new) {
+        Settings::parse(&config.0).map_err(OperationError::invalid_config)?;
+        Arc::clone(&mirror.source_cluster_id)
+    } else {
+        Box::pin(fetch_source_cluster_id(node, name, &config)).await?
+    };
     submit(node, name, MirrorChange::Alter { config, source_cluster_id }).await.map(drop)
 }
 
@@ -118,6 +133,10 @@ pub(crate) async fn change(
     }
 
     let (decided, names) = selection::decide(change, patterns, &matched).map_err(OperationError::invalid)?;
+    let is_cutover = matches!(change, Change::Stop | Change::End | Change::Force);
+    if is_cutover && Settings::parse(&mirror.config.0).is_ok_and(|settings| settings.may_end_validation) {
+        Box::pin(validation::end(node, name, &names)).await;
+    }
     if let Some(decided) = decided {
         submit(node, name, decided).await?;
     }
@@ -171,6 +190,19 @@ fn check_new_patterns(new: &BTreeMap<String, String>, old: &BTreeMap<String, Str
     match misread_keys(new).find(|(key, _)| new.get(*key) != old.get(*key)) {
         Some((_, message)) => Err(OperationError::invalid_config(message)),
         None => Ok(()),
+    }
+}
+
+/// A broker of an earlier release copies nothing for a mirror with an unknown key. The cluster's level cannot decide
+/// that, because the key is also meant for a cluster whose level is too low for validation.
+fn check_brokers_know(node: &Node, config: &MirrorConfig) -> Result<(), OperationError> {
+    let is_new = |it: &BrokerFeature| &*it.name == MILENA_VERSION && it.max_supported_version >= 10;
+    match node.image().brokers.alive().find(|broker| !broker.features.iter().any(is_new)) {
+        Some(older) if config.0.contains_key(VALIDATION_FORCE) => Err(OperationError::invalid_config(format!(
+            "{VALIDATION_FORCE} is unknown to the release of broker {}. Upgrade that broker first",
+            older.id
+        ))),
+        _ => Ok(()),
     }
 }
 

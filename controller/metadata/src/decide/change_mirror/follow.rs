@@ -9,17 +9,18 @@ use rand::Rng;
 use uuid::Uuid;
 
 use super::{Draft, acls, states};
-use crate::decide::config_change::check_topic_configs;
+use crate::decide::config_change::{self, check_topic_configs};
 use crate::decide::create_topics::{CLUSTER_METADATA_TOPIC, create_one};
 use crate::decide::mutation_quota::Allowance;
 use crate::decide::new_partitions::placed_partitions;
 use crate::decide::response::{ApiError, text};
 use crate::decide::topic_name::{abbreviated, is_internal};
 use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
-use crate::image::{ConfigMap, TopicImage};
+use crate::image::{ConfigMap, ConfigResource, TopicImage};
 use crate::mirror::{Join, MirrorState, MirroredPartition, MirroredTopic, NEXT_BATCH, Reached, SourceTopic};
 use crate::placement;
 use crate::record::{MirrorRecord, PartitionRecord, Record};
+use crate::topic_config::is_of_schema_validation;
 
 /// Maximum new partitions of one topic in one operation.
 const PARTITIONS_MAX: i32 = MAX_RECORDS_PER_USER_OP as i32;
@@ -119,7 +120,7 @@ fn create(
     source: &SourceTopic,
     rng: &mut impl Rng,
 ) -> Result<(), String> {
-    let (configs, skipped) = accepted_configs(context, &source.name, &source.configs);
+    let (configs, mut skipped) = accepted_configs(context, &source.name, &source.configs);
     let configs = configs
         .iter()
         .map(|(key, value)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
@@ -139,6 +140,17 @@ fn create(
         }
     }
     mark(draft, mirror, source, created.topic_id);
+
+    // In a cluster that cannot validate schemas, only a topic that is already marked may have those configs.
+    if skipped.iter().any(|(key, _)| is_of_schema_validation(key)) {
+        let context = Context { image: &draft.image, ..*context };
+        let configs;
+        (configs, skipped) = accepted_configs(&context, &source.name, &source.configs);
+        let changes = configs.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        for record in config_change::records(&context, &ConfigResource::topic(Arc::clone(&source.name)), changes) {
+            draft.push(record);
+        }
+    }
     for (key, reason) in skipped {
         draft.refused.push((source.name.to_string(), format!("The config {key} is not copied. {reason}")));
     }

@@ -16,8 +16,9 @@ use crate::decide::delete_topics::is_disabled;
 use crate::decide::response::ApiError;
 use crate::image::{MetadataImage, TopicImage};
 use crate::mirror::MirrorState::{self, Ending, Failed, Forced, Mirroring, Paused, Stopped, Stopping};
-use crate::mirror::{Finding, MirroredPartition, MirroredTopic, Parting, PartitionReport, RESTORE};
+use crate::mirror::{Finding, MirroredPartition, MirroredTopic, Parting, PartitionReport, RESTORE, VALIDATION_ADVICE};
 use crate::record::{MirrorRecord, Record, RemoveTopicRecord};
+use crate::topic_config::{awaits_cutover, has_schema_validation, validation_obstacle};
 
 /// Maximum size of the reason for a failure. The reasons of 10,000 topics must fit into one entry.
 const REASON_BYTES_MAX: usize = 2048;
@@ -34,6 +35,9 @@ pub(super) fn set(draft: &mut Draft, mirror: &str, topic_ids: &[Uuid], wanted: M
             Ok(state) => state,
             Err(reason) => return Err(ApiError::invalid_request(format!("Topic '{}' {reason}", topic.name))),
         };
+        if matches!(wanted, Stopping | Ending | Forced) {
+            check_validates(&draft.image, &topic.name)?;
+        }
         if state != mirrored.state {
             changes.push((state, *topic_id));
         }
@@ -57,6 +61,18 @@ pub(super) fn set(draft: &mut Draft, mirror: &str, topic_ids: &[Uuid], wanted: M
         if !topic_ids.is_empty() {
             draft.push(Record::Mirror(MirrorRecord::States { state, topic_ids }));
         }
+    }
+    Ok(())
+}
+
+/// Refuses the cutover of a topic whose schema validation would not work here.
+fn check_validates(image: &MetadataImage, topic: &str) -> Result<(), ApiError> {
+    if has_schema_validation(image.configs.topic(topic))
+        && awaits_cutover(image, topic)
+        && let Some(obstacle) = validation_obstacle(image)
+    {
+        let message = format!("The schema validation of topic '{topic}' {obstacle} {VALIDATION_ADVICE}.");
+        return Err(ApiError::new(ResponseError::PolicyViolation, message));
     }
     Ok(())
 }

@@ -257,6 +257,9 @@ pub(super) async fn force(session: &mut Session<'_>) -> Result<(), Error> {
     if mirror.topics.is_empty() {
         return Err(session.no_topics());
     }
+    if let Some(reason) = mirror.topics.iter().find_map(|topic| topic.validation_refusal.as_deref()) {
+        return Err(refusal(format!("{reason}.")));
+    }
     session.say(warnings(servers(&mirror), &mirror.topics));
     session.say(section("The last known lag:", last_lag(&mirror.topics)));
     session.say(risks(&mirror));
