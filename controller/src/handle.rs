@@ -270,6 +270,12 @@ impl Controller {
         member.peers.profiles.authorizer(member.node.watch().leader().map(|leader| leader.id))
     }
 
+    /// The present time by the most advanced clock of the other controllers that this node has talked to.
+    pub fn time_of_other_controllers(&self) -> Option<milena_protocol::Timestamp> {
+        let peers = &self.member()?.peers;
+        peers.profiles.time_of_controllers(peers.me.id)
+    }
+
     /// The highest version in which a client's request of this API can reach the active controller. It is negative if none can.
     pub fn highest_version(&self, key: i16) -> i16 {
         match &self.back_end {

@@ -217,6 +217,18 @@ fn a_broker_that_starts_far_ahead_of_its_controller_deletes_nothing_for_an_hour(
     until_equal(&1, || machine.log_start("kept"));
 }
 
+/// After a power cut of all nodes, the one with the wrong clock won the election, and compared its clock with itself.
+#[test]
+fn a_wrong_clock_is_noticed_whichever_controller_is_active() {
+    for ahead in [1, 2] {
+        let nodes = support::nodes(2, Voters::Fixed, "");
+        let start = |id| Machine::start(&nodes, id, &SimDisk::new(1), if id == ahead { EIGHT_DAYS } else { 0 });
+        let _machines =
+            std::thread::scope(|scope| [1, 2].map(|id| scope.spawn(move || start(id))).map(|it| it.join().unwrap()));
+        assert!(doctor_reports_clock(&nodes), "node {ahead}");
+    }
+}
+
 /// Only an append rolled the active segment, so a value outlived its tombstone in an idle partition.
 #[test]
 fn every_replica_of_an_idle_partition_is_compacted_after_the_maximum_lag() {

@@ -58,6 +58,7 @@ impl Member {
             return Err(StartError::OlderCopy);
         }
         let peers = Peers::new(&config, Arc::clone(&published), starts);
+        peers.clock.get_or_init(|| Arc::clone(&env.clock));
         let (opened, open_result) = oneshot::channel();
         let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
         let (stop, stopped) = watch::channel(false);

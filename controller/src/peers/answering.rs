@@ -172,7 +172,7 @@ async fn serve_peer(
             founder: peers.founder(),
             standing: handler.standing(),
             start: peers.starts.report().await,
-            profile: peers.profile.clone(),
+            profile: peers.current_profile(),
         }),
         Err(refusal) => Err(refusal),
     };

@@ -245,6 +245,7 @@ mod tests {
             serves_share_groups: true,
             serves_kafka_4_4: true,
             authorizer: Some(Arc::new(authorizer(["CN=a,O=b".to_owned()]))),
+            sent_at: Some(1_800_000_000_000),
         };
         let full = Hello {
             cluster_id: Some("cluster".to_owned()),
@@ -273,18 +274,18 @@ mod tests {
         const PROFILE_BYTES: usize = 15;
         let cut = |bytes: BytesMut, count: usize| Bytes::copy_from_slice(&bytes[..bytes.len() - count]);
         let hello = Hello::new(NODE, 4);
-        // Or they end before the authorizer, before one of the last flags, before the log, or before the flag in front of the log.
-        for count in 1..=5 {
+        // Or they end before the time, the authorizer, before one of the last flags, before the log, or before the flag in front of the log.
+        for count in 1..=6 {
             assert_eq!(Hello::decode(cut(hello.encode(), count)), Some(hello.clone()));
         }
-        for nones in 4..=7 {
+        for nones in 5..=8 {
             assert_eq!(Hello::decode(cut(hello.encode(), PROFILE_BYTES + nones)), Some(hello.clone()));
         }
         let welcome = Ok(hello.as_welcome());
-        for count in 1..=3 {
+        for count in 1..=4 {
             assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), count)), Some(welcome.clone()));
         }
-        for nones in 3..=4 {
+        for nones in 4..=5 {
             assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), PROFILE_BYTES + nones)), Some(welcome.clone()));
         }
         let refusal = Err(HandshakeRejection::new("another cluster".to_owned()));

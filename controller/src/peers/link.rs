@@ -162,7 +162,7 @@ impl Link {
             start,
             incarnation_id: peers.incarnation_id,
             member: peers.member.get().copied(),
-            profile: peers.profile.clone(),
+            profile: peers.current_profile(),
             log_end: peers.history.end().filter(|_| peers.role == Role::Observer),
             ..Hello::new(peers.me, to)
         }

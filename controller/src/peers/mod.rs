@@ -69,6 +69,8 @@ pub(crate) struct Peers {
     pub(crate) member: OnceLock<NodeId>,
     /// This node's release and configuration, for its greetings.
     pub(crate) profile: Profile,
+    /// The clock that a running node reports in its greetings.
+    pub(crate) clock: OnceLock<Arc<dyn milena_storage::env::Clock>>,
     /// The releases and configurations of other nodes.
     pub(crate) profiles: Profiles,
     pub(crate) timers: Timers,
@@ -119,6 +121,7 @@ impl Peers {
             me: NodeId { id: config.node_id, directory_id: config.directory_id },
             member: OnceLock::new(),
             profile: Profile::of(config),
+            clock: OnceLock::new(),
             profiles: Profiles::default(),
             timers: Timers::new(config.election_timeout, config.fetch_timeout),
             trusts_refused_connections: config.trusts_refused_connections,
@@ -154,6 +157,11 @@ impl Peers {
         let (clock, disk_threads) = (Arc::new(env::ManualClock::new(0)), Arc::new(env::InlineThreads));
         let starts = Starts::open(config, Arc::new(SimDisk::new(0)), &env::Env { clock, disk_threads, seed: 0 });
         Self::new(config, published, starts.expect("there is no file to read"))
+    }
+
+    /// The profile for a greeting that is sent now.
+    fn current_profile(&self) -> Profile {
+        Profile { sent_at: self.clock.get().map(|clock| clock.now()), ..self.profile.clone() }
     }
 
     /// Where a controller listens.

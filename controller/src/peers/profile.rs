@@ -6,8 +6,9 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use milena_metadata::authorizer::Authorizer;
 use milena_metadata::image::{FeaturesImage, KAFKA_4_3_FEATURES, MILENA_VERSION, MILENA_VERSION_MAX};
-use milena_protocol::principal::Principal;
+use milena_protocol::{Timestamp, principal::Principal};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::{
     access::HANDSHAKE_BYTES_MAX,
@@ -42,6 +43,8 @@ pub(crate) struct Profile {
     pub(crate) serves_kafka_4_4: bool,
     /// The authorizer of a controller. It follows the flags.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
+    /// Its wall clock when it sent the greeting. It follows the authorizer.
+    pub(crate) sent_at: Option<Timestamp>,
 }
 
 impl Profile {
@@ -55,6 +58,7 @@ impl Profile {
         serves_share_groups: false,
         serves_kafka_4_4: false,
         authorizer: None,
+        sent_at: None,
     };
 
     pub(super) fn of(config: &ControllerConfig) -> Self {
@@ -69,6 +73,7 @@ impl Profile {
             serves_share_groups: true,
             serves_kafka_4_4: true,
             authorizer: config.listeners.iter().find_map(|listener| listener.access.authorizer.clone()),
+            sent_at: None,
         }
     }
 
@@ -119,18 +124,20 @@ impl Profile {
         Some(said?.unwrap_or(Self::UNKNOWN))
     }
 
-    /// Writes the flags and the authorizer at the end of a greeting.
+    /// Writes the flags, the authorizer and the time at the end of a greeting.
     pub(super) fn put_flags(&self, out: &mut BytesMut) {
         put_flag(out, self.serves_share_groups);
         put_flag(out, self.serves_kafka_4_4);
         put_option(out, self.authorizer.as_deref(), put_authorizer);
+        put_option(out, self.sent_at.as_ref(), |out, time| out.put_i64(*time));
     }
 
-    /// Reads the flags and the authorizer at the end of a greeting.
+    /// Reads the flags, the authorizer and the time at the end of a greeting.
     pub(super) fn with_flags(self, body: &mut Bytes) -> Option<Self> {
         let (serves_share_groups, serves_kafka_4_4) = (get_flag(rest(body))?, get_flag(rest(body))?);
         let authorizer = get_option(rest(body), get_authorizer)?.map(Arc::new);
-        Some(Self { serves_share_groups, serves_kafka_4_4, authorizer, ..self })
+        let sent_at = get_option(rest(body), |body| body.try_get_i64().ok())?;
+        Some(Self { serves_share_groups, serves_kafka_4_4, authorizer, sent_at, ..self })
     }
 }
 
@@ -150,9 +157,9 @@ fn get_authorizer(body: &mut Bytes) -> Option<Authorizer> {
     Some(Authorizer { super_users, allow_everyone_if_no_acl_found: get_flag(body)? })
 }
 
-/// The last profile of each node that this process has talked to.
+/// The last profile of each node that this process has talked to, and when it arrived.
 #[derive(Debug, Default)]
-pub(crate) struct Profiles(Mutex<BTreeMap<i32, Profile>>);
+pub(crate) struct Profiles(Mutex<BTreeMap<i32, (Profile, Instant)>>);
 
 impl Profiles {
     /// Whether this node has talked to any other Milena since its start.
@@ -163,18 +170,28 @@ impl Profiles {
     pub(super) fn note(&self, node_id: i32, profile: &Profile) {
         let mut profiles = self.0.lock();
         if profiles.len() < NODES_MAX || profiles.contains_key(&node_id) {
-            profiles.insert(node_id, profile.clone());
+            profiles.insert(node_id, (profile.clone(), Instant::now()));
         }
     }
 
     pub(crate) fn of(&self, node_id: i32) -> Option<Profile> {
-        self.0.lock().get(&node_id).cloned()
+        self.0.lock().get(&node_id).map(|(profile, _)| profile.clone())
+    }
+
+    /// The present time by the most advanced clock of the controllers other than `me`.
+    pub(crate) fn time_of_controllers(&self, me: i32) -> Option<Timestamp> {
+        let profiles = self.0.lock();
+        let others = profiles.iter().filter(|(id, (profile, _))| **id != me && profile.is_controller);
+        let time = |(profile, arrived): &(Profile, Instant)| {
+            Some(profile.sent_at?.saturating_add(arrived.elapsed().as_millis() as i64))
+        };
+        others.filter_map(|(_, noted)| time(noted)).max()
     }
 
     /// The authorizer of the `leader`, or else that of any other controller.
     pub(crate) fn authorizer(&self, leader: Option<i32>) -> Option<Arc<Authorizer>> {
         let profiles = self.0.lock();
         let of_leader = leader.and_then(|id| profiles.get(&id));
-        of_leader.into_iter().chain(profiles.values()).find_map(|profile| profile.authorizer.clone())
+        of_leader.into_iter().chain(profiles.values()).find_map(|(profile, _)| profile.authorizer.clone())
     }
 }

@@ -156,7 +156,20 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let opened = Opened { config, disk: Arc::clone(&disk), age, directories, env, store, kafka };
     let joined =
         opened.join(&controller_config, presence.as_ref(), &listeners, &mut background_tasks, &stopped).await?;
-    Box::pin(clock::compare(&guarded_clock, &joined.controller)).await;
+    let (controller, node_id) = (joined.controller.clone(), opened.config.node_id);
+    let comparison = Box::pin(async move { clock::compare(&guarded_clock, &controller, node_id).await });
+    if opened.config.process_roles.broker {
+        comparison.await;
+    } else {
+        // A dedicated controller must serve an operator while the quorum has no leader.
+        let mut stopped = stopped.clone();
+        background_tasks.spawn(async move {
+            tokio::select! {
+                () = comparison => {}
+                _ = stopped.changed() => {}
+            }
+        });
+    }
     let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir)?;
     let node = opened.into_node(&joined, sasl, to_brokers)?;
 
