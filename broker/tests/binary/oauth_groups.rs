@@ -181,6 +181,7 @@ fn a_deny_for_a_group_applies_to_unknown_groups() {
     }
 
     assert!(nodes.log(1).contains(OMITTED_IF_EMPTY));
+    assert!(nodes.log(1).contains("A listener of this node does not read the groups"));
     for key in [KEY, OMITTED_IF_EMPTY] {
         let dynamic = nodes.try_run(&format!("configs --alter --broker-defaults --add-config {key}"));
         assert!(dynamic.stderr.contains("Cannot update these configs dynamically"), "{dynamic:?}");
@@ -277,10 +278,10 @@ fn acls_for_groups_do_nothing_until_the_level_is_raised_and_the_key_is_set() {
     assert_eq!(readers(), [false, true]);
     assert!(nodes.log(1).contains("such as Group:guests, have no effect"));
 
-    let deny = "acls --add --deny-principal Group:interns --topic orders";
+    let deny = "acls --add --allow-principal User:intern --deny-principal Group:interns --topic orders";
     let refused = nodes.try_run(deny);
     assert!(refused.code == Some(1) && (refused.stdout + &refused.stderr).contains("groups.claim.name on all nodes"));
-    assert!(!nodes.run("acls --list").contains("Group:interns"));
+    assert!(!nodes.run("acls --list").contains(":intern"));
 
     nodes.stop(1);
     nodes.set(1, KEY);

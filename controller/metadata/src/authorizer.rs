@@ -189,8 +189,9 @@ impl<'a> Rule<'a> {
     pub fn advice(self) -> Option<String> {
         matches!(self, Self::UnknownGroups(_)).then(|| {
             format!(
-                "The login's groups are unknown. Use an OAuth token with the groups claim, or set \
-                 {OMITTED_IF_EMPTY}=true if the provider omits only an empty claim"
+                "The login's groups are unknown. A delegation token has none; an OAuth token needs the claim that \
+                 sasl.oauthbearer.groups.claim.name names on this node. If that name is right, and the provider omits \
+                 only an empty claim, set {OMITTED_IF_EMPTY}=true"
             )
         })
     }

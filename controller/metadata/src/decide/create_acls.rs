@@ -21,7 +21,9 @@ use crate::record::{AccessControlEntryRecord, MirrorRecord, Record};
 pub(super) fn decide(context: &Context<'_>, request: &CreateAclsRequest) -> Decision {
     let acls: Vec<_> = request.creations.iter().map(acl_of).collect();
     let (records, results) = match create_all(context, &acls) {
-        Ok(records) => (records, acls.iter().map(|acl| creation_result(check(acl, context.image))).collect()),
+        Ok(records) => {
+            (records, acls.iter().map(|acl| creation_result(validate(acl, &context.image.features))).collect())
+        }
         Err(error) => (Vec::new(), vec![creation_result(Err(error)); acls.len()]),
     };
     Decision { records, response: Response::CreateAcls(CreateAclsResponse::default().with_results(results)) }
@@ -34,8 +36,9 @@ fn create_all(context: &Context<'_>, acls: &[Acl]) -> Result<Vec<Record>, ApiErr
         return Err(ApiError::without_message(ResponseError::UnknownServerError));
     }
     check_security_records(context.image)?;
+    check_groups_apply(acls, context.image)?;
     let existing = &context.image.acls;
-    let is_new = |acl: &&Acl| check(acl, context.image).is_ok() && existing.id_of(acl).is_none();
+    let is_new = |acl: &&Acl| validate(acl, &context.image.features).is_ok() && existing.id_of(acl).is_none();
     let new: BTreeSet<_> = acls.iter().filter(is_new).collect();
     check_record_count(new.len())?;
     let mut rng = placement::rng(context.seed);
@@ -68,10 +71,10 @@ pub(super) fn is_specific(acl: &Acl) -> bool {
         && acl.permission != Permission::Any
 }
 
-/// Refuses an invalid ACL, and a new DENY that would deny nothing to the members of its group.
-fn check(acl: &Acl, image: &MetadataImage) -> Result<(), ApiError> {
-    validate(acl, &image.features)?;
-    if acl.denies_group() && image.ignores_group_acls() && image.acls.id_of(acl).is_none() {
+/// Refuses a new DENY that would deny nothing to the members of its group. The whole request fails, because its ALLOWs
+/// may rely on that DENY.
+fn check_groups_apply(acls: &[Acl], image: &MetadataImage) -> Result<(), ApiError> {
+    if image.ignores_group_acls() && acls.iter().any(|acl| acl.denies_group() && image.acls.id_of(acl).is_none()) {
         return Err(ApiError::invalid_request(
             "A DENY for a group would have no effect, because no broker reads the groups in OAuth tokens. Set \
              sasl.oauthbearer.groups.claim.name on all nodes first.",

@@ -104,6 +104,13 @@ pub(super) fn check_groups(config: &ServerConfig, image: &MetadataImage) -> Resu
         );
     }
 
+    if config.ignores_groups() && (config.reads_groups() || image.applies_group_acls()) {
+        tracing::warn!(
+            "A listener of this node does not read the groups in OAuth tokens, so every DENY for a group applies to its \
+             clients. Set sasl.oauthbearer.groups.claim.name for all listeners of all nodes"
+        );
+    }
+
     // A dedicated controller starts with its own copy of the metadata, whose level may be outdated.
     if config.process_roles.broker && config.reads_groups() && !image.features.allows_group_acls() {
         return Err(StartError::GroupsNeedUpgrade);
