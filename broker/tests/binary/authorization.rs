@@ -1,13 +1,15 @@
 //! ACLs on real nodes: a node without an authorizer, the spellings of a host, and what a denial reveals.
 
-use kafka_protocol::ResponseError::TopicAuthorizationFailed;
+use kafka_protocol::ResponseError::{ClusterAuthorizationFailed, NotController, TopicAuthorizationFailed};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
+use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ApiKey, MetadataRequest, MetadataResponse,
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, AlterUserScramCredentialsRequest,
+    AlterUserScramCredentialsResponse, ApiKey, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+    MetadataRequest, MetadataResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use milena_test_nodes::{Nodes, Ran, Voters, run_line, until};
 
@@ -92,6 +94,44 @@ fn a_controller_without_an_authorizer_uses_that_of_another() {
     assert_eq!(request_topic(&mut client, "denied"), TopicAuthorizationFailed.code());
     request_topic(&mut Client::connect(nodes.address(2)), "allowed");
     until("only the super user's topic exists", || (nodes.run("topics --list") == "allowed\n").then_some(()));
+}
+
+/// A request that arrived before the first greeting of another controller waited for a leader, and was carried out.
+#[test]
+fn a_controller_that_starts_alone_lets_no_change_pass_and_later_applies_the_acls() {
+    let mut nodes = support::nodes(2, Voters::Fixed, "process.roles=controller");
+    for id in [1, 2] {
+        nodes.set(id, &format!("listeners=CONTROLLER://{}", nodes.controller_address(id)));
+    }
+    nodes.set(1, &format!("{AUTHORIZER}\nallow.everyone.if.no.acl.found=true"));
+    nodes.start_all();
+    let open = "--add --allow-principal User:* --operation ClusterAction --operation Describe --cluster";
+    let acls = |words: &str| {
+        run_line(&format!("milena acls --bootstrap-controller {} {words}", nodes.controller_address(1))).code
+    };
+    until("the ACLs are stored", || (acls(open) == Some(0)).then_some(()));
+    nodes.kill(1);
+    nodes.kill(2);
+
+    nodes.start(2);
+    let mut client = Client::connect(nodes.controller_address(2));
+    let deletion = ScramCredentialDeletion::default().with_name(text("admin")).with_mechanism(1);
+    let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+    let outcome = |client: &mut Client| {
+        client.receive::<AlterUserScramCredentialsResponse>(ApiKey::AlterUserScramCredentials, 0).results[0].error_code
+    };
+    client.send(ApiKey::AlterUserScramCredentials, 0, &request);
+    nodes.start(1);
+    assert!([NotController.code(), ClusterAuthorizationFailed.code()].contains(&outcome(&mut client)));
+    client.send(ApiKey::AlterUserScramCredentials, 0, &request);
+    assert_eq!(outcome(&mut client), ClusterAuthorizationFailed.code());
+
+    until("a permitted request passes", || {
+        let request = ListPartitionReassignmentsRequest::default();
+        client.send(ApiKey::ListPartitionReassignments, 0, &request);
+        let response: ListPartitionReassignmentsResponse = client.receive(ApiKey::ListPartitionReassignments, 0);
+        (response.error_code == 0).then_some(())
+    });
 }
 
 /// A DENY for `::ffff:127.0.0.1` did not stop a client at 127.0.0.1.

@@ -451,7 +451,7 @@ async fn start_background_tasks(
         background_tasks.spawn(reports::report(Arc::clone(&node.base), stopped.clone()));
         background_tasks.spawn(scrubbing::run(Arc::clone(&node.scrubber), stopped.clone()));
         background_tasks.spawn(mirroring::run(Arc::clone(node), stopped.clone()));
-    } else if node.config.authorizer.is_some() {
+    } else {
         background_tasks.spawn(crate::current_acls::catch_up(
             Arc::clone(&node.base),
             Arc::clone(&node.has_current_acls),

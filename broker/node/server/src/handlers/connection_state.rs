@@ -31,6 +31,8 @@ pub struct ConnectionState {
     pub(super) peer_response_at: Arc<Mutex<Option<Duration>>>,
     /// Whether the peer has sent an audited request that clients repeat by themselves.
     pub(super) has_sent_repeated: AtomicBool,
+    /// Whether the current request was allowed before this node knew the authorizers of the other controllers.
+    pub(super) is_unchecked: AtomicBool,
     /// The ACLs for groups that have decided the current request.
     pub(super) deciding_groups: Mutex<DecidingGroups>,
     /// The controller's response to a request whose client did not wait for it. The audit log takes it.
@@ -48,6 +50,7 @@ impl ConnectionState {
             fetch_session: Mutex::default(),
             peer_response_at: Arc::default(),
             has_sent_repeated: false.into(),
+            is_unchecked: false.into(),
             deciding_groups: Mutex::default(),
             unsent_response: Mutex::default(),
         }

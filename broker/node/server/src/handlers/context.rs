@@ -95,6 +95,7 @@ impl Context<'_> {
         call: impl Into<Call<R>>,
         timeout: Duration,
     ) -> Result<R, ResponseError> {
+        super::support::permission::confirm(self, timeout).await?;
         self.node.submit(call.into().sent_by(self.sender()), timeout).await
     }
 

@@ -318,6 +318,7 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
     let Some((key, version, correlation_id)) = peek(&frame) else {
         return Reply::Close("the request is shorter than its header".to_owned());
     };
+    connection.state.is_unchecked.store(false, std::sync::atomic::Ordering::Relaxed);
     if !connection.groups.is_empty() {
         *connection.state.deciding_groups.lock() = crate::audit::DecidingGroups::default();
     }

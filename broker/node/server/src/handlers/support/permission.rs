@@ -11,6 +11,7 @@ use std::borrow::Cow;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
@@ -149,7 +150,12 @@ impl<R: Resource> On<R> {
         match &context.node.config.authorizer {
             Some(own) => Some(Cow::Borrowed(own)),
             None if is_for_controllers(context.key, self.operation) => {
-                context.node.controller.authorizer().map(Cow::Owned)
+                let is_current = context.node.has_current_acls.load(Ordering::Acquire);
+                let authorizer = context.node.controller.authorizer();
+                if authorizer.is_none() && !is_current {
+                    context.connection.state.is_unchecked.store(true, Ordering::Relaxed);
+                }
+                authorizer.map(Cow::Owned)
             }
             None => None,
         }
@@ -200,6 +206,18 @@ fn is_for_controllers(key: i16, operation: AclOperation) -> bool {
         AclOperation::Alter if own::name(key).is_some() => true,
         _ => OF_CONTROLLERS.contains(&key),
     }
+}
+
+/// Call it before a client's change goes to the controller. If this node allowed the change before it had met the other
+/// controllers, and one of them has an authorizer, the client must send it again.
+pub(crate) async fn confirm(context: &Context<'_>, timeout: Duration) -> Result<(), ResponseError> {
+    if context.connection.state.is_unchecked.load(Ordering::Relaxed) {
+        Box::pin(crate::current_acls::reach_controller(context.node, timeout)).await?;
+        if context.node.controller.authorizer().is_some() {
+            return Err(ResponseError::NotController);
+        }
+    }
+    Ok(())
 }
 
 /// Keeps the group of a deciding ACL for the audit log and the console.

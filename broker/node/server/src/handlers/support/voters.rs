@@ -9,7 +9,7 @@ use milena_replica::node::code_of;
 use tokio::time::Instant;
 
 use super::errors::denial_message;
-use super::permission::OnCluster;
+use super::permission::{OnCluster, confirm};
 use super::wire::text;
 use crate::handlers::context::Context;
 
@@ -22,6 +22,9 @@ pub(crate) async fn change(
 ) -> (i16, Option<StrBytes>) {
     if let Err(error) = permission.check(context) {
         return (error.code(), Some(text(denial_message(error))));
+    }
+    if let Err(error) = confirm(context, timeout).await {
+        return (error.code(), None);
     }
     let refusal = match context.node.controller.change_voter(request, context.sender(), Instant::now() + timeout).await
     {
