@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use jiff::{civil::DateTime, tz::TimeZone};
 use milena_client::{Client, Servers, Settings, addresses, pattern::Pattern};
-use milena_mirror::patterns::check_meant;
+use milena_mirror::patterns::check_meant_for_topics;
 use milena_protocol::Timestamp;
 
 use crate::error::Error;
@@ -60,7 +60,7 @@ pub(crate) fn properties(file: &Path, read: ReadProperties) -> Result<BTreeMap<S
 
 /// Compiles Java's regular expressions.
 pub(crate) fn patterns(texts: &[String]) -> Result<Vec<Pattern>, Error> {
-    texts.iter().try_for_each(|text| check_meant(text)).map_err(Error::refused)?;
+    texts.iter().try_for_each(|text| check_meant_for_topics(text)).map_err(Error::refused)?;
     let patterns = texts.iter().map(|text| Pattern::new(text.trim())).collect::<Result<_, _>>();
     patterns.map_err(|error| Error::from(error).and("Topics are regular expressions, in which .* matches any text."))
 }

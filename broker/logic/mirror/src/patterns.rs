@@ -43,6 +43,18 @@ pub fn check_meant(text: &str) -> Result<(), String> {
     })
 }
 
+/// As [`check_meant`], for topics. Their names have no spaces, quotes or `#`, so other styles of comments and quotes are
+/// found too.
+pub fn check_meant_for_topics(text: &str) -> Result<(), String> {
+    check_meant(text)?;
+    match text.trim().chars().find(|it| !it.is_ascii_graphic() || "#\"'`/".contains(*it)) {
+        Some(found) => Err(format!(
+            "the pattern {text:.100} has {found:?}, which no topic name has: remove the quotes or the comment"
+        )),
+        None => Ok(()),
+    }
+}
+
 /// The items of a list that are not empty.
 pub(crate) fn items(list: &str) -> Vec<&str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()

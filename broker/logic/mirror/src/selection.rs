@@ -48,7 +48,7 @@ pub fn start_rules(include: &[String], exclude: &[String]) -> Result<Vec<Rule>, 
     if include.is_empty() {
         return Err("no topic pattern is specified".to_owned());
     }
-    include.iter().chain(exclude).try_for_each(|pattern| crate::patterns::check_meant(pattern))?;
+    include.iter().chain(exclude).try_for_each(|pattern| crate::patterns::check_meant_for_topics(pattern))?;
     Patterns::new(include)?;
     Patterns::new(exclude)?;
     Ok([rules(include, true), rules(exclude, false)].concat())

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use milena_metadata::mirror::VALIDATION_FORCE;
 
 use crate::acl_rules::AclRules;
-use crate::patterns::{Patterns, check_meant, items};
+use crate::patterns::{Patterns, check_meant, check_meant_for_topics, items};
 
 /// What a mirror copies, and how fast.
 #[derive(Debug, Clone)]
@@ -96,7 +96,8 @@ pub fn misread_keys(config: &BTreeMap<String, String>) -> impl Iterator<Item = (
             // The last field is a principal, and a certificate's subject may end with a quote.
             patterns = patterns.iter().flat_map(|rule| rule.trim_end_matches('"').splitn(5, ';')).collect();
         }
-        let reason = patterns.into_iter().find_map(|pattern| check_meant(pattern).err())?;
+        let check = if key.starts_with("mirror.topics.") { check_meant_for_topics } else { check_meant };
+        let reason = patterns.into_iter().find_map(|pattern| check(pattern).err())?;
         Some((key, format!("{key:.100}: {reason}")))
     })
 }
@@ -133,6 +134,11 @@ mod tests {
         for (key, value, cause) in [
             ("mirror.topics.exclude", "__.*,payroll  # stays here", Some("comment")),
             ("mirror.topics.include", "a,\"b\",c", Some("quotes")),
+            ("mirror.topics.exclude", "payroll#stays", Some("comment")),
+            ("mirror.topics.exclude", "payroll // stays", Some("comment")),
+            ("mirror.topics.exclude", "[\"payroll\"]", Some("quotes")),
+            ("mirror.topics.exclude", "\u{201c}payroll\u{201d}", Some("quotes")),
+            ("mirror.topics.include", "(?!pay)[a-z_.-]{1,9}, b", None),
             ("mirror.groups.exclude", "~a", Some("[~]")),
             ("mirror.topic.properties.exclude", "'a,b'", Some("quotes")),
             ("mirror.acl.include", "TOPIC;\"a\";READ", Some("quotes")),

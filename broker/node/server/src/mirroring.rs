@@ -23,7 +23,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use milena_metadata::mirror::Mirror;
 use milena_mirror::api;
-use milena_mirror::patterns::check_meant;
+use milena_mirror::patterns::check_meant_for_topics;
 use milena_mirror::settings::{Settings, misread_keys};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -117,7 +117,7 @@ pub(crate) async fn run(node: Arc<Node>, mut stopped: watch::Receiver<bool>) {
 
 /// Makes the link of a mirror, and returns its tasks.
 fn start(node: &Arc<Node>, mirror: &Arc<Mirror>) -> JoinSet<()> {
-    let of_rules = mirror.rules.iter().filter_map(|rule| check_meant(&rule.pattern).err());
+    let of_rules = mirror.rules.iter().filter_map(|rule| check_meant_for_topics(&rule.pattern).err());
     for message in misread_keys(&mirror.config.0).map(|(_, message)| message).chain(of_rules) {
         let message = message.escape_debug();
         tracing::warn!(target: LOGGER, "Mirror {} keeps a pattern that may select the wrong names: {message}", mirror.name);
