@@ -100,21 +100,35 @@ fn a_controller_without_an_authorizer_uses_that_of_another() {
 #[test]
 fn a_controller_that_starts_alone_lets_no_change_pass_and_later_applies_the_acls() {
     let mut nodes = support::nodes(2, Voters::Fixed, "process.roles=controller");
-    for id in [1, 2] {
-        nodes.set(id, &format!("listeners=CONTROLLER://{}", nodes.controller_address(id)));
-    }
-    nodes.set(1, &format!("{AUTHORIZER}\nallow.everyone.if.no.acl.found=true"));
+    let [first, second] = [1, 2].map(|id| nodes.controller_address(id));
+    let address = format!("127.0.0.1:{}", milena_test_nodes::free_port());
+    nodes.set_all(&format!("{AUTHORIZER}\nsuper.users=User:ANONYMOUS"));
+    nodes.set(1, &format!("listeners=CONTROLLER://{first}"));
+    nodes.set(
+        2,
+        &format!(
+            r#"listeners=CONTROLLER://{second},USERS://{address}
+               controller.listener.names=CONTROLLER,USERS
+               listener.security.protocol.map=CONTROLLER:PLAINTEXT,USERS:SASL_PLAINTEXT
+               sasl.enabled.mechanisms=PLAIN
+               sasl.mechanism.controller.protocol=PLAIN
+               listener.name.users.plain.sasl.jaas.config={PLAIN} user_ann="secret";"#
+        ),
+    );
     nodes.start_all();
-    let open = "--add --allow-principal User:* --operation ClusterAction --operation Describe --cluster";
-    let acls = |words: &str| {
-        run_line(&format!("milena acls --bootstrap-controller {} {words}", nodes.controller_address(1))).code
-    };
-    until("the ACLs are stored", || (acls(open) == Some(0)).then_some(()));
+    let acl =
+        format!("milena acls --bootstrap-controller {first} --add --allow-principal User:ann --operation Describe");
+    assert_eq!(run_line(&format!("{acl} --cluster")).code, Some(0));
     nodes.kill(1);
     nodes.kill(2);
 
+    nodes.set(2, "authorizer.class.name=");
     nodes.start(2);
-    let mut client = Client::connect(nodes.controller_address(2));
+    let mut client = Client::connect(&address);
+    // A controller takes a peer that begins with SASL for a node.
+    client.send(ApiKey::ApiVersions, 0, &kafka_protocol::messages::ApiVersionsRequest::default());
+    client.receive_bytes();
+    log_in(&mut client, "ann");
     let deletion = ScramCredentialDeletion::default().with_name(text("admin")).with_mechanism(1);
     let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
     let outcome = |client: &mut Client| {
