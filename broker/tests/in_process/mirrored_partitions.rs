@@ -75,7 +75,7 @@ impl Mirrored {
         Client::connect(self.broker.addresses()[0])
     }
 
-    /// Sends one record of producer 0. Each has a connection of its own, because a connection remembers refusals for a second.
+    /// Sends one record of producer 0. Each has a connection of its own.
     fn produce(&self, sequence: i32) -> PartitionProduceResponse {
         let mut client = self.connect();
         client.send(ApiKey::Produce, 9, &produce_to("t", 0, -1, batch(0, sequence, 1).freeze()));

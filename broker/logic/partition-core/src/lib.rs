@@ -23,7 +23,6 @@ mod log_tail;
 mod partition_core;
 mod published;
 mod reading;
-mod refused_batches;
 mod remote_replica;
 
 pub use alter_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica};
@@ -36,5 +35,4 @@ pub use log_tail::log_tail;
 pub use partition_core::{Effects, PartitionCore};
 pub use published::{AccessError, AckWait, Published, Standing};
 pub use reading::{ReadPosition, read_position};
-pub use refused_batches::RefusedBatches;
 pub use remote_replica::FollowerLog;

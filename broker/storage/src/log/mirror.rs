@@ -112,9 +112,4 @@ impl Log {
             window = window.saturating_mul(16);
         }
     }
-
-    /// Whether the log would notice a wrong sequence number of this producer.
-    pub fn knows_producer(&self, producer_id: ProducerId) -> bool {
-        self.producers.producer(producer_id).is_some()
-    }
 }

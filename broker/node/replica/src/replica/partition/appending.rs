@@ -111,7 +111,7 @@ impl Partition {
     ) -> Result<Option<VerificationGuard>, AppendFailure> {
         let mut log = self.lock_while_leading().await?;
         self.check_leader(-1)?;
-        self.admit(&log, || Some(writer), now)?;
+        self.admit(&log)?;
         Ok(log.begin_verification(writer, kind, now).map_err(AppendError::Producer)?)
     }
 
@@ -136,7 +136,7 @@ impl Partition {
         }
         let (mut log, leader_epoch) = locked?;
 
-        self.admit(&log, || prepared.writer(), now)?;
+        self.admit(&log)?;
         if let Some((writer, holds)) = prepared.writer().zip(holds) {
             let gap = self.core.lock().gap_before(writer, log.last_sequence(writer.producer_id));
             if gap.is_some_and(holds) {

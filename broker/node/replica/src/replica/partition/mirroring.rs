@@ -9,13 +9,12 @@ use std::sync::atomic::Ordering;
 use bytes::{Bytes, BytesMut};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::mirror::MirrorState;
-use milena_partition_core::{FollowerFetch, ReadPosition, RefusedBatches};
+use milena_partition_core::{FollowerFetch, ReadPosition};
 use milena_protocol::types::{NO_LEADER_EPOCH, ProducerEpoch, ProducerId};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{
     AppendError, AppendInfo, Log, LogConfig, LogReader, MirrorPhase, Reason, Replicated, StorageError,
-    TransactionalWriter,
 };
 use uuid::Uuid;
 
@@ -30,7 +29,6 @@ const COPYING: [MirrorState; 3] = [MirrorState::Mirroring, MirrorState::Stopping
 pub(super) struct Mirrored {
     /// The leader epoch in which the copy has ended.
     ended_in: Option<LeaderEpoch>,
-    refused: RefusedBatches,
     /// This broker is elected, but leads only after [`Partition::truncate_to_lead`].
     awaits_truncation: bool,
 }
@@ -159,26 +157,11 @@ impl Partition {
         }
     }
 
-    /// Whether a batch that does not come from the source may be appended. `writer` is its producer, if it has one.
-    pub(super) fn admit(
-        &self,
-        log: &Log,
-        writer: impl FnOnce() -> Option<TransactionalWriter>,
-        now: Timestamp,
-    ) -> Result<(), AccessError> {
+    /// Whether a batch that does not come from the source may be appended.
+    pub(super) fn admit(&self, log: &Log) -> Result<(), AccessError> {
         match log.config().mirror {
-            MirrorPhase::None => Ok(()),
-            MirrorPhase::Copying => {
-                let refusal = self.client_write_error();
-                if let Some(writer) = writer().filter(|_| refusal == AccessError::MirrorStopping) {
-                    self.mirrored.lock().refused.add(writer, now);
-                }
-                Err(refusal)
-            }
-            MirrorPhase::Stopped(_) => match writer().filter(|writer| !log.knows_producer(writer.producer_id)) {
-                Some(writer) if self.mirrored.lock().refused.overtakes(writer, now) => Err(AccessError::MirrorStopping),
-                _ => Ok(()),
-            },
+            MirrorPhase::None | MirrorPhase::Stopped(_) => Ok(()),
+            MirrorPhase::Copying => Err(self.client_write_error()),
         }
     }
 
