@@ -82,7 +82,14 @@ fn build(table: &Table) -> Outcome<Built> {
     let (target, copy) = (workspace().join("target"), workspace().join("target/planted"));
     copy_tree(table, &copy)?;
 
-    let programs = ["--bin=milena", "--bin=compat", "--bin=simulate", "--bin=simulate-nodes", "--test=binary"];
+    let programs = [
+        "--bin=milena",
+        "--bin=compat",
+        "--bin=simulate",
+        "--bin=simulate-nodes",
+        "--test=binary",
+        "--test=in_process",
+    ];
     let mut build = Built::optimising_command(&copy, &["build", "--locked", "--workspace"]);
     // Third-party crates are shared. Cargo keeps ours apart from those without bugs by the compiler's path.
     build.args(programs).env("CARGO_BUILD_BUILD_DIR", target).env("CARGO_TARGET_DIR", copy.join("target"));
