@@ -68,6 +68,7 @@ mod tests {
                 serves_share_groups: true,
                 serves_kafka_4_4: true,
                 authorizer: None,
+                sent_at: None,
             })
         };
         next_step(NodeId::from(1), &nodes(voters), &nodes(caught_up), profile)
