@@ -138,7 +138,7 @@ mod tests {
             ("mirror.topics.exclude", "payroll // stays", Some("comment")),
             ("mirror.topics.exclude", "[\"payroll\"]", Some("quotes")),
             ("mirror.topics.exclude", "\u{201c}payroll\u{201d}", Some("quotes")),
-            ("mirror.topics.include", "(?!pay)[a-z_.-]{1,9}, b", None),
+            ("mirror.topics.include", "(?!pay)[a-z_.-]{9}, b", None),
             ("mirror.groups.exclude", "~a", Some("[~]")),
             ("mirror.topic.properties.exclude", "'a,b'", Some("quotes")),
             ("mirror.acl.include", "TOPIC;\"a\";READ", Some("quotes")),
