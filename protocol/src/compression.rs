@@ -232,7 +232,8 @@ pub fn compress(codec: Codec, level: Level, input: &[u8]) -> Result<Vec<u8>, Com
         Codec::Gzip => {
             let level = match level.0 {
                 None | Some(-1) => flate2::Compression::default(),
-                Some(level) => flate2::Compression::new(level as u32),
+                // Level 1 of zlib-rs has only fixed Huffman codes, and enlarges random data. Its level 2 is like zlib's 1.
+                Some(level) => flate2::Compression::new(level.max(2) as u32),
             };
             let mut gzip = flate2::write::GzEncoder::new(Vec::with_capacity(input.len() / 2), level);
             gzip.write_all(input).map_err(encoder)?;

@@ -80,6 +80,18 @@ fn every_legal_level_works_and_others_are_refused() {
     }
 }
 
+/// A batch that is just below `max.message.bytes` must still fit after the broker has compressed it.
+#[test]
+fn no_gzip_level_enlarges_random_bytes_much() {
+    let numbers =
+        std::iter::successors(Some(1_u64), |last| Some(last.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1)));
+    let input: Vec<u8> = numbers.map(|number| (number >> 56) as u8).take(100_000).collect();
+    for level in 1..=9 {
+        let size = compress(Codec::Gzip, Level::new(level), &input).unwrap().len();
+        assert!(size < 100_200, "level {level}: {size} bytes");
+    }
+}
+
 #[test]
 fn snappy_is_read_with_and_without_xerials_framing() {
     let input = sample(50_000);
