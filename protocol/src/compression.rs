@@ -6,9 +6,11 @@
 //! `org.apache.kafka.common.compress.*`, `org.xerial.snappy.Snappy{Input,Output}Stream`.
 
 mod lz4_header;
+mod zstd_contexts;
 
 use std::io::{self, Read, Write};
 
+use self::zstd_contexts::CONTEXTS;
 use crate::bytes_at::i32_at;
 
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
@@ -21,8 +23,6 @@ const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 const LZ4_BLOCKS_ARE_INDEPENDENT: u8 = 1 << 5;
 const LZ4_FAST: u32 = 0;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
-/// zstd's own default limit, which Java's decoder has too: a window of 128 MiB.
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 /// Minimum growth of the output buffer before a read.
 const OUTPUT_STEP_BYTES: usize = 16 * 1024;
 
@@ -259,7 +259,7 @@ pub fn compress(codec: Codec, level: Level, input: &[u8]) -> Result<Vec<u8>, Com
             finished.map_err(encoder)?;
             Ok(output)
         }
-        Codec::Zstd => zstd::bulk::compress(input, level.0.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL)).map_err(encoder),
+        Codec::Zstd => CONTEXTS.compress(level.0.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL), input).map_err(encoder),
     }
 }
 
@@ -346,15 +346,13 @@ fn decode_lz4_frame(
     frame.finish().1.map_err(|_| broken("the frame has no end mark"))
 }
 
-/// No frame at all is an empty stream, as for `ZstdInputStream`. zstd reserves the window that a frame declares, at
-/// most [`ZSTD_WINDOW_LOG_MAX`], but touches only as much of it as it produces.
+/// No frame at all is an empty stream, as for `ZstdInputStream`.
 fn unzstd(input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
     if input.is_empty() {
         return Ok(());
     }
-    let mut frames = zstd::stream::read::Decoder::with_buffer(input).map_err(|error| corrupt(Codec::Zstd, &error))?;
-    frames.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(|error| corrupt(Codec::Zstd, &error))?;
-    read_bounded(Codec::Zstd, &mut frames, max_output, output)
+    let result = CONTEXTS.decompress(input, |frames| read_bounded(Codec::Zstd, frames, max_output, output));
+    result.map_err(|error| corrupt(Codec::Zstd, &error))?
 }
 
 fn snappy(input: &[u8]) -> Result<Vec<u8>, CompressionError> {
