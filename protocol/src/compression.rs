@@ -25,6 +25,8 @@ const LZ4_FAST: u32 = 0;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Minimum growth of the output buffer before a read.
 const OUTPUT_STEP_BYTES: usize = 16 * 1024;
+/// Maximum growth. The new bytes are zeroed first, so a larger step wastes time on bytes that are never filled.
+const OUTPUT_STEP_BYTES_MAX: usize = 128 * 1024;
 
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -169,19 +171,64 @@ pub fn decompress_strictly_into(
     max_output: usize,
     output: &mut Vec<u8>,
 ) -> Result<(), CompressionError> {
+    decompress_within(codec, input, &mut Limit { max_output, is_enough: &mut |_| false }, output)
+}
+
+/// As [`decompress_into`], but stops as soon as `is_enough` accepts the output so far. The rest of the stream is not
+/// checked then. `is_enough` is called about once for each block of the codec; snappy without framing is one block.
+///
+/// # Errors
+/// [`CompressionError`], as there.
+pub fn decompress_until(
+    codec: Codec,
+    input: &[u8],
+    max_output: usize,
+    output: &mut Vec<u8>,
+    mut is_enough: impl FnMut(&[u8]) -> bool,
+) -> Result<(), CompressionError> {
+    let mut has_enough = false;
+    let is_enough = &mut |so_far: &[u8]| {
+        has_enough = is_enough(so_far);
+        has_enough
+    };
+    let result = decompress_within(codec, input, &mut Limit { max_output, is_enough }, output);
+    if has_enough { Ok(()) } else { ignore_wrong_content(result) }
+}
+
+/// Ends a decompression early, with `TooLarge`.
+struct Limit<'a> {
+    max_output: usize,
+    is_enough: &'a mut dyn FnMut(&[u8]) -> bool,
+}
+
+impl Limit<'_> {
+    fn check(&mut self, codec: Codec, output: &[u8]) -> Result<(), CompressionError> {
+        if output.len() > self.max_output || (self.is_enough)(output) {
+            return Err(CompressionError::TooLarge { codec, max_output: self.max_output });
+        }
+        Ok(())
+    }
+}
+
+fn decompress_within(
+    codec: Codec,
+    input: &[u8],
+    limit: &mut Limit<'_>,
+    output: &mut Vec<u8>,
+) -> Result<(), CompressionError> {
     output.clear();
     match codec {
+        Codec::None if input.len() > limit.max_output => {
+            Err(CompressionError::TooLarge { codec, max_output: limit.max_output })
+        }
         Codec::None => {
-            if input.len() > max_output {
-                return Err(CompressionError::TooLarge { codec, max_output });
-            }
             output.extend_from_slice(input);
             Ok(())
         }
-        Codec::Gzip => gunzip(input, max_output, output),
-        Codec::Snappy => unsnappy(input, max_output, output),
-        Codec::Lz4 => unlz4(input, max_output, output),
-        Codec::Zstd => unzstd(input, max_output, output),
+        Codec::Gzip => gunzip(input, limit, output),
+        Codec::Snappy => unsnappy(input, limit, output),
+        Codec::Lz4 => read_lz4_frame(input, &[], limit, output),
+        Codec::Zstd => unzstd(input, limit, output),
     }
 }
 
@@ -200,7 +247,11 @@ pub fn decompress_of_magic_0_into(
         return decompress_into(codec, input, max_output, output);
     }
     output.clear();
-    ignore_wrong_content(lz4_header::unlz4_of_magic_0(input, max_output, output))
+    ignore_wrong_content(lz4_header::unlz4_of_magic_0(
+        input,
+        &mut Limit { max_output, is_enough: &mut |_| false },
+        output,
+    ))
 }
 
 /// As [`compress`] at the default level for the inside of a message set of magic 0: lz4 frames get the header checksum
@@ -268,15 +319,15 @@ pub fn compress(codec: Codec, level: Level, input: &[u8]) -> Result<Vec<u8>, Com
 fn read_bounded(
     codec: Codec,
     mut source: impl Read,
-    max_output: usize,
+    limit: &mut Limit<'_>,
     output: &mut Vec<u8>,
 ) -> Result<(), CompressionError> {
     let mut filled = output.len();
     let result = loop {
         if filled == output.len() {
             // One byte above the bound tells "exactly full" from "too large".
-            let new_len = filled + OUTPUT_STEP_BYTES.max(filled);
-            output.resize(new_len.min(max_output.saturating_add(1)), 0);
+            let new_len = filled + filled.clamp(OUTPUT_STEP_BYTES, OUTPUT_STEP_BYTES_MAX);
+            output.resize(new_len.min(limit.max_output.saturating_add(1)), 0);
         }
         match source.read(output.get_mut(filled..).unwrap_or_default()) {
             Ok(0) => break Ok(()),
@@ -284,12 +335,11 @@ fn read_bounded(
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => break Err(corrupt(codec, &error)),
         }
-        if filled > max_output {
-            filled = max_output;
-            break Err(CompressionError::TooLarge { codec, max_output });
+        if let Err(error) = limit.check(codec, output.get(..filled).unwrap_or_default()) {
+            break Err(error);
         }
     };
-    output.truncate(filled);
+    output.truncate(filled.min(limit.max_output));
     result
 }
 
@@ -298,10 +348,10 @@ fn corrupt(codec: Codec, error: &io::Error) -> CompressionError {
 }
 
 /// Concatenated gzip members are one stream, and bytes after the last one are ignored, as in `GZIPInputStream`.
-fn gunzip(mut input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
+fn gunzip(mut input: &[u8], limit: &mut Limit<'_>, output: &mut Vec<u8>) -> Result<(), CompressionError> {
     loop {
         let mut member = flate2::bufread::GzDecoder::new(input);
-        read_bounded(Codec::Gzip, &mut member, max_output, output)?;
+        read_bounded(Codec::Gzip, &mut member, limit, output)?;
         input = member.into_inner();
         if !input.starts_with(&GZIP_MAGIC) {
             return Ok(());
@@ -309,18 +359,19 @@ fn gunzip(mut input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(
     }
 }
 
-fn unlz4(input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
-    read_lz4_frame(input, &[], max_output, output)
-}
-
 /// Decompress a frame that comes in two pieces, the first of which holds its header.
-fn read_lz4_frame(header: &[u8], rest: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
-    let result = decode_lz4_frame(header, rest, max_output, output);
+fn read_lz4_frame(
+    header: &[u8],
+    rest: &[u8],
+    limit: &mut Limit<'_>,
+    output: &mut Vec<u8>,
+) -> Result<(), CompressionError> {
+    let result = decode_lz4_frame(header, rest, limit, output);
     if let Err(CompressionError::Corrupt { .. }) = result
         && let Some((lenient, blocks)) = lz4_header::without_content_checks(header)
     {
         output.clear();
-        decode_lz4_frame(&lenient, blocks.chain(rest), max_output, output)?;
+        decode_lz4_frame(&lenient, blocks.chain(rest), limit, output)?;
         return Err(CompressionError::WrongContent);
     }
     result
@@ -329,7 +380,7 @@ fn read_lz4_frame(header: &[u8], rest: &[u8], max_output: usize, output: &mut Ve
 fn decode_lz4_frame(
     header: &[u8],
     rest: impl Read,
-    max_output: usize,
+    limit: &mut Limit<'_>,
     output: &mut Vec<u8>,
 ) -> Result<(), CompressionError> {
     let codec = Codec::Lz4;
@@ -342,16 +393,16 @@ fn decode_lz4_frame(
         return Err(broken("Dependent block stream is unsupported"));
     }
     let mut frame = lz4::Decoder::new(header.chain(rest)).map_err(|error| corrupt(codec, &error))?;
-    read_bounded(codec, &mut frame, max_output, output)?;
+    read_bounded(codec, &mut frame, limit, output)?;
     frame.finish().1.map_err(|_| broken("the frame has no end mark"))
 }
 
 /// No frame at all is an empty stream, as for `ZstdInputStream`.
-fn unzstd(input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
+fn unzstd(input: &[u8], limit: &mut Limit<'_>, output: &mut Vec<u8>) -> Result<(), CompressionError> {
     if input.is_empty() {
         return Ok(());
     }
-    let result = CONTEXTS.decompress(input, |frames| read_bounded(Codec::Zstd, frames, max_output, output));
+    let result = CONTEXTS.decompress(input, |frames| read_bounded(Codec::Zstd, frames, limit, output));
     result.map_err(|error| corrupt(Codec::Zstd, &error))?
 }
 
@@ -374,9 +425,9 @@ fn snappy(input: &[u8]) -> Result<Vec<u8>, CompressionError> {
     Ok(output)
 }
 
-fn unsnappy(mut input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
+fn unsnappy(mut input: &[u8], limit: &mut Limit<'_>, output: &mut Vec<u8>) -> Result<(), CompressionError> {
     if !input.starts_with(XERIAL_MAGIC) {
-        return unsnappy_block(input, max_output, output);
+        return unsnappy_block(input, limit, output);
     }
     let broken = |reason: &str| CompressionError::Corrupt { codec: Codec::Snappy, reason: reason.to_owned() };
     while !input.is_empty() {
@@ -390,13 +441,13 @@ fn unsnappy(mut input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result
         let length = usize::try_from(length).map_err(|_| broken("a block's length is negative"))?;
         let rest = input.get(4..).unwrap_or_default();
         let (block, rest) = rest.split_at_checked(length).ok_or_else(|| broken("a block is truncated"))?;
-        unsnappy_block(block, max_output, output)?;
+        unsnappy_block(block, limit, output)?;
         input = rest;
     }
     Ok(())
 }
 
-fn unsnappy_block(block: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
+fn unsnappy_block(block: &[u8], limit: &mut Limit<'_>, output: &mut Vec<u8>) -> Result<(), CompressionError> {
     let codec = Codec::Snappy;
     let broken = |error: snap::Error| CompressionError::Corrupt { codec, reason: error.to_string() };
     let length = snap::raw::decompress_len(block).map_err(broken)?;
@@ -406,15 +457,15 @@ fn unsnappy_block(block: &[u8], max_output: usize, output: &mut Vec<u8>) -> Resu
             format!("a block of {} bytes declares an impossible uncompressed size of {length} bytes", block.len());
         return Err(CompressionError::Corrupt { codec, reason });
     }
-    if length > max_output.saturating_sub(filled) {
-        return Err(CompressionError::TooLarge { codec, max_output });
+    if length > limit.max_output.saturating_sub(filled) {
+        return Err(CompressionError::TooLarge { codec, max_output: limit.max_output });
     }
     output.resize(filled + length, 0);
     let decompressed = snap::raw::Decoder::new().decompress(block, output.get_mut(filled..).unwrap_or_default());
     match decompressed {
         Ok(count) => {
             output.truncate(filled + count);
-            Ok(())
+            limit.check(codec, output)
         }
         Err(error) => {
             output.truncate(filled);

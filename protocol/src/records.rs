@@ -12,10 +12,12 @@
 
 #![expect(clippy::inline_always, reason = "a call for each field of a record doubles the cost of a survey")]
 
+mod search;
 mod survey;
 
 use bytes::{BufMut, BytesMut};
 
+pub use self::search::Search;
 pub use self::survey::{Survey, checksum_and_survey, survey};
 use crate::compression::{self, Codec, CompressionError, Level};
 use crate::record_batch::{Attributes, BATCH_HEADER_BYTES, BatchHeader, LOG_OVERHEAD, TimestampType, recompute_crc};

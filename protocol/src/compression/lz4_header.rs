@@ -5,7 +5,7 @@
 //! on, the checksum is the standard one of lz4. Source: `Lz4BlockOutputStream.writeHeader`,
 //! `Lz4BlockInputStream.readHeader`, KAFKA-3160.
 
-use super::{CompressionError, LZ4_MAGIC, read_lz4_frame};
+use super::{CompressionError, LZ4_MAGIC, Limit, read_lz4_frame};
 
 /// Flags and block descriptor follow the magic number.
 const FLAGS_AT: usize = 4;
@@ -17,18 +17,22 @@ const FLAG_CONTENT_SIZE: u8 = 1 << 3;
 const HEADER_BYTES_MAX: usize = CONTENT_SIZE_AT + CONTENT_SIZE_BYTES + 1;
 
 /// Decompress a frame without regard to its header's checksum.
-pub(super) fn unlz4_of_magic_0(input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
+pub(super) fn unlz4_of_magic_0(
+    input: &[u8],
+    limit: &mut Limit<'_>,
+    output: &mut Vec<u8>,
+) -> Result<(), CompressionError> {
     let checksum_at = checksum_at(input);
     let mut header = [0; HEADER_BYTES_MAX];
     let (Some(declared), Some(header), Some(blocks)) =
         (input.get(..checksum_at), header.get_mut(..=checksum_at), input.get(checksum_at + 1..))
     else {
-        return read_lz4_frame(input, &[], max_output, output);
+        return read_lz4_frame(input, &[], limit, output);
     };
     let (copy, checksum) = header.split_at_mut(checksum_at);
     copy.copy_from_slice(declared);
     checksum[0] = header_checksum(copy.get(FLAGS_AT..).unwrap_or_default());
-    read_lz4_frame(header, blocks, max_output, output)
+    read_lz4_frame(header, blocks, limit, output)
 }
 
 /// Returns a header without the content's checksum and size, and the rest of `frame`. `None` if the header is invalid

@@ -32,6 +32,26 @@ fn output_stops_at_the_bound() {
 }
 
 #[test]
+fn decompression_stops_soon_after_the_output_is_enough() {
+    let input = sample(900_000);
+    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let compressed = compress(codec, Level::DEFAULT, &input).unwrap();
+        for (wanted, expected) in [(1, 1..=32_768), (530_000, 530_000..=661_072), (usize::MAX, 900_000..=900_000)] {
+            let mut output = Vec::new();
+            decompress_until(codec, &compressed, 1 << 20, &mut output, |so_far| so_far.len() >= wanted).unwrap();
+            assert!(expected.contains(&output.len()), "{codec:?}: {} bytes for {wanted}", output.len());
+            assert!(input.starts_with(&output), "{codec:?}");
+        }
+
+        let error = decompress_until(codec, &compressed, 100_000, &mut Vec::new(), |_| false).unwrap_err();
+        assert!(matches!(error, CompressionError::TooLarge { .. }), "{codec:?}: {error}");
+        let cut = &compressed[..compressed.len() - 10];
+        let error = decompress_until(codec, cut, 1 << 20, &mut Vec::new(), |_| false).unwrap_err();
+        assert!(matches!(error, CompressionError::Corrupt { .. }), "{codec:?}: {error}");
+    }
+}
+
+#[test]
 fn a_scratch_buffer_is_used_again() {
     let mut scratch = Vec::with_capacity(1 << 20);
     let allocation = scratch.as_ptr();

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use milena_protocol::compression::{Codec, CompressionError, decompress};
+use milena_protocol::compression::{Codec, CompressionError, decompress_until};
 use milena_protocol::legacy::message_set::{MessageRecord, MessageSetError, MessageView};
 use milena_protocol::record_batch::{BatchError, BatchHeader, BatchView};
-use milena_protocol::records::{largest_size, records};
+use milena_protocol::records::{RecordView, Search, largest_size};
 use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, Offset, Timestamp};
 use parking_lot::Mutex;
 
@@ -171,7 +171,7 @@ pub fn first_record_in(
     Ok(None)
 }
 
-/// As [`first_record`] in one batch.
+/// As [`first_record`] in one batch. Decompresses it only up to the match.
 fn first_in_batch(
     bytes: &[u8],
     header: &BatchHeader,
@@ -191,28 +191,39 @@ fn first_in_batch(
         return Err(corrupt("the batch has a wrong checksum".to_owned()).into());
     }
     let codec = header.attributes.codec().map_err(|id| undecodable(format!("unknown codec {id}")))?;
-    let (_large_batch_guard, decompressed) = match decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_AT_ONCE) {
-        Err(CompressionError::TooLarge { .. }) => {
-            let large_batch_guard = LARGE_BATCH.lock();
-            (Some(large_batch_guard), decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_MAX))
-        }
-        decompressed => (None, decompressed),
+    let found = |record: &RecordView<'_>| TimestampOffset {
+        timestamp: header.record_timestamp(record.timestamp_delta),
+        offset: header.base_offset + i64::from(record.offset_delta),
+        leader_epoch: header.leader_epoch,
+        largest_decompressed: 0,
     };
-    let plain = decompressed.map_err(|error| undecodable(error.to_string()))?;
-    for (index, record) in records(&plain, header.records_count).enumerate() {
-        let record = record.map_err(|error| undecodable(error.to_string()))?;
-        let found = TimestampOffset {
-            timestamp: header.record_timestamp(record.timestamp_delta),
-            offset: header.base_offset + i64::from(record.offset_delta),
-            leader_epoch: header.leader_epoch,
-            largest_decompressed: 0,
+    let mut search = Search::new(header.records_count, |record| matches(&found(record)));
+
+    // The guard is declared first, so that it outlives the buffer.
+    let _large_batch_guard;
+    let mut decompressed = Vec::new();
+    let plain = if codec == Codec::None {
+        batch.record_bytes()
+    } else {
+        let mut decompress = |bytes_max| {
+            decompress_until(codec, batch.record_bytes(), bytes_max, &mut decompressed, |so_far| {
+                search.is_decided_by(so_far)
+            })
         };
-        if matches(&found) {
-            let largest_decompressed = if codec == Codec::None { 0 } else { largest_size(&plain, index + 1) };
-            return Ok(Some(TimestampOffset { largest_decompressed, ..found }));
+        let mut result = decompress(DECOMPRESSED_BYTES_AT_ONCE);
+        if matches!(result, Err(CompressionError::TooLarge { .. })) {
+            _large_batch_guard = LARGE_BATCH.lock();
+            result = decompress(DECOMPRESSED_BYTES_MAX);
         }
-    }
-    Ok(None)
+        result.map_err(|error| undecodable(error.to_string()))?;
+        &decompressed[..]
+    };
+
+    let first = search.find(plain).map_err(|error| undecodable(error.to_string()))?;
+    Ok(first.map(|(index, record)| {
+        let largest_decompressed = if codec == Codec::None { 0 } else { largest_size(plain, index + 1) };
+        TimestampOffset { largest_decompressed, ..found(&record) }
+    }))
 }
 
 /// As [`first_record`] in one message of magic 0 or 1, which may be a wrapper.
@@ -252,4 +263,36 @@ fn read_batch(
     let mut bytes = vec![0; header.size_in_bytes()];
     file.read_exact_at(&mut bytes, position).map_err(DiskError::new("read", &segment.path(LOG)))?;
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::compression::Level;
+    use milena_protocol::record_batch::{LOG_OVERHEAD, recompute_crc};
+    use milena_protocol::records::BatchBuilder;
+
+    use super::*;
+
+    /// The batch has a valid checksum, but the end of its compressed stream is missing.
+    #[test]
+    fn a_lookup_decompresses_only_up_to_its_match() {
+        for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+            let mut builder = BatchBuilder::new().compression(codec, Level::DEFAULT);
+            for timestamp in 0..900 {
+                builder.append(timestamp, None, Some(&[7; 1000]), []);
+            }
+            let mut batch = builder.build().unwrap();
+            let header = BatchHeader::parse(&batch).unwrap();
+            let size = batch.len() - 50;
+            batch.truncate(size);
+            BatchHeader { batch_length: (size - LOG_OVERHEAD) as i32, ..header }.write(&mut batch);
+            recompute_crc(&mut batch);
+
+            let look_up = |timestamp| first_record_in(&batch, Path::new("log"), timestamp, 0);
+            for timestamp in [0, 500] {
+                assert_eq!(look_up(timestamp).unwrap().map(|found| found.offset), Some(timestamp), "{codec:?}");
+            }
+            assert!(matches!(look_up(899), Err(ReadError::Undecodable(_))), "{codec:?}");
+        }
+    }
 }
