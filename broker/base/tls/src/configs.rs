@@ -1,5 +1,7 @@
 //! Builds the rustls configurations from the settings and the content of their stores.
 
+mod key_exchange;
+
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -48,19 +50,20 @@ impl Configs {
     fn with_identity(settings: &Settings, identity: Arc<Identity>) -> Result<Self, Error> {
         #[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/decisions/0004-libraries.md")]
         let ring = rustls::crypto::ring::default_provider();
-        let provider = Arc::new(CryptoProvider { cipher_suites: settings.cipher_suites.clone(), ..ring });
+        let provider = CryptoProvider { cipher_suites: settings.cipher_suites.clone(), ..ring };
+        let with_groups = |kx_groups| Arc::new(CryptoProvider { kx_groups, ..provider.clone() });
         let verifier = Arc::new(Verifier::load(settings, provider.signature_verification_algorithms)?);
 
-        let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let mut server = ServerConfig::builder_with_provider(with_groups(key_exchange::server_groups()))
             .with_protocol_versions(&settings.versions)?
             .with_client_cert_verifier(Arc::<Verifier>::clone(&verifier))
-            .with_cert_resolver(Arc::<Identity>::clone(&identity));
+            .with_cert_resolver(Arc::new(key_exchange::Resolver(Arc::clone(&identity))));
         server.ignore_client_order = true;
         // No session is resumed, so every connection shows a certificate that is valid now.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
 
-        let mut client = ClientConfig::builder_with_provider(provider)
+        let mut client = ClientConfig::builder_with_provider(with_groups(key_exchange::client_groups()))
             .with_protocol_versions(&settings.versions)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::<Verifier>::clone(&verifier))

@@ -91,6 +91,44 @@ fn stores_of_every_format_are_read() {
     fails(principal(&server, &load(&store("trust", "v1.p12")).unwrap()), "no authority");
 }
 
+/// The server asked every client that supports P-384 for a second hello with that group.
+#[test]
+fn a_handshake_takes_one_hello_with_the_clients_first_group() {
+    use rustls::crypto::CryptoProvider;
+    use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+    use rustls::pki_types::{CertificateDer, pem::PemObject};
+    use rustls::{ClientConfig, HandshakeKind, RootCertStore};
+
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(path("ca.pem")).unwrap()).unwrap();
+    for protocol in PROTOCOLS {
+        let server = showing("broker.pem", protocol);
+        let check = |client: &Configs, expected| {
+            let end = handshake(&server, client, "localhost").unwrap();
+            let group = end.negotiated_key_exchange_group().unwrap().name();
+            assert_eq!((end.handshake_kind(), group), (Some(HandshakeKind::Full), expected), "{protocol}");
+        };
+        let mut client = showing("alice.pem", "");
+        check(&client, X25519.name());
+
+        for kx_groups in [
+            // Java, OpenSSL and Go.
+            vec![X25519, SECP256R1, SECP384R1],
+            // rustls with ring.
+            vec![SECP384R1, X25519, SECP256R1],
+            // Clients in FIPS mode.
+            vec![SECP256R1, SECP384R1],
+            vec![SECP384R1],
+        ] {
+            let first = kx_groups[0].name();
+            let provider = CryptoProvider { kx_groups, ..CryptoProvider::clone(client.client.crypto_provider()) };
+            let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
+            client.client = Arc::new(builder.unwrap().with_root_certificates(roots.clone()).with_no_client_auth());
+            check(&client, first);
+        }
+    }
+}
+
 #[test]
 fn a_self_signed_keystore_of_keytool_is_its_own_truststore() {
     let file = "self-signed.p12";
