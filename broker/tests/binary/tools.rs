@@ -1,5 +1,11 @@
 //! What the tools print and return, where Kafka's tools are no model: mistakes of the user, JSON and plain words.
 
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixDatagram;
+use std::thread;
+
 use milena_test_nodes::{Nodes, Voters, run, until};
 use serde_json::{Value, json};
 
@@ -146,4 +152,56 @@ fn quotas_are_described_in_the_order_of_kafka() {
         let described = until("the quotas are set", describe);
         assert_eq!(described, format!("Quota configs for user-principal '{user}' are {keys}\n"));
     }
+}
+
+/// Returns a node whose topic `t` has the numbers from 0 to 199 in one batch, and these numbers as lines.
+fn node_with_numbers() -> (Nodes, String) {
+    let groups =
+        "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0";
+    let mut node = support::nodes(1, Voters::Fixed, groups);
+    node.start_all();
+    node.run("topics --create --topic t --partitions 1");
+    let lines = (0..200).map(|number| format!("{number}\n")).collect::<Vec<_>>().concat();
+    let input = node.dir().join("input");
+    fs::write(&input, &lines).unwrap();
+    assert_eq!(run(node.command("console-producer --topic t").stdin(File::open(input).unwrap())).code, Some(0));
+    (node, lines)
+}
+
+const CONSUME: &str = "console-consumer --topic t --group g --from-beginning --timeout-ms 60000 --max-messages";
+
+/// With a group, the consumer made a system call for each record.
+#[test]
+fn a_consumer_in_a_group_writes_many_records_at_once() {
+    let (node, lines) = node_with_numbers();
+    // Each write is one datagram.
+    let (stdout, reader) = UnixDatagram::pair().unwrap();
+    let length = lines.len();
+    let reading = thread::spawn(move || {
+        let (mut writes, mut buffer) = (Vec::<String>::new(), [0; 2048]);
+        while writes.concat().len() < length {
+            let count = reader.recv(&mut buffer).unwrap();
+            writes.push(String::from_utf8_lossy(&buffer[..count]).into_owned());
+        }
+        writes
+    });
+    let ran = run(node.command(&format!("{CONSUME} 200")).stdout(OwnedFd::from(stdout)));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+
+    let writes = reading.join().unwrap();
+    assert_eq!(writes.concat(), lines);
+    assert!(writes.len() < 10, "{} writes", writes.len());
+}
+
+#[test]
+fn a_consumer_commits_no_record_that_it_could_not_write() {
+    let (node, _) = node_with_numbers();
+    assert_eq!(node.run(&format!("{CONSUME} 2")), "0\n1\n");
+
+    let (reader, stdout) = io::pipe().unwrap();
+    drop(reader);
+    let ran = run(node.command(&format!("{CONSUME} 100")).stdout(stdout));
+    assert!(ran.stderr.contains("Unable to write to standard out"), "{ran:?}");
+
+    assert_eq!(node.run(&format!("{CONSUME} 2")), "2\n3\n");
 }

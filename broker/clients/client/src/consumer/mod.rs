@@ -62,6 +62,8 @@ pub struct Consumer {
     resetting: BTreeMap<TopicPartition, i64>,
     /// The partitions that can be fetched, with their positions.
     positions: Positions,
+    /// The positions that the last poll may have advanced, as they were before it.
+    before_poll: Positions,
     /// The last positions in revoked partitions. If the group has no committed offset, the consumer resumes there.
     former: Positions,
     /// Partitions that are not fetched before the next refresh, because their leader failed.
@@ -97,6 +99,7 @@ impl Consumer {
             new: Assignment::new(),
             resetting,
             positions,
+            before_poll: Positions::new(),
             former: Positions::new(),
             paused: BTreeSet::new(),
             links: BTreeMap::new(),
@@ -112,22 +115,19 @@ impl Consumer {
         self.member.as_ref().is_some_and(|member| member.config.is_classic)
     }
 
-    /// Whether the consumer commits its positions.
-    pub fn commits(&self) -> bool {
-        self.member.as_ref().is_some_and(|member| member.config.commit_interval.is_some())
-    }
-
     /// The total time that the consumer has waited for assignments, without the current wait.
     pub fn rebalance_time(&self) -> Duration {
         self.rebalance_time
     }
 
     /// Does the work that is due, and passes the records of at most one response to `take`, until `take` returns
-    /// `Break`. Later calls retry after retriable errors. After a cancelled call, only [`Consumer::close`] may follow.
+    /// `Break`. Only a later call, or [`Consumer::close`], commits these records. Later calls retry after retriable errors.
+    /// After a cancelled call, the consumer must not be polled again.
     pub async fn poll(
         &mut self,
         take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
+        self.before_poll.clear();
         if Instant::now() >= self.next_refresh {
             self.next_refresh = Instant::now() + self.config.metadata_age_max.max(self.client.settings().retry_backoff);
             let refreshed = Box::pin(self.refresh()).await;
@@ -148,6 +148,13 @@ impl Consumer {
         tokio::select! {
             Some(fetched) = self.fetches.next() => self.deliver(fetched, take),
             () = sleep_until(deadline) => Ok(()),
+        }
+    }
+
+    /// Treats the records of the last poll as unread, so that no commit covers them.
+    pub fn undo_poll(&mut self) {
+        for (partition, position) in &mut self.positions {
+            *position = self.before_poll.remove(partition).unwrap_or(*position);
         }
     }
 
@@ -312,6 +319,7 @@ impl Consumer {
             let position =
                 self.positions.get_mut(&partition).filter(|position| requested.get(&partition) == Some(position));
             let Some(position) = position else { continue };
+            self.before_poll.insert(partition.clone(), *position);
             let (offset, diverging) = (position.offset, partition_response.diverging_epoch.end_offset);
             if partition_response.error_code == code::OFFSET_OUT_OF_RANGE {
                 let message = format!("Fetch position {offset} is out of range for partition {partition}");

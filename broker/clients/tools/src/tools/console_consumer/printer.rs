@@ -77,6 +77,14 @@ impl Reader {
         }
     }
 
+    /// Closing then neither commits nor acknowledges the records of the last poll.
+    fn undo_poll(&mut self) {
+        match self {
+            Self::Consumer(consumer) => consumer.undo_poll(),
+            Self::Share(consumer, ..) => consumer.drop_acknowledgements(),
+        }
+    }
+
     async fn close(self) {
         match self {
             Self::Consumer(consumer) => Box::pin(consumer.close()).await,
@@ -100,8 +108,7 @@ pub(crate) struct Printer {
     formatter: Formatter,
     decoder: Option<Decoder>,
     skips_errors: bool,
-    /// Write each record at once: a commit must not cover records that are still in a buffer when the reader goes away.
-    is_unbuffered: bool,
+    has_write_failed: bool,
     count: i64,
     count_max: i64,
     silence_max: Duration,
@@ -126,7 +133,7 @@ impl Printer {
             decoder: decoder.filter(|_| matches!(formatter, Formatter::Columns(_))),
             formatter,
             skips_errors: options.has(skip_option),
-            is_unbuffered: false,
+            has_write_failed: false,
             count: 0,
             count_max: options.parsed("max-messages")?.filter(|count| *count != -1).unwrap_or(i64::MAX),
             silence_max: timeout_ms.map_or(Duration::MAX, Duration::from_millis),
@@ -154,7 +161,6 @@ impl Printer {
     }
 
     async fn print_all(&mut self, reader: &mut Reader, shell: &mut Shell) -> Result<(), End> {
-        self.is_unbuffered = !matches!(reader, Reader::Consumer(consumer) if !consumer.commits());
         let mut last_record = Instant::now();
         while self.count < self.count_max {
             let (count_before, time_left) = (self.count, self.silence_max.saturating_sub(last_record.elapsed()));
@@ -166,14 +172,23 @@ impl Printer {
             let mut printed = Ok(Fate::Printed);
             let polling = reader.poll(|origin, record| {
                 printed = self.print(origin, record, shell);
-                (*printed.as_ref().unwrap_or(&Fate::Failed), printed.is_ok() && self.count < self.count_max)
+                (
+                    *printed.as_ref().unwrap_or(&Fate::Failed),
+                    printed.is_ok() && !self.has_write_failed && self.count < self.count_max,
+                )
             });
             let error = match timeout(time_left, polling).await {
                 Ok(polled) => polled.err().map(|error| error.with_class()),
                 Err(_) => Some("org.apache.kafka.common.errors.TimeoutException".to_owned()),
             };
+
+            // The reader commits these records in its next poll or when it closes, so they must be written out first.
+            if self.has_write_failed || shell.output().flush().is_err() {
+                reader.undo_poll();
+                shell.complain("Unable to write to standard out, closing consumer.");
+                return Err(End::said(""));
+            }
             printed?;
-            shell.output().flush().map_err(|_| output_closed(shell))?;
             if let Some(error) = error {
                 shell.complain(format_args!("ERROR Error processing message, terminating consumer process: {error}"));
                 break;
@@ -192,21 +207,13 @@ impl Printer {
         let (key, value) = (key.as_deref().or(record.key), value.as_deref().or(record.value));
         let record = &Record { key, value, headers: record.headers.clone(), ..*record };
         match self.formatter.format(origin, record, &mut self.line).map_err(|error| error.with_class()) {
-            Ok(()) => shell.output().write_all(&self.line).map_err(|_| output_closed(shell))?,
+            Ok(()) => self.has_write_failed = shell.output().write_all(&self.line).is_err(),
             Err(error) if self.skips_errors => {
                 shell.complain(format_args!("ERROR Error processing message, skipping this message: {error}"));
                 return Ok(Fate::Skipped);
             }
             Err(error) => return Err(End::failed(format!("ERROR Unknown error when running consumer: {error}"))),
         }
-        if self.is_unbuffered {
-            shell.output().flush().map_err(|_| output_closed(shell))?;
-        }
         Ok(Fate::Printed)
     }
-}
-
-fn output_closed(shell: &mut Shell) -> End {
-    shell.complain("Unable to write to standard out, closing consumer.");
-    End::said("")
 }
