@@ -148,7 +148,7 @@ fn checksum(bytes: &[u8]) -> String {
 
 /// Encodes a manifest or an index. Equal values give equal bytes.
 pub fn pack(value: &impl Serialize) -> Bytes {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::new(2));
     let json = serde_json::to_vec(value).expect("the keys of all maps are strings or numbers");
     encoder.write_all(&json).and_then(|()| encoder.finish()).expect("a vector takes any bytes").into()
 }
