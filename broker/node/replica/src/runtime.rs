@@ -14,6 +14,9 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Maximum time for which a busy thread delays the polling of sockets and timers.
 const TICK: Duration = Duration::from_millis(5);
+/// The same, after a check at which all threads slept. Under a light load, shorter sleeps would cost as much CPU time as
+/// a tenth of the requests.
+const QUIET_TICK: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]
 struct Watchdog {
@@ -25,13 +28,15 @@ struct Watchdog {
 
 impl Watchdog {
     fn run(&self, runtime: &Handle) {
+        let mut is_busy = false;
         while !self.has_shut_down.load(Ordering::Acquire) {
             if self.awake.load(Ordering::Relaxed) == 0 {
                 // This returns at once if a thread has woken since the last call.
                 thread::park();
             }
-            thread::sleep(TICK);
-            if self.awake.load(Ordering::Relaxed) > 0 {
+            thread::sleep(if is_busy { TICK } else { QUIET_TICK });
+            is_busy = self.awake.load(Ordering::Relaxed) > 0;
+            if is_busy {
                 runtime.spawn(async {});
             }
         }
