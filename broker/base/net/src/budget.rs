@@ -12,8 +12,8 @@
 //!
 //! Stalled peers could still block the others. So while a connection waits for memory, each peer that holds memory must
 //! send fast enough to finish within [`COMPLETION_SECONDS_MAX`], or its connection is closed. The same applies to a
-//! peer that reads its responses too slowly while another connection waits for response memory. While no connection
-//! waits, slow peers are left alone.
+//! peer that reads its responses too slowly while the memory for responses is full. At other times, slow peers are left
+//! alone.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -323,14 +323,20 @@ impl Budget {
         self.response_waiters -= 1;
     }
 
-    /// Whether any connection waits for memory.
-    pub(crate) fn has_waiters(&self) -> bool {
-        !self.usual.queue.is_empty() || !self.large.queue.is_empty() || self.response_waiters > 0
+    /// Whether any connection waits for memory, or the memory for responses is full.
+    pub(crate) fn is_short(&self) -> bool {
+        !self.usual.queue.is_empty() || !self.large.queue.is_empty() || self.is_response_memory_short()
     }
 
-    /// Returns the connections that are too slow while others wait for memory. The caller closes them.
+    /// Each waiter that proceeds may fill the memory again, so it is short until the last of them has proceeded.
+    fn is_response_memory_short(&self) -> bool {
+        self.response_waiters > 0 || self.is_response_memory_full()
+    }
+
+    /// Returns the connections that are too slow while memory is short. The caller closes them.
     pub(crate) fn expire(&mut self, now: Duration) -> Vec<AccountId> {
         let (usual, large) = (!self.usual.queue.is_empty(), !self.large.queue.is_empty());
+        let responses = self.is_response_memory_short();
         let mut slow = Vec::new();
         for (id, account) in &mut self.accounts {
             let others_wait = if account.lane == Lane::Usual { usual } else { large };
@@ -340,7 +346,7 @@ impl Budget {
             let left = if others_wait && receives {
                 let (needed, before) = account.needed;
                 (needed as u64).saturating_sub(moved - before)
-            } else if self.response_waiters > 0 && account.responses_held > 0 {
+            } else if responses && account.responses_held > 0 {
                 account.responses_held as u64
             } else {
                 account.window_start = None;
@@ -456,7 +462,7 @@ mod tests {
         }
         let used = |requests: &Requests| requests.pool_used + requests.reserve_used;
         assert_eq!((used(&budget.usual), used(&budget.large)), (0, 0));
-        assert!(!budget.has_waiters());
+        assert!(!budget.is_short());
     }
 
     #[test]
@@ -504,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn time_counts_only_while_somebody_waits() {
+    fn time_counts_only_while_memory_is_short() {
         let mut budget = Budget::new(small_limits());
         let slow = budget.enter(Activity::default());
         budget.take(slow, MIB).unwrap();
@@ -513,7 +519,6 @@ mod tests {
         }
         budget.reserve_response(slow, 2 * MIB);
         assert!(budget.is_response_memory_full());
-        budget.add_response_waiter();
         assert!(budget.expire(seconds(100)).is_empty());
         assert_eq!(budget.expire(seconds(105)), [slow]);
         budget.release_response(slow, 2 * MIB);

@@ -335,7 +335,7 @@ mod tests {
                 drop((frames, sender, account));
             }
         };
-        while !memory.has_waiters() {
+        while !memory.is_short() {
             assert!(waits(&mut honest.frames).await);
             tokio::task::yield_now().await;
         }

@@ -179,7 +179,7 @@ impl Incoming {
         let (account, ended) = memory.enter(activity.clone());
         Accepted {
             frames: FrameReader::new(reader, self.tls.clone(), self.received, activity.clone(), Arc::clone(&account)),
-            sender: Sender::new(writer, self.tls, activity.clone()),
+            sender: Sender::new(writer, self.tls, activity.clone(), Arc::clone(&account)),
             activity,
             account,
             ended,

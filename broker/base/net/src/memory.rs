@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::Activity;
 use crate::budget::{AccountId, Budget, FREE_BYTES, MemoryLimits};
 
-/// How often to check for stalled peers while a connection waits for memory.
+/// How often to check for stalled peers while memory is short.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The memory budget that all connections of a process share.
@@ -25,7 +25,10 @@ const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Memory {
     shared: Mutex<Shared>,
     response_memory_full: AtomicBool,
-    waiter_added: Notify,
+    shortage_begun: Notify,
+    /// Only the holder of this lock waits for `response_memory_freed`. The others queue behind it, because its response
+    /// may fill the memory again.
+    next_response: tokio::sync::Mutex<()>,
     response_memory_freed: Notify,
 }
 
@@ -39,7 +42,7 @@ struct Shared {
 /// Why a connection is ended from outside of its task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// Its peer stalled while it held memory that other connections waited for.
+    /// Its peer stalled while it held memory that other connections needed.
     Stalled,
     /// It was closed to admit a connection of a more important listener.
     Evicted,
@@ -64,7 +67,8 @@ impl Memory {
         Arc::new(Self {
             shared: Mutex::new(shared),
             response_memory_full: AtomicBool::new(false),
-            waiter_added: Notify::new(),
+            shortage_begun: Notify::new(),
+            next_response: tokio::sync::Mutex::new(()),
             response_memory_freed: Notify::new(),
         })
     }
@@ -93,15 +97,15 @@ impl Memory {
         }
     }
 
-    /// Ends connections whose peers stall while other connections wait for their memory. Never returns.
+    /// Ends connections whose peers stall while memory is short. Never returns.
     pub async fn watch(&self) {
         let started = Instant::now();
         loop {
-            self.waiter_added.notified().await;
+            self.shortage_begun.notified().await;
             loop {
                 tokio::time::sleep(STALL_CHECK_INTERVAL).await;
                 self.expire(started.elapsed());
-                if !self.has_waiters() {
+                if !self.is_short() {
                     break;
                 }
             }
@@ -115,9 +119,9 @@ impl Memory {
         }
     }
 
-    /// Whether any connection waits for memory.
-    pub(crate) fn has_waiters(&self) -> bool {
-        self.shared.lock().budget.has_waiters()
+    /// See [`Budget::is_short`].
+    pub(crate) fn is_short(&self) -> bool {
+        self.shared.lock().budget.is_short()
     }
 
     fn change(&self, change: impl FnOnce(&mut Budget) -> Vec<AccountId>) {
@@ -130,6 +134,8 @@ impl Memory {
         wakers.into_iter().for_each(Waker::wake);
         if was_full && !full {
             self.response_memory_freed.notify_waiters();
+        } else if full && !was_full {
+            self.shortage_begun.notify_one();
         }
     }
 }
@@ -156,7 +162,7 @@ impl MemoryAccount {
         }
         shared.waiting.insert(self.id, task.waker().clone());
         drop(shared);
-        self.memory.waiter_added.notify_one();
+        self.memory.shortage_begun.notify_one();
         Poll::Pending
     }
 
@@ -188,7 +194,7 @@ impl MemoryAccount {
             return;
         }
         let _waiting = ResponseWaiter::new(&self.memory);
-        self.memory.waiter_added.notify_one();
+        let _turn = self.memory.next_response.lock().await;
         loop {
             let mut notified = std::pin::pin!(self.memory.response_memory_freed.notified());
             notified.as_mut().enable();

@@ -1,34 +1,42 @@
-//! Writes a response. Chunks in memory are gathered into one `writev`, and file ranges are sent with `sendfile`.
+//! Writes a response. Chunks in memory are gathered into one `sendmsg`, and large file ranges are sent with `sendfile`.
 //!
-//! A file range below `COPY_BELOW_BYTES` is read and sent with its neighbours: that takes one system call too, and
-//! saves a second packet. A range whose source has no descriptor (a simulated disk), or that `sendfile` refuses, is
-//! read in bounded steps. With TLS, everything is gathered and encrypted in bounded steps. If a range turns out too
-//! short after its header was sent, the write fails, and the connection must be closed.
+//! A small file range is read and sent with its neighbours: that takes one system call too, and saves two packets. So is
+//! a range whose source has no descriptor (a simulated disk), or that `sendfile` refuses. These bytes are read into a
+//! buffer of the thread, and read again if the socket does not take them. So a peer that does not read costs no memory
+//! beyond its chunks.
+//!
+//! With TLS, the response is encrypted in steps. Encrypted bytes cannot be made again, so a step that waits for the
+//! socket counts against the memory for responses.
+//!
+//! If a range turns out too short after its header was sent, the write fails, and the connection must be closed.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::pin::pin;
+use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Buf;
 use milena_protocol::file_range::{Chunk, FileRange};
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::tcp::OwnedWriteHalf;
 
+use crate::budget::FREE_BYTES;
 use crate::socket::Writing;
 use crate::tls::{SEND_STEP_BYTES, Session};
-use crate::{Activity, platform};
+use crate::{Activity, MemoryAccount, platform};
 
 /// Below this a copy through memory is cheaper than `sendfile`.
 const COPY_BELOW_BYTES: usize = 8 * 1024;
-/// How much of a range without a descriptor is in memory at once.
-const COPY_STEP_BYTES: usize = 256 * 1024;
-/// Pieces gathered into one `writev`.
-const MAX_SLICES: usize = 64;
+/// Bytes of files that are read for one `sendmsg`. A response up to this size needs no second call.
+const COPY_STEP_BYTES: usize = 64 * 1024;
+/// Pieces gathered into one `sendmsg`.
+const MAX_SLICES: usize = 128;
 
 thread_local! {
-    /// One step of a response before it is encrypted. No connection keeps it while it waits for its peer.
-    static PLAIN: RefCell<Vec<u8>> = RefCell::new(vec![0; SEND_STEP_BYTES]);
+    /// One step of a response. No connection keeps it while it waits for its peer.
+    static STEP: RefCell<Vec<u8>> = RefCell::new(vec![0; SEND_STEP_BYTES]);
 }
 
 /// The sending direction of a connection.
@@ -37,13 +45,14 @@ pub struct Sender {
     pub(crate) socket: Writing,
     pub(crate) tls: Option<Session>,
     activity: Activity,
+    account: Arc<MemoryAccount>,
     bytes_copied: u64,
     bytes_sent_by_kernel: u64,
 }
 
 impl Sender {
-    pub(crate) fn new(socket: Writing, tls: Option<Session>, activity: Activity) -> Self {
-        Self { socket, tls, activity, bytes_copied: 0, bytes_sent_by_kernel: 0 }
+    pub(crate) fn new(socket: Writing, tls: Option<Session>, activity: Activity, account: Arc<MemoryAccount>) -> Self {
+        Self { socket, tls, activity, account, bytes_copied: 0, bytes_sent_by_kernel: 0 }
     }
 
     /// Returns the bytes that were sent from this process's memory, and the bytes that the kernel sent directly from
@@ -60,114 +69,33 @@ impl Sender {
     }
 
     /// Writes the chunks in order. Not cancel-safe: a dropped call leaves a partial response on the wire.
-    pub async fn send(&mut self, mut chunks: Vec<Chunk>) -> io::Result<()> {
-        if let Some(tls) = self.tls.clone() {
-            return self.send_encrypted(&tls, chunks.into()).await;
-        }
-        if let [Chunk::Bytes(only)] = &mut chunks[..] {
-            return self.write_all(std::slice::from_mut(only), false).await;
-        }
+    pub async fn send(&mut self, chunks: Vec<Chunk>) -> io::Result<()> {
+        let is_small = chunks.iter().map(Chunk::len).sum::<usize>() <= COPY_STEP_BYTES;
+        let mut rest = Unsent { chunks: chunks.into(), uses_sendfile: !is_small };
+        rest.advance(0);
 
-        let mut gathered: Vec<Bytes> = Vec::with_capacity(chunks.len().min(MAX_SLICES));
-        for chunk in chunks {
-            match chunk {
-                Chunk::Bytes(bytes) => gathered.push(bytes),
-                Chunk::File(range) if range.len < COPY_BELOW_BYTES => gathered.push(read(&range, 0, range.len)?),
-                Chunk::File(range) => {
-                    self.write_all(&mut gathered, true).await?;
-                    gathered.clear();
-                    self.send_file(&range).await?;
+        while !rest.chunks.is_empty() {
+            let (sent, counter) = match (&self.tls, &mut self.socket) {
+                (Some(tls), socket) => {
+                    (send_encrypted(socket, tls, &self.account, &rest).await?, &mut self.bytes_copied)
                 }
-            }
-            if gathered.len() == MAX_SLICES {
-                self.write_all(&mut gathered, true).await?;
-                gathered.clear();
-            }
-        }
-        self.write_all(&mut gathered, false).await
-    }
-
-    async fn send_encrypted(&mut self, tls: &Session, mut chunks: VecDeque<Chunk>) -> io::Result<()> {
-        while !chunks.is_empty() {
-            let step = PLAIN.with_borrow_mut(|plain| {
-                let filled = take_into(&mut chunks, plain)?;
-                tls.encrypt(&plain[..filled]).map(|()| filled)
-            })?;
-            tls.flush(&mut self.socket.stream()).await?;
-            self.activity.note(step);
-            self.bytes_copied += step as u64;
-        }
-        Ok(())
-    }
-
-    /// `more`: a file range follows at once, so let the kernel fill its packet.
-    async fn write_all(&mut self, gathered: &mut [Bytes], more: bool) -> io::Result<()> {
-        let socket = match &mut self.socket {
-            Writing::Machine(socket) => socket,
-            Writing::Simulated(socket) => {
-                for bytes in &*gathered {
-                    socket.write_all(bytes).await?;
-                    self.activity.note(bytes.len());
+                (None, Writing::Simulated(socket)) => {
+                    let step = STEP.with_borrow_mut(|step| rest.copy_into(step).map(|len| step[..len].to_vec()))?;
+                    socket.write_all(&step).await?;
+                    (step.len(), &mut self.bytes_copied)
                 }
-                return Ok(());
-            }
-        };
-        let flags = platform::send_flags(more);
-        let mut first = 0;
-        while first < gathered.len() {
-            let written = when_writable(socket, &self.activity, |socket| {
-                if let [only] = &gathered[first..] {
-                    return rustix::net::send(socket, only, flags);
-                }
-                let slices: Vec<IoSlice<'_>> = gathered[first..].iter().map(|bytes| IoSlice::new(bytes)).collect();
-                rustix::net::sendmsg(socket, &slices, &mut rustix::net::SendAncillaryBuffer::default(), flags)
-            })
-            .await?;
-            self.bytes_copied += written as u64;
-            let mut left = written;
-            while let Some(bytes) = gathered.get_mut(first) {
-                let step = left.min(bytes.len());
-                bytes.advance(step);
-                left -= step;
-                if !bytes.is_empty() {
-                    break;
-                }
-                first += 1;
-            }
-        }
-        Ok(())
-    }
-
-    async fn send_file(&mut self, range: &FileRange) -> io::Result<()> {
-        let (Some(file), Writing::Machine(socket)) = (range.source.descriptor(), &self.socket) else {
-            return self.copy_file(range, 0).await;
-        };
-        let mut position = range.position;
-        let end = range.position + range.len as u64;
-        while position < end {
-            let left = (end - position) as usize;
-            let sent =
-                when_writable(socket, &self.activity, |socket| platform::send_file(socket, file, position, left)).await;
-            let sent = match sent {
-                // EINVAL, ENOSYS or EOPNOTSUPP: the file system or a sandbox lacks the call.
-                Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => break,
-                sent => sent?,
+                (None, Writing::Machine(socket)) => match rest.for_sendfile(&rest.chunks[0]) {
+                    None => (when_writable(socket, |socket| rest.send_step(socket)).await?, &mut self.bytes_copied),
+                    Some((file, range)) => {
+                        let sent = send_file(socket, file, range).await?;
+                        rest.uses_sendfile = sent.is_some();
+                        (sent.unwrap_or(0), &mut self.bytes_sent_by_kernel)
+                    }
+                },
             };
-            if sent == 0 {
-                return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
-            }
-            position += sent as u64;
-            self.bytes_sent_by_kernel += sent as u64;
-        }
-        self.copy_file(range, (position - range.position) as usize).await
-    }
-
-    /// Sends the rest of a range through memory, after `done` bytes.
-    async fn copy_file(&mut self, range: &FileRange, mut done: usize) -> io::Result<()> {
-        while done < range.len {
-            let step = (range.len - done).min(COPY_STEP_BYTES);
-            self.write_all(&mut [read(range, done, step)?], done + step < range.len).await?;
-            done += step;
+            *counter += sent as u64;
+            self.activity.note(sent);
+            rest.advance(sent);
         }
         Ok(())
     }
@@ -181,70 +109,159 @@ impl Drop for Sender {
     }
 }
 
-/// Moves bytes from the front of `chunks` into `buffer` until one of them ends, and returns their number.
-fn take_into(chunks: &mut VecDeque<Chunk>, buffer: &mut [u8]) -> io::Result<usize> {
-    let mut filled = 0;
-    while let Some(chunk) = chunks.front_mut() {
-        let unfilled = &mut buffer[filled..];
-        let (step, left) = match chunk {
-            Chunk::Bytes(bytes) => {
-                let step = bytes.len().min(unfilled.len());
-                bytes.copy_to_slice(&mut unfilled[..step]);
-                (step, bytes.len())
+/// The rest of a response. Its first chunk is not empty.
+struct Unsent {
+    chunks: VecDeque<Chunk>,
+    uses_sendfile: bool,
+}
+
+impl Unsent {
+    fn advance(&mut self, mut bytes: usize) {
+        while let Some(chunk) = self.chunks.front_mut() {
+            if bytes < chunk.len() {
+                match chunk {
+                    Chunk::Bytes(all) => all.advance(bytes),
+                    Chunk::File(all) => (all.position, all.len) = (all.position + bytes as u64, all.len - bytes),
+                }
+                return;
             }
-            Chunk::File(range) => {
-                let step = range.len.min(unfilled.len());
-                range.source.read_exact_at(&mut unfilled[..step], range.position)?;
-                range.position += step as u64;
-                range.len -= step;
-                (step, range.len)
-            }
-        };
-        filled += step;
-        if left > 0 {
-            break;
+            bytes -= chunk.len();
+            self.chunks.pop_front();
         }
-        chunks.pop_front();
     }
-    Ok(filled)
+
+    /// The descriptor and the range, if the kernel should send this chunk by itself.
+    fn for_sendfile<'a>(&self, chunk: &'a Chunk) -> Option<(BorrowedFd<'a>, &'a FileRange)> {
+        match chunk {
+            Chunk::File(range) if self.uses_sendfile && range.len >= COPY_BELOW_BYTES => {
+                Some((range.source.descriptor()?, range))
+            }
+            Chunk::File(_) | Chunk::Bytes(_) => None,
+        }
+    }
+
+    /// Offers the socket the chunks before the next one for `sendfile`, as far as one step holds them.
+    fn send_step(&self, socket: BorrowedFd<'_>) -> io::Result<usize> {
+        if let (1, Some(Chunk::Bytes(only))) = (self.chunks.len(), self.chunks.front()) {
+            return Ok(rustix::net::send(socket, only, platform::send_flags(false))?);
+        }
+
+        STEP.with_borrow_mut(|step| {
+            let mut unused = &mut step[..COPY_STEP_BYTES];
+            let mut slices = Vec::with_capacity(self.chunks.len().min(MAX_SLICES));
+            let mut whole_chunks = 0;
+            for chunk in self.chunks.iter().take(MAX_SLICES) {
+                let bytes: &[u8] = match chunk {
+                    Chunk::Bytes(bytes) => bytes,
+                    // Only the first range is cut, so that a small range is read in one piece.
+                    Chunk::File(range) if whole_chunks > 0 && range.len > unused.len() => break,
+                    Chunk::File(_) if whole_chunks > 0 && self.for_sendfile(chunk).is_some() => break,
+                    Chunk::File(range) => {
+                        let len = range.len.min(unused.len());
+                        let read;
+                        (read, unused) = std::mem::take(&mut unused).split_at_mut(len);
+                        // The file's `WouldBlock` must not pass for the socket's.
+                        range.source.read_exact_at(read, range.position).map_err(io::Error::other)?;
+                        read
+                    }
+                };
+                slices.push(IoSlice::new(bytes));
+                if bytes.len() < chunk.len() {
+                    break;
+                }
+                whole_chunks += 1;
+            }
+
+            // If more bytes follow at once, the kernel may fill its packet with them.
+            let flags = platform::send_flags(self.chunks.range(whole_chunks..).any(|chunk| !chunk.is_empty()));
+            Ok(rustix::net::sendmsg(socket, &slices, &mut rustix::net::SendAncillaryBuffer::default(), flags)?)
+        })
+    }
+
+    /// Copies the first bytes into `buffer`, and returns their number.
+    fn copy_into(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        for chunk in &self.chunks {
+            let len = chunk.len().min(buffer.len() - filled);
+            let target = &mut buffer[filled..filled + len];
+            match chunk {
+                Chunk::Bytes(bytes) => target.copy_from_slice(&bytes[..len]),
+                Chunk::File(range) => range.source.read_exact_at(target, range.position)?,
+            }
+            filled += len;
+            if filled == buffer.len() {
+                break;
+            }
+        }
+        Ok(filled)
+    }
+}
+
+/// Sends one step, and returns its size. While the memory for responses is full, a step is too small to need any.
+async fn send_encrypted(
+    socket: &mut Writing,
+    tls: &Session,
+    account: &Arc<MemoryAccount>,
+    rest: &Unsent,
+) -> io::Result<usize> {
+    let bytes_max = if account.has_response_memory() { SEND_STEP_BYTES } else { FREE_BYTES };
+    let len = STEP.with_borrow_mut(|step| {
+        let len = rest.copy_into(&mut step[..bytes_max])?;
+        tls.encrypt(&step[..len]).map(|()| len)
+    })?;
+
+    let mut stream = socket.stream();
+    let mut flushed = pin!(tls.flush(&mut stream));
+    let _reservation = tokio::select! {
+        biased;
+        result = &mut flushed => return result.map(|()| len),
+        reservation = async { account.reserve_response(len) } => reservation,
+    };
+    flushed.await.map(|()| len)
+}
+
+/// Sends the first bytes of a range, and returns their number. `None` if the file system or a sandbox lacks the call.
+async fn send_file(socket: &OwnedWriteHalf, file: BorrowedFd<'_>, range: &FileRange) -> io::Result<Option<usize>> {
+    match when_writable(socket, |socket| Ok(platform::send_file(socket, file, range.position, range.len)?)).await {
+        Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
+        // EINVAL, ENOSYS or EOPNOTSUPP
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(None),
+        sent => sent.map(Some),
+    }
 }
 
 /// Tries to write at once, and waits for the socket only if the write would block.
 async fn when_writable(
     socket: &OwnedWriteHalf,
-    activity: &Activity,
-    mut attempt: impl FnMut(BorrowedFd<'_>) -> Result<usize, rustix::io::Errno>,
+    mut attempt: impl FnMut(BorrowedFd<'_>) -> io::Result<usize>,
 ) -> io::Result<usize> {
     let stream = socket.as_ref();
     loop {
-        match stream.try_io(Interest::WRITABLE, || Ok(attempt(stream.as_fd())?)) {
+        match stream.try_io(Interest::WRITABLE, || attempt(stream.as_fd())) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.writable().await?,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            done => {
-                activity.note(*done.as_ref().unwrap_or(&0));
-                return done;
-            }
+            done => return done,
         }
     }
-}
-
-fn read(range: &FileRange, from: usize, len: usize) -> io::Result<Bytes> {
-    let mut buffer = BytesMut::zeroed(len);
-    range.source.read_exact_at(&mut buffer, range.position + from as u64)?;
-    Ok(buffer.freeze())
 }
 
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
     use std::os::unix::fs::FileExt as _;
-    use std::sync::Arc;
 
+    use bytes::Bytes;
     use milena_protocol::file_range::FileSource;
     use tokio::io::AsyncReadExt as _;
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
+    use crate::{Memory, MemoryLimits};
+
+    fn sender(writer: OwnedWriteHalf) -> Sender {
+        let (account, _) = Memory::new(MemoryLimits::UNLIMITED).enter(Activity::default());
+        Sender::new(Writing::Machine(writer), None, Activity::default(), account)
+    }
 
     /// A file with, or as on a simulated disk without, a descriptor.
     #[derive(Debug)]
@@ -274,7 +291,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (_, writer) = listener.accept().await.unwrap().0.into_split();
-        let mut sender = Sender::new(Writing::Machine(writer), None, Activity::default());
+        let mut sender = sender(writer);
         let chunks = vec![
             Chunk::Bytes(Bytes::from_static(b"head")),
             Chunk::File(FileRange { source, position: 10, len: range_bytes }),
@@ -304,7 +321,7 @@ mod tests {
 
         let range = FileRange { source: Arc::<Source>::clone(&source), position: 0, len: BYTES };
         let chunks = vec![Chunk::File(range), Chunk::Bytes(Bytes::from_static(b"tail"))];
-        let sending = async { Sender::new(Writing::Machine(writer), None, Activity::default()).send(chunks).await };
+        let sending = async { sender(writer).send(chunks).await };
         let mut received = Vec::new();
         let receiving = async {
             peer.read_u8().await.unwrap();
@@ -319,9 +336,39 @@ mod tests {
     #[tokio::test]
     async fn large_ranges_are_sent_by_the_kernel_and_small_ones_with_their_neighbours() {
         let by_kernel = if cfg!(all(target_os = "linux", not(feature = "portable"))) { 3 << 20 } else { 0 };
-        assert_eq!(sent(3 << 20, |file| file.try_clone().ok()).await.1, (8 + (3 << 20) - by_kernel, by_kernel));
+        let (copied, sent_by_kernel) = sent(3 << 20, |file| file.try_clone().ok()).await.1;
+        // A small rest of the range is sent with the tail.
+        assert!(by_kernel - sent_by_kernel < COPY_BELOW_BYTES as u64 && copied + sent_by_kernel == 8 + (3 << 20));
+        assert_eq!(sent(60_000, |file| file.try_clone().ok()).await.1, (60_008, 0));
         assert_eq!(sent(100, |file| file.try_clone().ok()).await.1, (108, 0));
         assert_eq!(sent(1 << 20, |_| None).await.1, (8 + (1 << 20), 0));
+    }
+
+    #[tokio::test]
+    async fn many_chunks_arrive_whole_through_a_small_socket_buffer() {
+        let content: Vec<u8> = (0..1_000_000_u32).map(|index| (index % 251) as u8).collect();
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&content).unwrap();
+        let source: Arc<dyn FileSource> = Arc::new(Source { descriptor: file.try_clone().ok(), file });
+        let (mut chunks, mut position) = (Vec::new(), 0);
+        for (index, len) in [3, 7_000, 0, 0, 1, 9_000, 40, 70_000, 100].into_iter().cycle().take(99).enumerate() {
+            chunks.push(match index % 2 {
+                0 => Chunk::Bytes(Bytes::copy_from_slice(&content[position..position + len])),
+                _ => Chunk::File(FileRange { source: Arc::clone(&source), position: position as u64, len }),
+            });
+            position += len;
+        }
+
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let socket = listener.accept().await.unwrap().0;
+        socket.set_nodelay(true).unwrap();
+        rustix::net::sockopt::set_socket_send_buffer_size(&socket, 20_000).unwrap();
+        let mut received = Vec::new();
+        let sending = async { sender(socket.into_split().1).send(chunks).await };
+        let (sent, _) = tokio::join!(sending, peer.read_to_end(&mut received));
+        sent.unwrap();
+        assert!(received == content[..position]);
     }
 
     #[tokio::test]

@@ -101,7 +101,7 @@ impl Session {
         !state.received.is_empty() || state.connection.reader().fill_buf().is_ok()
     }
 
-    /// Encrypts at most [`SEND_STEP_BYTES`]; [`flush`](Self::flush) sends them.
+    /// Encrypts the bytes. They stay in memory until [`flush`](Self::flush) has sent them.
     pub(crate) fn encrypt(&self, bytes: &[u8]) -> io::Result<()> {
         self.0.lock().connection.writer().write_all(bytes)
     }
@@ -180,6 +180,11 @@ impl State {
                     }
                 }
             }
+        }
+
+        // The next request may have to wait for memory. Its first bytes must not keep a whole step allocated.
+        if (1..=RECEIVE_STEP_BYTES.0).contains(&self.received.len()) && filled > RECEIVE_STEP_BYTES.0 {
+            self.received = BytesMut::from(&self.received[..]);
         }
         Poll::Ready(Ok(filled))
     }

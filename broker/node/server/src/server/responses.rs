@@ -63,11 +63,11 @@ impl ReadyResponse {
     }
 }
 
-/// A file range costs no memory.
+/// The bytes of a file range are not in memory.
 fn in_memory(chunk: &Chunk) -> usize {
     match chunk {
-        Chunk::Bytes(bytes) => bytes.len(),
-        Chunk::File(_) => 0,
+        Chunk::Bytes(bytes) => size_of::<Chunk>() + bytes.len(),
+        Chunk::File(_) => size_of::<Chunk>(),
     }
 }
 
