@@ -16,12 +16,16 @@ use milena_net::{PeerStream, listener::Incoming};
 use milena_protocol::principal::{Groups, Principal};
 use milena_sasl::{Server, ServerExchange, ServerStep, Session};
 use milena_storage::env::Clock;
+use tokio::sync::Semaphore;
 
 use super::{Peers, greeting::KEY};
 use crate::access::Access;
 
 /// Maximum size of a message until the peer has sent its greeting.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 64 * 1024;
+
+/// Limits the threads on which peers that have not authenticated yet run the Kerberos library.
+static KERBEROS_THREADS: Semaphore = Semaphore::const_new(8);
 
 /// A peer that connects as a node.
 pub(super) struct Caller<'a> {
@@ -121,7 +125,12 @@ async fn authenticate(
         let receive = move || (exchange.receive(copy, &image, now), exchange);
         // A slow disk under the keytab or the replay cache must not delay Raft.
         let step;
-        (step, exchange) = if may_block { tokio::task::spawn_blocking(receive).await? } else { receive() };
+        (step, exchange) = if may_block {
+            let thread = KERBEROS_THREADS.acquire().await.map_err(io::Error::other)?;
+            tokio::task::spawn_blocking(move || (receive(), thread)).await?.0
+        } else {
+            receive()
+        };
         match step {
             ServerStep::Send(response) => stream.send(&response).await?,
             ServerStep::AwaitKeys => {
