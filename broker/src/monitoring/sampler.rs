@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_metrics::Meter;
 use milena_metrics::activity::Sample;
+use milena_replica::env::{self, FewTasks};
 use milena_replica::metrics::traffic::Counted;
 use milena_server::node::Node;
 use milena_storage::disk::Space;
@@ -86,7 +87,7 @@ fn query_disk(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize, counts_q
             None => _ = watched.sampled.space.lock().remove(&log_dir),
         }
         if counts_quarantined {
-            _ = milena_replica::env::spawn_blocking(move || node.replicas.directories().count_quarantined(log_dir))
+            _ = env::spawn_blocking(FewTasks::OfNode, move || node.replicas.directories().count_quarantined(log_dir))
                 .await;
         }
     })

@@ -30,3 +30,4 @@ mod separate_roles;
 mod share_groups;
 #[path = "../support/mod.rs"]
 mod support;
+mod wakes;

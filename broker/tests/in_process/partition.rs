@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Instant;
 
 use bytes::BytesMut;
+use milena::fetch::Copies;
 use milena::fetch::read::checked;
 use milena::replica::host::Host;
 use milena::replica::leader::waiting_followers::Waiting;
@@ -401,7 +402,7 @@ fn a_fetch_that_a_truncation_overtakes_finds_no_damage() {
     partition.truncate_to(1, NOW, || Ok(())).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     assert!(matches!(
-        runtime.block_on(checked(partition, local)),
+        runtime.block_on(checked(partition, local, &mut Copies::for_client())),
         Err(PartitionError::Refused(AccessError::NotLeader))
     ));
     assert!(!partition.is_offline());
@@ -525,7 +526,7 @@ fn a_busy_log_delays_the_check_of_followers_only_until_it_is_free() {
 }
 
 /// The fetch of a follower with an empty log, in leader epoch 1.
-fn first_fetch() -> FollowerFetch {
+pub(crate) fn first_fetch() -> FollowerFetch {
     FollowerFetch {
         replica_id: OTHER,
         broker_epoch: 1,

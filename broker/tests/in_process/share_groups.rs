@@ -19,6 +19,7 @@ use milena_protocol::kafka_uuid;
 use milena_protocol::messages::share_fetch::{
     AcknowledgementBatch, RequestedPartition, RequestedTopic, ShareFetchRequest, ShareFetchResponse,
 };
+use milena_protocol::records::BatchBuilder;
 use milena_test_nodes::until;
 use uuid::Uuid;
 
@@ -215,6 +216,38 @@ async fn a_connection_that_closes_while_its_fetch_waits_releases_its_records() {
         leaving.send(1);
         drop(leaving);
         assert_eq!(staying.fetch(1), [(0, 0, 2)]);
+    })
+    .await;
+}
+
+/// Only the oldest waiting fetch watches for records, so each fetch that ends must pass that duty on.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_waiting_member_gets_its_turn() {
+    let dir = tempfile::tempdir().unwrap();
+    with_broker(dir.path(), |address| {
+        let mut client = Client::connect(address);
+        let topic_id = prepare(&mut client);
+        let mut members: Vec<_> = (0..30).map(|id| Member::connect(address, &id.to_string(), topic_id)).collect();
+        for (index, member) in members.iter_mut().enumerate() {
+            assert_eq!(member.fetch(0), []);
+            // Every fifth fetch waits for more bytes than will ever come.
+            member.send(if index % 5 == 0 { 1 << 20 } else { 1 });
+        }
+
+        let (_insatiable, mut waiting): (Vec<_>, Vec<_>) = members.into_iter().zip(0..).partition(|it| it.1 % 5 == 0);
+        waiting.retain(|(_, index)| index % 5 != 1);
+        // A member acquires one such batch at most.
+        let mut batch = BatchBuilder::new();
+        for _ in 0..10 {
+            batch.append(1_000, None, Some(b"job"), []);
+        }
+        let batch = batch.build().unwrap().freeze();
+        for _ in 0..30 {
+            client.append_batch("jobs", batch.clone());
+        }
+        for (member, _) in &mut waiting {
+            assert_eq!(member.served(), [0]);
+        }
     })
     .await;
 }

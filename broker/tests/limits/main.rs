@@ -4,6 +4,8 @@ mod bursts;
 mod markers;
 mod memory;
 mod places;
+mod threads;
+mod unread;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,11 +47,19 @@ impl Broker {
         self.running.process.stdout()
     }
 
-    /// A line of `/proc/<pid>/status`, in bytes.
+    /// A size in `/proc/<pid>/status`, in bytes.
     fn status(&self, name: &str) -> usize {
+        self.number_in_status(name) * 1024
+    }
+
+    fn threads(&self) -> usize {
+        self.number_in_status("Threads")
+    }
+
+    fn number_in_status(&self, name: &str) -> usize {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.running.process.pid())).unwrap();
         let line = status.lines().find(|line| line.starts_with(name)).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() * 1024
+        line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 }
 

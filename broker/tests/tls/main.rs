@@ -8,7 +8,7 @@ mod kerberos;
 mod kubernetes;
 mod listeners;
 mod msk;
-mod node;
+pub(crate) mod node;
 mod options;
 mod restarts;
 mod strimzi;

@@ -2,6 +2,7 @@
 //! module.
 
 mod guarded_clock;
+mod permits;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -12,6 +13,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinError;
 
 pub use guarded_clock::GuardedClock;
+pub use permits::{FewTasks, Permit, Threads};
 
 /// The machine's clocks.
 #[derive(Debug)]
@@ -52,15 +54,23 @@ pub(crate) fn has_one_thread() -> bool {
 }
 
 /// Runs blocking work on this thread. The thread's other tasks move to another thread.
-pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
+pub fn blocking<T>(_permit: impl Permit, work: impl FnOnce() -> T) -> T {
     if has_one_thread() { work() } else { tokio::task::block_in_place(work) }
 }
 
-/// Runs blocking work on the runtime's blocking pool. The work continues if this future is dropped.
+/// Runs blocking work on the runtime's blocking pool. The work continues if this future is dropped, and keeps its
+/// permit until it ends.
 ///
 /// # Errors
 /// The work panicked.
-pub async fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+pub async fn spawn_blocking<T: Send + 'static>(
+    permit: impl Permit + Send + 'static,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    let work = move || {
+        let _permit = permit;
+        work()
+    };
     if has_one_thread() { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
 }
 

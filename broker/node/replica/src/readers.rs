@@ -37,6 +37,8 @@ pub(crate) struct Readers {
 #[derive(Debug)]
 pub(crate) struct Turn(Arc<Readers>);
 
+impl env::Permit for Turn {}
+
 impl Drop for Turn {
     fn drop(&mut self) {
         self.0.has_given_up.store(false, Ordering::Relaxed);
@@ -70,12 +72,7 @@ impl Readers {
         self: &Arc<Self>,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Unresponsive> {
-        let turn = self.turn().await?;
-        let read = move || {
-            let _turn = turn;
-            read()
-        };
-        env::spawn_blocking(read).await.map_err(|_| Unresponsive)
+        env::spawn_blocking(self.turn().await?, read).await.map_err(|_| Unresponsive)
     }
 
     /// Notes that a caller has stopped waiting.

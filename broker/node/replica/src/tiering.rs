@@ -135,8 +135,9 @@ async fn verify_objects_for_retention(context: Arc<TieringContext>, partition: A
         backoff.on_success();
         partition.tier_state.set_verified_end(wanted_end);
         let (node, partition) = (Arc::clone(&context.node), Arc::clone(&partition));
+        let scanner = partition.progress().scanners.permit().await;
         // Only a panic makes it fail.
-        _ = crate::env::spawn_blocking(move || crate::maintenance::retain(&node, &partition)).await;
+        _ = crate::env::spawn_blocking(scanner, move || crate::maintenance::retain(&node, &partition)).await;
     }
 }
 

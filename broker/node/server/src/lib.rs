@@ -41,7 +41,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use milena_config::{ProcessRoles, ServerConfig};
 use milena_controller::Controller;
-use milena_replica::env;
+use milena_replica::env::{self, FewTasks};
 use milena_storage::disk::{Disk, OsDisk};
 use milena_storage::env::Env;
 use tokio::sync::watch;
@@ -142,7 +142,7 @@ impl Broker {
         // metadata change while the logs are being closed.
         self.node.controller.put_in_force(i64::MAX);
         let (node, now) = (Arc::clone(&self.node), self.node.now());
-        let closed = env::spawn_blocking(move || node.replicas.close(node.broker_epoch, now));
+        let closed = env::spawn_blocking(FewTasks::OfNode, move || node.replicas.close(node.broker_epoch, now));
         if closed.await.is_err() {
             tracing::error!(
                 target: "kafka.log.LogManager",

@@ -8,6 +8,7 @@ use milena_config::readvertised;
 use milena_controller::{Change, Changes};
 use milena_metadata::ConfigResourceType;
 use milena_metadata::image::{MetadataDelta, MetadataImage, ScramImage};
+use milena_replica::env::{self, FewTasks};
 use milena_storage::disk::Disk;
 use tokio::sync::watch;
 
@@ -69,7 +70,7 @@ async fn apply(node: &Node, disk: &dyn Disk, metadata_dir: &MetadataLogDir, isr_
         node.quotas.configure(&image.client_quotas);
     }
     if image.is_guarded && !node.image().is_guarded {
-        milena_replica::env::blocking(|| metadata_dir.guard(node));
+        env::blocking(FewTasks::OfNode, || metadata_dir.guard(node));
     }
 
     for topic in delta.topics.deleted.values() {
@@ -97,18 +98,18 @@ fn apply_configs(node: &Node, disk: &dyn Disk, delta: &MetadataDelta, image: &Me
     let changes_configs = !delta.configs.is_empty();
     if changes_configs {
         // A config provider may read a file.
-        milena_replica::env::blocking(|| node.live.on_image(image));
+        env::blocking(FewTasks::OfNode, || node.live.on_image(image));
         replaced_metadata::log_pause(&node.image(), image);
         node.replication_quotas.configure(&delta.configs, image);
     }
     if changes_configs_of(delta, ConfigResourceType::Broker) {
-        milena_replica::env::blocking(|| kept_security::update(disk, &node.config, image));
+        env::blocking(FewTasks::OfNode, || kept_security::update(disk, &node.config, image));
     }
     if image.is_joined() && changes_configs {
         log_new_join_blockers(&node.image(), image);
     }
     if delta.mirrors {
-        milena_replica::env::blocking(|| kept_security::hide_mirrors(disk, &node.config, image));
+        env::blocking(FewTasks::OfNode, || kept_security::hide_mirrors(disk, &node.config, image));
     }
     if image.cordons_log_dirs() && (changes_configs || !delta.features.is_empty()) {
         node.replicas.directories().cordon(&node.settings().cordoned_log_dirs);

@@ -29,6 +29,7 @@ use milena_net::listener::SocketOptions;
 use milena_object_store::Store;
 use milena_replica::brokers::Brokers;
 use milena_replica::departed::Departed;
+use milena_replica::env::{self, FewTasks};
 use milena_replica::fetch::convert::Conversions;
 use milena_replica::fetch::replication_quota::ReplicationQuotas;
 use milena_replica::fetch::session::{FetchSessions, HiddenSessionMemory};
@@ -94,7 +95,7 @@ const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
     let disk: Arc<dyn Disk> = Arc::new(milena_storage::disk::PatientDisk::new(disk, std::thread::sleep));
-    let guarded_clock = Arc::new(milena_replica::env::GuardedClock::new(env.clock));
+    let guarded_clock = Arc::new(env::GuardedClock::new(env.clock));
     let env = Env { clock: Arc::clone(&guarded_clock) as _, ..env };
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
     new_node::check_store(&config)?;
@@ -345,7 +346,7 @@ impl Opened {
                     Remote::new(store, remote, &joined.cluster_id, Arc::clone(&live), Arc::clone(&env.clock), cache)
                 });
             }
-            Arc::new(milena_replica::env::blocking(|| Replicas::open(host, settings, directories, now)))
+            Arc::new(env::blocking(FewTasks::OfNode, || Replicas::open(host, settings, directories, now)))
         };
         if is_replaced && replicas.doubt_all_logs() {
             replaced_metadata::forget(&*disk, metadata_dir)?;

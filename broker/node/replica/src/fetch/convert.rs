@@ -20,7 +20,9 @@ use milena_protocol::legacy::message_set_down::{
 use milena_storage::error::DiskError;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use super::Copies;
 use super::read::checked;
+use crate::env::{self, Threads};
 use crate::replica::partition::{AccessError, FetchSpec, LocalRange, Partition, PartitionError};
 
 /// Maximum bytes of converted records in one response, unless the first batch alone is larger. Kafka 3.9 converts while
@@ -51,13 +53,13 @@ pub enum ConvertError {
 /// The conversions of all connections.
 #[derive(Debug)]
 pub struct Conversions {
-    running: Arc<Semaphore>,
+    running: Threads,
     responses: Semaphore,
 }
 
 impl Default for Conversions {
     fn default() -> Self {
-        Self { running: Arc::new(Semaphore::new(CONVERSIONS_MAX)), responses: Semaphore::new(RESPONSES_MAX) }
+        Self { running: Threads::new(CONVERSIONS_MAX), responses: Semaphore::new(RESPONSES_MAX) }
     }
 }
 
@@ -94,7 +96,7 @@ impl Conversions {
         let (mut offset, mut next) = (spec.fetch_offset, Some(local));
         while let Some(local) = next {
             let (path, cuts) = (local.check.path(), local.cuts);
-            let chunk = checked(partition, local).await?;
+            let chunk = checked(partition, local, &mut Copies::for_client()).await?;
             let read = self.convert_chunk(chunk, magic, offset).await?;
             let converted =
                 read.map_err(|source| partition.on_read_error(DiskError::new("read", &path)(source).into(), cuts))??;
@@ -117,10 +119,7 @@ impl Conversions {
         magic: Magic,
         offset: Offset,
     ) -> Result<io::Result<Result<DownConverted, DownConvertError>>, ConvertError> {
-        let permit = Arc::clone(&self.running).acquire_owned().await.map_err(|_| ConvertError::Ended)?;
         let work = move || {
-            // The permit is held until the work ends, even if the connection closes first.
-            let _permit = permit;
             let bytes = match chunk {
                 Chunk::Bytes(bytes) => bytes,
                 Chunk::File(range) => {
@@ -131,7 +130,7 @@ impl Conversions {
             };
             Ok(down_convert(&bytes, magic, offset, DOWN_CONVERTED_BYTES_MAX))
         };
-        crate::env::spawn_blocking(work).await.map_err(|_| ConvertError::Ended)
+        env::spawn_blocking(self.running.permit().await, work).await.map_err(|_| ConvertError::Ended)
     }
 }
 

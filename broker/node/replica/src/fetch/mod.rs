@@ -9,4 +9,4 @@ pub mod session;
 pub mod slots;
 mod warm;
 
-pub use warm::ColdReads;
+pub use warm::{ColdReads, Copies};

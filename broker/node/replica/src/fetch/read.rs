@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_net::MemoryAccount;
 use milena_partition_core::ClientMetadata;
 use milena_protocol::Timestamp;
 use milena_protocol::file_range::{Chunk, FileRange};
@@ -17,12 +18,15 @@ use milena_storage::batch_headers;
 use tokio::time::{Instant, timeout_at};
 
 use super::slots::{Offsets, Position, Sent, Slots, Wanted};
-use super::warm;
+use super::warm::{self, Copies};
 use crate::metrics::traffic::Counted;
 use crate::replica::host::Host;
 use crate::replica::partition::{
     AccessError, Check, FetchSpec, Fetched, Found, Isolation, LocalRange, Partition, PartitionError,
 };
+
+/// Without its records, a response with so few partitions is too small to count against the memory limit.
+const SMALL_RESPONSE_PARTITIONS_MAX: usize = 100;
 
 /// A partition that the reader may read.
 pub type Readable = Result<Arc<Partition>, Failure>;
@@ -184,13 +188,31 @@ impl ResponseBudget {
 
 impl Read<'_> {
     /// Waits for records. Returns a result for each slot that is not quiet, in the order of reading.
-    pub async fn records(&self, slots: &mut Slots, cold: warm::ColdReads) -> Vec<PartitionRead> {
+    ///
+    /// While unsent responses fill their memory, a response with many partitions waits, and a small one takes no copies.
+    pub async fn records(
+        &self,
+        slots: &mut Slots,
+        cold: warm::ColdReads,
+        account: Option<&MemoryAccount>,
+    ) -> Vec<PartitionRead> {
         let mut reads = self.planned(slots).await;
+        let mut copies = Copies::for_client();
+        if let Some(account) = account.filter(|account| !account.has_response_memory()) {
+            copies = Copies::none();
+            if reads.len() > SMALL_RESPONSE_PARTITIONS_MAX {
+                // The plans take more memory than the response will, and would be stale.
+                drop(reads);
+                Box::pin(account.wait_for_response_memory()).await;
+                reads = Box::pin(self.plan_due(slots, Pass::AfterWait)).await;
+            }
+        }
+
         for read in &mut reads {
             let Ok(fetched) = &mut read.outcome else { continue };
             let Some(partition) = &read.partition else { continue };
             let Some(local) = fetched.found.take_local() else { continue };
-            match ready(partition, local, cold).await {
+            match ready(partition, local, cold, &mut copies).await {
                 Ok(chunk) => read.records = Some(chunk),
                 Err(error) => read.outcome = Err(Failure::Partition(error)),
             }
@@ -424,17 +446,18 @@ impl Read<'_> {
 /// * A truncation removed the range.
 /// * The cached copy of a tiered chunk is corrupt.
 /// * The disk does not respond.
-pub async fn checked(partition: &Partition, local: LocalRange) -> Result<Chunk, PartitionError> {
-    ready(partition, local, warm::ColdReads::Verified).await
+pub async fn checked(partition: &Partition, local: LocalRange, copies: &mut Copies) -> Result<Chunk, PartitionError> {
+    ready(partition, local, warm::ColdReads::Verified, copies).await
 }
 
 /// As [`checked`], but the chunk ends with a whole batch. Also returns the header of that batch.
 pub async fn checked_whole(
     partition: &Partition,
     local: LocalRange,
+    copies: &mut Copies,
 ) -> Result<(Chunk, Option<BatchHeader>), PartitionError> {
     let check = if let Check::Log(check) = &local.check { Some(check.clone()) } else { None };
-    Ok(match checked(partition, local).await? {
+    Ok(match checked(partition, local, copies).await? {
         Chunk::File(range) => match check.and_then(|check| check.last_whole_batch(range.len)) {
             Some((last, len)) => (Chunk::File(FileRange { len, ..range }), Some(last)),
             None => (Chunk::File(range), None),
@@ -451,10 +474,15 @@ pub async fn checked_whole(
     })
 }
 
-async fn ready(partition: &Partition, local: LocalRange, cold: warm::ColdReads) -> Result<Chunk, PartitionError> {
+async fn ready(
+    partition: &Partition,
+    local: LocalRange,
+    cold: warm::ColdReads,
+    copies: &mut Copies,
+) -> Result<Chunk, PartitionError> {
     let LocalRange { range, check, just_written, cuts } = local;
     match check {
-        Check::Log(check) => warm::ready(partition, range, just_written, check, cuts, cold).await,
+        Check::Log(check) => warm::ready(partition, range, just_written, check, cuts, cold, copies).await,
         Check::Tier(chunk) => {
             let readers = &partition.remote()?.cache_readers;
             let range = Box::pin(readers.run(move || chunk.check(&range).map(|()| range))).await??;

@@ -2,8 +2,8 @@
 //! before the connection's thread sends them from the page cache.
 //!
 //! A range is warm if it was appended a moment ago, or if it is verified and in the page cache (`storage/src/log_file.rs`).
-//! A small warm range is taken from memory or read at once; a large one is left to `sendfile`. A source without a descriptor has no page cache
-//! and is read and checked each time.
+//! The first small warm ranges of a response are taken from memory or read at once. All others stay in their files until the socket takes them.
+//! A source without a descriptor has no page cache and is read and checked each time.
 //!
 //! With `unverified.device.reads.enable`, the other thread only brings a consumer's range into the page cache. It stays unverified.
 //!
@@ -36,6 +36,28 @@ thread_local! {
     /// A new buffer for each read would cost as much as the checksums. The buffer is freed with its thread, which ends
     /// when it is idle.
     static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
+
+/// How many more bytes of records one response may hold in memory. Its reader may never read them.
+#[derive(Debug)]
+pub struct Copies {
+    bytes_left: usize,
+}
+
+impl Copies {
+    /// For a response that leaves all records in their files.
+    pub(super) fn none() -> Self {
+        Self { bytes_left: 0 }
+    }
+
+    pub fn for_client() -> Self {
+        Self { bytes_left: 64 * 1024 }
+    }
+
+    /// Followers are few, and each of them fetches many partitions.
+    pub(crate) fn for_follower() -> Self {
+        Self { bytes_left: 1024 * 1024 }
+    }
 }
 
 /// Whether bytes from the device are verified before they are sent.
@@ -78,8 +100,9 @@ pub(super) async fn ready(
     check: RangeCheck,
     cuts: Cuts,
     cold: ColdReads,
+    copies: &mut Copies,
 ) -> Result<Chunk, PartitionError> {
-    if let Some(chunk) = at_once(&range, just_written, &check) {
+    if let Some(chunk) = at_once(&range, just_written, &check, copies) {
         return Ok(chunk);
     }
     let read = move || {
@@ -94,13 +117,18 @@ pub(super) async fn ready(
 
 /// Returns the chunk at once if the range needs no check. `just_written` means that the range ends at the log end and
 /// was appended moments ago.
-fn at_once(range: &FileRange, just_written: bool, check: &RangeCheck) -> Option<Chunk> {
+fn at_once(range: &FileRange, just_written: bool, check: &RangeCheck, copies: &mut Copies) -> Option<Chunk> {
+    let is_copied = range.len < READ_BELOW_BYTES && range.len <= copies.bytes_left;
+    if is_copied {
+        copies.bytes_left -= range.len;
+    }
     if just_written
-        && range.len < READ_BELOW_BYTES
+        && is_copied
         && let Some(bytes) = check.copy(range.len)
     {
         return Some(Chunk::Bytes(bytes));
     }
+
     let descriptor = range.source.descriptor()?;
     // On a network volume, even the attempt to read without waiting may block.
     let is_local = || disk::without_waiting(|| range.source.descriptor()).is_some();
@@ -108,7 +136,7 @@ fn at_once(range: &FileRange, just_written: bool, check: &RangeCheck) -> Option<
     if !is_trusted && !check.is_warm(range.len) {
         return None;
     }
-    if range.len >= READ_BELOW_BYTES {
+    if !is_copied {
         return Some(Chunk::File(check.warm_range(range.len)));
     }
     let mut buffer = BytesMut::zeroed(range.len);
@@ -297,12 +325,12 @@ mod tests {
 
     fn is_warm(log: &Log, start: Offset) -> bool {
         let (range, check) = plan(log, start, 1);
-        at_once(&range, false, &check).is_some()
+        at_once(&range, false, &check, &mut Copies::for_client()).is_some()
     }
 
     fn is_served(log: &Log, start: Offset, max_bytes: usize) -> bool {
         let (range, check) = plan(log, start, max_bytes);
-        at_once(&range, false, &check).is_some() || verified(range.len, check).is_ok()
+        at_once(&range, false, &check, &mut Copies::for_client()).is_some() || verified(range.len, check).is_ok()
     }
 
     fn open(disk: &SimDisk) -> Log {
@@ -336,7 +364,21 @@ mod tests {
         let mut log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));
         log.append_as_follower(&batch(0, 5), 0).unwrap();
         let (range, check) = plan(&log, 0, 1 << 20);
-        assert!(matches!(at_once(&range, false, &check), Some(Chunk::Bytes(bytes)) if bytes == batch(0, 5)));
+        assert!(
+            matches!(at_once(&range, false, &check, &mut Copies::for_client()), Some(Chunk::Bytes(bytes)) if bytes == batch(0, 5))
+        );
+    }
+
+    /// Each small range was copied, so 100 consumers of 1,000 partitions that did not read took 692 MB.
+    #[test]
+    fn a_response_copies_only_its_first_small_ranges() {
+        let dir = dir_on_a_device();
+        let mut log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));
+        log.append_as_follower(&batch(0, 7_000), 0).unwrap();
+        let ((range, check), mut copies) = (plan(&log, 0, 1 << 20), Copies::for_client());
+        let chunks: Vec<Chunk> = (0..100).map(|_| at_once(&range, true, &check, &mut copies).unwrap()).collect();
+        assert_eq!(chunks.iter().filter(|chunk| matches!(chunk, Chunk::Bytes(_))).count(), 9);
+        assert!(chunks.iter().all(|chunk| chunk.len() == range.len));
     }
 
     /// Read-ahead brought back bytes that this process had written, and they were sent unchecked.
@@ -481,10 +523,11 @@ mod tests {
     fn readers_at_the_end_get_copies_but_none_of_a_truncated_batch() {
         let mut log = open(&SimDisk::new(1));
         // A simulated file has no descriptor, so these bytes can only come from memory.
-        let copy = |(range, check): (FileRange, RangeCheck)| match at_once(&range, true, &check) {
-            Some(Chunk::Bytes(bytes)) => Some(bytes.to_vec()),
-            _ => None,
-        };
+        let copy =
+            |(range, check): (FileRange, RangeCheck)| match at_once(&range, true, &check, &mut Copies::for_client()) {
+                Some(Chunk::Bytes(bytes)) => Some(bytes.to_vec()),
+                _ => None,
+            };
         log.append_as_follower(&batch(0, 5), 0).unwrap();
         assert_eq!(copy(plan(&log, 0, 1_000)), None, "nothing is copied before the first reader");
         for offset in [1, 2] {

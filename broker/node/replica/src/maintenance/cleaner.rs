@@ -25,7 +25,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
 use super::retain;
-use crate::env;
+use crate::env::{self, FewTasks};
 use crate::node::ReplicaNode;
 use crate::replica::log_dirs::committer::Need;
 use crate::replica::partition::Partition;
@@ -87,7 +87,7 @@ pub(super) async fn run(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>)
                 },
             }
         };
-        if env::spawn_blocking(move || threads.stop()).await.is_err() || is_stopped {
+        if env::spawn_blocking(FewTasks::OfNode, move || threads.stop()).await.is_err() || is_stopped {
             return;
         }
     }

@@ -21,6 +21,7 @@ use milena_storage::log_dir::OffsetCheckpoint;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::env::{self, FewTasks};
 use crate::node::ReplicaNode;
 use crate::replica::partition::Partition;
 
@@ -91,7 +92,7 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
         single_replicas.check(&node.image());
         if memory.take(now_ms) {
             // Only a panic makes it fail.
-            let _ = crate::env::spawn_blocking(milena_system::release_freed_memory).await;
+            let _ = env::spawn_blocking(FewTasks::OfNode, milena_system::release_freed_memory).await;
         }
         for (log_dir, steps) in steps.iter_mut().enumerate() {
             // An idle log dir costs nothing, however many partitions it has.
@@ -138,7 +139,7 @@ impl Steps {
         }
 
         self.running = Some(tokio::spawn(async move {
-            if crate::env::spawn_blocking(move || execute(due)).await.is_err() {
+            if env::spawn_blocking(FewTasks::OfNode, move || execute(due)).await.is_err() {
                 tracing::error!(
                     target: "kafka.server.KafkaScheduler",
                     "A log maintenance task (such as retention or a checkpoint) did not finish. Restart the node if \

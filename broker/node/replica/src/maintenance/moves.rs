@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::env;
+use crate::env::{self, FewTasks};
 use crate::node::ReplicaNode;
 use crate::replica::log_dirs::moves::Move;
 
@@ -76,11 +76,11 @@ impl Copiers {
                     );
                 }
                 self.report_error(&wanted, error);
-                env::blocking(|| replicas.give_up(&wanted));
+                env::blocking(FewTasks::OfNode, || replicas.give_up(&wanted));
             }
         }
         // Another thread may hold the move's lock while it waits for the disk.
-        env::blocking(|| replicas.copier_ended(&wanted));
+        env::blocking(FewTasks::OfNode, || replicas.copier_ended(&wanted));
     }
 
     async fn copy(self: &Arc<Self>, wanted: &Arc<Move>, mut future: FutureLog) -> Result<(), MoveError> {

@@ -56,9 +56,7 @@ impl Replicas {
         let (threads, mut work) = (Arc::clone(&self.threads), Box::pin(work));
         let begin = move || work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending().then_some(work);
         async move {
-            let thread = threads[log_dir].acquire().await;
-            let rest = crate::env::spawn_blocking(begin).await;
-            drop(thread);
+            let rest = crate::env::spawn_blocking(threads[log_dir].permit().await, begin).await;
             if let Ok(Some(rest)) = rest {
                 rest.await;
             }

@@ -49,7 +49,7 @@ impl LogToOpen {
 #[derive(Debug)]
 pub(super) struct Creations {
     /// Thread permits for each log dir. A failover uses other threads, so it does not queue behind slow creations.
-    threads: Vec<Semaphore>,
+    threads: Vec<Arc<Semaphore>>,
     /// [`LogToOpen::existing_log_dir`] of each log, by its case-folded name. Only the task that applies the metadata
     /// changes this.
     in_progress: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
@@ -59,13 +59,13 @@ pub(super) struct Creations {
 
 impl Creations {
     pub(super) fn new(log_dirs: usize) -> Self {
-        let threads = (0..log_dirs).map(|_| Semaphore::new(THREADS_MAX)).collect();
+        let threads = (0..log_dirs).map(|_| Arc::new(Semaphore::new(THREADS_MAX))).collect();
         Self { threads, in_progress: Mutex::default(), ended: Mutex::default() }
     }
 
     /// Cancels the creations that still wait for a thread.
     pub(super) fn stop(&self) {
-        self.threads.iter().for_each(Semaphore::close);
+        self.threads.iter().for_each(|threads| threads.close());
     }
 
     /// Whether a new log with this name is being created.
@@ -173,7 +173,10 @@ impl Replicas {
         let partition = if let Some(log_dir) = wanted.existing_log_dir {
             let (this, LogToOpen { image, topic, index, config, .. }) = (Arc::clone(&self), wanted.clone());
             let open = move || this.open_or_wait(&image, &topic, index, (log_dir, Opening::Existing), &config, now);
-            spawn_blocking(open).await.ok().flatten()
+            match Arc::clone(&self.creations.threads[log_dir]).acquire_owned().await {
+                Ok(thread) => spawn_blocking(thread, open).await.ok().flatten(),
+                Err(_stopped) => None,
+            }
         } else {
             self.create(&wanted, now).await
         };
@@ -190,11 +193,11 @@ impl Replicas {
             let created = tokio::select! {
                 biased;
                 () = progress(log_dir).hanging() => None,
-                thread = self.creations.threads[log_dir].acquire() => {
+                thread = Arc::clone(&self.creations.threads[log_dir]).acquire_owned() => {
                     // Acquiring a permit fails when the broker stops.
-                    let _thread = thread.ok()?;
+                    let thread = thread.ok()?;
                     let (this, wanted) = (Arc::clone(self), wanted.clone());
-                    spawn_blocking(move || this.create_in(log_dir, &wanted, now)).await.ok().flatten()
+                    spawn_blocking(thread, move || this.create_in(log_dir, &wanted, now)).await.ok().flatten()
                 }
             };
             match created {

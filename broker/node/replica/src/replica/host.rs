@@ -1,7 +1,7 @@
 //! The state that all partitions of this broker share.
 
 mod mandate;
-mod workers;
+pub(super) mod workers;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

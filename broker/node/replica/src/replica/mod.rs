@@ -33,9 +33,10 @@ use milena_partition_core::Settings;
 use milena_protocol::{Timestamp, TopicIdPartition, TopicPartition};
 use milena_storage::{LogConfig, ScheduledDeletion, StorageError};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
+use crate::env::{self, FewTasks, Threads};
 use creation::{Creations, LogToOpen};
 use host::Host;
 use log_dirs::Directories;
@@ -129,7 +130,7 @@ pub struct Replicas {
     creations: Creations,
     /// For each log dir, the threads that metadata changes may use. Slow appends use other threads, and do not queue
     /// behind these.
-    threads: Arc<[Semaphore]>,
+    threads: Arc<[Threads]>,
     /// The logs that were reassigned to other brokers. Each is kept until another broker has proved that it has the
     /// records.
     pub(crate) unproven: UnprovenLogs,
@@ -151,7 +152,7 @@ impl Replicas {
             applied: watch::Sender::new(host.image().offset),
             removed: directories.iter().map(|_| RemovedNames::default()).collect(),
             creations: Creations::new(directories.len()),
-            threads: directories.iter().map(|_| Semaphore::new(THREADS_MAX)).collect(),
+            threads: directories.iter().map(|_| Threads::new(THREADS_MAX)).collect(),
             host,
             settings,
             directories,
@@ -268,7 +269,7 @@ impl Replicas {
             Box::pin(self.give_up_holes(&accepted)).await;
         }
 
-        let DiskWork { behind, moved_away, new } = crate::env::blocking(|| {
+        let DiskWork { behind, moved_away, new } = env::blocking(FewTasks::OfNode, || {
             let created =
                 delta.topics.created.values().map(|topic| (topic, topic.partitions.keys().copied().collect()));
             let changed = delta.topics.changed.values().map(|it| (&it.after, it.partitions.iter().copied().collect()));

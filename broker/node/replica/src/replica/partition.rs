@@ -16,6 +16,7 @@ mod mirroring;
 mod nearest;
 mod outcome;
 mod pace;
+mod publication;
 mod reading;
 mod rebuilding;
 mod repair_state;
@@ -23,6 +24,7 @@ mod syncing;
 mod tier_state;
 mod tiered;
 
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -32,7 +34,7 @@ use milena_partition_core::{Context, Effects, PartitionCore, Published, Settings
 use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 use milena_storage::{Log, LogConfig, LogReader, Reason, StorageError};
 use parking_lot::Mutex;
-use tokio::sync::{MutexGuard, Notify, watch};
+use tokio::sync::{MutexGuard, Notify};
 use uuid::Uuid;
 
 use super::host::Host;
@@ -40,6 +42,7 @@ use super::leader::waiting_followers::WaitingFollowers;
 use super::log_dirs::OpenedLog;
 use super::log_dirs::committer::Need;
 use super::waiters::FetchWaiters;
+use crate::env::{self, FewTasks};
 use crate::metrics::traffic::{Counted, Meters};
 use crate::wake_chain;
 
@@ -50,6 +53,8 @@ use mirroring::Mirrored;
 pub(super) use mirroring::{in_phase, mirror_phase};
 pub use outcome::{AckWait, AppendFailure, Appended, PartitionError};
 use pace::Pace;
+pub use pace::Validator;
+use publication::{Awaited, Publisher};
 pub use reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
 use repair_state::RepairState;
 pub use tier_state::TierState;
@@ -73,7 +78,7 @@ pub struct Partition {
     log: tokio::sync::Mutex<Log>,
     reader: Arc<LogReader>,
     core: Mutex<PartitionCore>,
-    published: watch::Sender<Published>,
+    published: Publisher,
     /// The configuration of `log`, readable without the append lock.
     config: ArcSwap<LogConfig>,
     /// The offset of the last metadata that was applied to the core. It changes under the core's lock.
@@ -127,7 +132,7 @@ impl Partition {
             config: ArcSwap::new(Arc::clone(log.config())),
             reader: log.reader(),
             log: tokio::sync::Mutex::new(log),
-            published: watch::Sender::new(core.published()),
+            published: Publisher::new(core.published()),
             core: Mutex::new(core),
             metadata_offset: AtomicI64::new(-1),
             pending: Mutex::default(),
@@ -183,7 +188,7 @@ impl Partition {
 
     /// The current state of the partition. It counts as failed as soon as its log dir is offline.
     pub fn published(&self) -> Published {
-        let published = *self.published.borrow();
+        let published = self.published.get();
         if self.directory().health.is_offline() {
             Published { standing: Standing::Failed, ..published }
         } else {
@@ -193,7 +198,7 @@ impl Partition {
 
     /// Exclusive end of the records that consumers can read.
     pub fn high_watermark(&self) -> Offset {
-        self.published.borrow().high_watermark
+        self.published.get().high_watermark
     }
 
     /// Exclusive end of the records that `read_committed` consumers can read.
@@ -203,7 +208,7 @@ impl Partition {
 
     /// All records below this offset are on stable storage.
     pub fn recovery_point(&self) -> Offset {
-        self.published.borrow().flushed
+        self.published.get().flushed
     }
 
     /// Whether the log dir or the log has failed, for example because the log is corrupt.
@@ -213,7 +218,7 @@ impl Partition {
 
     /// Whether the partition is closed on this broker: it was deleted or reassigned, or the broker shuts down.
     pub fn is_retired(&self) -> bool {
-        self.published.borrow().is_given_up()
+        self.published.get().is_given_up()
     }
 
     /// The epoch of this broker's leadership.
@@ -244,11 +249,10 @@ impl Partition {
     /// Takes the append lock. The wait ends if the leadership ends, because a write to a hung disk may hold the lock.
     /// Cancel-safe.
     async fn lock_while_leading(&self) -> Result<MutexGuard<'_, Log>, AccessError> {
-        let refusal = async {
-            let mut published = self.published.subscribe();
-            let has_ended = Box::pin(published.wait_for(|now| now.standing != Standing::Led)).await;
-            has_ended.ok().and_then(|now| now.check_leader(-1).err()).unwrap_or(AccessError::NotLeader)
-        };
+        let refusal = self.published.publication().wait(|now| match now.check_leader(-1) {
+            Ok(_) => ControlFlow::Continue(Awaited::Leadership),
+            Err(refusal) => ControlFlow::Break(refusal),
+        });
         tokio::select! {
             biased;
             log = self.lock() => Ok(log),
@@ -271,16 +275,18 @@ impl Partition {
 
     /// `None` if nothing is left to wait for.
     fn until(&self, wait: milena_partition_core::AckWait) -> Option<AckWait> {
-        let published = self.published.subscribe();
-        let has_come = wait.outcome(&published.borrow()) == Some(Ok(()));
-        (!has_come).then(|| AckWait { published, wait, handovers: self.host.handovers.clone() })
+        if wait.outcome(&self.published.get()) == Some(Ok(())) {
+            return None;
+        }
+        let publication = Arc::clone(self.published.publication());
+        Some(AckWait { publication, wait, handovers: self.host.handovers.clone() })
     }
 
     /// Runs `change` under the append lock, without blocking the threads that serve connections.
     pub async fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
         let mut log = self.lock().await;
-        let _thread = self.progress().thread().await;
-        crate::env::blocking(|| self.modify_log(&mut log, change))
+        let thread = self.progress().writers.permit().await;
+        env::blocking(thread, || self.modify_log(&mut log, change))
     }
 
     fn modify_log<T>(&self, log: &mut Log, change: impl FnOnce(&mut Log) -> T) -> T {
@@ -350,7 +356,7 @@ impl Partition {
     /// Applies `event`, and returns the previous [`Standing`]. It takes no append lock: a write to a hung disk may hold that lock.
     fn end(&self, event: fn(&mut PartitionCore)) -> Standing {
         let mut core = self.core.lock();
-        let before = self.published.borrow().standing;
+        let before = self.published.get().standing;
         event(&mut core);
         self.publish(&core);
         // Keep the core's lock. Otherwise this call could stop the fetches of a replica that a repair has just brought
@@ -415,7 +421,8 @@ impl Partition {
         }
         if let Some(log_start_offset) = effects.log_start_offset {
             let _write = self.progress().begin_write();
-            if let Err(error) = crate::env::blocking(|| self.follow_log_start(log, log_start_offset)) {
+            if let Err(error) = env::blocking(FewTasks::OfReplication, || self.follow_log_start(log, log_start_offset))
+            {
                 let name = &self.topic_partition;
                 tracing::error!(target: "kafka.log.LogManager", "Cannot delete the oldest records of {name}: {error}");
             }
@@ -429,12 +436,7 @@ impl Partition {
     /// Publishes the core's state. The caller holds the core's lock, so states are published in order.
     fn publish(&self, core: &PartitionCore) {
         let now = core.published();
-        let mut before = now;
-        self.published.send_if_modified(|published| {
-            before = std::mem::replace(published, now);
-            // A later subscriber reads the value before it waits.
-            before != now && self.published.receiver_count() > 0
-        });
+        let before = self.published.publish(now);
 
         let is_same_term = (before.standing, before.leader_epoch) == (now.standing, now.leader_epoch);
         if !is_same_term {

@@ -5,7 +5,8 @@
 //! leaves the list. A session also learns which of its partitions has changed. Source: `kafka.server.DelayedFetch`.
 
 use std::cell::LazyCell;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -14,6 +15,7 @@ use tokio::sync::Notify;
 /// One waiting fetch, or the fetches of one session.
 #[derive(Debug)]
 pub struct FetchWaiter {
+    number: u64,
     missing_bytes: AtomicI64,
     /// The slots whose partitions have changed since they were watched.
     changed: Mutex<Vec<usize>>,
@@ -23,7 +25,19 @@ pub struct FetchWaiter {
 impl FetchWaiter {
     /// Creates a waiter whose count of missing bytes is 0.
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { missing_bytes: AtomicI64::new(0), changed: Mutex::default(), woken: Notify::new() })
+        static CREATED: AtomicU64 = AtomicU64::new(0);
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
+        Arc::new(Self { number, missing_bytes: AtomicI64::new(0), changed: Mutex::default(), woken: Notify::new() })
+    }
+
+    /// Identifies the waiter. An older waiter has a lower number.
+    pub fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Wakes the waiter, whatever its count is.
+    pub fn wake(&self) {
+        self.woken.notify_one();
     }
 
     /// The count before a read, for [`FetchWaiter::expect`] after it.
@@ -71,8 +85,15 @@ impl FetchWaiter {
 /// The waiters of one partition.
 #[derive(Debug, Default)]
 pub struct FetchWaiters {
-    /// Each waiter, with the slot that the next change marks as changed.
-    waiting: Mutex<Vec<(Weak<FetchWaiter>, Option<usize>)>>,
+    waiting: Mutex<Waiting>,
+}
+
+#[derive(Debug, Default)]
+struct Waiting {
+    /// Each waiter by its number, with the slot that the next change marks as changed.
+    entries: BTreeMap<u64, (Weak<FetchWaiter>, Option<usize>)>,
+    /// The number of entries when dropped waiters were last removed.
+    living: usize,
 }
 
 impl FetchWaiters {
@@ -87,19 +108,14 @@ impl FetchWaiters {
     }
 
     fn enter(&self, waiter: &Arc<FetchWaiter>, slot: Option<usize>) {
-        let mut waiting = self.waiting.lock();
-        if let Some(entry) = waiting.iter_mut().find(|(other, _)| std::ptr::eq(other.as_ptr(), Arc::as_ptr(waiter))) {
-            entry.1 = slot;
-            return;
-        }
+        let Waiting { entries, living } = &mut *self.waiting.lock();
+        entries.entry(waiter.number).or_insert_with(|| (Arc::downgrade(waiter), None)).1 = slot;
 
         // Otherwise an idle partition would accumulate the dropped waiters of all earlier fetches.
-        if waiting.len() >= 8 && waiting.len() == waiting.capacity() {
-            waiting.retain(|(waiter, _)| waiter.strong_count() > 0);
-            let living = waiting.len();
-            waiting.reserve(living);
+        if entries.len() > 2 * *living + 8 {
+            entries.retain(|_, (waiter, _)| waiter.strong_count() > 0);
+            *living = entries.len();
         }
-        waiting.push((Arc::downgrade(waiter), slot));
     }
 
     /// Reports new readable bytes. `count_bytes` is called only if a waiter needs the number.
@@ -115,7 +131,7 @@ impl FetchWaiters {
     }
 
     fn notify(&self, keeps_waiting: impl Fn(&FetchWaiter) -> bool) {
-        self.waiting.lock().retain_mut(|(waiter, slot)| {
+        self.waiting.lock().entries.retain(|_, (waiter, slot)| {
             let Some(waiter) = waiter.upgrade() else { return false };
             if let Some(slot) = slot.take() {
                 waiter.changed.lock().push(slot);
@@ -177,7 +193,7 @@ mod tests {
         waiter.set_count(0);
         waiters.watch(&waiter, 7);
         waiters.arrived(|| 10);
-        assert!(waiters.waiting.lock().is_empty() && waiter.has_changed(7));
+        assert!(waiters.waiting.lock().entries.is_empty() && waiter.has_changed(7));
     }
 
     #[test]
@@ -198,7 +214,7 @@ mod tests {
         for _ in 0..1000 {
             waiters.add(&missing(1));
         }
-        assert!(waiters.waiting.lock().len() <= 16);
+        assert!(waiters.waiting.lock().entries.len() <= 16);
     }
 
     /// A fetch that wants more bytes than it allows its partition to send wakes with every append and waits again. It
@@ -212,7 +228,7 @@ mod tests {
         }
         waiters.arrived(|| 99);
         assert!(!is_woken(&waiter));
-        assert_eq!(waiters.waiting.lock().len(), 1);
+        assert_eq!(waiters.waiting.lock().entries.len(), 1);
     }
 
     #[test]

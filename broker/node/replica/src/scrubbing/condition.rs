@@ -59,7 +59,8 @@ impl Scrubber {
         log_dir: usize,
     ) -> Result<(Arc<LogReader>, ReplicaLog), String> {
         let replicas = Arc::clone(&self.node.replicas);
-        let read = crate::env::spawn_blocking(move || replicas.read_refused(partition_id, log_dir)).await;
+        let scanner = replicas.directories().get(log_dir).health.progress.scanners.permit().await;
+        let read = crate::env::spawn_blocking(scanner, move || replicas.read_refused(partition_id, log_dir)).await;
         let (reader, recovery_point) = read.map_err(|error| error.to_string())??;
         let reader = Arc::new(reader);
 

@@ -15,6 +15,7 @@ use milena_storage::{LogReader, batch_headers};
 use milena_tier::{CHUNK_BYTES, Kind, Object, ObjectId, SEGMENTS, Segment, SegmentIndex, SegmentWriter};
 use parking_lot::Mutex;
 
+use crate::env::{self, FewTasks};
 use crate::node::ReplicaNode;
 use crate::replica::partition::{AccessError, Partition, PartitionError};
 use crate::store_access::{Remote, TierError};
@@ -219,7 +220,7 @@ impl Objects<'_> {
         }
 
         let reader = Arc::clone(&self.copy.reader);
-        let lists = crate::env::spawn_blocking(move || {
+        let lists = env::spawn_blocking(FewTasks::OfNode, move || {
             let end = segment.extent.end;
             reader.aborted_transactions(segment.base, end).and_then(|aborted| Ok((aborted, reader.producers_at(end)?)))
         });
@@ -233,7 +234,7 @@ impl Objects<'_> {
 
     async fn read_chunk(&self, offsets: Range<Offset>) -> Result<Bytes, PartitionError> {
         let reader = Arc::clone(&self.copy.reader);
-        let read = crate::env::in_background("remote-upload", move || first_chunk(&reader, offsets));
+        let read = env::in_background("remote-upload", move || first_chunk(&reader, offsets));
         Ok(read.await.ok_or(AccessError::Offline)?.map_err(local)?.into())
     }
 }

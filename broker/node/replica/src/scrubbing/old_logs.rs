@@ -19,6 +19,7 @@ use super::api::{Status, Urgency};
 use super::compare::{Comparison, Difference, Outcome, Party, describe};
 use super::objects::LocalCopy;
 use super::scrubber::{Scrubber, TARGET};
+use crate::env::{self, FewTasks};
 use crate::events::{self, Event};
 use crate::replica::repair::reassigned_logs::Unproven;
 
@@ -86,7 +87,7 @@ impl Scrubber {
 
         self.unverified.lock().remove(&path);
         if let Some(Kept { reason, is_alarm }) = kept {
-            crate::env::blocking(|| {
+            env::blocking(FewTasks::OfNode, || {
                 replicas.directories().keep_unproven(log.log_dir, &path, &log.name, &reason, is_alarm);
             });
         } else {
@@ -108,7 +109,7 @@ impl Scrubber {
             first_dirty_offset: Some(marker.first_dirty_offset),
             stop_offset: None,
         };
-        crate::env::blocking(|| self.node.replicas.directories().read_closed(log_dir, &closed)).map(Arc::new)
+        env::blocking(FewTasks::OfNode, || self.node.replicas.directories().read_closed(log_dir, &closed)).map(Arc::new)
     }
 
     /// Returns why the log must be kept, or `None` if it may be deleted. An error says why this cannot be decided yet.
@@ -235,7 +236,7 @@ impl Scrubber {
 
 /// Whether the log has a batch in `offsets`. Also true if the read fails.
 fn may_have_batch(reader: &LogReader, offsets: &Range<Offset>) -> bool {
-    match crate::env::blocking(|| reader.read(offsets.start, 1, Offset::MAX, true)) {
+    match env::blocking(FewTasks::OfNode, || reader.read(offsets.start, 1, Offset::MAX, true)) {
         Ok(plan) => !plan.is_empty() && plan.first_batch_offset < offsets.end,
         Err(_) => true,
     }

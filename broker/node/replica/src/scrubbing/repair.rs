@@ -34,6 +34,7 @@ use super::api::{Job, Urgency};
 use super::reading::Rate;
 use super::scrubber::{Scrubber, TARGET};
 use super::serve::PIECE_BYTES;
+use crate::env::{self, FewTasks};
 use crate::replica::partition::Partition;
 use crate::replica::repair::reopening::Reserved;
 use crate::replica::repair::rewrite_locks::{RewriteGuard, Rewriting};
@@ -221,8 +222,8 @@ impl Scrubber {
             _ => return Err(RepairError::cheap("its directory is in use")),
         };
 
-        let (reader, _) =
-            crate::env::blocking(|| replicas.read_refused(partition_id, log_dir)).map_err(RepairError::costly)?;
+        let (reader, _) = env::blocking(FewTasks::OfNode, || replicas.read_refused(partition_id, log_dir))
+            .map_err(RepairError::costly)?;
         let name = reserved.1.clone();
         Ok((Target { partition_id, name, log_dir, reader: Arc::new(reader), config, partition: None }, reserved))
     }

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::api::{Record, Urgency};
 use super::scrubber::Scrubber;
+use crate::env::{self, FewTasks};
 use crate::replica::partition::Partition;
 use crate::replica::repair::integrity::stored::SCRUB_NOTE;
 
@@ -117,7 +118,7 @@ impl Scrubber {
     /// Loads the note of an earlier run. An unreadable note only causes a repeated scrub.
     pub(super) fn read_note(&self) {
         let directories = self.node.replicas.directories();
-        let texts = crate::env::blocking(|| {
+        let texts = env::blocking(FewTasks::OfNode, || {
             (0..directories.len()).filter_map(|it| directories.read_note(it, SCRUB_NOTE)).collect::<Vec<_>>()
         });
         let notes = texts.iter().filter_map(|text| serde_json::from_str::<Note>(text).ok());
@@ -154,7 +155,7 @@ impl Scrubber {
             }
         };
         // Only a panic makes it fail.
-        _ = crate::env::spawn_blocking(write).await;
+        _ = env::spawn_blocking(FewTasks::OfNode, write).await;
     }
 
     /// Also forgets the partitions that have left this broker.

@@ -81,11 +81,7 @@ impl Scrubber {
     pub(super) async fn store_integrity(&self) -> bool {
         let replicas = Arc::clone(&self.node.replicas);
         let turn = Arc::clone(&self.storing).lock_owned().await;
-        let store = move || {
-            let _turn = turn;
-            replicas.store_integrity()
-        };
-        crate::env::spawn_blocking(store).await.unwrap_or(false)
+        crate::env::spawn_blocking(turn, move || replicas.store_integrity()).await.unwrap_or(false)
     }
 
     pub(super) fn is_enabled(&self) -> bool {

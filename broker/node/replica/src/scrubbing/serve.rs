@@ -125,7 +125,8 @@ impl Scrubber {
     async fn readable(&self, partition_id: TopicIdPartition) -> Result<Readable, String> {
         if let Some(log_dir) = self.host().integrity.get(partition_id).refused_in {
             let replicas = Arc::clone(&self.node.replicas);
-            let read = crate::env::spawn_blocking(move || replicas.read_refused(partition_id, log_dir)).await;
+            let scanner = replicas.directories().get(log_dir).health.progress.scanners.permit().await;
+            let read = crate::env::spawn_blocking(scanner, move || replicas.read_refused(partition_id, log_dir)).await;
             let (reader, _) = read.map_err(|error| error.to_string())??;
             return Ok(Readable { reader: Arc::new(reader), high_watermark: 0, leads_in: None });
         }

@@ -16,6 +16,7 @@ use super::api::{CheckResponse, Job, Operation, Record, Status, Urgency};
 use super::compare::{Comparison, Difference, Outcome, Party, describe};
 use super::objects;
 use super::scrubber::{Scrubber, TARGET};
+use crate::env::{self, FewTasks};
 use crate::events::{self, Event};
 use crate::replica::partition::{Partition, PartitionError};
 
@@ -471,7 +472,8 @@ impl<'a> Pass<'a> {
         let unexpired = if config.retention_ms < 0 { 0 } else { expired.max(0) };
         for (broker, status) in self.statuses().await.into_iter().filter(|(broker, _)| *broker != leader) {
             let (start, reader) = (status.log_start_offset, self.partition.reader());
-            let kept = || crate::env::blocking(|| reader.offset_for_timestamp(unexpired, start)).ok().flatten();
+            let kept =
+                || env::blocking(FewTasks::OfNode, || reader.offset_for_timestamp(unexpired, start)).ok().flatten();
             if status.lost_from.is_none() && start > reader.log_start_offset() && kept().is_some() {
                 let lost = describe(std::slice::from_ref(&(reader.log_start_offset()..start)));
                 // DeleteRecords under an earlier leader may have reached only this follower.

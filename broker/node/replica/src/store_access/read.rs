@@ -14,6 +14,7 @@ use milena_storage::{AbortedTransaction, TimestampOffset, batch_headers, first_r
 use milena_tier::{CHUNK_BYTES, Catalog, Kind, Object, ObjectId, Segment, SegmentIndex};
 
 use super::{CachedChunk, READS_OF_A_LOST_OBJECT, Remote, TierError, reread};
+use crate::env::{self, FewTasks};
 
 /// Chunks that are downloaded ahead of a sequential reader. With 100 ms of latency they allow more than 100 MB/s.
 const CHUNKS_AHEAD: usize = 6;
@@ -282,7 +283,8 @@ impl Remote {
                 .admit(bytes.len(), || self.live.settings().remote_log_manager_fetch_max_bytes_per_second)
                 .await;
             let keep = move || entry.check(object, &bytes).map(|()| files.keep(object, bytes, is_ahead));
-            Ok(crate::env::spawn_blocking(keep).await.map_err(TierError::local)??)
+            // The gate of the readers limits these threads.
+            Ok(env::spawn_blocking(FewTasks::OfNode, keep).await.map_err(TierError::local)??)
         };
         self.chunks.forget_if(CachedChunk::is_corrupt);
         self.chunks.get((partition_id, object), load).await

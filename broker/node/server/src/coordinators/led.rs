@@ -191,7 +191,8 @@ impl<S: Shard> LedShard<S> {
         let mut has_warned = false;
         while !self.has_ended() {
             let this = Arc::clone(self);
-            match milena_replica::env::spawn_blocking(move || this.load()).await.ok()? {
+            let scanner = self.partition.progress().scanners.permit().await;
+            match milena_replica::env::spawn_blocking(scanner, move || this.load()).await.ok()? {
                 Ok(active) => return Some(active),
                 // A partition that this broker no longer leads may be truncated or deleted during the load.
                 Err(_) if !self.partition.is_offline() && self.partition.leader_epoch() != Some(self.leader_epoch) => {

@@ -172,7 +172,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         }
         let is_unverified = context.node.settings().unverified_device_reads_enable;
         let cold_reads = if is_unverified { ColdReads::Unverified } else { ColdReads::Verified };
-        (read.records(&mut slots, cold_reads).await, None)
+        (read.records(&mut slots, cold_reads, context.connection.account.as_deref()).await, None)
     };
     let found = {
         let reading = pin!(reading);

@@ -2,12 +2,13 @@
 //!
 //! Versions 0-2: v1 duration (KIP-994), v2 a pattern for ids (KIP-1152). Source: `TransactionCoordinator.handleListTransactions`.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use milena_coordinator::transaction::request::{TransactionFilter, TransactionReply, TransactionRequest};
+use milena_replica::env::{Threads, spawn_blocking};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::context::Context;
@@ -55,9 +56,11 @@ pub(super) async fn handle(
 /// Keeps the transactions whose ids match the pattern. A client can choose both so that matching is slow. So it runs on
 /// a blocking thread, where it delays no shard and no other connection, and stops when this connection closes.
 async fn matching(mut states: Vec<TransactionState>, filter: Arc<TransactionFilter>) -> Vec<TransactionState> {
+    static MATCHERS: LazyLock<Threads> = LazyLock::new(|| Threads::new(4));
+
     // The sender is dropped when the connection closes.
     let (connection, gone) = oneshot::channel::<()>();
-    let matching = milena_replica::env::spawn_blocking(move || {
+    let matching = spawn_blocking(MATCHERS.permit().await, move || {
         let mut gone = gone;
         states.retain(|state| gone.try_recv() != Err(TryRecvError::Closed) && filter.matches(&state.transactional_id));
         states

@@ -379,7 +379,7 @@ async fn append(
     let prepared = if partition.has_schema_validation() {
         Box::pin(schemas::prepare(context.node, &partition, records, origin, now)).await
     } else {
-        Ok(partition.prepare(records, origin, now, None))
+        Ok(partition.prepare(records, origin, now).await)
     };
     let mut holds = |gap| order.holds(topic, gap);
     let refusal = match prepared {

@@ -11,7 +11,7 @@ mod keys;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -25,7 +25,7 @@ use milena_mirror::api;
 use milena_net::address::Address;
 use milena_net::kafka::{Connection, RequestError};
 use milena_protocol::api::API_VERSIONS;
-use milena_replica::env;
+use milena_replica::env::{self, Threads};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -270,7 +270,10 @@ impl Source {
             return Ok(access);
         }
         let (keys, broker) = (self.0.keys.clone(), self.0.keys.broker);
-        let access = env::spawn_blocking(move || keys.read()).await.unwrap_or_else(|error| Err(error.to_string()));
+        static READERS: LazyLock<Threads> = LazyLock::new(|| Threads::new(4));
+        let access = env::spawn_blocking(READERS.permit().await, move || keys.read())
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()));
         let unusable = |reason: String| format!("broker {broker} cannot use the mirror's configuration: {reason}");
         let access = Arc::new(access.map_err(unusable).map_err(SourceError::of_keys)?);
         self.0.state.lock().access = Some(Arc::clone(&access));

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 
 use milena_metadata::image::ClientQuotasImage;
 use milena_metadata::quota::{EntityName, QuotaKind, QuotaValue};
 use milena_net::hosts::addresses_of;
+use milena_replica::env::{Threads, spawn_blocking};
 use parking_lot::Mutex;
 
 /// The number of connections that each address may open per second.
@@ -63,12 +64,13 @@ async fn add_hosts(limits: Weak<AddressLimits>, hosts: Vec<(Arc<str>, f64)>) {
 
 /// Resolves the name of a quota entity. Returns no address if that fails.
 pub(crate) async fn resolve(name: &str) -> Vec<IpAddr> {
+    static RESOLVERS: LazyLock<Threads> = LazyLock::new(|| Threads::new(8));
     match literal(name) {
         Some(address) => vec![address],
         None if name.contains(':') => Vec::new(),
         None => {
             let host = name.to_owned();
-            milena_replica::env::spawn_blocking(move || addresses_of(&host).unwrap_or_default())
+            spawn_blocking(RESOLVERS.permit().await, move || addresses_of(&host).unwrap_or_default())
                 .await
                 .unwrap_or_default()
         }

@@ -14,6 +14,7 @@ use milena_coordinator::Client;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_protocol::{Chunk, TopicIdPartition, errors};
 use milena_replica::env::spawn_blocking;
+use milena_replica::fetch::Copies;
 use milena_replica::fetch::read::checked;
 use milena_replica::replica::partition::{
     AccessError, AppendFailure, FetchSpec, Found, Isolation, Partition, PartitionError,
@@ -87,8 +88,9 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(Sc
     let (bytes, offset) = match fetched.found {
         Found::Nothing => (Bytes::new(), stable.max(start)),
         Found::Local(local) => {
-            let chunk = checked(&partition, *local).await.map_err(|error| failed(node, &error))?;
-            let bytes = in_memory(chunk).await.map_err(|error| failed(node, &error))?;
+            let chunk =
+                checked(&partition, *local, &mut Copies::for_client()).await.map_err(|error| failed(node, &error))?;
+            let bytes = in_memory(&partition, chunk).await.map_err(|error| failed(node, &error))?;
             let end = batches::end_of(&bytes, stable).filter(|end| *end > start);
             (bytes, end.ok_or_else(|| failed(node, &format!("the batch at offset {start} is corrupt")))?)
         }
@@ -168,15 +170,16 @@ fn hosted(node: &Node, topic_id: u128) -> Result<Arc<Partition>, Failure> {
     Ok(partition)
 }
 
-async fn in_memory(chunk: Chunk) -> std::io::Result<Bytes> {
+async fn in_memory(partition: &Partition, chunk: Chunk) -> std::io::Result<Bytes> {
     match chunk {
         Chunk::Bytes(bytes) => Ok(bytes),
         Chunk::File(range) => {
-            let read = spawn_blocking(move || -> std::io::Result<Bytes> {
-                let mut bytes = vec![0; range.len];
-                range.source.read_exact_at(&mut bytes, range.position)?;
-                Ok(Bytes::from(bytes))
-            });
+            let read =
+                spawn_blocking(partition.progress().scanners.permit().await, move || -> std::io::Result<Bytes> {
+                    let mut bytes = vec![0; range.len];
+                    range.source.read_exact_at(&mut bytes, range.position)?;
+                    Ok(Bytes::from(bytes))
+                });
             read.await.map_err(std::io::Error::other)?
         }
     }

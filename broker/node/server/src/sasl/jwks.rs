@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use milena_net::identity_provider::{fetch, now_ms};
+use milena_replica::env::{self, FewTasks};
 use milena_sasl::ConfigError;
 use milena_sasl::oauth::Jwks;
 
@@ -21,7 +22,7 @@ pub(super) fn follow(jwks: &Arc<Jwks>) -> Result<(), ConfigError> {
     let setting = jwks.endpoint.setting;
     let failed = |error: &dyn Error| ConfigError(format!("cannot use {setting}: {error}"));
     let (mut pause, mut failure) = (jwks.backoff, None);
-    while let Err(error) = milena_replica::env::blocking(|| update(jwks)) {
+    while let Err(error) = env::blocking(FewTasks::OfNode, || update(jwks)) {
         if !jwks.is_needed_at_start {
             tracing::warn!("Every token is rejected until the signing keys can be fetched from {setting}: {error}");
             failure = Some(error.to_string());
@@ -30,7 +31,7 @@ pub(super) fn follow(jwks: &Arc<Jwks>) -> Result<(), ConfigError> {
         if jwks.endpoint.path().is_some() || pause > jwks.backoff_max {
             return Err(failed(&*error));
         }
-        milena_replica::env::blocking(|| thread::sleep(pause));
+        env::blocking(FewTasks::OfNode, || thread::sleep(pause));
         pause *= 2;
     }
     let jwks = Arc::downgrade(jwks);

@@ -3,13 +3,14 @@
 //! Before a peer has authenticated, ApiVersions is the only handler that it reaches. It has [`DEADLINE`] for the exchange,
 //! and its frames are limited by `sasl.server.max.receive.size` (CVE-2022-34917).
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use milena_net::{Frame, FrameError, FrameReader, Sender};
 use milena_protocol::file_range::Chunk;
+use milena_replica::env::{Threads, blocking};
 use milena_sasl::{Server, ServerExchange, ServerStep, Session};
 use tokio::time::Instant;
 
@@ -25,6 +26,9 @@ const DEADLINE: Duration = Duration::from_secs(30);
 const LINGER: Duration = Duration::from_secs(1);
 /// Minimum time between two re-authentications, as in `KafkaChannel`.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The Kerberos library reads the keytab, and writes a replay cache.
+static KERBEROS_THREADS: LazyLock<Threads> = LazyLock::new(|| Threads::new(8));
 
 /// A session that ends unless the peer authenticates again (KIP-368).
 pub(super) struct ExpiringSession {
@@ -78,7 +82,7 @@ impl Authentication<'_> {
             let may_block = exchange.may_block();
             let mut receive =
                 || exchange.receive(Bytes::copy_from_slice(&frame.bytes), &self.node.image(), self.node.now());
-            let step = if may_block { milena_replica::env::blocking(receive) } else { receive() };
+            let step = if may_block { blocking(KERBEROS_THREADS.permit().await, receive) } else { receive() };
             match step {
                 ServerStep::ApiVersions => self.api_versions(frame).await?,
                 ServerStep::AwaitKeys => {

@@ -15,6 +15,7 @@ use milena_net::hosts::addresses_of;
 use milena_net::listener::is_out_of_descriptors;
 use milena_net::{Accepted, Activity, Ended, Memory};
 use milena_protocol::principal::{Groups, Principal};
+use milena_replica::env::{self, FewTasks};
 use milena_replica::wake_chain;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -300,7 +301,7 @@ async fn resolved(settings: &BrokerSettings) -> BTreeMap<IpAddr, usize> {
     if hosts.is_empty() {
         return BTreeMap::new();
     }
-    let resolving = milena_replica::env::spawn_blocking(move || {
+    let resolving = env::spawn_blocking(FewTasks::OfNode, move || {
         let mut addresses = BTreeMap::new();
         for (host, max) in hosts {
             match addresses_of(&host) {

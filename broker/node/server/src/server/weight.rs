@@ -37,6 +37,7 @@ pub(super) fn weight(frame: &[u8]) -> Weight {
         Ok(ApiKey::ApiVersions | ApiKey::Heartbeat | ApiKey::WriteTxnMarkers | ApiKey::AddPartitionsToTxn) => {
             Weight::Light
         }
+        // A Fetch waits for memory later, and only if it turns out to need some.
         Ok(ApiKey::Fetch) if version >= FIRST_UNCONVERTED_FETCH_VERSION => Weight::Light,
         Ok(ApiKey::ShareFetch | ApiKey::ShareAcknowledge) => Weight::Light,
         _ => Weight::LargeResponse,

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -19,7 +19,8 @@ use milena_metadata::decide::{Call, Sender, validate_topic_name};
 use milena_metrics::activity::Obstacle;
 use milena_protocol::{Chunk, Offset, TopicIdPartition, errors};
 use milena_replica::brokers::Brokers;
-use milena_replica::env::spawn_blocking;
+use milena_replica::env::{Threads, spawn_blocking};
+use milena_replica::fetch::Copies;
 use milena_replica::fetch::read::checked;
 use milena_replica::node::ReplicaNode;
 use milena_replica::replica::partition::{AccessError, FetchSpec, Found, Isolation, Partition, PartitionError};
@@ -46,6 +47,8 @@ const CREATE_TOPICS_VERSION: i16 = 7;
 
 /// One batch is decompressed at a time, because it can take much memory.
 static DECOMPRESSING: Mutex<()> = Mutex::new(());
+/// The threads that read the records of dead letters, or wait for their turn to decompress them.
+static COMPOSERS: LazyLock<Threads> = LazyLock::new(|| Threads::new(8));
 
 /// Why an attempt failed, and the details for an operator.
 pub(super) type Failure = (Obstacle, String);
@@ -135,7 +138,7 @@ impl DeadLetterTopics {
         let topic = self.node.image().topics.by_id(key.topic_id).map(|topic| Arc::clone(&topic.name));
         let topic = topic.ok_or(io::ErrorKind::NotFound)?;
         let (group, partition, now, dead) = (Arc::clone(&key.group), key.partition, self.node.now(), dead.to_vec());
-        let composed = spawn_blocking(move || -> io::Result<Composed> {
+        let composed = spawn_blocking(COMPOSERS.permit().await, move || -> io::Result<Composed> {
             let letters = Letters { group: &group, topic: &topic, partition, now, has_copies, bytes_max };
             let log = match source {
                 Source::NothingBelow(end) => {
@@ -182,7 +185,7 @@ impl DeadLetterTopics {
                 if !found.batches.is_empty() {
                     local.range.len = found.bytes();
                 }
-                return checked(partition, local).await.map(Source::Batches);
+                return checked(partition, local, &mut Copies::for_client()).await.map(Source::Batches);
             }
 
             let is_uncommitted = (fetched.high_watermark..partition.reader().log_end_offset()).contains(&first);

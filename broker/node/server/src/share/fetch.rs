@@ -1,6 +1,6 @@
 //! Reads and acquires records for one ShareFetch. If there are none, it waits without polling.
 //!
-//! Appends wake the fetch, and so do changes of a window. It plans and checks its reads as Fetch does (`fetch::read`).
+//! Appends and changes of a window wake the fetch whose turn it is ([`super::queue`]). It plans and checks its reads as Fetch does (`fetch::read`).
 //! Source: `DelayedShareFetch`, `ShareFetchUtils`.
 
 use std::ops::Range;
@@ -11,6 +11,7 @@ use kafka_protocol::ResponseError;
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_protocol::messages::share_fetch::AcquiredRecords;
 use milena_protocol::{Chunk, FileRange, Offset, TopicIdPartition};
+use milena_replica::fetch::Copies;
 use milena_replica::fetch::read::{Read, Source, Wait, checked};
 use milena_replica::fetch::slots::{Position, TopicKey, Wanted};
 use milena_replica::metrics::traffic::Counted;
@@ -24,6 +25,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Shares;
 use super::batches::Batches;
 use super::partition::{SharePartition, Stored};
+use super::queue::Queued;
 use crate::coordinators::StateError;
 
 /// How long a fetch waits while a window is compared with the stored state, even if its `max_wait_ms` is lower. Each fetch of a
@@ -80,6 +82,7 @@ struct PartitionFetch {
     key: SharePartitionKey,
     /// The partition's window at the last attempt.
     window: Option<Arc<SharePartition>>,
+    queued: Option<Queued>,
     /// `None` while the window loads or is full.
     outcome: Option<Result<Delivered, Failure>>,
     stored: Stored,
@@ -98,7 +101,14 @@ impl Fetch<'_> {
     pub async fn records(&self, partitions: &[TopicIdPartition]) -> Vec<Option<Result<Delivered, Failure>>> {
         let entry = |&TopicIdPartition { topic_id, partition }| {
             let key = SharePartitionKey { group: Arc::clone(self.group), topic_id, partition };
-            PartitionFetch { key, window: None, outcome: None, stored: Stored::default(), is_comparing: false }
+            PartitionFetch {
+                key,
+                window: None,
+                queued: None,
+                outcome: None,
+                stored: Stored::default(),
+                is_comparing: false,
+            }
         };
         let mut entries: Vec<PartitionFetch> = partitions.iter().map(entry).collect();
         let (waiter, comparisons_end) = (FetchWaiter::new(), Instant::now() + COMPARISON_WAIT);
@@ -113,10 +123,18 @@ impl Fetch<'_> {
                 deadline
             };
             let (Some(missing_bytes), Some(deadline)) = (missing_bytes, deadline) else { break };
+            // A partition that has failed is not tried again.
+            for entry in entries.iter_mut().filter(|entry| matches!(entry.outcome, Some(Err(_)))) {
+                entry.queued = None;
+            }
             waiter.expect(count, missing_bytes);
             // After a wakeup or a timeout, the next attempt decides whether to respond.
             let _ = timeout_at(deadline, waiter.woken()).await;
             tokio::task::consume_budget().await;
+        }
+
+        for entry in &mut entries {
+            entry.queued = None;
         }
 
         let mut outcomes = Vec::with_capacity(entries.len());
@@ -142,7 +160,7 @@ impl Fetch<'_> {
 
     fn take_back_from(&self, window: &SharePartition, delivered: &Delivered) {
         window.with_window(|window| window.take_back(&self.request.member, &delivered.acquired));
-        window.waiters.wake_all();
+        window.watchers.wake_all();
     }
 
     /// Tries all partitions once. Returns how many bytes to wait for, or `None` if the fetch should respond now.
@@ -192,9 +210,11 @@ impl Fetch<'_> {
 
         let (mut request, mut has_moved) = (self.request.clone(), false);
         let (mut bytes_left, each_bytes) = (self.max_bytes, self.max_bytes / open.len() as i32);
+        let mut copies = Copies::for_client();
         for Acquirable { entry, partition, window, from } in open {
             let spec = self.spec(each_bytes.min(bytes_left), bytes_left == self.max_bytes);
-            let outcome = self.deliver(&partition, &window, &request, spec).await.map_err(Failure::Partition);
+            let outcome =
+                self.deliver(&partition, &window, &request, spec, &mut copies).await.map_err(Failure::Partition);
             match &outcome {
                 Ok((Delivered { records: Some(records), acquired }, _)) => {
                     request.max_records -=
@@ -227,16 +247,22 @@ impl Fetch<'_> {
         if let Some(error) = entry.window.as_ref().and_then(|window| window.failure()) {
             return Err(Failure::State(error));
         }
-        let (partition, _) = self.shares.led(&entry.key).map_err(Failure::Partition)?;
-        partition.fetch_waiters.add(waiter);
-        // Checked again: a change from here on wakes the waiter.
-        let leader_epoch = partition.check_leader(-1).map_err(Failure::Partition)?;
+        let (partition, leader_epoch) = self.shares.led(&entry.key).map_err(Failure::Partition)?;
         // A window must not choose its start offset before a restore has finished.
         partition.check_readable().map_err(|_| Failure::State(ResponseError::OffsetNotAvailable.into()))?;
         let window = self
             .shares
             .open(&entry.key, leader_epoch, waiter)
             .ok_or(Failure::Partition(AccessError::NotLeader.into()))?;
+        if self.must_watch(entry, &window, waiter) {
+            window.watchers.add(waiter);
+            partition.fetch_waiters.add(waiter);
+            // Checked again: a change from here on wakes the waiter.
+            if partition.check_leader(-1).map_err(Failure::Partition)? != leader_epoch {
+                waiter.wake();
+            }
+        }
+
         let was_unused = window.touch(self.shares.now());
         if entry.window.replace(Arc::clone(&window)).is_none() {
             partition.on_reader_waits(self.wait.max_ms);
@@ -249,6 +275,16 @@ impl Fetch<'_> {
 
         window.on_log_start(self.shares, partition.log_start_offset(), self.config);
         Ok(window.wanted(&self.request, self.config).map(|wanted| (partition, window, wanted.start)))
+    }
+
+    /// Whether the fetch must watch for records itself. It is queued if it would take any record, because then no
+    /// other fetch can acquire a record that it cannot.
+    fn must_watch(&self, entry: &mut PartitionFetch, window: &SharePartition, waiter: &Arc<FetchWaiter>) -> bool {
+        if self.min_bytes != 1 || self.max_bytes < 1 || self.request.max_records < 1 {
+            return true;
+        }
+        entry.queued.take_if(|queued| !queued.is_in(&window.queue));
+        entry.queued.get_or_insert_with(|| window.queue.join(waiter)).is_first()
     }
 
     async fn missing_bytes(&self, open: &[Acquirable<'_>]) -> i64 {
@@ -283,6 +319,7 @@ impl Fetch<'_> {
         window: &SharePartition,
         request: &AcquireRequest,
         spec: FetchSpec,
+        copies: &mut Copies,
     ) -> Result<(Delivered, Stored), PartitionError> {
         let Some(wanted) = window.wanted(request, self.config) else { return Ok(Default::default()) };
         let mut fetched = match partition.fetch(FetchSpec { fetch_offset: wanted.start, ..spec }).await {
@@ -307,12 +344,12 @@ impl Fetch<'_> {
         let found = Batches::find(partition, &local.range, wanted.clone(), fetched.aborted.unwrap_or_default()).await?;
         if found.batches.is_empty() {
             let (path, position, cuts) = (local.check.path(), local.range.position, local.cuts);
-            checked(partition, local).await?;
+            checked(partition, local, copies).await?;
             let corruption = CorruptFile { path, position, reason: "the header of a batch cannot be read".to_owned() };
             return Err(partition.on_read_error(ReadError::Undecodable(corruption), cuts));
         }
         local.range.len = found.bytes();
-        let chunk = checked(partition, local).await?;
+        let chunk = checked(partition, local, copies).await?;
 
         let (acquired, stored) = window.acquire(request, wanted.start, &found.batches, self.shares.now(), self.config);
         let bytes = acquired

@@ -14,6 +14,7 @@ mod batches;
 mod dead_letter_topic;
 mod fetch;
 mod partition;
+mod queue;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -243,8 +244,8 @@ impl Shares {
         }
     }
 
-    /// Returns the window for this leader epoch, and starts to load it if it is missing. The window wakes `waiter` at
-    /// its next change or its end. `None` if the group's last session has ended meanwhile, because nothing would remove
+    /// Returns the window for this leader epoch, and starts to load it if it is missing. The window wakes `waiter` when
+    /// it is loaded, and at its end. `None` if the group's last session has ended meanwhile, because nothing would remove
     /// a new window.
     fn open(
         self: &Arc<Self>,

@@ -28,6 +28,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Shares;
+use super::queue::FetchQueue;
 use crate::coordinators::StateError;
 
 /// Pause before a failed write is repeated.
@@ -48,8 +49,12 @@ type Confirmation = oneshot::Sender<Result<(), StateError>>;
 /// A window, and the requests that wait for it.
 #[derive(Debug)]
 pub struct SharePartition {
-    /// The fetches that wait for this window. A load, a stored change and the end wake them.
+    /// All fetches that wait for this window. A load, a comparison and the end wake them.
     pub(super) waiters: FetchWaiters,
+    /// The fetches that watch for records: the first of `queue`, and those that are not queued. A stored change wakes
+    /// them.
+    pub(super) watchers: FetchWaiters,
+    pub(super) queue: Arc<FetchQueue>,
     key: SharePartitionKey,
     /// The newest epoch of this broker's uninterrupted leadership.
     leader_epoch: AtomicI32,
@@ -130,8 +135,9 @@ impl State {
 impl SharePartition {
     /// Starts the task. It ends with the window, or when the broker stops.
     pub(super) fn begin(shares: &Arc<Shares>, key: SharePartitionKey, leader_epoch: LeaderEpoch) -> Arc<Self> {
-        let (waiters, state, work, letters) = Default::default();
-        let this = Arc::new(Self { waiters, key, leader_epoch: leader_epoch.into(), state, work, letters });
+        let (waiters, watchers, queue, state, work, letters) = Default::default();
+        let this =
+            Arc::new(Self { waiters, watchers, queue, key, leader_epoch: leader_epoch.into(), state, work, letters });
         let (shares, task) = (Arc::clone(shares), Arc::clone(&this));
         tokio::spawn(async move {
             let mut has_stopped = shares.has_stopped.subscribe();
@@ -396,7 +402,7 @@ impl SharePartition {
                     self.letters.notify_one();
                 }
                 state.unstored_choice = None;
-                self.waiters.wake_all();
+                self.watchers.wake_all();
             }
             Err(failure) if failure.error == ResponseError::CoordinatorNotAvailable => window.store_again(),
             Err(failure) => {

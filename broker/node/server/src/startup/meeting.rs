@@ -15,6 +15,7 @@ use std::time::Duration;
 use milena_config::{ClusterSizeHint, SecurityProtocol, ServerConfig, ZooKeeperConfig};
 use milena_controller::METADATA_DIRECTORY;
 use milena_protocol::kafka_uuid;
+use milena_replica::env::{self, FewTasks};
 use milena_storage::disk::Disk;
 use milena_zookeeper::{Address, Deadlines, Ensemble, Error, MeetingPoint, Member, Newcomer, Roster};
 use tokio::time::{Instant, sleep};
@@ -104,7 +105,7 @@ impl Meeting {
             config.take_node_id(point.generate_id().await?);
             tracing::info!(target: LOG, "This node has no broker.id, so it uses the generated id {}", config.node_id);
         }
-        let own_ip = milena_replica::env::blocking(|| address::own_ip_towards(&point.server().host))?;
+        let own_ip = env::blocking(FewTasks::OfNode, || address::own_ip_towards(&point.server().host))?;
         let note = Note { own_ip, port: None, security: None, roster: None, has_had_log: false };
         file.write(&note)?;
         Ok(Some(Self { file, note, point: Some(point) }))
@@ -122,7 +123,7 @@ impl Meeting {
         warn_of_changed_security(config, &kept);
         let mut note = kept.clone();
         let (controller, _reserved_port) =
-            milena_replica::env::blocking(|| address::configure_controller_listener(config, &mut note))?;
+            env::blocking(FewTasks::OfNode, || address::configure_controller_listener(config, &mut note))?;
         let log_dir = std::path::absolute(&config.metadata_log_dir)?;
         let me = Member {
             node_id: config.node_id,

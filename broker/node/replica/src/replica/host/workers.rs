@@ -5,13 +5,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use crate::env::{self, Threads};
+
 /// Counts the threads of the runtime whose work may take long.
 #[derive(Debug)]
 pub struct Workers {
     busy: AtomicUsize,
     busy_max: usize,
     /// Limits the long computations, and with them their memory.
-    computations: Semaphore,
+    computations: Threads,
+    /// Slow validations have their own queue, so that no other request waits behind a flood of them.
+    pub(in crate::replica) validations: Threads,
 }
 
 /// A thread of the runtime may write or compute until this is dropped.
@@ -28,7 +32,12 @@ impl Workers {
     /// Takes the number of threads from the current runtime.
     pub(super) fn new() -> Self {
         let threads = Handle::try_current().map_or(Semaphore::MAX_PERMITS, |runtime| runtime.metrics().num_workers());
-        Self { busy: AtomicUsize::new(0), busy_max: threads - 1, computations: Semaphore::new(threads) }
+        Self {
+            busy: AtomicUsize::new(0),
+            busy_max: threads - 1,
+            computations: Threads::new(threads),
+            validations: Threads::new(threads),
+        }
     }
 
     /// Returns `None` if the calling thread is the last free one.
@@ -40,7 +49,6 @@ impl Workers {
 
     /// Runs a long computation on this thread. The runtime moves the thread's other tasks to another thread.
     pub async fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _turn = self.computations.acquire().await;
-        crate::env::blocking(work)
+        env::blocking(self.computations.permit().await, work)
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::sleep;
 
+use crate::env::Threads;
 use crate::readers::{Readers, Unresponsive};
 use crate::replica::Replicas;
 
@@ -19,7 +20,9 @@ use crate::replica::Replicas;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECKS_MIN: u32 = 4;
 /// Threads that may write to one log dir on behalf of tasks. The runtime has 512 for all purposes.
-const THREADS_MAX: usize = 32;
+const WRITERS_MAX: usize = 32;
+/// Threads that may work through whole logs of one log dir.
+const SCANNERS_MAX: usize = 16;
 /// Maximum partition responses of each [`ApplyKind`] that all fetchers apply to one log dir concurrently. The limits
 /// leave threads for producers.
 const APPLY_TASKS_MAX: usize = 12;
@@ -42,8 +45,10 @@ pub struct Progress {
     /// is empty.
     writes: [AtomicU32; 2],
     open_group: AtomicUsize,
-    threads: Semaphore,
-    /// Separate from `threads`, so that a write never waits for cold reads.
+    pub(in crate::replica) writers: Threads,
+    /// For work that may read or delete a whole log. Its holder may wait for an append lock.
+    pub scanners: Threads,
+    /// Separate from `writers`, so that a write never waits for cold reads.
     pub(crate) readers: Arc<Readers>,
     /// By [`ApplyKind`].
     apply_permits: [Semaphore; 2],
@@ -66,7 +71,8 @@ impl Default for Progress {
         Self {
             writes: Default::default(),
             open_group: AtomicUsize::new(0),
-            threads: Semaphore::new(THREADS_MAX),
+            writers: Threads::new(WRITERS_MAX),
+            scanners: Threads::new(SCANNERS_MAX),
             readers: Arc::default(),
             apply_permits: [APPLY_TASKS_MAX; 2].map(Semaphore::new),
             hangs: AtomicBool::new(false),
@@ -94,15 +100,6 @@ impl Progress {
         let group = &self.writes[self.open_group.load(Ordering::Relaxed)];
         group.fetch_add(1, Ordering::Relaxed);
         Write(group)
-    }
-
-    /// Waits until one more thread may block on this log dir. Cancel-safe.
-    pub(in crate::replica) async fn thread(&self) -> SemaphorePermit<'_> {
-        // `acquire` may yield although there is a permit. A simulated node must not yield under the append lock.
-        match self.threads.try_acquire() {
-            Ok(permit) => permit,
-            Err(_) => self.threads.acquire().await.expect("the semaphore is never closed"),
-        }
     }
 
     /// Waits until one more task may apply a partition response of this kind. Cancel-safe.

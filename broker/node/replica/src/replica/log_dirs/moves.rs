@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::env::{self, FewTasks};
 use crate::replica::Replicas;
 use crate::replica::partition::{AccessError, Partition};
 
@@ -143,12 +144,12 @@ impl Replicas {
         }
 
         let progress = &directories.get(target).health.progress;
-        let _one_at_a_time = tokio::select! {
+        let one_at_a_time = tokio::select! {
             biased;
             () = progress.hanging() => return Err(AlterLogDirError::Offline),
             turn = timeout(LOCK_TIMEOUT, self.moves.altering.lock()) => turn.map_err(|_| AlterLogDirError::Offline)?,
         };
-        crate::env::blocking(|| self.move_to(name, target))
+        env::blocking(one_at_a_time, || self.move_to(name, target))
     }
 
     /// Blocks on disk I/O.
@@ -239,7 +240,7 @@ impl Replicas {
         let Move { partition, target, .. } = &**finished;
         let listed = partition.with_log(|log| log.movable()).await;
         let origin = partition.log_dir();
-        if !crate::env::blocking(|| self.directories.announce(*target, partition, &self.all())) {
+        if !env::blocking(FewTasks::OfNode, || self.directories.announce(*target, partition, &self.all())) {
             self.directories.arrived(partition);
             return Err(MoveError::Stopped);
         }

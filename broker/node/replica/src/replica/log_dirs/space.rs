@@ -24,11 +24,7 @@ impl Directories {
         let query = async {
             let permit = Arc::clone(&directory.space_query).acquire_owned().await.ok()?;
             let all = self.shared();
-            let read_space = move || {
-                let _permit = permit;
-                all[log_dir].dir.read().as_ref()?.space().ok()
-            };
-            env::spawn_blocking(read_space).await.ok()?
+            env::spawn_blocking(permit, move || all[log_dir].dir.read().as_ref()?.space().ok()).await.ok()?
         };
         timeout(SPACE_TIMEOUT, query).await.ok()?
     }

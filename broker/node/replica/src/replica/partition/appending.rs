@@ -4,7 +4,6 @@ use bytes::BytesMut;
 use milena_partition_core::SequenceGap;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::error::{DiskError, UnexpectedAppendOffset};
-use milena_storage::validate::{Inspector, ValidateConfig, ValidationError};
 use milena_storage::{
     AppendError, AppendInfo, AppendOrigin, Log, Prepared, TransactionalWriter, Verification, VerificationGuard,
 };
@@ -27,26 +26,12 @@ impl Partition {
         acks: i16,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(None, None, self.prepare(records, origin, now, None), None, acks, now).await
+        self.append_in(None, None, self.prepare(records, origin, now).await, None, acks, now).await
     }
 
-    /// Validates a batch without the append lock, so that other producers can append meanwhile. The append returns the
-    /// batch's errors, so the partition's errors take precedence.
-    pub fn prepare(
-        &self,
-        records: BytesMut,
-        origin: AppendOrigin,
-        now: Timestamp,
-        inspector: Option<Inspector<'_>>,
-    ) -> Prepared {
-        let config = self.config.load();
-        let config = ValidateConfig::new(&self.topic_partition, &config);
-        self.validate(|| Prepared::inspected(records, &config, origin, now, inspector))
-    }
-
-    /// See [`Prepared::inspect`].
-    pub fn inspect(&self, prepared: &Prepared, inspector: Inspector<'_>) -> Result<(), ValidationError> {
-        self.validate(|| prepared.inspect(&ValidateConfig::new(&self.topic_partition, &self.config.load()), inspector))
+    /// See [`Validator::prepare`](super::Validator::prepare). Cancel-safe.
+    pub async fn prepare(&self, records: BytesMut, origin: AppendOrigin, now: Timestamp) -> Prepared {
+        self.validator(&records).await.prepare(records, origin, now, None)
     }
 
     /// Whether the topic's configs ask for a check of the schema ids in a client's records.
@@ -77,7 +62,7 @@ impl Partition {
         origin: AppendOrigin,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(Some(leader_epoch), None, self.prepare(records, origin, now, None), None, -1, now).await
+        self.append_in(Some(leader_epoch), None, self.prepare(records, origin, now).await, None, -1, now).await
     }
 
     /// Appends a client's batch with `acks=all`, if the log ends at the offset `at` in this leader epoch.
@@ -94,7 +79,7 @@ impl Partition {
         self.append_in(
             Some(leader_epoch),
             Some(at),
-            self.prepare(records, AppendOrigin::Client, now, None),
+            self.prepare(records, AppendOrigin::Client, now).await,
             None,
             -1,
             now,

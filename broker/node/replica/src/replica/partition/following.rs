@@ -12,6 +12,7 @@ use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{AppendError, Log, Replicated, StorageError};
 
 use super::{AccessError, AppendFailure, Partition, PartitionError};
+use crate::env::{self, FewTasks};
 
 /// A leader's response for one partition.
 #[derive(Debug, Clone, Copy)]
@@ -194,7 +195,7 @@ impl Partition {
                 let log_start_offset = self.start_to_follow(leaders_start, read_for.fetch_offset)?;
                 let is_start_held_back = log_start_offset < leaders_start;
 
-                let replicated = self.validate(|| Replicated::new(records)).map_err(AppendError::from)?;
+                let replicated = self.verify_response(|| Replicated::new(records)).map_err(AppendError::from)?;
                 let batches = FetchedBatches::of(&replicated);
                 let outcome =
                     FetchOutcome::Records { batches, high_watermark, log_start_offset, gap_end, cleaned_everywhere };
@@ -247,7 +248,7 @@ impl Partition {
         log: &mut Log,
         change: impl FnOnce(&mut Log) -> Result<(), StorageError>,
     ) -> Result<(), PartitionError> {
-        Ok(crate::env::blocking(|| self.modify_log(log, change))?)
+        Ok(env::blocking(FewTasks::OfReplication, || self.modify_log(log, change))?)
     }
 
     async fn append_checked(

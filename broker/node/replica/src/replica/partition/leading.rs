@@ -70,7 +70,7 @@ impl Partition {
         }
 
         let committed = high_watermark.max(fetch.cleaned);
-        let epoch_start = self.published.borrow().epoch_start_offset;
+        let epoch_start = self.published.get().epoch_start_offset;
         let epoch_end =
             self.seek(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;
 

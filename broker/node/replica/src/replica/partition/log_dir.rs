@@ -26,7 +26,7 @@ impl Partition {
 
     /// Whether the log has failed, and its log dir has not.
     pub fn has_failed_alone(&self) -> bool {
-        self.published.borrow().standing == Standing::Failed && !self.directory().health.is_offline()
+        self.published.get().standing == Standing::Failed && !self.directory().health.is_offline()
     }
 
     /// Records that the log has moved to another log dir. Call it under the append lock.

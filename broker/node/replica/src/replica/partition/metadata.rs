@@ -49,7 +49,7 @@ impl Partition {
     }
 
     fn try_to_catch_up(&self) -> bool {
-        let known_epoch = self.published.borrow().leader_epoch;
+        let known_epoch = self.published.get().leader_epoch;
         let mut pending = self.pending.lock();
         if pending.is_awaited {
             return false;

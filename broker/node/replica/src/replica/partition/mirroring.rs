@@ -60,8 +60,9 @@ impl Partition {
         mut records: BytesMut,
         now: Timestamp,
     ) -> Result<Offset, AppendFailure> {
+        let validator = self.validator(&records).await;
         let bytes = &mut records[..];
-        let stamped = self.validate(move || Replicated::stamped(bytes, leader_epoch)).map_err(AppendError::from)?;
+        let stamped = validator.run(move |_| Replicated::stamped(bytes, leader_epoch)).map_err(AppendError::from)?;
         let (mut log, _) = self.lock_to_append(Some(leader_epoch), -1).await?;
         self.check_mirror(leader_epoch, &COPYING)?;
 

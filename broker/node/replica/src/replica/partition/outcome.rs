@@ -1,9 +1,12 @@
 //! The results of a partition's operations: its errors, the result of an append, and the wait for an acknowledgement.
 
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
 use milena_partition_core::{AccessError, Published};
 use milena_storage::{AppendError, AppendInfo, StorageError};
-use tokio::sync::watch;
 
+use super::publication::{Awaited, Publication};
 use crate::replica::leader::handover::Handovers;
 use crate::store_access::TierError;
 
@@ -50,25 +53,27 @@ pub struct Appended {
 /// Waits for replicas and for the disk, as `acks` and `flush.messages` require.
 #[derive(Clone, Debug)]
 pub struct AckWait {
-    pub(super) published: watch::Receiver<Published>,
+    pub(super) publication: Arc<Publication>,
     pub(super) wait: milena_partition_core::AckWait,
     pub(super) handovers: Handovers,
 }
 
 impl AckWait {
     /// Waits until the append may be acknowledged, or until the leadership in which it happened ends. Cancel-safe.
-    pub async fn done(mut self) -> Result<(), PartitionError> {
-        let mut outcome = None;
-        let is_over = |now: &Published| {
-            outcome = self.wait.outcome(now);
-            outcome.is_some()
-        };
-        // If the partition was dropped, this broker is no longer its leader.
-        _ = self.published.wait_for(is_over).await;
-        let outcome = outcome.unwrap_or(Err(AccessError::NotLeader));
+    pub async fn done(self) -> Result<(), PartitionError> {
+        let outcome = self.publication.wait(|now| self.check(now)).await;
         if outcome == Err(AccessError::NotLeader) {
             Box::pin(self.handovers.finished()).await;
         }
         Ok(outcome?)
+    }
+
+    /// The outcome, or the change that must come first.
+    fn check(&self, now: &Published) -> ControlFlow<Result<(), AccessError>, Awaited> {
+        if let Some(outcome) = self.wait.outcome(now) {
+            return ControlFlow::Break(outcome);
+        }
+        let replicated = self.wait.high_watermark.filter(|end| *end > now.high_watermark).map(Awaited::HighWatermark);
+        ControlFlow::Continue(replicated.or(self.wait.flushed.map(Awaited::Flushed)).unwrap_or(Awaited::Leadership))
     }
 }

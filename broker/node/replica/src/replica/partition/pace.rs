@@ -3,13 +3,21 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use milena_protocol::Timestamp;
-use milena_storage::Log;
+use bytes::BytesMut;
+use milena_protocol::record_batch::BatchHeader;
+use milena_protocol::{Codec, Timestamp};
+use milena_storage::validate::{Inspector, ValidateConfig, ValidationError};
+use milena_storage::{AppendOrigin, CompressionType, Log, Prepared};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::Partition;
+use crate::env::{self, FewTasks};
+use crate::replica::host::workers::Busy;
 
 /// Work that takes longer than this is slow.
 const SLOW: Duration = Duration::from_millis(1);
+/// Without compression, a batch of this size is validated in far less than [`SLOW`].
+const QUICK_BYTES_MAX: usize = 64 * 1024;
 
 /// Predicts whether one kind of work will be slow: a disk stalls, or batches take long to decompress.
 ///
@@ -34,15 +42,85 @@ impl Pace {
     }
 }
 
-impl Partition {
-    /// Validates batches. It never occupies the last free thread of the runtime.
-    pub(super) fn validate<T>(&self, validate: impl FnOnce() -> T) -> T {
-        if !self.checks.is_slow()
-            && let Some(_busy) = self.host.workers.occupy()
-        {
-            return self.checks.measure(validate);
+/// The right to validate one batch on the calling thread. It needs no append lock, so other producers append meanwhile.
+#[derive(Debug)]
+pub struct Validator<'a> {
+    partition: &'a Partition,
+    lane: Lane<'a>,
+}
+
+#[derive(Debug)]
+enum Lane<'a> {
+    /// The batch cannot take long.
+    Quick,
+    /// The batch is expected to be quick, and another thread of the runtime is free.
+    Inline {
+        _busy: Busy<'a>,
+    },
+    Blocking(OwnedSemaphorePermit),
+}
+
+impl Validator<'_> {
+    /// Validates the batch. The append returns the batch's errors, so the partition's errors take precedence.
+    pub fn prepare(
+        self,
+        records: BytesMut,
+        origin: AppendOrigin,
+        now: Timestamp,
+        inspector: Option<Inspector<'_>>,
+    ) -> Prepared {
+        self.run(|config| Prepared::inspected(records, config, origin, now, inspector))
+    }
+
+    /// See [`Prepared::inspect`].
+    pub fn inspect(self, prepared: &Prepared, inspector: Inspector<'_>) -> Result<(), ValidationError> {
+        self.run(|config| prepared.inspect(config, inspector))
+    }
+
+    pub(super) fn run<T>(self, validate: impl FnOnce(&ValidateConfig<'_>) -> T) -> T {
+        let Partition { topic_partition, config, checks, .. } = self.partition;
+        let validate = || validate(&ValidateConfig::new(topic_partition, &config.load()));
+        match self.lane {
+            Lane::Quick => validate(),
+            Lane::Inline { _busy } => checks.measure(validate),
+            Lane::Blocking(permit) => env::blocking(permit, || checks.measure(validate)),
         }
-        crate::env::blocking(|| self.checks.measure(validate))
+    }
+}
+
+impl Partition {
+    /// Waits until these records may be validated. A validation that may take long never occupies the last free thread
+    /// of the runtime. Cancel-safe.
+    pub async fn validator(&self, records: &[u8]) -> Validator<'_> {
+        let lane = if self.is_quick_to_validate(records) {
+            Lane::Quick
+        } else if let Some(busy) = self.occupy_for_validation() {
+            Lane::Inline { _busy: busy }
+        } else {
+            Lane::Blocking(self.host.workers.validations.permit().await)
+        };
+        Validator { partition: self, lane }
+    }
+
+    /// Verifies the checksums of a leader's response. It never occupies the last free thread of the runtime.
+    pub(super) fn verify_response<T>(&self, verify: impl FnOnce() -> T) -> T {
+        match self.occupy_for_validation() {
+            Some(_busy) => self.checks.measure(verify),
+            None => env::blocking(FewTasks::OfReplication, || self.checks.measure(verify)),
+        }
+    }
+
+    fn occupy_for_validation(&self) -> Option<Busy<'_>> {
+        if self.checks.is_slow() { None } else { self.host.workers.occupy() }
+    }
+
+    fn is_quick_to_validate(&self, records: &[u8]) -> bool {
+        let is_plain = |header: BatchHeader| {
+            header.attributes.codec() == Ok(Codec::None) && header.size_in_bytes() == records.len()
+        };
+        records.len() <= QUICK_BYTES_MAX
+            && matches!(self.config.load().compression_type, CompressionType::Producer | CompressionType::Uncompressed)
+            && BatchHeader::parse(records).is_ok_and(is_plain)
     }
 
     /// Treats the next write as slow if these batches must wait for a sync.
@@ -66,7 +144,6 @@ impl Partition {
             return write();
         }
 
-        let _thread = Box::pin(progress.thread()).await;
-        crate::env::blocking(write)
+        env::blocking(progress.writers.permit().await, write)
     }
 }

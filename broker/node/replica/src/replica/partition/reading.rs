@@ -12,7 +12,7 @@ use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
 
 use super::{AccessError, Partition, PartitionError, Published};
-use crate::env;
+use crate::env::{self, FewTasks};
 use crate::readers::Unresponsive;
 use crate::store_access::CachedChunk;
 
@@ -192,8 +192,8 @@ impl Partition {
 
         let may_read_cache = spec.fetch_offset < self.reader.log_start_offset() && self.tier().is_some();
         if may_read_cache && let Some(remote) = self.host.remote.get() {
-            let _turn = remote.cache_readers.turn().await?;
-            return env::blocking(|| self.with_tier(local, published, spec));
+            let turn = remote.cache_readers.turn().await?;
+            return env::blocking(turn, || self.with_tier(local, published, spec));
         }
         self.with_tier(local, published, spec)
     }
@@ -260,8 +260,8 @@ impl Partition {
         &self,
         search: impl FnOnce(&LogReader) -> Result<T, ReadError>,
     ) -> Result<T, PartitionError> {
-        let _turn = self.progress().readers.turn().await?;
-        env::blocking(|| self.read(search))
+        let turn = self.progress().readers.turn().await?;
+        env::blocking(turn, || self.read(search))
     }
 
     /// As [`Partition::read`], for a consumer's seek. It uses another thread only if it needs the device. Cancel-safe.
@@ -283,7 +283,7 @@ impl Partition {
                 return Err(Unresponsive.into());
             }
             let _write = self.progress().begin_write();
-            env::blocking(|| self.read(seek))
+            env::blocking(FewTasks::OfReplication, || self.read(seek))
         })
     }
 

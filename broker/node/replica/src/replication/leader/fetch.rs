@@ -21,6 +21,7 @@ use milena_protocol::{Offset, TopicIdPartition};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
+use crate::fetch::Copies;
 use crate::fetch::read::{checked, checked_whole};
 use crate::fetch::session::INITIAL_EPOCH;
 use crate::metrics::traffic::Counted;
@@ -50,6 +51,7 @@ pub struct PendingFetch {
     code_of: CodeOf,
     /// The response so far.
     entries: Vec<Entry>,
+    copies: Copies,
     /// The fetches of a Kafka follower's first request in a session. Kafka expects a partition response for each of
     /// them.
     initial_fetches: Vec<(TopicIdPartition, FollowerFetch)>,
@@ -70,6 +72,7 @@ impl PendingFetch {
             max_bytes: request.max_bytes,
             code_of,
             entries: Vec::new(),
+            copies: Copies::for_follower(),
             initial_fetches: Vec::new(),
         };
         match due {
@@ -258,7 +261,7 @@ impl PendingFetch {
     }
 
     /// Reads a partition's offsets and records from the follower's position.
-    async fn read(&self, node: &ReplicaNode, waiting: &Waiting, bytes_left: usize, min_one_batch: bool) -> Entry {
+    async fn read(&mut self, node: &ReplicaNode, waiting: &Waiting, bytes_left: usize, min_one_batch: bool) -> Entry {
         let Waiting { partition, fetch, max_bytes, .. } = waiting;
         let max_bytes = bytes_left.min((*max_bytes).max(0) as usize);
         let mut fetched = match partition.read_for_follower(fetch, max_bytes, min_one_batch, node.now()) {
@@ -283,8 +286,8 @@ impl PendingFetch {
 
         let Some(local) = fetched.found.take_local() else { return entry };
         let checked = match waiting.stream {
-            Some(_) => checked_whole(partition, local).await,
-            None => checked(partition, local).await.map(|chunk| (chunk, None)),
+            Some(_) => checked_whole(partition, local, &mut self.copies).await,
+            None => checked(partition, local, &mut self.copies).await.map(|chunk| (chunk, None)),
         };
         let (chunk, last) = match checked {
             Ok(checked) => checked,

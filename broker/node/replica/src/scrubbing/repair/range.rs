@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::{PAUSE, RepairError, Target, WAIT_MAX};
+use crate::env::{self, FewTasks};
 use crate::events::{self, Event};
 use crate::replica::log_dirs::committer::Need;
 use crate::replica::repair::rewrite_locks::RewriteGuard;
@@ -211,7 +212,7 @@ impl Scrubber {
         let repair = Arc::new(Mutex::new(repair));
         let outcome = self.build(target, &repair, &aim, sources).await;
         if !matches!(outcome, Ok(BuildOutcome::SwappedIn)) {
-            crate::env::blocking(|| repair.lock().abandon());
+            env::blocking(FewTasks::OfNode, || repair.lock().abandon());
         }
         match outcome {
             Ok(BuildOutcome::SwappedIn) => {}
@@ -252,7 +253,7 @@ impl Scrubber {
         let Some(partition) = &target.partition else { return Ok(()) };
         let dir = partition.with_log(|log| log.dir()).await;
         let directories = self.node.replicas.directories();
-        if crate::env::blocking(|| directories.names_in(partition.log_dir(), &dir)).is_empty() {
+        if env::blocking(FewTasks::OfNode, || directories.names_in(partition.log_dir(), &dir)).is_empty() {
             return Err(RepairError::cheap(
                 "the partition's directory is missing; restart the broker to replicate the partition again",
             ));
@@ -338,7 +339,7 @@ impl Scrubber {
 
     async fn swap_in(&self, target: &Target, repair: &Shared) -> Result<(), RepairError> {
         let Some(partition) = &target.partition else {
-            return crate::env::blocking(|| repair.lock().leave_for_start()).map_err(RepairError::costly);
+            return env::blocking(FewTasks::OfNode, || repair.lock().leave_for_start()).map_err(RepairError::costly);
         };
         let replacement = partition.with_log(|log| log.repair(&mut repair.lock())).await;
         partition.request_commit(Need::Sync);

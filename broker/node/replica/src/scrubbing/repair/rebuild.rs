@@ -13,6 +13,7 @@ use milena_storage::{OpenLog, Rebuild};
 use uuid::Uuid;
 
 use super::{RepairError, Target};
+use crate::env::{self, FewTasks};
 use crate::events::{self, Divergence, Event};
 use crate::scrubbing::api::{CheckResponse, Operation, Status};
 use crate::scrubbing::compare::Party;
@@ -36,7 +37,7 @@ struct Copying<'a> {
 
 impl Drop for Copying<'_> {
     fn drop(&mut self) {
-        crate::env::blocking(|| self.copy = None);
+        env::blocking(FewTasks::OfNode, || self.copy = None);
     }
 }
 
@@ -110,7 +111,7 @@ impl Scrubber {
                 return Err(RepairError::costly("the leader changed during the repair"));
             }
             let replace = || replicas.replace_refused((&target.name, target.log_dir), copy, high_watermark, note);
-            return crate::env::blocking(replace).map_err(RepairError::costly);
+            return env::blocking(FewTasks::OfNode, replace).map_err(RepairError::costly);
         };
 
         let replaced =
@@ -119,7 +120,9 @@ impl Scrubber {
             RepairError::costly(format!("the log copied from the other broker cannot replace the local log: {error}"))
         })?;
         // After a crash, the old high watermark could cover records that are not committed.
-        crate::env::blocking(|| replicas.directories().write_checkpoints(partition.log_dir(), &replicas.all()));
+        env::blocking(FewTasks::OfNode, || {
+            replicas.directories().write_checkpoints(partition.log_dir(), &replicas.all())
+        });
         Ok(old)
     }
 

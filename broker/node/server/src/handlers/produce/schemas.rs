@@ -59,9 +59,10 @@ pub(super) async fn prepare(
     partition.check_leader(-1).map_err(|error| code_of(&error))?;
     let subjects = required_subjects(&node.image(), &partition.topic_partition.topic);
     let (prepared, found) = {
+        let validator = partition.validator(&records).await;
         let found = RefCell::default();
         let inspector = |records: Records<'_>| _ = found.replace(collect(records, &subjects));
-        (partition.prepare(records, origin, now, Some(&inspector)), found.take())
+        (validator.prepare(records, origin, now, Some(&inspector)), found.take())
     };
     if !prepared.is_valid() {
         return Ok(prepared);
@@ -77,9 +78,10 @@ pub(super) async fn prepare(
         }
     };
     if found.has_unnamed || !reasons.is_empty() {
+        let validator = partition.validator(prepared.records()).await;
         let error = RefCell::new(ResponseError::InvalidRecord.into());
         let inspector = |records: Records<'_>| _ = error.replace(rejection(records, &subjects, &reasons));
-        partition.inspect(&prepared, &inspector).map_err(|error| error_of_validation(&error, -1))?;
+        validator.inspect(&prepared, &inspector).map_err(|error| error_of_validation(&error, -1))?;
         return Err(ProduceError { log_start_offset: partition.log_start_offset(), ..error.into_inner() });
     }
     if found.uses.len() > SCHEMAS_MAX {

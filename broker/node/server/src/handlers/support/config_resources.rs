@@ -102,11 +102,11 @@ pub(crate) fn validate_with_files(
     context: &Context<'_>,
     validate: impl FnOnce() -> Result<(), InvalidAlteration>,
 ) -> Result<(), (ResponseError, String)> {
-    let Ok(_thread) = context.node.config_validations.try_acquire() else {
+    let Ok(thread) = context.node.config_validations.try_acquire() else {
         let message = "Too many changes of broker configs are being validated. Check the volumes of the keystores.";
         return Err((ResponseError::RequestTimedOut, message.to_owned()));
     };
-    milena_replica::env::blocking(validate).map_err(error_of_alteration)
+    milena_replica::env::blocking(thread, validate).map_err(error_of_alteration)
 }
 
 /// The error code and the message for a config that is refused.

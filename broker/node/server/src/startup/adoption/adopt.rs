@@ -9,6 +9,7 @@ use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::adoption::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party, found};
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, QuorumBeginning};
 use milena_metadata::MetadataImage;
+use milena_replica::env::{self, FewTasks};
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use tokio::runtime::Handle;
@@ -125,7 +126,7 @@ pub(in crate::startup) async fn adopt(
         gone: gone.clone(),
     };
     let mut party = Adoption { config, controller, dirs, own, source, runtime: Handle::current(), gone };
-    milena_replica::env::blocking(|| mover.agree(&mut party, env))
+    env::blocking(FewTasks::OfNode, || mover.agree(&mut party, env))
 }
 
 struct Adoption {

@@ -11,6 +11,7 @@ use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, QUARANTINE
 use milena_metadata::MetadataImage;
 use milena_metadata::recovery::EPOCH_LEAP;
 use milena_protocol::kafka_uuid;
+use milena_replica::env::{self, FewTasks};
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 
@@ -76,14 +77,14 @@ pub async fn release(
         conclude(&config, choice.as_ref(), say);
         mover.own = choice.as_ref().map(|choice| (choice.copy.clone(), choice.image.clone()));
         mover.marked = choice;
-        return milena_replica::env::blocking(|| mover.tell(&env));
+        return env::blocking(FewTasks::OfNode, || mover.tell(&env));
     }
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
         accept(check_abandoned(&config, &dirs)?)?;
         abandon_adoption(&mut dirs)?;
         say("Released. This node never finished an adoption (the migration to Milena), so Apache Kafka will use its \
              own metadata from before the migration.");
-        return milena_replica::env::blocking(|| mover.tell(&env));
+        return env::blocking(FewTasks::OfNode, || mover.tell(&env));
     }
 
     mover.own = read(&mover.config, &disk, &env)
@@ -98,7 +99,7 @@ pub async fn release(
         say(&format!("Not waiting for the nodes {:?}, because they are listed as gone.", Vec::from_iter(&gone)));
     }
     let mut party = Release { config, dirs, own: mover.own.clone(), gone, checks, say };
-    milena_replica::env::blocking(|| mover.agree(&mut party, &env))
+    env::blocking(FewTasks::OfNode, || mover.agree(&mut party, &env))
 }
 
 /// Runs the checks of a release that need no other node. This node may be running.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use milena_replica::env::{self, FewTasks};
 use milena_storage::disk::Disk;
 use milena_zookeeper::Roster;
 use serde::{Deserialize, Serialize};
@@ -60,7 +61,7 @@ impl NoteFile {
             self.disk.create_private_dir(&self.dir)?;
             self.disk.replace(&self.dir.join(FILE), &serde_json::to_vec_pretty(note)?)
         };
-        milena_replica::env::blocking(write).map_err(|error| self.failed(error))
+        env::blocking(FewTasks::OfNode, write).map_err(|error| self.failed(error))
     }
 
     fn failed(&self, source: io::Error) -> StartError {

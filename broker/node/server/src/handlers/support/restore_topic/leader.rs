@@ -130,7 +130,8 @@ async fn raise_starts(node: &Node, all: &[(Led<'_>, Entry<'_>)]) -> Result<(), F
         by_log_dir.insert(led.partition.log_dir(), led);
     }
     for led in by_log_dir.into_values() {
-        let written = blocking(|| node.replicas.write_bounds(&led.partition));
+        let scanner = led.partition.progress().scanners.permit().await;
+        let written = blocking(scanner, || node.replicas.write_bounds(&led.partition));
         led.checked(written.map_err(|error| StepError::Partition(error.into()))).await?;
     }
     outcome
@@ -233,8 +234,8 @@ impl<'a> Led<'a> {
             }
 
             let config = partition.config();
-            let checked =
-                blocking(|| check_restored(entry.records, &ValidateConfig::new(&partition.topic_partition, &config)))?;
+            let check = || check_restored(entry.records, &ValidateConfig::new(&partition.topic_partition, &config));
+            let checked = node.replicas.host().workers.compute(check).await?;
             if let Some(offset) = entry.moves_log(&log, checked.first_offset) {
                 Box::pin(start_mirror_at(node, partition, *leader_epoch, offset, node.now())).await?;
                 log.end = offset;
