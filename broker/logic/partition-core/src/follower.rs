@@ -110,6 +110,8 @@ pub(crate) struct Follower {
     /// Whether the log has been empty in this leader epoch, so that it has only this leader's batches.
     began_empty: bool,
     pub(crate) membership: Membership,
+    /// Whether a fetch has passed the follower's throttle, and has no response yet.
+    pub(crate) has_admitted_fetch: bool,
 }
 
 /// A follower's relation to the ISR of its partition.
@@ -131,6 +133,7 @@ impl Follower {
             has_common_record: false,
             began_empty: false,
             membership: Membership::Behind,
+            has_admitted_fetch: false,
         }
     }
 
@@ -146,6 +149,7 @@ impl Follower {
         let log_end_offset = log.log_end_offset;
         let is_empty = log.log_start_offset == log_end_offset;
         self.began_empty |= is_empty;
+        self.has_admitted_fetch = false;
         let is_unconfirmed =
             self.membership == Membership::Added || (is_stale && self.membership == Membership::Behind);
         let may_have_earlier_log = is_unconfirmed && !self.began_empty;

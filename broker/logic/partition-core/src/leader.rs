@@ -11,7 +11,7 @@ mod nearest;
 use std::collections::BTreeMap;
 
 use milena_metadata::PartitionRegistration;
-use milena_protocol::{LeaderEpoch, Offset};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 
 use crate::alter_partition::InSyncReplica;
 use crate::context::{Context, Settings};
@@ -74,6 +74,10 @@ impl Leader {
 
     pub(crate) fn on_fetch(&mut self, fetch: &FollowerFetch, log_end_offset: Offset, context: &Context<'_>) {
         if let Some(follower) = self.followers.get_mut(&fetch.replica_id) {
+            // A restarted broker may be far behind. Producers wait for it only after it has caught up again.
+            if follower.broker_epoch != fetch.broker_epoch && !self.in_sync.may_contain(fetch.replica_id) {
+                follower.last_caught_up_ms = Timestamp::MIN;
+            }
             follower.on_fetch(fetch, log_end_offset, context.now);
         }
     }
@@ -152,6 +156,20 @@ impl Leader {
             }
         }
         committed
+    }
+
+    /// Whether [`Leader::committed_end_offset`] counts this follower, or may begin to do so before its next fetch. A
+    /// broker can become eligible at any time, so eligibility does not matter here.
+    pub(crate) fn may_wait_for(
+        &self,
+        id: i32,
+        log_end_offset: Offset,
+        settings: &Settings,
+        context: &Context<'_>,
+    ) -> bool {
+        let is_caught_up =
+            |it: &RemoteReplica| it.is_caught_up(log_end_offset, context.now, settings.replica_lag_time_max_ms);
+        self.in_sync.may_contain(id) || self.followers.get(&id).is_some_and(is_caught_up)
     }
 
     /// Whether a follower may join the ISR. It needs all committed records, and all records of earlier epochs.

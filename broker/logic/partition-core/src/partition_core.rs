@@ -406,10 +406,19 @@ impl PartitionCore {
         Some((leader, fetch))
     }
 
-    /// Whether the leader has committed records that this follower lacks, or has not responded yet.
+    /// Whether the follower's throttle may delay its next fetch: the leader has committed records that this follower
+    /// lacks, or has not responded yet. A leader that waits for this follower reports no such records.
     pub fn lags(&self) -> bool {
         let Role::Followed(follower) = &self.role else { return false };
-        !(0..=self.log.log_end_offset).contains(&follower.leader_high_watermark)
+        !follower.has_admitted_fetch && !(0..=self.log.log_end_offset).contains(&follower.leader_high_watermark)
+    }
+
+    /// Sets whether a fetch has passed the follower's throttle. That fetch may make the leader wait for this follower,
+    /// so it is repeated without delay if the connection breaks. [`PartitionCore::on_fetch_response`] resets this.
+    pub fn set_fetch_admitted(&mut self, is_admitted: bool) {
+        if let Role::Followed(follower) = &mut self.role {
+            follower.has_admitted_fetch = is_admitted;
+        }
     }
 
     /// The number of committed records that this follower lacks, as of the leader's last response.

@@ -72,6 +72,13 @@ impl PartitionCore {
         matches!(&self.role, Role::Led(leader) if leader.remembers_fetch_of(follower))
     }
 
+    /// Whether this broker leads, and a replication throttle may delay this follower, because the high watermark does
+    /// not wait for it. Only a fetch of the follower turns this false.
+    pub fn may_throttle(&self, follower: i32, context: &Context<'_>) -> bool {
+        let Role::Led(leader) = &self.role else { return false };
+        !leader.may_wait_for(follower, self.log.log_end_offset, &self.settings, context)
+    }
+
     /// The offsets that each follower has reported. Empty unless this broker leads.
     pub fn follower_logs(&self) -> Vec<FollowerLog> {
         if let Role::Led(leader) = &self.role { leader.follower_logs().collect() } else { Vec::new() }

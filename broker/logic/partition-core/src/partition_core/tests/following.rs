@@ -112,3 +112,14 @@ fn a_broken_invariant_fails_the_partition_at_its_last_high_watermark() {
     test.core.on_broken(3);
     assert_eq!((test.core.published().standing, test.high_watermark()), (Standing::Failed, 3));
 }
+
+#[test]
+fn a_fetch_that_has_passed_the_throttle_may_be_repeated_until_it_has_a_response() {
+    let mut test = Test::new(i64::MAX);
+    _ = test.metadata(&registration(2, 3, 7, &[2, 3]));
+    assert!(test.core.lags());
+    test.core.set_fetch_admitted(true);
+    assert!(!test.core.lags());
+    test.respond_to_next(records(None, 0));
+    assert!(test.core.lags());
+}

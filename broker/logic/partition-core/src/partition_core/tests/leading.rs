@@ -186,3 +186,53 @@ fn metadata_is_acted_on_again_only_on_request() {
     test.core.expect_metadata_again();
     assert_eq!(test.metadata(&registration(1, 3, 0, &[1])).start_leader_epoch, Some(3));
 }
+
+/// Broker 3 has reached the log end of its previous fetch, but not the high watermark.
+fn about_to_join() -> Test {
+    let mut test = Test::leading(&[1, 2]);
+    _ = test.fetch(2, 12, 10).unwrap();
+    _ = test.fetch(3, 13, 0).unwrap();
+    assert_eq!(throttled_followers(&mut test), [3]);
+    commit(&mut test, 12);
+    assert_eq!(test.fetch(3, 13, 10).unwrap().alter_partition, None);
+    test
+}
+
+fn commit(test: &mut Test, end_offset: Offset) {
+    _ = test.run(|core, context| core.on_log(log(end_offset, 5), context));
+    _ = test.fetch(2, 12, end_offset).unwrap();
+}
+
+fn throttled_followers(test: &mut Test) -> Vec<i32> {
+    [2, 3].into_iter().filter(|id| test.run(|core, context| core.may_throttle(*id, context))).collect()
+}
+
+#[test]
+fn a_follower_is_not_throttled_while_it_holds_the_high_watermark() {
+    let mut test = about_to_join();
+    commit(&mut test, 14);
+    assert_eq!((test.high_watermark(), throttled_followers(&mut test)), (12, vec![]));
+    test.now += LAG_MS + 1;
+    commit(&mut test, 16);
+    assert_eq!((test.high_watermark(), throttled_followers(&mut test)), (16, vec![3]));
+
+    let (mut test, _) = joining();
+    test.now += LAG_MS + 1;
+    assert_eq!(throttled_followers(&mut test), [0; 0], "the controller may have accepted it");
+}
+
+#[test]
+fn a_fenced_follower_that_has_caught_up_is_not_throttled_because_it_may_be_unfenced() {
+    let mut test = about_to_join();
+    test.image = brokers(&[3], [11, 12, 13]);
+    assert_eq!(throttled_followers(&mut test), [0; 0]);
+}
+
+#[test]
+fn a_restarted_follower_outside_the_isr_must_catch_up_again_before_it_holds_the_high_watermark() {
+    let mut test = about_to_join();
+    test.image = brokers(&[], [11, 12, 23]);
+    _ = test.fetch(3, 23, 10).unwrap();
+    commit(&mut test, 14);
+    assert_eq!((test.high_watermark(), throttled_followers(&mut test)), (14, vec![3]));
+}
