@@ -197,6 +197,14 @@ impl FollowerSession {
             if let Some(open) = state.streams.get_mut(&key).filter(|open| open.id == id) {
                 open.unreported = 0;
             }
+            // Producers may wait for the follower from now on, so the throttle must be checked again.
+            if let Some((_, throttled)) = &mut state.throttled
+                && let Some(index) = throttled.iter().position(|it| *it == key)
+            {
+                throttled.remove(index);
+                drop(state);
+                self.ready(key);
+            }
         } else if state.close(key, Some(id)) {
             drop(state);
             self.ready(key);

@@ -78,9 +78,14 @@ impl Partition {
         self.host.with_context(|context| self.core.lock().next_fetch(context))
     }
 
-    /// Whether the leader has committed records that this follower lacks, or has not responded yet.
+    /// Whether the follower's throttle may delay the next fetch.
     pub fn lags(&self) -> bool {
         self.core.lock().lags()
+    }
+
+    /// Sets whether a fetch has passed the follower's throttle, and has no response yet.
+    pub fn set_fetch_admitted(&self, is_admitted: bool) {
+        self.core.lock().set_fetch_admitted(is_admitted);
     }
 
     /// How many committed records this follower lacks.

@@ -94,6 +94,11 @@ impl Partition {
         self.core.lock().remembers_fetch_of(follower)
     }
 
+    /// Whether this broker leads, and its high watermark does not wait for this follower.
+    pub fn may_throttle(&self, follower: i32) -> bool {
+        self.host.with_context(|context| self.core.lock().may_throttle(follower, context))
+    }
+
     /// This broker, and all replicas that the controller may have in the ISR. Empty unless this broker leads.
     pub fn maximal_in_sync(&self) -> Vec<i32> {
         self.core.lock().maximal_in_sync()
