@@ -98,6 +98,41 @@ fn a_throttled_replica_waits_and_those_in_sync_do_not() {
     }
 }
 
+/// The leader held the high watermark for a new replica that had nearly caught up, and both sides still throttled it.
+#[test]
+fn a_throttled_replica_that_producers_wait_for_catches_up_at_once() {
+    for (rate, replicas) in [
+        ("leader.replication.throttled.rate", "leader.replication.throttled.replicas"),
+        ("follower.replication.throttled.rate", "follower.replication.throttled.replicas"),
+    ] {
+        let cluster = Cluster::start_with(
+            "replica.fetch.max.bytes=1\nreplication.quota.window.size.seconds=3600\nreplica.lag.time.max.ms=3600000\n",
+        );
+        cluster.create_partitions(TOPIC, 1, &[1]);
+        cluster.alter_config(ConfigResourceType::Topic, "retention.ms", Some("-1"));
+        cluster.alter_config(ConfigResourceType::Topic, replicas, Some("*"));
+        cluster.alter_config(ConfigResourceType::Broker, rate, Some("0"));
+        let write = |count| (0..count).for_each(|_| _ = cluster.produce(&"x".repeat(1_000)));
+        let segment = cluster.log_of(2, 0).join("00000000000000000000.log");
+        let copied = || segment.metadata().map_or(0, |file| file.len() / 1_000);
+
+        // The new replica counts as caught up when it has these three batches. The throttle stops it after the first.
+        write(3);
+        cluster.reassign(&[1, 2]);
+        until("the copy begins", || (copied() > 0).then_some(()));
+        write(8);
+        assert_eq!(copied(), 1, "{rate}");
+
+        // This rate allows four batches in the first hour.
+        cluster.alter_config(ConfigResourceType::Broker, rate, Some("1"));
+        until("the leader waits for the new replica", || (copied() >= 4).then_some(()));
+        let request = produce_request(BatchBuilder::new(), -1, "last").with_timeout_ms(30_000);
+        let answer: ProduceResponse = cluster.call(1, ApiKey::Produce, 9, &request).unwrap();
+        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "{rate}");
+        cluster.until_in_sync(&[1, 2]);
+    }
+}
+
 #[test]
 fn a_broker_logs_that_it_begins_or_ceases_to_lead() {
     let mut cluster = Cluster::start();

@@ -104,6 +104,10 @@ impl ResponseToApply {
     pub(super) async fn apply(self) -> AppliedResponse {
         let cuts_before = self.response.read_for.is_none().then(|| self.partition.reader().cuts());
         let next_fetch = self.pass_to_partition().await;
+        if next_fetch == NextFetch::AfterBackoff {
+            // A retry must pass the throttle again.
+            self.partition.set_fetch_admitted(false);
+        }
         let Self { key, partition, bytes, .. } = self;
         AppliedResponse { key, partition, bytes, next_fetch, cuts_before }
     }

@@ -374,6 +374,7 @@ impl Fetcher {
             if !is_limited || !partition.lags() {
                 throttled.remove(&key);
             } else if throttled.admits(key) {
+                partition.set_fetch_admitted(true);
                 has_throttled = true;
             } else {
                 continue;

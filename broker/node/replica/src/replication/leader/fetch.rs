@@ -275,8 +275,8 @@ impl PendingFetch {
         };
 
         let mut entry = Entry::new(partition.topic_id, partition.topic_partition.partition, fetch, 0);
-        entry.response.high_watermark = fetched.high_watermark;
-        entry.response.last_stable_offset = fetched.last_stable_offset;
+        entry.response.high_watermark = high_watermark_for(waiting, fetched.high_watermark);
+        entry.response.last_stable_offset = fetched.last_stable_offset.min(entry.response.high_watermark);
         entry.response.log_start_offset = fetched.log_start_offset;
         entry.response.gap_end = fetched.gap_end;
         let cleaned_everywhere = partition.published().cleaned_everywhere;
@@ -376,11 +376,20 @@ fn fetch_of(follower: &Replica, requested: &FetchPartition) -> FollowerFetch {
     }
 }
 
-/// Whether the replication quota delays this fetch. It never delays an in-sync follower, because producers wait for
-/// that follower.
+/// Whether the replication quota delays this fetch. It never delays a follower that producers wait for.
 fn is_throttled(node: &ReplicaNode, Waiting { partition, fetch, .. }: &Waiting) -> bool {
     node.replication_quotas.leader.is_exceeded(&partition.topic_partition, node.clock.monotonic())
-        && !node.replicas.is_in_sync(partition, fetch.replica_id)
+        && partition.may_throttle(fetch.replica_id)
+}
+
+/// The high watermark in a follower's response. A follower throttles itself while its log ends below that offset, also
+/// if it runs Kafka. So a follower that producers wait for gets at most its own position.
+fn high_watermark_for(Waiting { partition, fetch, .. }: &Waiting, high_watermark: Offset) -> Offset {
+    if fetch.fetch_offset < high_watermark && !partition.may_throttle(fetch.replica_id) {
+        fetch.fetch_offset
+    } else {
+        high_watermark
+    }
 }
 
 fn by_topic(entries: Vec<Entry>) -> Vec<TopicResponse> {
