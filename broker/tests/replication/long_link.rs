@@ -15,7 +15,7 @@ const KEYS: &str = "replica.fetch.max.bytes=1200\nreplica.lag.time.max.ms=600000
 
 /// What the link to broker 1 has carried.
 #[derive(Default)]
-struct Link {
+pub(super) struct Link {
     /// The bytes from broker 1 that are on their way, and the most so far.
     under_way: AtomicUsize,
     most: AtomicUsize,
@@ -31,8 +31,16 @@ impl Link {
     }
 }
 
-/// Starts a cluster in which the followers reach broker 1 through a link with a delay.
+/// As [`start_without_topic`], with a partition on the brokers 1 and 2.
 fn start(keys: &str) -> (Cluster, Arc<Link>) {
+    let (cluster, link) = start_without_topic(keys);
+    cluster.create_topic(&[1, 2]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    (cluster, link)
+}
+
+/// Starts a cluster in which the followers reach broker 1 through a link with a delay.
+pub(super) fn start_without_topic(keys: &str) -> (Cluster, Arc<Link>) {
     let (mut cluster, link) = (Cluster::configure(keys), Arc::<Link>::default());
     let (listener, target, counted) = (TcpListener::bind("127.0.0.1:0").unwrap(), cluster.port(1), Arc::clone(&link));
     cluster.set(1, &format!("advertised.listeners=PLAINTEXT://{}", listener.local_addr().unwrap()));
@@ -48,8 +56,6 @@ fn start(keys: &str) -> (Cluster, Arc<Link>) {
         }
     });
     cluster.start_all();
-    cluster.create_topic(&[1, 2]);
-    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
     (cluster, link)
 }
 

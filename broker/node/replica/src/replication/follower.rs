@@ -3,6 +3,7 @@
 mod applying;
 mod background_appends;
 mod connection;
+mod demand;
 pub(super) mod fetcher;
 mod in_flight;
 pub(super) mod lanes;

@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_protocol::fetch_request::Lane;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::brokers::Brokers;
 use crate::node::ReplicaNode;
 use follower::fetcher::Fetcher;
-use follower::lanes::{self, Machine};
+use follower::lanes::{self, Load, Machine};
 use leader::in_sync;
 
 /// Runs until `stop` turns true. Owned by `Broker`.
@@ -30,7 +30,8 @@ pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch:
     duties.spawn(in_sync::send_changes(Arc::clone(&node)));
     duties.spawn(in_sync::check_followers(Arc::clone(&node)));
     let (host, mut settings, mut metadata) = (node.replicas.host(), node.live.changes(), node.replicas.changes());
-    let mut fetchers: BTreeMap<i32, Vec<AbortHandle>> = BTreeMap::new();
+    let mut fetchers: BTreeMap<i32, (Arc<Load>, Vec<AbortHandle>)> = BTreeMap::new();
+    let load_changed = Arc::new(Notify::new());
     let machine = Machine::of_this_process();
     loop {
         let mut may_be_stuck = false;
@@ -38,24 +39,27 @@ pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch:
             biased;
             _ = stop.wait_for(|stop| *stop) => break,
             leader = host.following.next_leader() => {
-                fetchers.entry(leader).or_default();
+                fetchers.entry(leader).or_insert_with(|| (Load::new(&load_changed), Vec::new()));
             }
             // A fetcher may be stuck in a write. A new one fetches the partitions of all log dirs that do not hang.
             () = host.hanging_changed.notified() => may_be_stuck = true,
+            () = load_changed.notified() => {}
             Ok(()) = settings.changed() => {}
             Ok(()) = metadata.changed() => {}
         }
 
         while duties.try_join_next().is_some() {}
-        for (&leader, tasks) in &mut fetchers {
-            let count = lanes::count(&node, machine, leader);
+        for (&leader, (load, tasks)) in &mut fetchers {
+            let count = lanes::count(&node, machine, leader, load);
             if tasks.len() == usize::from(count) && !may_be_stuck {
                 continue;
             }
             tasks.drain(..).for_each(|task| task.abort());
             for (followed, index) in host.following.divide(leader, count).into_iter().zip(0..count) {
                 let (node, brokers, lane) = (Arc::clone(&node), Arc::clone(&brokers), Lane { index, count });
-                tasks.push(duties.spawn(Fetcher { node, brokers, leader, lane, followed }.run()));
+                tasks.push(
+                    duties.spawn(Fetcher { node, brokers, leader, lane, followed, load: Arc::clone(load) }.run()),
+                );
             }
         }
     }

@@ -19,6 +19,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::applying::{AppliedResponse, NextFetch, ResponseToApply};
 use super::background_appends::{BackgroundAppends, SLOW};
 use super::connection::Connection;
+use super::demand::{BusyTime, Records};
+use super::lanes::Load;
 use super::messages::{Limits, PartitionRequest, PartitionResponse, PartitionResult};
 use super::throttled::Throttled;
 use crate::brokers::Brokers;
@@ -36,6 +38,7 @@ pub(in crate::replication) struct Fetcher {
     pub(in crate::replication) leader: i32,
     pub(in crate::replication) lane: Lane,
     pub(in crate::replication) followed: Arc<Followed>,
+    pub(in crate::replication) load: Arc<Load>,
 }
 
 /// The partitions of one connection that are between two fetches.
@@ -45,6 +48,7 @@ struct PartitionStates {
     again: Vec<TopicIdPartition>,
     background: BackgroundAppends,
     backoffs: Backoffs,
+    busy: BusyTime,
     /// Whether a log was truncated while a leader of an earlier release may still send responses for its old end.
     must_reconnect: bool,
 }
@@ -65,11 +69,13 @@ enum AfterRequest {
     Reconnect,
 }
 
-/// The records of a response that count for the size of the window.
+/// The records of a response that count for the size of the window, and for the number of fetchers.
 #[derive(Debug, Default)]
 struct Progress {
     bytes: usize,
     continues_stream: bool,
+    /// More fetchers would not speed up a throttled replica, so its records do not count as load.
+    unthrottled: Records,
 }
 
 impl Backoffs {
@@ -249,6 +255,11 @@ impl Fetcher {
             let applied = states.background.next().await;
             self.on_applied(applied, connection, states);
         }
+
+        let Limits { response_bytes, partition_bytes, .. } = connection.next_limits();
+        let is_full = progress.unthrottled.is_full(response_bytes, partition_bytes);
+        let now = Instant::now();
+        self.load.on_response(progress.unthrottled, states.busy.on_response(is_full, received, now), now);
         Ok(())
     }
 
@@ -290,6 +301,9 @@ impl Fetcher {
 
         let key = response.key;
         let record_bytes = response.record_bytes();
+        if !self.is_limited(&partition) {
+            progress.unthrottled.add(key, record_bytes);
+        }
         let has_next = response.next.is_some();
         let failures = states.backoffs.count(&key);
         let response = ResponseToApply::new(&self.node, self.leader, partition, read_for, response, failures);

@@ -1,8 +1,15 @@
 //! How many fetchers a follower runs for one leader.
 
-use milena_metadata::image::FETCH_LANES;
-use tokio::runtime::Handle;
+use std::sync::Arc;
+use std::time::Duration;
 
+use milena_metadata::image::FETCH_LANES;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::demand::{Demand, Records};
 use crate::node::ReplicaNode;
 use milena_system::memory_of_this_process;
 
@@ -34,15 +41,40 @@ impl Machine {
     }
 }
 
-/// `num.replica.fetchers`, or its default. A leader of an earlier release has one session for each follower.
-pub(in crate::replication) fn count(node: &ReplicaNode, machine: Machine, leader: i32) -> u8 {
+/// The load that the fetchers of one leader report.
+#[derive(Debug)]
+pub(in crate::replication) struct Load {
+    demand: Mutex<Demand>,
+    /// Notified when [`count`] may have changed.
+    changed: Arc<Notify>,
+}
+
+impl Load {
+    pub(in crate::replication) fn new(changed: &Arc<Notify>) -> Arc<Self> {
+        Arc::new(Self { demand: Mutex::new(Demand::new(Instant::now())), changed: Arc::clone(changed) })
+    }
+
+    pub(super) fn on_response(&self, records: Records, busy: Duration, now: Instant) {
+        let mut demand = self.demand.lock();
+        let before = demand.needs_several();
+        demand.on_response(records, busy, now);
+        if demand.needs_several() != before {
+            self.changed.notify_one();
+        }
+    }
+}
+
+/// `num.replica.fetchers`. Without it, one fetcher while that keeps up, and else as many as the machine allows. A leader
+/// of an earlier release has one session for each follower.
+pub(in crate::replication) fn count(node: &ReplicaNode, machine: Machine, leader: i32, load: &Load) -> u8 {
     let (image, settings) = (node.image(), node.settings());
     if !image.runs_kafka(leader) && !image.brokers.get(leader).is_some_and(|broker| broker.has_feature(FETCH_LANES)) {
         return 1;
     }
     // Fenced brokers count too, so that the failure of one does not restart the fetchers of the others.
-    let default = || machine.default_count(image.brokers.len(), settings.replica_fetch_response_max_bytes);
-    settings.num_replica_fetchers.unwrap_or_else(default)
+    let most = machine.default_count(image.brokers.len(), settings.replica_fetch_response_max_bytes);
+    let default = if load.demand.lock().needs_several() { most } else { 1 };
+    settings.num_replica_fetchers.unwrap_or(default)
 }
 
 #[cfg(test)]
