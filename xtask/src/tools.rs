@@ -40,8 +40,6 @@ const OLDER_KAFKAS: [&str; 3] = ["2.8.2", "3.3.2", "3.7.2"];
 const OLDER_KAFKAS_4: [&str; 2] = ["4.0.1", "4.3.1"];
 /// The newest file connectors that the tests could get from Maven. `compat-tests/java/AppInfoParser.java` lets them run in Kafka 4.4.
 const FILE_CONNECTORS_VERSION: &str = "4.3.1";
-/// The newest MirrorMaker 2 that the benchmark could get from Maven.
-const MIRROR_MAKER_VERSION: &str = "4.3.1";
 /// What kafka-streams keeps its state in: the version that its release names.
 const ROCKSDB_VERSION: &str = "10.1.3";
 /// The Java clients that must work.
@@ -152,16 +150,6 @@ impl Tools {
             &generated_pom(&artifacts),
             &["-DexcludeTransitive=true"],
         )
-    }
-
-    /// MirrorMaker 2, which only the benchmark needs.
-    fn install_mirror_maker(&self) -> Outcome {
-        let artifacts = [
-            ("org.apache.kafka", "connect-mirror", MIRROR_MAKER_VERSION),
-            ("org.apache.logging.log4j", "log4j-core", LOG4J_VERSION),
-            ("org.apache.logging.log4j", "log4j-slf4j-impl", LOG4J_VERSION),
-        ];
-        self.install_jars(&format!("mirror-maker-{MIRROR_MAKER_VERSION}"), &artifacts)
     }
 
     /// Kafka's test jars and all that they need. Returns their directory.

@@ -6,34 +6,35 @@ use std::{fs, path::Path, process::Command, sync::Mutex};
 
 use serde_json::Value;
 
-/// The name of each workload in the printed table, and its code in the JSON file.
-const WORKLOADS: [(&str, &str); 23] = [
-    ("produce", "W1"),
-    ("produce/16", "W1/16"),
-    ("small-batches", "W3"),
-    ("small-requests", "W4"),
-    ("cached-read", "W6"),
-    ("ack-latency", "W8"),
-    ("transactions", "W14"),
-    ("transactions/10", "W14/10"),
-    ("idle", "W17"),
-    ("startup", "W18"),
-    ("rebalance/1", "W22/1"),
-    ("rebalance/10", "W22/10"),
-    ("rebalance/100", "W22/100"),
-    ("rebalance/848/1", "W22/848/1"),
-    ("rebalance/848/10", "W22/848/10"),
-    ("rebalance/848/100", "W22/848/100"),
-    ("synced-latency", "W24"),
-    ("cold-read", "W43"),
-    ("small-records", "W44"),
-    ("cold-read-latency", "W47"),
-    ("catch-up", "W48"),
-    ("tls", "W-TLS"),
-    ("tls/fetch", "W-TLS/fetch"),
+/// These run on both brokers.
+const WORKLOADS: [&str; 23] = [
+    "produce",
+    "produce/16",
+    "small-batches",
+    "small-requests",
+    "cached-read",
+    "ack-latency",
+    "transactions",
+    "transactions/10",
+    "idle",
+    "startup",
+    "rebalance/1",
+    "rebalance/10",
+    "rebalance/100",
+    "rebalance/848/1",
+    "rebalance/848/10",
+    "rebalance/848/100",
+    "synced-latency",
+    "cold-read",
+    "small-records",
+    "cold-read-latency",
+    "catch-up",
+    "tls",
+    "tls/fetch",
 ];
 /// These start brokers of their own, and a smoke run leaves Kafka out.
-const ON_MILENA_ONLY: &str = "W20 W40 W40/java W41 W42 W42/10000 W45/lz4 W45/zstd W46";
+const ON_MILENA_ONLY: &str = "replicated-produce replicated replicated/java replicated-single replicated-idle \
+                              replicated-idle/10000 compressed/lz4 compressed/zstd replicated-max-rate";
 
 /// Runs the benchmark. Returns its output, and the rows of its JSON file.
 fn smoke_run(options: &[&str]) -> (String, Vec<Value>) {
@@ -54,9 +55,9 @@ fn smoke_run(options: &[&str]) -> (String, Vec<Value>) {
 #[test]
 #[ignore = "needs librdkafka and kcat"]
 fn a_sample_of_the_workloads_is_read_on_milena() {
-    // The option accepts names and codes. The JSON file has only codes.
-    let (_, rows) = smoke_run(&["--milena-only", "--only", "produce,cached-read,W14,rebalance/848/1,W41"]);
-    for workload in ["W1", "W6", "W14", "W22/848/1", "W41"] {
+    let (_, rows) =
+        smoke_run(&["--milena-only", "--only", "produce,cached-read,transactions,rebalance/848/1,replicated-single"]);
+    for workload in ["produce", "cached-read", "transactions", "rebalance/848/1", "replicated-single"] {
         assert!(rows.iter().any(|row| row["workload"] == workload && row["milena"]["median"].is_f64()), "{workload}");
     }
 }
@@ -65,12 +66,12 @@ fn a_sample_of_the_workloads_is_read_on_milena() {
 #[ignore = "needs librdkafka, kcat, kafka and time"]
 fn a_smoke_run_reads_every_workload_on_both_brokers() {
     let (stdout, rows) = smoke_run(&[]);
-    for (name, workload) in WORKLOADS {
+    for workload in WORKLOADS {
         let has =
             |contender: &str| rows.iter().any(|row| row["workload"] == workload && row[contender]["median"].is_f64());
         assert!(has("milena"), "{workload} on Milena");
         assert!(has("kafka_warm") || has("kafka_fresh"), "{workload} on Kafka");
-        assert!(stdout.contains(&format!("| {name} | ")), "{name} in the table");
+        assert!(stdout.contains(&format!("| {workload} | ")), "{workload} in the table");
     }
     assert_eq!(rows.iter().filter(|row| row["floor"]["median"].is_f64()).count(), 3);
     for workload in ON_MILENA_ONLY.split(' ') {
@@ -82,7 +83,9 @@ fn a_smoke_run_reads_every_workload_on_both_brokers() {
 #[ignore = "needs librdkafka, kafka, root and time"]
 fn the_further_workloads_on_three_nodes_are_read_on_both_brokers() {
     let (_, rows) = smoke_run(&["--only", "slow-log-dir,perf-tools,journal,sizing"]);
-    for workload in ["W93/leader", "W93/follower", "W94", "W94/synced", "W95", "W96"] {
+    for workload in
+        ["slow-log-dir/leader", "slow-log-dir/follower", "perf-tools", "perf-tools/synced", "journal", "sizing"]
+    {
         let is_read = |row: &Value| ["milena", "kafka_warm"].iter().all(|it| row[it]["median"].is_f64());
         assert!(rows.iter().any(|row| row["workload"] == workload && is_read(row)), "{workload}");
     }

@@ -9,8 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use milena_controller::VoterAddress;
-use milena_test_nodes::{free_port, signal, try_until};
+use milena_test_nodes::{free_port, signal};
 
 use super::{PATIENCE, REFERENCE, pinned, wire};
 use crate::{
@@ -173,26 +172,6 @@ impl Broker {
         Self::start_nodes(program, dir, &ports, pinned::BOTH_CORES, |_| Ok(more.to_owned()))
     }
 
-    /// Starts a node of Milena with one role and the default settings, on both cores. It does not wait for it.
-    pub(crate) fn launch_role(program: &Program, dir: &Path, id: i32, voters: &[VoterAddress]) -> Outcome<Self> {
-        let voter = voters.iter().find(|voter| voter.node_id == id);
-        let (role, listener, port) = match voter {
-            Some(voter) => ("controller", "CONTROLLER", voter.port),
-            None => ("broker", "PLAINTEXT", free_port()),
-        };
-        let (dir, quorum) = (dir.join(id.to_string()), voters.iter().map(ToString::to_string).collect::<Vec<_>>());
-        let properties = format!(
-            "process.roles={role}\nnode.id={id}\nlisteners={listener}://127.0.0.1:{port}\nlog.dirs=data\n\
-             controller.listener.names=CONTROLLER\ncontroller.quorum.voters={}\n",
-            quorum.join(",")
-        );
-        empty_dir(&dir)?;
-        fs::write(dir.join("server.properties"), properties)?;
-        let (cores, address) = (pinned::BOTH_CORES, SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        let child = spawn(program, &dir, voters[0].port, cores)?;
-        Ok(Self { child, dir, address, tls_port: None, cluster: vec![address], cores })
-    }
-
     fn start_nodes(
         program: &Program,
         dir: &Path,
@@ -272,24 +251,6 @@ impl Broker {
         self.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))
     }
 
-    /// Ends the broker as an operator would.
-    pub(crate) fn terminate(&mut self) -> Outcome {
-        signal(&self.child, "TERM");
-        // A paused process hears of it only when it goes on.
-        signal(&self.child, "CONT");
-        let ended = try_until(PATIENCE, Duration::from_millis(10), || self.child.try_wait().transpose().ok_or(()));
-        ended.map_err(|()| format!("does not stop: {}", self.dir.display()))??;
-        Ok(())
-    }
-
-    /// Starts a broker that has ended, with these lines added to its properties.
-    pub(crate) fn start_again(&mut self, program: &Program, properties: &str) -> Outcome {
-        let file = self.dir.join("server.properties");
-        fs::write(&file, fs::read_to_string(&file)? + properties)?;
-        self.child = spawn(program, &self.dir, self.cluster[0].port(), self.cores)?;
-        self.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))
-    }
-
     /// Its log dir.
     pub(crate) fn data(&self) -> PathBuf {
         self.dir.join("data")
@@ -315,6 +276,7 @@ impl Broker {
     fn await_answer(&mut self, give_up: Instant, interval: Duration) -> Outcome {
         while !wire::brokers_known(self.address).is_ok_and(|brokers| brokers == self.cluster.len()) {
             if let Some(status) = self.child.try_wait()? {
+                say(self.log()?.lines().last().unwrap_or_default());
                 return Err(format!("ended with {status}: see {}/broker.log", self.dir.display()).into());
             }
             if Instant::now() > give_up {
@@ -334,7 +296,7 @@ impl Drop for Broker {
     }
 }
 
-/// The id of the cluster whose first node has this port. A mirror refuses a source with the id of its own cluster.
+/// The id of the cluster whose first node has this port.
 fn cluster_id(first_port: u16) -> String {
     format!("4L6g3nShT-eMCtK-{first_port:05}w")
 }
@@ -351,12 +313,6 @@ fn prepare(program: &Program, dir: &Path, ports: &[Ports], index: usize, more: &
 fn spawn(program: &Program, dir: &Path, first_port: u16, cores: &str) -> Outcome<Child> {
     let log = File::create(dir.join("broker.log"))?;
     let mut command = program.command_on(cores, "kafka.Kafka");
-    // Milena trusts the S3 server of W60. A JVM that is started without Kafka's script ignores the variable.
-    let trust = format!("{}/broker/base/tls/testdata/ca.jks", workspace().display());
-    command.env(
-        "KAFKA_OPTS",
-        format!("-Djavax.net.ssl.trustStore={trust} -Djavax.net.ssl.trustStorePassword=store-secret"),
-    );
     command.arg(dir.join("server.properties")).current_dir(dir).env("CLUSTER_ID", cluster_id(first_port));
     Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?)
 }

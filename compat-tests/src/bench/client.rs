@@ -151,21 +151,6 @@ impl Client {
         version.and_then(|version| version.split(' ').next()).unwrap_or("unknown").to_owned()
     }
 
-    /// An S3 server on the client's core. It prints the brokers' keys and an empty line, and serves until its input ends.
-    pub(super) fn object_store(&self, latency_ms: u64, has_tls: bool) -> Command {
-        let mut command = pinned::command(pinned::CLIENT_CORE, &self.compat);
-        command.args(["object-store", "--latency-ms", &latency_ms.to_string()]).args(has_tls.then_some("--tls"));
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        command
-    }
-
-    /// Takes a step of `load/growth.rs` so many times.
-    pub(crate) fn step(&self, broker: &Broker, step: &str, topic: &str, count: u32) -> Outcome {
-        let mut command = pinned::command(pinned::CLIENT_CORE, &self.compat);
-        command.args(["transactions", "--step", step, "--broker", &broker.address().to_string()]);
-        run(command.args(["--topic", topic, "--count", &count.to_string()]))
-    }
-
     /// Does `job` on `topic`. `amount` is that of messages, or of seconds if it coordinates.
     pub(crate) fn run(&self, broker: &Broker, topic: &str, partitions: i32, job: &Job, amount: u64) -> Outcome<Run> {
         self.run_at(broker, None, topic, partitions, job, amount)

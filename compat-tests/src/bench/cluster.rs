@@ -1,4 +1,4 @@
-//! W20, W40 to W42, W45 and W46: three nodes on the broker's core, with three replicas of everything.
+//! The workloads `replicated…` and `compressed`: three nodes on the broker's core, with three replicas of everything.
 //!
 //! Each program gets one cluster for all of them. The clusters run one after the other: paused nodes would take each other for
 //! dead, and three idle JVMs disturb other programs on their core.
@@ -26,8 +26,8 @@ const READING_SECONDS: f64 = 3.0;
 const WARM_UP_READING_SECONDS: f64 = 5.0;
 const WARM_UP_LIMIT: Duration = Duration::from_mins(15);
 
-pub(super) const WIDE: Load = Load {
-    id: "W40",
+const WIDE: Load = Load {
+    id: "replicated",
     library: Library::Librdkafka,
     topic: "wide",
     partitions: 100,
@@ -38,10 +38,10 @@ pub(super) const WIDE: Load = Load {
     groups: 0,
     settings: &["linger.ms=5"],
 };
-pub(super) const SINGLE: Load =
-    Load { id: "W41", topic: "single", partitions: 1, rate: 500, settings: &["linger.ms=0"], ..WIDE };
+const SINGLE: Load =
+    Load { id: "replicated-single", topic: "single", partitions: 1, rate: 500, settings: &["linger.ms=0"], ..WIDE };
 const LZ4: Load = Load {
-    id: "W45/lz4",
+    id: "compressed/lz4",
     topic: "compressed",
     partitions: 3,
     rate: 20_000,
@@ -50,26 +50,24 @@ const LZ4: Load = Load {
     ..WIDE
 };
 const ZSTD: Load = Load {
-    id: "W45/zstd",
+    id: "compressed/zstd",
     library: Library::SystemLibrdkafka,
     settings: &["linger.ms=20", "batch.size=100000", "compression.type=zstd"],
     ..LZ4
 };
 
 /// Each load, and the rate of its `/low` variant. That one compares the brokers even if one of them does not sustain the full rate.
-const LOADS: [(Load, u32); 8] = [
+const LOADS: [(Load, u32); 6] = [
     (WIDE, 200),
-    (Load { id: "W40/java", library: Library::Java, ..WIDE }, 200),
+    (Load { id: "replicated/java", library: Library::Java, ..WIDE }, 200),
     (SINGLE, 100),
-    (Load { id: "W41/java", library: Library::Java, ..SINGLE }, 100),
+    (Load { id: "replicated-single/java", library: Library::Java, ..SINGLE }, 100),
     (LZ4, 2000),
-    (Load { id: "W45/lz4/java", library: Library::Java, ..LZ4 }, 2000),
     (ZSTD, 2000),
-    (Load { id: "W45/zstd/java", library: Library::Java, ..ZSTD }, 2000),
 ];
-const IDLE: &str = "W42";
-const IDLE_WITH_MANY: &str = "W42/10000";
-const HIGHEST_RATE: &str = "W46";
+const IDLE: &str = "replicated-idle";
+const IDLE_WITH_MANY: &str = "replicated-idle/10000";
+const HIGHEST_RATE: &str = "replicated-max-rate";
 
 const LATENCY_LIMIT_MS: f64 = 20.0;
 const FIRST_RATE: u32 = 1000;
@@ -144,7 +142,7 @@ impl Cluster {
         warm_up::run(runs, &self.nodes, &ids().filter(is_needed).collect::<Vec<_>>(), WARM_UP_LIMIT, read, |_| Ok(()))
     }
 
-    /// One reading of W20.
+    /// One reading of `replicated-produce`.
     fn bulk(&self, runs: &mut Runs, contender: Contender) -> Outcome<Cost> {
         if !runs.quick {
             machine::write_back(&runs.dir)?;
@@ -157,7 +155,7 @@ impl Cluster {
         let (workload, cost) = (REPLICATED.id, Cost::of(&spent, run.gigabytes, "s/GB"));
         say(&format!("{workload} {contender:?}: {:.2} CPU seconds a GB", cost.value));
         let mut add = |name, unit, value| runs.report.add(contender, None, Metric { workload, name, unit }, value);
-        add("CPU of all brokers", cost.unit, cost.value);
+        add("total broker CPU", cost.unit, cost.value);
         add("throughput", "MB/s", run.gigabytes * 1e3 / run.elapsed.as_secs_f64());
         if contender != Contender::Milena {
             add("JIT compilers", "% of a core", spent.compilers_percent_of_a_core());
@@ -243,10 +241,10 @@ impl Cluster {
             let resident = pids.iter().map(|pid| Ok(measure::footprint_of(*pid)?.resident_megabytes));
             let mut add =
                 |name, unit, value| runs.report.add(self.contender, None, Metric { workload, name, unit }, value);
-            add("CPU of all brokers", "% of a core", spent.percent_of_a_core());
+            add("total broker CPU", "% of a core", spent.percent_of_a_core());
             add("voluntary switches", "per second", spent.voluntary_switches / spent.seconds);
             add("preemptions", "per second", spent.preemptions / spent.seconds);
-            add("memory of all brokers", "MB resident", resident.sum::<Outcome<f64>>()?);
+            add("total broker memory", "MB resident", resident.sum::<Outcome<f64>>()?);
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
-//! W90: three nodes under a load that people run. Brokers and Java's clients share both cores.
+//! `cluster`: three nodes under a load that people run. Brokers and Java's clients share both cores.
 //!
 //! Each program gets one cluster with two listeners and three topics. The loads take turns, and the replicas fetch without TLS.
-//! W95 repeats the synced load on ext4 with a journal, and W96 the plain load at ten times the rate.
+//! `journal` repeats the synced load on ext4 with a journal, and `sizing` the plain load at ten times the rate.
 
 use std::{
     path::Path,
@@ -11,13 +11,12 @@ use std::{
 use super::{
     brokers::Broker,
     cluster::search,
-    growth::Growth,
     machine, measure, pauses,
     report::{Contender, Metric},
     runs::Runs,
     slow_disk::SlowDisk,
-    steady::{Clients, Library, Load, TLS},
-    syncs::{self, EACH_RECORD},
+    standalone::Trial,
+    steady::{Clients, EACH_RECORD, Library, Load, TLS},
     warm_up::{self, Cost},
 };
 use crate::{Outcome, bench::shell::say, faults::loop_disk::LoopDisk};
@@ -45,7 +44,7 @@ const STICKY: &str = "partitioner.ignore.keys=true";
 /// At the full rate, each partition rolls once or twice in a minute.
 const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "2097152");
 const PLAIN: Load = Load {
-    id: "W90",
+    id: "cluster",
     library: Library::JavaOnBothCores,
     topic: "plain",
     partitions: 100,
@@ -56,22 +55,22 @@ const PLAIN: Load = Load {
     groups: 0,
     settings: &[STICKY],
 };
-const ENCRYPTED: Load = Load { id: "W90/tls", topic: "encrypted", settings: &[STICKY, TLS], ..PLAIN };
-const SYNCED: Load = Load { id: "W90/synced", topic: "synced", configs: &[SMALL_SEGMENTS, EACH_RECORD], ..PLAIN };
-const JOURNALED: Load = Load { id: "W95", ..SYNCED };
-const TENFOLD: Load = Load { id: "W96", rate: 10 * PLAIN.rate, configs: &[("segment.bytes", "20971520")], ..PLAIN };
+const ENCRYPTED: Load = Load { id: "cluster/tls", topic: "encrypted", settings: &[STICKY, TLS], ..PLAIN };
+const SYNCED: Load = Load { id: "cluster/synced", topic: "synced", configs: &[SMALL_SEGMENTS, EACH_RECORD], ..PLAIN };
+const JOURNALED: Load = Load { id: "journal", ..SYNCED };
+const TENFOLD: Load = Load { id: "sizing", rate: 10 * PLAIN.rate, configs: &[("segment.bytes", "20971520")], ..PLAIN };
 const LOADS: [Load; 3] = [PLAIN, ENCRYPTED, SYNCED];
 /// The id of each reading, its place in [`LOADS`], and its rate.
 const READINGS: [(&str, usize, u32); 5] = [
     (PLAIN.id, 0, PLAIN.rate),
-    ("W90/low", 0, LOW_RATE),
+    ("cluster/low", 0, LOW_RATE),
     (ENCRYPTED.id, 1, PLAIN.rate),
     (SYNCED.id, 2, PLAIN.rate),
-    ("W90/synced/slow", 2, PLAIN.rate),
+    ("cluster/synced/slow", 2, PLAIN.rate),
 ];
 
-pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
-    let Growth { runs, contender, program, rounds } = growth;
+pub(super) fn run(trial: &mut Trial<'_>) -> Outcome {
+    let Trial { runs, contender, program, rounds } = trial;
     let (disk, dir) = (SlowDisk::new(&runs.dir)?, runs.dir.join(format!("{contender:?}")));
     let nodes = Broker::start_on_both_cores(&disk.under(program), &dir, NODES, RETENTION)?;
     let mut clients = LOADS.iter().map(|load| Clients::start(runs, &nodes, load)).collect::<Outcome<Vec<_>>>()?;
@@ -87,8 +86,8 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
         runs.report.add(*contender, None, metric, pause.as_secs_f64() * 1e3);
         record_memory(runs, *contender, workload, &nodes)?;
     }
-    let metric = Metric { workload: SYNCED.id, name: "a bare fdatasync", unit: "ms" };
-    runs.report.add(*contender, None, metric, syncs::bare_sync_ms(&runs.dir)?);
+    let metric = Metric { workload: SYNCED.id, name: "fdatasync on the idle disk", unit: "ms" };
+    runs.report.add(*contender, None, metric, machine::bare_sync_ms(&runs.dir)?);
 
     // Last, because an overload may leave the cluster disturbed.
     for (load, clients) in [PLAIN, ENCRYPTED].iter().zip(&mut clients) {
@@ -105,18 +104,18 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
     nodes.into_iter().try_for_each(Broker::kill)
 }
 
-pub(super) fn with_a_journal(growth: &mut Growth<'_>) -> Outcome {
+pub(super) fn with_a_journal(trial: &mut Trial<'_>) -> Outcome {
     let disk = LoopDisk::create(JOURNAL_DISK_MEBIBYTES)?;
-    one_load(growth, &disk.log_dir()?, JOURNALED)
+    one_load(trial, &disk.log_dir()?, JOURNALED)
 }
 
-pub(super) fn at_ten_times_the_rate(growth: &mut Growth<'_>) -> Outcome {
-    let dir = growth.runs.dir.join(format!("{:?}", growth.contender));
-    one_load(growth, &dir, TENFOLD)
+pub(super) fn at_ten_times_the_rate(trial: &mut Trial<'_>) -> Outcome {
+    let dir = trial.runs.dir.join(format!("{:?}", trial.contender));
+    one_load(trial, &dir, TENFOLD)
 }
 
-fn one_load(growth: &mut Growth<'_>, dir: &Path, load: Load) -> Outcome {
-    let Growth { runs, contender, program, rounds } = growth;
+fn one_load(trial: &mut Trial<'_>, dir: &Path, load: Load) -> Outcome {
+    let Trial { runs, contender, program, rounds } = trial;
     let (workload, rate) = (load.id, load.rate);
     let nodes = Broker::start_on_both_cores(program, dir, NODES, RETENTION)?;
     let mut clients = [Clients::start(runs, &nodes, &load)?];
@@ -127,8 +126,8 @@ fn one_load(growth: &mut Growth<'_>, dir: &Path, load: Load) -> Outcome {
         clients[0].step(rate, READING_SECONDS)?.record(runs, *contender, workload);
         record_memory(runs, *contender, workload, &nodes)?;
     }
-    let metric = Metric { workload, name: "a bare fdatasync", unit: "ms" };
-    runs.report.add(*contender, None, metric, syncs::bare_sync_ms(dir)?);
+    let metric = Metric { workload, name: "fdatasync on the idle disk", unit: "ms" };
+    runs.report.add(*contender, None, metric, machine::bare_sync_ms(dir)?);
 
     drop(clients);
     nodes.into_iter().try_for_each(Broker::kill)
@@ -136,7 +135,7 @@ fn one_load(growth: &mut Growth<'_>, dir: &Path, load: Load) -> Outcome {
 
 fn record_memory(runs: &mut Runs, contender: Contender, workload: &'static str, nodes: &[Broker]) -> Outcome {
     let resident = nodes.iter().map(|node| Ok(measure::footprint_of(node.pid())?.resident_megabytes));
-    let metric = Metric { workload, name: "memory of all brokers", unit: "MB resident" };
+    let metric = Metric { workload, name: "total broker memory", unit: "MB resident" };
     runs.report.add(contender, None, metric, resident.sum::<Outcome<f64>>()?);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! W47: the latency of a light load, alone and while a consumer reads from the device.
+//! `cold-read-latency`: the latency of a light load, alone and while a consumer reads from the device.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -62,8 +62,8 @@ pub(super) fn beside_a_reader(
         runs.report.add(turn.contender, turn.round, Metric { workload: workload.id, name, unit }, value);
     };
     add("p99 alone", "µs", alone);
-    add("p99 beside the reader", "µs", beside);
-    add("p99 beside the reader", "times that alone", beside / alone);
+    add("p99 during cold reads", "µs", beside);
+    add("p99 during cold reads", "relative to p99 alone", beside / alone);
     add("read from the device", "MB/s", fetched / 1e6 / seconds);
     Ok(Cost { value: beside, unit: "µs at p99", compilers_percent: usage.spent()?.compilers_percent_of_a_core() })
 }

@@ -28,11 +28,6 @@ impl Dialogue {
         writeln!(self.child.stdin.as_ref().ok_or("no pipe to the client")?, "{step}")?;
         Ok(self.answers.next().ok_or("the client failed")??)
     }
-
-    /// Closes the program's input, and waits for its last checks.
-    pub(super) fn finish(mut self) -> Outcome {
-        if self.child.wait()?.success() { Ok(()) } else { Err("the client failed".into()) }
-    }
 }
 
 impl Drop for Dialogue {

@@ -1,4 +1,4 @@
-//! W19: the time from the start of a fresh cluster until a consumer group has its first record, as in a test suite.
+//! `first-record`: the time from the start of a fresh cluster until a consumer group has its first record, as in a test suite.
 //!
 //! Milena starts with `milena dev`. Kafka gets the same keys, and its time includes neither `storage format` nor a stop.
 
@@ -15,26 +15,32 @@ use rdkafka::{
 };
 use serde_json::Value;
 
-use super::{PATIENCE, brokers::Broker, growth::Growth, measure, pinned, report::Contender, wire};
+use super::{
+    PATIENCE,
+    brokers::Broker,
+    measure, pinned,
+    report::{Contender, Metric},
+    standalone::Trial,
+    wire,
+};
 use crate::Outcome;
 
 const TOPIC: &str = "orders";
 
-pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
-    for (id, nodes) in [("W19", 1), ("W19/3", 3)] {
-        let round =
-            |_| if growth.contender == Contender::Milena { milena(growth, nodes) } else { kafka(growth, nodes) };
-        let (times, memories) = (0..growth.rounds).map(round).collect::<Outcome<(Vec<_>, Vec<_>)>>()?;
-        growth.record("start to a group's first record", "ms", &[(id, times)]);
-        growth.record("memory of each node", "MB resident", &[(id, memories)]);
+pub(super) fn run(trial: &mut Trial<'_>) -> Outcome {
+    for (id, nodes) in [("first-record", 1), ("first-record/3", 3)] {
+        let round = |_| if trial.contender == Contender::Milena { milena(trial, nodes) } else { kafka(trial, nodes) };
+        let (times, memories) = (0..trial.rounds).map(round).collect::<Outcome<(Vec<_>, Vec<_>)>>()?;
+        trial.record(Metric { workload: id, name: "time to first record", unit: "ms" }, &times);
+        trial.record(Metric { workload: id, name: "memory per node", unit: "MB resident" }, &memories);
     }
     Ok(())
 }
 
-fn milena(growth: &Growth<'_>, nodes: usize) -> Outcome<(f64, f64)> {
-    let mut dev = pinned::command(pinned::BOTH_CORES, growth.program.executable());
+fn milena(trial: &Trial<'_>, nodes: usize) -> Outcome<(f64, f64)> {
+    let mut dev = pinned::command(pinned::BOTH_CORES, trial.program.executable());
     dev.args(["dev", "--json", &format!("--nodes={nodes}"), &format!("--topic={TOPIC}:1")])
-        .env("TMPDIR", &growth.runs.dir);
+        .env("TMPDIR", &trial.runs.dir);
     let started = Instant::now();
     let mut launcher = dev.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let line = BufReader::new(launcher.stdout.take().ok_or("no pipe")?).lines().next();
@@ -46,9 +52,9 @@ fn milena(growth: &Growth<'_>, nodes: usize) -> Outcome<(f64, f64)> {
     read
 }
 
-fn kafka(growth: &Growth<'_>, nodes: usize) -> Outcome<(f64, f64)> {
+fn kafka(trial: &Trial<'_>, nodes: usize) -> Outcome<(f64, f64)> {
     let keys = format!("offsets.topic.num.partitions=1\noffsets.topic.replication.factor={nodes}\n");
-    let (brokers, started) = Broker::start_together(growth.program, &growth.runs.dir.join("Kafka"), nodes, &keys)?;
+    let (brokers, started) = Broker::start_together(trial.program, &trial.runs.dir.join("Kafka"), nodes, &keys)?;
     wire::create_topic(brokers[0].cluster(), TOPIC, 1, &[])?;
     let servers: Vec<_> = brokers.iter().map(|broker| broker.address().to_string()).collect();
     let read = read_first_record(started, &servers.join(","), brokers.iter().map(Broker::pid).collect());

@@ -1,4 +1,4 @@
-//! The floors of W1, W6 and W43: the CPU time of `compat-tests/c/floor.c`, which only copies between a socket and a file.
+//! The floors of three workloads: the CPU time of `compat-tests/c/floor.c`, which only copies between a socket and a file.
 
 use std::{fs, process::Stdio};
 
@@ -13,7 +13,7 @@ use crate::{
     bench::shell::{compile, empty_dir, say},
 };
 
-pub(super) const WORKLOADS: [&str; 3] = ["W1", "W6", "W43"];
+pub(super) const WORKLOADS: [&str; 3] = ["produce", "cached-read", "cold-read"];
 
 /// Takes one reading of each floor, and records those of the `wanted` workloads. The page cache is prepared as for a broker.
 pub(super) fn measure(runs: &mut Runs, round: u32, wanted: &[&str]) -> Outcome {
@@ -21,7 +21,7 @@ pub(super) fn measure(runs: &mut Runs, round: u32, wanted: &[&str]) -> Outcome {
     empty_dir(&dir)?;
     let program = compile("floor", &dir, &[])?;
 
-    let bytes = runs.bytes_of(&workload::named("W1")?.job);
+    let bytes = runs.bytes_of(&workload::named("produce")?.job);
     let copy = |direction: &str| -> Outcome<f64> {
         let mut command = pinned::command(pinned::BROKER_CORE, &program);
         command.arg(direction).arg(dir.join("copy.log")).args([&bytes.to_string(), pinned::CLIENT_CORE]);

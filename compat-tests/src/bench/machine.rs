@@ -2,7 +2,8 @@
 
 use std::{
     ffi::OsStr,
-    fs,
+    fs::{self, File},
+    io::Write as _,
     path::Path,
     process::{Command, Stdio},
     time::Instant,
@@ -96,6 +97,21 @@ pub(crate) fn write_back(dir: &Path) -> Outcome {
         return Ok(());
     }
     Err("sync failed".into())
+}
+
+/// The median time to append a kilobyte and sync it, on an otherwise idle disk.
+pub(super) fn bare_sync_ms(dir: &Path) -> Outcome<f64> {
+    write_back(dir)?;
+    let mut file = File::create(dir.join("bare"))?;
+    let mut times_ms = Vec::new();
+    for _ in 0..1000 {
+        let started = Instant::now();
+        file.write_all(&[1; 1000])?;
+        file.sync_data()?;
+        times_ms.push(started.elapsed().as_secs_f64() * 1e3);
+    }
+    times_ms.sort_by(f64::total_cmp);
+    Ok(times_ms[times_ms.len() / 2])
 }
 
 /// What a reader must know beside the figures.

@@ -26,11 +26,6 @@ pub(crate) fn cpu_of_ended_children() -> Outcome<Duration> {
     cpu_in(&stat, Fields::Children).ok_or_else(|| "cannot read the CPU time of ended children".into())
 }
 
-/// The bytes that a process has read with system calls. Those of mapped files are not among them.
-pub(crate) fn bytes_read_by(pid: u32) -> Outcome<f64> {
-    Ok(number_in(&fs::read_to_string(format!("/proc/{pid}/io"))?, "rchar").ok_or("no rchar")?)
-}
-
 /// The bytes that a process has fetched from a device, since they were not in the page cache.
 pub(crate) fn bytes_fetched_by(pid: u32) -> Outcome<f64> {
     Ok(number_in(&fs::read_to_string(format!("/proc/{pid}/io"))?, "read_bytes").ok_or("no read_bytes")?)
@@ -63,11 +58,6 @@ pub(crate) struct Footprint {
     /// The part that belongs to no file. The kernel can take the rest back, and decides how much of a program it maps.
     pub(crate) anonymous_megabytes: f64,
     pub(crate) threads: f64,
-}
-
-/// The most memory that the process has had resident.
-pub(crate) fn peak_megabytes_of(pid: u32) -> Outcome<f64> {
-    Ok(number_in(&fs::read_to_string(format!("/proc/{pid}/status"))?, "VmHWM").ok_or("no VmHWM")? * 1024.0 / 1e6)
 }
 
 /// The footprint of a process now.

@@ -16,34 +16,24 @@ mod dialogue;
 pub(crate) mod failover;
 mod first_record;
 mod floor;
-mod growth;
 mod link;
 pub(crate) mod load;
 mod machine;
-mod many_brokers;
 mod measure;
-mod mirroring;
-mod monitoring;
-mod names;
 pub(crate) mod page;
 mod pauses;
 mod perf_tools;
 mod pinned;
 mod report;
 mod runs;
-mod scrubbing;
 mod session;
-mod share_group;
 mod shell;
 mod slow_disk;
 mod slow_log_dir;
-mod spread;
+mod standalone;
 mod steady;
 mod still;
-mod syncs;
-mod tiering;
 mod usage;
-mod validation;
 mod warm_up;
 mod wire;
 mod workload;
@@ -64,29 +54,33 @@ use crate::{
 };
 use brokers::Program;
 use client::Client;
-use names::with_names;
 use report::Report;
 use runs::Runs;
 use session::Session;
 use shell::{say, workspace};
 
 const REFERENCE: Release = Release::V4_4_0;
-const IDLE_ID: &str = "W17";
-const START_ID: &str = "W18";
+const IDLE_ID: &str = "idle";
+const START_ID: &str = "startup";
 
 /// The name and the workloads of each set.
-const SETS: [(&str, &str); 6] = [
+const SETS: [(&str, &str); 3] = [
     (
         "whole-page",
-        "W1 W1/16 W3 W4 W6 W8 W14 W14/10 W17 W18 W19 W20 W22/1 W22/10 W22/100 W22/848/1 W22/848/10 W22/848/100 W24 W-TLS W-TLS/fetch \
-         W30 W31 W32 W33 W34 W35 W36 W40 W40/java W41 W41/java W42 W42/10000 W43 W43/unverified W44 W45/lz4 W45/zstd W46 W47 W48 \
-         W50 W51 W52 W53 W54 W55 W60 W61 W62 W63 W70 W71 W72 W73 W80 W81 W90 W91 W92 W93 W94 W95 W96",
+        "produce produce/16 small-batches small-requests cached-read ack-latency transactions transactions/10 idle startup first-record \
+         replicated-produce rebalance/1 rebalance/10 rebalance/100 rebalance/848/1 rebalance/848/10 \
+         rebalance/848/100 synced-latency tls tls/fetch replicated replicated/java replicated-single \
+         replicated-single/java replicated-idle replicated-idle/10000 cold-read cold-read/unverified \
+         small-records compressed/lz4 compressed/zstd replicated-max-rate cold-read-latency catch-up \
+         long-link cluster slow-log-dir perf-tools journal sizing",
     ),
-    ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47"),
-    ("growth", "W50 W51 W52 W53 W54 W55"),
-    ("tiering", "W60 W61 W62 W63"),
-    ("mirroring", "W70 W71 W72 W73"),
-    ("W-TLS", "W-TLS W-TLS/fetch"),
+    (
+        "page",
+        "produce small-requests cached-read ack-latency transactions idle startup replicated replicated/java \
+         replicated-single replicated-single/java replicated-idle replicated-idle/10000 cold-read \
+         small-records compressed/lz4 compressed/zstd replicated-max-rate cold-read-latency",
+    ),
+    ("tls", "tls tls/fetch"),
 ];
 
 /// Only a broker that hangs takes longer for anything. On a busy machine a JVM starts for a minute, and Kafka makes or
@@ -96,8 +90,8 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Run only these workloads (`produce,cold-read`) or sets (`whole-page`, `page`, `growth`, `tiering`, `mirroring`).
-    /// docs/benchmark.md lists the workloads, their old codes, and those that run without this option.
+    /// Run only these workloads (`produce,cold-read`) or sets (`whole-page`, `page`).
+    /// docs/benchmark.md lists the workloads, and those that run without this option.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How many times each broker is measured.
@@ -119,12 +113,11 @@ impl Options {
         if self.quick { 1 } else { self.rounds }
     }
 
-    /// The performance page has fewer rounds of the long workloads in which no Kafka broker takes part.
+    /// The performance page has fewer rounds of the long workloads.
     fn rounds_of(&self, id: &str) -> u32 {
-        match report::numbers_in(id).first() {
-            Some(30..=35 | 50..=63) if self.is_for_page() => self.rounds().min(3),
-            Some(90..=93 | 95) if self.is_for_page() => self.rounds().min(2),
-            Some(70..=73) if self.is_for_page() => 1,
+        match id {
+            "long-link" if self.is_for_page() => self.rounds().min(3),
+            "cluster" | "slow-log-dir" | "journal" if self.is_for_page() => self.rounds().min(2),
             _ => self.rounds(),
         }
     }
@@ -157,18 +150,17 @@ fn ids() -> Vec<&'static str> {
         .map(|workload| workload.id)
         .chain([IDLE_ID, START_ID, perf_tools::ID])
         .chain(cluster::ids());
-    ids.chain(growth::ALL.map(|(id, ..)| id)).collect()
+    ids.chain(standalone::ALL.map(|(id, ..)| id)).collect()
 }
 
-/// The ids of the workloads that `--only` selects. It accepts names, codes and sets.
+/// The ids of the workloads that `--only` selects. It accepts workloads and sets.
 fn named(only: &[String]) -> Outcome<Vec<&'static str>> {
     let (ids, mut selected) = (ids(), Vec::new());
-    let matches = |id: &str, word: &str| id == word || with_names(id) == word;
     for item in only {
-        let members = SETS.iter().find(|set| matches(set.0, item)).map_or(item.as_str(), |set| set.1);
+        let members = SETS.iter().find(|set| set.0 == item).map_or(item.as_str(), |set| set.1);
         for word in members.split(' ') {
-            let unknown = || format!("no workload {word}; there are {}", with_names(&ids.join(", ")));
-            selected.push(*ids.iter().find(|id| matches(id, word)).ok_or_else(unknown)?);
+            let unknown = || format!("no workload {word}; there are {}", ids.join(", "));
+            selected.push(*ids.iter().find(|id| **id == word).ok_or_else(unknown)?);
         }
     }
     Ok(selected)
@@ -224,45 +216,34 @@ fn shown(file: &Path) -> String {
 
 fn section(title: &str) {
     print_line("");
-    print_line(&format!("===== {}", with_names(title)));
+    print_line(&format!("===== {title}"));
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     #[test]
-    fn every_workload_has_one_unique_name() {
-        let codes: BTreeSet<_> = ids().into_iter().filter_map(|id| id.split('/').next()).collect();
-        assert_eq!(codes, names::WORKLOADS.iter().map(|it| it.1).collect::<BTreeSet<_>>());
-
-        let unique: BTreeSet<_> = names::WORKLOADS.iter().map(|it| it.0).collect();
-        assert_eq!([unique.len(), names::WORKLOADS.len()], [codes.len(); 2]);
-        assert!(SETS.iter().all(|set| !unique.contains(set.0)), "a set hides a workload");
-    }
-
-    #[test]
-    fn a_name_and_its_code_select_the_same_workloads() {
-        for id in ids() {
-            let expected = if id == "W-TLS" { vec![id, "W-TLS/fetch"] } else { vec![id] };
-            assert_eq!(named(&[id.to_owned()]).unwrap(), expected);
-            assert_eq!(named(&[with_names(id)]).unwrap(), expected);
+    fn the_manual_lists_every_workload() {
+        let page = fs::read_to_string(workspace().join("docs/benchmark.md")).unwrap();
+        for name in ids().into_iter().filter_map(|id| id.split('/').next()) {
+            assert!(page.contains(&format!("`{name}`")), "{name} is missing");
         }
-        assert_eq!(named(&["cold-read/unverified".to_owned(), "W43".to_owned()]).unwrap(), ["W43/unverified", "W43"]);
     }
 
     #[test]
     fn an_unknown_workload_is_refused() {
-        let refusal = named(&["W1".to_owned(), "W2".to_owned()]).unwrap_err().to_string();
-        assert!(refusal.starts_with("no workload W2; there are produce, produce/16, small-batches"), "{refusal}");
+        let refusal = named(&["produce".to_owned(), "consume".to_owned()]).unwrap_err().to_string();
+        assert!(refusal.starts_with("no workload consume; there are produce, produce/16, small-batches"), "{refusal}");
     }
 
     #[test]
     fn a_set_stands_for_known_workloads() {
         for (set, ids) in SETS {
-            assert_eq!(named(&[set.to_owned(), "W3".to_owned()]).unwrap().join(" "), format!("{ids} W3"));
+            assert_eq!(
+                named(&[set.to_owned(), "small-batches".to_owned()]).unwrap().join(" "),
+                format!("{ids} small-batches")
+            );
         }
     }
 }

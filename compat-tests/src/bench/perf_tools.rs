@@ -1,4 +1,4 @@
-//! W94: the load of `cluster`, from Kafka's two performance tools with their default settings.
+//! `perf-tools`: the load of `cluster`, from Kafka's two performance tools with their default settings.
 //!
 //! Both clusters run all the time, and take turns in alternating order. Each reading has a new topic and new client JVMs.
 
@@ -10,15 +10,15 @@ use super::{
     report::{Contender, Metric},
     runs::Runs,
     shell::say,
-    syncs::EACH_RECORD,
+    steady::EACH_RECORD,
     usage::{Spent, Usage},
     warm_up::{self, Cost},
     wire,
 };
 use crate::{Outcome, cluster::Tools};
 
-pub(super) const ID: &str = "W94";
-const SYNCED_ID: &str = "W94/synced";
+pub(super) const ID: &str = "perf-tools";
+const SYNCED_ID: &str = "perf-tools/synced";
 pub(super) const TITLE: &str = "three nodes under Kafka's performance tools";
 const PARTITIONS: i32 = 100;
 const RATE: u32 = 5_000;
@@ -57,7 +57,7 @@ pub(super) fn run(runs: &mut Runs, programs: &[(Contender, &Program)], rounds: u
                 let mut add = |name, value| {
                     runs.report.add(*contender, None, Metric { workload, name, unit: "% of a core" }, value);
                 };
-                add("CPU of all brokers", percent);
+                add("total broker CPU", percent);
                 if *contender != Contender::Milena {
                     add("JIT compilers", spent.compilers_percent_of_a_core());
                 }

@@ -4,10 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::{
-    names::{metric_label, with_names},
-    warm_up::{self, Curve},
-};
+use super::warm_up::{self, Curve};
 
 /// Whose reading it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +73,7 @@ impl Report {
         self.dropped_rounds.insert(round);
     }
 
-    /// Every metric once: by the workload's number, then in the order of their first readings.
+    /// Every metric once: by the workload's name, then in the order of their first readings.
     fn metrics(&self) -> Vec<Metric> {
         let mut metrics: Vec<Metric> = Vec::new();
         for reading in &self.readings {
@@ -84,7 +81,7 @@ impl Report {
                 metrics.push(reading.what);
             }
         }
-        metrics.sort_by_key(|metric| numbers_in(metric.workload));
+        metrics.sort_by_key(|metric| metric.workload);
         metrics
     }
 
@@ -123,8 +120,8 @@ impl Report {
                 let otherwise = if self.stayed_cold(metric.workload, kafka) { "not warm" } else { "" };
                 self.ratio(metric, kafka).map_or(otherwise.to_owned(), short)
             });
-            let (workload, label) = (with_names(metric.workload), metric_label(metric.name, metric.unit));
-            lines.push(format!("| {workload} | {label} | {} | {} |", cells.join(" | "), ratios.join(" | ")));
+            let Metric { workload, name, unit } = metric;
+            lines.push(format!("| {workload} | {name}, {unit} | {} | {} |", cells.join(" | "), ratios.join(" | ")));
         }
         lines
     }
@@ -216,15 +213,11 @@ pub(super) fn short(value: f64) -> String {
     }
 }
 
-pub(super) fn numbers_in(id: &str) -> Vec<u32> {
-    id.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok()).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const CPU: Metric = Metric { workload: "W3", name: "broker CPU", unit: "µs/request" };
+    const CPU: Metric = Metric { workload: "small-batches", name: "broker CPU", unit: "µs/request" };
 
     fn report_of(readings: &[(Contender, u32, f64)]) -> Report {
         let mut report = Report::default();
@@ -260,13 +253,6 @@ mod tests {
     }
 
     #[test]
-    fn the_json_identifies_a_workload_by_its_code() {
-        let json = report_of(&[(Contender::Milena, 0, 20.0)]).json(&Map::new());
-        assert_eq!(json["results"][0]["workload"], "W3");
-        assert_eq!(json["readings"][0]["workload"], "W3");
-    }
-
-    #[test]
     fn a_dropped_round_counts_for_nobody() {
         let mut report = report_of(&[(Contender::Milena, 0, 20.0), (Contender::Milena, 1, 900.0)]);
         report.drop_round(1);
@@ -275,13 +261,13 @@ mod tests {
     }
 
     #[test]
-    fn workloads_stand_in_the_order_of_their_numbers() {
+    fn workloads_are_sorted_by_name() {
         let mut report = Report::default();
-        for workload in ["W18", "W3", "W1/16", "W1", "W24"] {
+        for workload in ["startup", "produce/16", "idle", "produce"] {
             report.add(Contender::Milena, None, Metric { workload, name: "x", unit: "y" }, 1.0);
         }
         let order: Vec<&str> = report.metrics().iter().map(|metric| metric.workload).collect();
-        assert_eq!(order, ["W1", "W1/16", "W3", "W18", "W24"]);
+        assert_eq!(order, ["idle", "produce", "produce/16", "startup"]);
     }
 
     #[test]

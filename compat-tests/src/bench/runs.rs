@@ -113,11 +113,6 @@ impl Runs {
                 for (name, share) in [("ack p50", 0.5), ("ack p99", 0.99), ("ack p99.9", 0.999), ("ack max", 1.0)] {
                     add(name, "µs", percentile(&run.latencies_us, share));
                 }
-                // What Milena's users get on stable storage, Kafka's get from memory unless they ask.
-                if matches!((workload.id, contender), ("W24", Contender::Milena) | ("W8", Contender::KafkaWarm)) {
-                    let what = Metric { workload: "W24/W8", name: "ack p99, Kafka's by default (W8)", unit: "µs" };
-                    self.report.add(contender, round, what, percentile(&run.latencies_us, 0.99));
-                }
             }
             Figure::PerTransaction => {
                 add("transactions", "per second", run.requests / run.elapsed.as_secs_f64());
@@ -125,8 +120,8 @@ impl Runs {
                 add("commit p99", "ms", percentile(&run.latencies_us, 0.99) / 1e3);
             }
             Figure::PerRebalance => {
-                add("stable after a join", "ms", percentile(&run.latencies_us, 0.5) / 1e3);
-                add("stable after a leave", "ms", percentile(&run.leave_latencies_us, 0.5) / 1e3);
+                add("rebalance after join", "ms", percentile(&run.latencies_us, 0.5) / 1e3);
+                add("rebalance after leave", "ms", percentile(&run.leave_latencies_us, 0.5) / 1e3);
             }
         }
         describe(workload, contender, &run);
@@ -251,7 +246,7 @@ fn topic_of(workload: &Workload) -> String {
 
 /// The topic that the workload of this id writes.
 pub(super) fn topic_named(id: &str) -> String {
-    id.to_lowercase().replace('/', "-")
+    id.replace('/', "-")
 }
 
 fn describe(workload: &Workload, contender: Contender, run: &Run) {

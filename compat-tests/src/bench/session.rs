@@ -8,12 +8,12 @@ use super::{
     IDLE_ID, Options, START_ID,
     brokers::{Broker, Program},
     cluster, floor,
-    growth::{self, Growth},
     machine::{self, Calibration},
     perf_tools,
     report::Contender,
     runs::{Runs, Turn},
     section,
+    standalone::{self, Trial},
     still::{self, Idle},
     warm_up,
     workload::{self, Workload},
@@ -52,7 +52,7 @@ impl Session<'_> {
         let mut wanted: Vec<_> = cluster::ids().filter(|id| self.wants(id)).collect();
         if self.is_smoke_run_of_all() {
             // Each of these starts a JVM, and one shows that the Java client works.
-            wanted.retain(|id| *id == "W40/java" || !id.ends_with("/java"));
+            wanted.retain(|id| *id == "replicated/java" || !id.ends_with("/java"));
         }
         if let Some(first) = wanted.first() {
             self.apart(first, "three nodes", |runs, programs, rounds| cluster::run(runs, programs, rounds, &wanted))?;
@@ -61,11 +61,11 @@ impl Session<'_> {
         if self.named.is_empty() {
             return Ok(());
         }
-        growth::ALL.into_iter().try_for_each(|(id, title, run)| {
+        standalone::ALL.into_iter().try_for_each(|(id, title, run)| {
             self.apart(id, title, |runs, programs, rounds| {
                 programs
                     .iter()
-                    .try_for_each(|&(contender, program)| run(&mut Growth { runs, contender, program, rounds }))
+                    .try_for_each(|&(contender, program)| run(&mut Trial { runs, contender, program, rounds }))
             })
         })?;
         self.apart(perf_tools::ID, perf_tools::TITLE, perf_tools::run)
@@ -77,7 +77,6 @@ impl Session<'_> {
     }
 
     /// A workload that starts brokers of its own. A smoke run of all workloads saves the time that their JVMs take to start.
-    /// The performance page has no Kafka in W30 to W34.
     fn apart(
         &mut self,
         id: &str,
@@ -89,8 +88,7 @@ impl Session<'_> {
         }
         section(&format!("{id}: {title}"));
         let mut programs = vec![(Contender::Milena, &self.milena)];
-        let is_left_out = self.options.is_for_page() && ["W30", "W31", "W32", "W33", "W34"].contains(&id);
-        let with_kafka = !self.is_smoke_run_of_all() && !is_left_out;
+        let with_kafka = !self.is_smoke_run_of_all();
         programs.extend(self.kafka.iter().filter(|_| with_kafka).map(|kafka| (Contender::KafkaWarm, kafka)));
         let outcome = run(&mut self.runs, &programs, self.options.rounds_of(id));
         self.runs.conclude(id, outcome)
@@ -132,12 +130,12 @@ impl Session<'_> {
         Ok(Broker::start(program, &self.dir(name))?.0)
     }
 
-    /// W18, and W17 before any load. Each round has new brokers, without a keystore.
+    /// `startup`, and `idle` before any load. Each round has new brokers, without a keystore.
     fn starts(&mut self) -> Outcome {
         if !self.wants(START_ID) && !self.wants(IDLE_ID) {
             return Ok(());
         }
-        section("W17 and W18: a broker starts on an empty directory, and has no load");
+        section("idle and startup: a broker starts on an empty directory, and has no load");
         let programs = [(Contender::Milena, Some(&self.milena)), (Contender::KafkaFresh, self.kafka.as_ref())];
         for _ in 0..self.options.rounds() {
             let mut brokers = Vec::new();
@@ -200,7 +198,7 @@ impl Session<'_> {
         }
         self.drop_disturbed_rounds();
         if self.wants(IDLE_ID) {
-            section("W17: after the load");
+            section("idle: after the load");
             for (_, broker) in &mut turns {
                 broker.resume()?;
             }

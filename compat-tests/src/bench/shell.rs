@@ -6,7 +6,6 @@ use std::{
     process::{Command, Stdio},
 };
 
-use super::names::with_names;
 use crate::{Outcome, print_line};
 
 /// The root of the workspace.
@@ -14,9 +13,9 @@ pub(super) fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package lies inside the workspace").to_path_buf()
 }
 
-/// Prints a line of progress. Workload codes appear as names.
+/// Prints a line of progress.
 pub(super) fn say(text: &str) {
-    print_line(&format!("==> {}", with_names(text)));
+    print_line(&format!("==> {text}"));
 }
 
 /// Runs a program with its output on ours.

@@ -1,4 +1,4 @@
-//! W93: the latency of a healthy log dir beside one whose writes take 300 ms, at the leader or at a follower.
+//! `slow-log-dir`: the latency of a healthy log dir beside one whose writes take 300 ms, at the leader or at a follower.
 //!
 //! Two topics of one partition have the same leader and followers, so they share a fetcher. Each has its own log dir and its own
 //! clients. `compat-tests/c/slow_write.c` delays the writes inside the brokers' processes.
@@ -13,29 +13,30 @@ use std::{
 
 use super::{
     brokers::Broker,
-    growth::Growth,
     report::Contender,
     runs::Runs,
     shell::compile,
+    standalone::Trial,
     steady::{Clients, LIGHT, Load},
     warm_up::{self, Cost},
     wire,
 };
 use crate::Outcome;
 
-const HEALTHY: Load = Load { id: "W93", topic: "healthy", rate: 500, ..LIGHT };
+const HEALTHY: Load = Load { id: "slow-log-dir", topic: "healthy", rate: 500, ..LIGHT };
 /// This rate keeps the slow disk busy for nine tenths of the time.
 const SLOW: Load = Load { topic: "slow", rate: 3, ..HEALTHY };
 /// The id of each reading, and the index of the node whose log dir is slow.
-const READINGS: [(&str, Option<usize>); 3] = [(HEALTHY.id, None), ("W93/leader", Some(0)), ("W93/follower", Some(1))];
+const READINGS: [(&str, Option<usize>); 3] =
+    [(HEALTHY.id, None), ("slow-log-dir/leader", Some(0)), ("slow-log-dir/follower", Some(1))];
 const READING_SECONDS: f64 = 20.0;
 const WARM_UP_READING_SECONDS: f64 = 10.0;
 const WARM_UP_LIMIT: Duration = Duration::from_mins(3);
 const LOG_DIRS: [&str; 2] = ["first", "second"];
 const SHARED_BYTES: usize = 4096;
 
-pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
-    let Growth { runs, contender, program, rounds } = growth;
+pub(super) fn run(trial: &mut Trial<'_>) -> Outcome {
+    let Trial { runs, contender, program, rounds } = trial;
     let library = compile("slow_write", &runs.dir, &["-shared", "-fPIC", "-ldl"])?;
     let shared = runs.dir.join("slow-writes");
     fs::write(&shared, [0; SHARED_BYTES])?;

@@ -26,6 +26,8 @@ const QUICK_SECONDS: f64 = 0.2;
 pub(super) const LATE_FROM_MS: f64 = 100.0;
 /// Among the settings of a load in Java, it makes both clients use the listener with TLS.
 pub(super) const TLS: &str = "security.protocol=SSL";
+/// The topic config that syncs before each acknowledgement.
+pub(super) const EACH_RECORD: (&str, &str) = ("flush.messages", "1");
 
 /// Which client library.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,8 +61,8 @@ pub(super) struct Load {
     pub(super) settings: &'static [&'static str],
 }
 
-/// W47 and W61 measure the latency of this load. Its client sleeps between records. The client of W8 spins, so it would
-/// starve the reader or the S3 server on the same core.
+/// `cold-read-latency` measures the latency of this load. Its client sleeps between records.
+/// The client of `ack-latency` spins, so it would starve the reader on the same core.
 pub(super) const LIGHT: Load = Load {
     id: "light",
     library: Library::Librdkafka,
@@ -188,11 +190,6 @@ impl Step {
         self.p50_ms > LATE_FROM_MS || self.brokers.seconds > self.planned_seconds + 0.5
     }
 
-    /// The brokers' CPU time for a record, or [`OVERLOADED`].
-    pub(super) fn microseconds_per_record(&self) -> f64 {
-        self.if_sustained(self.brokers.cpu_seconds * 1e6 / self.records)
-    }
-
     pub(super) fn record(&self, runs: &mut Runs, contender: Contender, workload: &'static str) {
         let (brokers, clients) = (self.brokers.percent_of_a_core(), self.clients.percent_of_a_core());
         say(&format!(
@@ -204,12 +201,12 @@ impl Step {
         ));
 
         let mut add = |name, unit, value| runs.report.add(contender, None, Metric { workload, name, unit }, value);
-        add("CPU of all brokers", "% of a core", self.if_sustained(brokers));
+        add("total broker CPU", "% of a core", self.if_sustained(brokers));
         add("outside the kernel", "% of their CPU", self.brokers.percent_outside_the_kernel());
-        add("producer to consumer p50", "ms", self.p50_ms);
-        add("producer to consumer p99", "ms", self.p99_ms);
-        add("producer to consumer p99.9", "ms", self.p999_ms);
-        add("producer to consumer maximum", "ms", self.max_ms);
+        add("end-to-end p50", "ms", self.p50_ms);
+        add("end-to-end p99", "ms", self.p99_ms);
+        add("end-to-end p99.9", "ms", self.p999_ms);
+        add("end-to-end maximum", "ms", self.max_ms);
         add("voluntary switches", "per record", self.if_sustained(self.brokers.voluntary_switches / self.records));
         add("preemptions", "per record", self.if_sustained(self.brokers.preemptions / self.records));
         add("client CPU", "% of a core", clients);
@@ -271,7 +268,7 @@ mod tests {
             let (brokers, clients) = (Spent { seconds, cpu_seconds, ..Spent::default() }, Spent::default());
             let (records, planned_seconds, is_shared, [p99_ms, p999_ms, max_ms]) = (1e4, 10.0, false, [500.0; 3]);
             let step = Step { records, planned_seconds, is_shared, p50_ms, p99_ms, p999_ms, max_ms, brokers, clients };
-            Some(step.microseconds_per_record()).filter(|cost| cost.is_finite())
+            Some(step.if_sustained(cpu_seconds * 100.0)).filter(|cost| cost.is_finite())
         };
         assert_eq!(cost(8.0, 10.1, 7.0), Some(800.0));
         assert_eq!([cost(9.5, 10.1, 7.0), cost(8.0, 11.0, 7.0), cost(8.0, 10.1, 300.0)], [None; 3]);

@@ -1,4 +1,4 @@
-//! The two workloads without a client: idle (W17) and start (W18).
+//! The two workloads without a client: `idle` and `startup`.
 
 use std::{thread::sleep, time::Duration};
 
@@ -35,7 +35,7 @@ pub(crate) fn idle(report: &mut Report, idle: Idle, window: Duration, brokers: &
                 "preemptions after load",
             ],
         };
-        let mut add = |name, unit, value| report.add(contender, None, Metric { workload: "W17", name, unit }, value);
+        let mut add = |name, unit, value| report.add(contender, None, Metric { workload: "idle", name, unit }, value);
         add(memory, "MB resident", footprint.resident_megabytes);
         add(memory, "MB anonymous", footprint.anonymous_megabytes);
         add(threads, "count", footprint.threads);
@@ -49,9 +49,9 @@ pub(crate) fn idle(report: &mut Report, idle: Idle, window: Duration, brokers: &
 /// Records how long a start on an empty directory took.
 pub(crate) fn record_start(report: &mut Report, contender: Contender, started: &Started) {
     let mut add = |name, time: Duration| {
-        report.add(contender, None, Metric { workload: "W18", name, unit: "ms" }, time.as_secs_f64() * 1e3);
+        report.add(contender, None, Metric { workload: "startup", name, unit: "ms" }, time.as_secs_f64() * 1e3);
     };
-    add("exec to first Metadata answer", started.start);
+    add("time to first Metadata response", started.start);
     if let Some(format) = started.format {
         add("storage format before it", format);
     }

@@ -110,10 +110,8 @@ pub(super) fn curve_of<'a>(curves: &'a [Curve], workload: &str) -> Option<&'a Cu
 /// The workload whose load warms Kafka up for this one.
 pub(super) fn warmed_by(workload: &str) -> &str {
     match workload {
-        "W42" | "W46" => "W40",
-        "W24/W8" => "W8",
-        "W92/half" | "W92/full" => "W92",
-        "W93/leader" | "W93/follower" => "W93",
+        "replicated-idle" | "replicated-max-rate" => "replicated",
+        "slow-log-dir/leader" | "slow-log-dir/follower" => "slow-log-dir",
         _ => workload.trim_end_matches("/slow").trim_end_matches("/low").trim_end_matches("/highest"),
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, fmt::Debug, net::SocketAddr, time::Duration};
 
-use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -14,16 +13,11 @@ use kafka_protocol::{
 };
 use milena_metadata::image::ConfigResourceType;
 use milena_test_nodes::try_until;
-use uuid::Uuid;
 
 use super::PATIENCE;
 use crate::{
     Outcome,
-    raw::{
-        Connection,
-        requests::{Topic, fetch, from_offset, list_offsets, produce},
-        text, topic_name,
-    },
+    raw::{Connection, requests::list_offsets, text, topic_name},
 };
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,12 +46,6 @@ pub(super) fn create_topics(
     };
     let topic = CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(nodes.len() as i16);
     create(nodes, names, partitions, topic.with_configs(configs.iter().map(config).collect()))
-}
-
-/// Creates a topic with so many replicas, which the controller places.
-pub(super) fn create_replicated_topic(nodes: &[SocketAddr], name: &str, partitions: i32, replicas: i16) -> Outcome {
-    let topic = CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(replicas);
-    create(nodes, &[name.to_owned()], partitions, topic)
 }
 
 /// Creates a topic whose partitions all have these replicas. The first one leads.
@@ -90,26 +78,6 @@ pub(super) fn ends(node: SocketAddr, topic: &str, partitions: i32) -> Outcome<BT
     let latest: Vec<_> = (0..partitions).map(|index| (index, -1)).collect();
     let rows = call(node, 1, &list_offsets(topic, &latest))?.topics.into_iter().flat_map(|topic| topic.partitions);
     Ok(rows.filter(|row| row.error_code == 0).map(|row| (row.partition_index, row.offset)).collect())
-}
-
-/// Sends `batch` to all partitions with `acks=1`, until they all accept it in one request.
-pub(super) fn await_writes(node: SocketAddr, topic: &str, partitions: i32, batch: &[u8]) -> Outcome {
-    let batches: Vec<_> = (0..partitions).map(|index| (index, Bytes::copy_from_slice(batch))).collect();
-    let request = produce(3, 1, by_name(topic), &batches);
-    let accepted = || {
-        let rows = call(node, 3, &request)?.responses.into_iter().flat_map(|topic| topic.partition_responses);
-        Ok(rows.filter(|row| row.error_code == 0).count())
-    };
-    await_all(ANSWER_TIMEOUT, partitions, accepted)
-        .map_err(|error| format!("topic {topic} takes no writes: {error}").into())
-}
-
-/// Whether one Fetch gets the batch at offset 0 of partition 0.
-pub(super) fn has_first_record(address: SocketAddr, topic: &str) -> Outcome<bool> {
-    let request = fetch(4, by_name(topic), vec![from_offset(0, 0).with_partition_max_bytes(1)]);
-    let answer = call(address, 4, &request.with_max_wait_ms(500).with_max_bytes(1))?;
-    let mut rows = answer.responses.into_iter().flat_map(|topic| topic.partitions);
-    Ok(rows.any(|row| row.records.is_some_and(|records| !records.is_empty())))
 }
 
 /// Sets a key for all brokers.
@@ -145,10 +113,6 @@ fn check(code: i16, harmless: ResponseError, action: &str) -> Outcome {
     } else {
         Err(format!("cannot {action}: error code {code}").into())
     }
-}
-
-fn by_name(name: &str) -> Topic<'_> {
-    Topic { name, id: Uuid::nil() }
 }
 
 fn call<R: Request<Response: Debug>>(address: SocketAddr, version: i16, request: &R) -> Outcome<R::Response> {

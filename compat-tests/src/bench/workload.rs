@@ -1,13 +1,13 @@
 //! The workloads as data: what a topic looks like, what the client does with it, and which figures are read from it.
 //!
-//! `names` has the name of each id. The workloads `idle` and `startup` need no client, and are in `still`.
+//! The workloads `idle` and `startup` need no client, and are in `still`.
 
 use super::coordinators::Load;
 use crate::Outcome;
 
 /// One thing the client does, and what is read from it.
 pub(crate) struct Workload {
-    /// The code that identifies the workload in the JSON files.
+    /// Its name in the options, the output and the manual.
     pub(crate) id: &'static str,
     pub(crate) title: &'static str,
     pub(crate) partitions: i32,
@@ -25,7 +25,7 @@ impl Workload {
 
     /// Whether its client uses the listener with TLS.
     pub(crate) fn is_encrypted(&self) -> bool {
-        self.id.starts_with("W-TLS")
+        self.id.starts_with("tls")
     }
 }
 
@@ -66,8 +66,8 @@ pub(crate) enum Figure {
     PerRebalance,
 }
 
-/// Kafka runs this workload as W43.
-pub(super) const UNVERIFIED: &str = "W43/unverified";
+/// Kafka runs this workload as `cold-read`.
+pub(super) const UNVERIFIED: &str = "cold-read/unverified";
 pub(super) const BULK: &[(&str, &str)] = &[("batch.size", "1000000"), ("linger.ms", "5")];
 const ONE_MESSAGE_A_REQUEST: &[(&str, &str)] = &[("linger.ms", "0"), ("batch.num.messages", "1")];
 const NO_LINGER: &[(&str, &str)] = &[("linger.ms", "0")];
@@ -83,7 +83,7 @@ const LIGHT_LOAD: Job = Job::Produce {
 /// All workloads with a client, in the order of a round.
 pub(crate) const ALL: &[Workload] = &[
     Workload {
-        id: "W1",
+        id: "produce",
         title: "produce, 1 KB messages, batches of 1 MB, acks=1, 1 partition",
         partitions: 1,
         topic: &[],
@@ -91,7 +91,7 @@ pub(crate) const ALL: &[Workload] = &[
         figure: Figure::PerGigabyte,
     },
     Workload {
-        id: "W1/16",
+        id: "produce/16",
         title: "the same over 16 partitions, acks=all",
         partitions: 16,
         topic: &[],
@@ -99,7 +99,7 @@ pub(crate) const ALL: &[Workload] = &[
         figure: Figure::PerGigabyte,
     },
     Workload {
-        id: "W3",
+        id: "small-batches",
         title: "produce, 1 KB messages, batches of 16 KB",
         partitions: 1,
         topic: &[],
@@ -114,7 +114,7 @@ pub(crate) const ALL: &[Workload] = &[
         figure: Figure::PerRequest,
     },
     Workload {
-        id: "W4",
+        id: "small-requests",
         title: "produce, one message of 100 B a request, 1 connection",
         partitions: 1,
         topic: &[],
@@ -129,31 +129,31 @@ pub(crate) const ALL: &[Workload] = &[
         figure: Figure::PerRequest,
     },
     Workload {
-        id: "W6",
+        id: "cached-read",
         title: "consume from the page cache",
         partitions: 1,
         topic: &[],
-        job: Job::ReadBack { of: "W1" },
+        job: Job::ReadBack { of: "produce" },
         figure: Figure::PerGigabyte,
     },
     Workload {
-        id: "W8",
+        id: "ack-latency",
         title: "1,000 messages of 100 B a second, acks=1, no linger",
         partitions: 1,
         topic: &[],
         job: LIGHT_LOAD,
         figure: Figure::Latency,
     },
-    transactions("W14", "transactions of 100 messages, one after the other", None),
-    transactions("W14/10", "ten transactions of 100 messages a second", Some(100)),
-    rebalances("W22/1", "the only member of a classic group joins and leaves", "classic", 1),
-    rebalances("W22/10", "the tenth member of a classic group joins and leaves", "classic", 10),
-    rebalances("W22/100", "the hundredth member of a classic group joins and leaves", "classic", 100),
-    rebalances("W22/848/1", "the only member of a KIP-848 group joins and leaves", "consumer", 1),
-    rebalances("W22/848/10", "the tenth member of a KIP-848 group joins and leaves", "consumer", 10),
-    rebalances("W22/848/100", "the hundredth member of a KIP-848 group joins and leaves", "consumer", 100),
+    transactions("transactions", "transactions of 100 messages, one after the other", None),
+    transactions("transactions/10", "ten transactions of 100 messages a second", Some(100)),
+    rebalances("rebalance/1", "the only member of a classic group joins and leaves", "classic", 1),
+    rebalances("rebalance/10", "the tenth member of a classic group joins and leaves", "classic", 10),
+    rebalances("rebalance/100", "the hundredth member of a classic group joins and leaves", "classic", 100),
+    rebalances("rebalance/848/1", "the only member of a KIP-848 group joins and leaves", "consumer", 1),
+    rebalances("rebalance/848/10", "the tenth member of a KIP-848 group joins and leaves", "consumer", 10),
+    rebalances("rebalance/848/100", "the hundredth member of a KIP-848 group joins and leaves", "consumer", 100),
     Workload {
-        id: "W24",
+        id: "synced-latency",
         title: "1,000 messages of 100 B a second, flush.messages=1",
         partitions: 1,
         topic: &[("flush.messages", "1")],
@@ -161,11 +161,11 @@ pub(crate) const ALL: &[Workload] = &[
         figure: Figure::Latency,
     },
     Workload {
-        id: "W43",
+        id: "cold-read",
         title: "consume from disk",
         partitions: 1,
         topic: &[],
-        job: Job::ReadBack { of: "W1" },
+        job: Job::ReadBack { of: "produce" },
         figure: Figure::PerGigabyteFromDevice,
     },
     Workload {
@@ -173,11 +173,11 @@ pub(crate) const ALL: &[Workload] = &[
         title: "consume from disk with unverified.device.reads.enable",
         partitions: 1,
         topic: &[],
-        job: Job::ReadBack { of: "W1" },
+        job: Job::ReadBack { of: "produce" },
         figure: Figure::PerGigabyteFromDevice,
     },
     Workload {
-        id: "W44",
+        id: "small-records",
         title: "produce, 100 B messages, batches of 1 MB, acks=1, 1 partition",
         partitions: 1,
         topic: &[],
@@ -185,15 +185,15 @@ pub(crate) const ALL: &[Workload] = &[
         figure: Figure::PerGigabyte,
     },
     Workload {
-        id: "W47",
+        id: "cold-read-latency",
         title: "a light load alone, and while a consumer reads from disk",
         partitions: 1,
         topic: &[],
-        job: Job::ReadBack { of: "W1" },
-        figure: Figure::LatencyBesideReader { of: "W1" },
+        job: Job::ReadBack { of: "produce" },
+        figure: Figure::LatencyBesideReader { of: "produce" },
     },
     Workload {
-        id: "W48",
+        id: "catch-up",
         title: "a consumer catches up on 1,000 partitions, from disk",
         partitions: BACKLOG.partitions,
         topic: &[],
@@ -201,7 +201,7 @@ pub(crate) const ALL: &[Workload] = &[
         figure: Figure::PerGigabyteFromDevice,
     },
     Workload {
-        id: "W-TLS",
+        id: "tls",
         title: "produce large batches over TLS",
         partitions: 1,
         topic: &[],
@@ -209,18 +209,18 @@ pub(crate) const ALL: &[Workload] = &[
         figure: Figure::PerGigabyte,
     },
     Workload {
-        id: "W-TLS/fetch",
+        id: "tls/fetch",
         title: "consume over TLS",
         partitions: 1,
         topic: &[],
-        job: Job::ReadBack { of: "W-TLS" },
+        job: Job::ReadBack { of: "tls" },
         figure: Figure::PerGigabyte,
     },
 ];
 
 /// The workload of three nodes.
 pub(crate) const REPLICATED: Workload = Workload {
-    id: "W20",
+    id: "replicated-produce",
     title: "produce large batches to three nodes: 3 partitions, 3 replicas, acks=all",
     partitions: 3,
     topic: &[("min.insync.replicas", "2")],
@@ -228,8 +228,8 @@ pub(crate) const REPLICATED: Workload = Workload {
     figure: Figure::PerGigabyte,
 };
 
-/// Fills the topic of W48 evenly. The groups of W22 subscribe to it, too. It stays for all rounds, because Kafka takes long to
-/// create and delete its logs.
+/// Fills the topic of `catch-up` evenly. The groups of `rebalance` subscribe to it, too.
+/// It stays for all rounds, because Kafka takes long to create and delete its logs.
 pub(crate) const BACKLOG: Workload = Workload {
     id: "backlog",
     title: "produce, 1 KB messages, batches of 64 KB, 1,000 partitions",

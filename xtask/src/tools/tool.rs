@@ -35,7 +35,6 @@ pub(crate) enum Tool {
     OldKafkas,
     /// The jars with Kafka's own tests.
     KafkaTests,
-    MirrorMaker,
     /// Old Java clients, those for Python and Node, and rsyslog.
     Clients,
     Telegraf,
@@ -135,7 +134,7 @@ impl Tool {
                 package(&["perl-base"], || is_installed("perl")),
                 IP,
             ],
-            Self::Kafka | Self::Kafka3 | Self::OldKafkas | Self::MirrorMaker | Self::Keycloak => JAVA.into(),
+            Self::Kafka | Self::Kafka3 | Self::OldKafkas | Self::Keycloak => JAVA.into(),
             Self::KafkaTests => [&JAVA[..], &[IP]].concat(),
             Self::Clients => {
                 let rsyslog = package(&["rsyslog", "rsyslog-kafka"], || has_file("/usr/lib", "rsyslog/omkafka.so"));
@@ -222,7 +221,6 @@ impl Tools {
             Tool::Kafka3 => self.install_kafka_before_4(KAFKA_3_VERSION),
             Tool::OldKafkas => self.install_older_kafkas(),
             Tool::KafkaTests => self.install_kafka_tests().map(drop),
-            Tool::MirrorMaker => self.install_mirror_maker(),
             Tool::Clients => self.install_clients(),
             Tool::Telegraf => self.install_telegraf(),
             Tool::FranzGo => self.install_franz_go(),

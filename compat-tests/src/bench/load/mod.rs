@@ -1,11 +1,10 @@
-//! The load of `cargo xtask bench` on the coordinators: transactions (W14), rebalances (W22) and growth (W31, W34).
+//! The load of `cargo xtask bench` on the coordinators: transactions and rebalances.
 //!
-//! Each of the first two prints a line when it is ready and another one, JSON, when its time is over: what the broker spends in between is
+//! Each prints a line when it is ready and another one, JSON, when its time is over: what the broker spends in between is
 //! what the benchmark reads. Latencies are in microseconds.
 
 pub(crate) mod classic;
 pub(crate) mod consumer;
-mod growth;
 pub(crate) mod rebalances;
 pub(crate) mod transactions;
 

@@ -1,4 +1,4 @@
-//! W22: a group of many members over many partitions, to which one more comes and goes.
+//! `rebalance`: a group of many members over many partitions, to which one more comes and goes.
 //!
 //! All members live in one thread and say what a consumer would say, but none waits for its next heartbeat: what is left
 //! is the broker's part of a rebalance.
@@ -111,7 +111,7 @@ pub(crate) fn answer_of<R: Request>(version: i16, connection: &mut Connection) -
 }
 
 /// The first question about any group creates `__consumer_offsets`.
-pub(super) fn until_coordinated(broker: &str, group: &str) -> Outcome {
+fn until_coordinated(broker: &str, group: &str) -> Outcome {
     let mut connection = Connection::open(broker)?;
     let nobody = Identity { group: group.to_owned(), ..Identity::default() };
     let started = Instant::now();

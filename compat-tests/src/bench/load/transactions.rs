@@ -1,4 +1,4 @@
-//! W14: one producer of librdkafka, one transaction after the other.
+//! `transactions`: one producer of librdkafka, one transaction after the other.
 
 use std::{
     sync::mpsc::{Receiver, Sender, channel},
@@ -14,7 +14,7 @@ use rdkafka::{
 };
 use serde_json::json;
 
-use super::{PATIENCE, growth, microseconds, timed};
+use super::{PATIENCE, microseconds, timed};
 use crate::{Outcome, print_line};
 
 const MESSAGES: usize = 100;
@@ -24,20 +24,14 @@ const MESSAGE: [u8; 100] = [b'm'; 100];
 #[derive(Args)]
 pub(crate) struct Plan {
     #[arg(long)]
-    pub(super) broker: String,
+    broker: String,
     #[arg(long)]
-    pub(super) topic: String,
+    topic: String,
     #[arg(long, default_value_t = 0)]
     seconds: u64,
     /// A commit each time this is over; as fast as they can be without it.
     #[arg(long)]
     interval_ms: Option<u64>,
-    /// Take this step of a workload of growth instead.
-    #[arg(long)]
-    step: Option<growth::Step>,
-    /// The producers, transactions or groups of the step.
-    #[arg(long, default_value_t = 0)]
-    pub(super) count: u32,
 }
 
 /// Tells of every message that was delivered, or was not.
@@ -56,10 +50,6 @@ impl ProducerContext for Deliveries {
 
 /// Commits transactions of 100 messages until the time is over, one at least.
 pub(crate) fn run(plan: &Plan) -> Outcome {
-    if let Some(step) = plan.step {
-        return growth::run(step, plan);
-    }
-
     let (producer, delivered) = connect(&plan.broker, &plan.topic)?;
     // The first one finds the partition and its leader.
     transact(&producer, &delivered, &plan.topic)?;
@@ -79,12 +69,6 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
     let seconds = started.elapsed().as_secs_f64();
     print_line(&json!({ "seconds": seconds, "latencies_us": microseconds(&commits) }).to_string());
     Ok(())
-}
-
-/// Commits `count` transactions of 100 messages.
-pub(super) fn commit(broker: &str, transactional_id: &str, topic: &str, count: u32) -> Outcome {
-    let (producer, delivered) = connect(broker, transactional_id)?;
-    (0..count).try_for_each(|_| transact(&producer, &delivered, topic).map(drop))
 }
 
 fn connect(broker: &str, transactional_id: &str) -> Outcome<(ThreadedProducer<Deliveries>, Receiver<bool>)> {

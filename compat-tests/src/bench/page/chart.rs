@@ -2,7 +2,7 @@
 //!
 //! The chart has its own background, so it is readable on any page. It follows the reader's colour scheme.
 
-use super::{Results, rows::Chart, short, with_names};
+use super::{Results, rows::Chart, short};
 
 const WIDTH: usize = 760;
 const MARGIN: usize = 20;
@@ -39,7 +39,7 @@ pub(super) fn svg(chart: &Chart, results: &Results) -> String {
         let (top, cells) = (HEAD + index * ROW_HEIGHT, [figure.milena, figure.kafka].map(|cell| cell?.median()));
         let longest = cells.iter().flatten().copied().fold(1e-9, f64::max);
         lines.push(format!(r#"<text x="{MARGIN}" y="{}">{label}</text>"#, top + 11));
-        let source = format!("{}, commit {}", with_names(&figure.workload), results.commit_of(&figure.workload));
+        let source = format!("{}, commit {}", figure.workload, results.commit_of(&figure.workload));
         lines.push(format!(r#"<text class="note" x="{MARGIN}" y="{}" font-size="11">{source}</text>"#, top + 26));
         for (index, (cell, colour)) in cells.into_iter().zip(COLOURS).enumerate() {
             lines.extend(cell.map(|cell| bar(cell, longest, top + index * 16, colour, &figure.unit)));

@@ -15,8 +15,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    growth,
-    names::{metric_label, with_names},
     report::short,
     warm_up::{self, COMPILERS_PERCENT_MAX, Curve},
 };
@@ -171,16 +169,12 @@ impl Results {
         self.is_warm(workload) && !cells.any(|cell| matches!(cell, Some(Cell::Overloaded)))
     }
 
-    /// Whether Kafka's warm-up succeeded, and its JIT compilers stayed nearly idle afterwards. W17 to W19 need no warm-up,
-    /// the link limits W53, and W30 to W34 lack one.
+    /// Whether Kafka's warm-up succeeded, and its JIT compilers stayed nearly idle afterwards. A workload without a warm-up
+    /// needs none.
     fn is_warm(&self, workload: &str) -> bool {
         let curve = self.run_of(workload).and_then(|run| warm_up::curve_of(&run.warm_ups, workload));
         let compilers = self.figures_of(workload).find(|figure| figure.metric == "JIT compilers");
         let compilers = compilers.and_then(|figure| figure.kafka?.median());
-        if curve.is_none() && compilers.is_none() {
-            let needs_none = ["W19", "W53"].iter().any(|id| workload.starts_with(id));
-            return needs_none || !growth::ALL.iter().any(|(id, ..)| workload.starts_with(id));
-        }
         curve.is_none_or(Curve::is_warm) && compilers.is_none_or(|percent| percent <= COMPILERS_PERCENT_MAX)
     }
 
@@ -216,10 +210,10 @@ impl Results {
 
         let (workload, commit) = match (is_first, label) {
             (false, _) => (label.to_owned(), String::new()),
-            (true, "") => (format!("`{}`", with_names(id)), self.commit_of(id)),
-            (true, _) => (format!("`{}`: {label}", with_names(id)), self.commit_of(id)),
+            (true, "") => (format!("`{id}`"), self.commit_of(id)),
+            (true, _) => (format!("`{id}`: {label}"), self.commit_of(id)),
         };
-        [workload, metric_label(&figure.metric, &figure.unit), milena, kafka, ratio, commit]
+        [workload, format!("{}, {}", figure.metric, figure.unit), milena, kafka, ratio, commit]
     }
 
     /// The table of the floors, with each broker's median as a multiple of the floor.
@@ -326,7 +320,7 @@ fn describe(run: &Value) -> String {
         let list = run[key].as_array().filter(|list| !list.is_empty());
         list.map(|list| format!(" {label}: {}.", list.len())).unwrap_or_default()
     });
-    format!("* `{commit}`, {date}: `{}`.{}\n", with_names(&command), problems.concat())
+    format!("* `{commit}`, {date}: `{command}`.{}\n", problems.concat())
 }
 
 fn text(value: &Value) -> String {
@@ -351,7 +345,7 @@ mod tests {
     fn a_cold_or_overloaded_kafka_gets_no_ratio_and_no_bar() {
         let is_compared = |compilers: &Value| {
             let cell = json!({ "median": 2.0, "min": 2.0, "max": 2.0 });
-            let row = |metric, kafka: &Value| json!({ "workload": "W1", "metric": metric, "unit": "s/GB", "milena": cell, "kafka_warm": kafka });
+            let row = |metric, kafka: &Value| json!({ "workload": "produce", "metric": metric, "unit": "s/GB", "milena": cell, "kafka_warm": kafka });
             let mut results = Results::default();
             results.add(&json!({ "conditions": {}, "results": [row("broker CPU", &cell), row("JIT compilers", compilers)] })).unwrap();
             [results.tables(MAIN_ROWS).contains("| 1.00 |"), chart::svg(&CHARTS[0], &results).contains("large batches")]
@@ -376,10 +370,12 @@ mod tests {
     #[test]
     fn a_ratio_needs_a_flat_curve_and_a_rate_that_milena_sustains_too() {
         let page = |figures: [f64; 4], cpu: Value| {
-            let row = |metric, unit, milena| json!({ "workload": "W90/low", "metric": metric, "unit": unit, "milena": milena, "kafka_warm": cell(4.0) });
-            let rows =
-                [row("CPU of all brokers", "% of a core", cpu), row("producer to consumer p99", "ms", cell(2.0))];
-            page_of(&rows, &[json!({ "workload": "W90", "unit": "x", "figures": figures, "compilers_percent": [0] })])
+            let row = |metric, unit, milena| json!({ "workload": "cluster/low", "metric": metric, "unit": unit, "milena": milena, "kafka_warm": cell(4.0) });
+            let rows = [row("total broker CPU", "% of a core", cpu), row("end-to-end p99", "ms", cell(2.0))];
+            page_of(
+                &rows,
+                &[json!({ "workload": "cluster", "unit": "x", "figures": figures, "compilers_percent": [0] })],
+            )
         };
         assert!(page([5.0; 4], cell(1.0)).contains("| 2.00 | 4.00 | 0.500 |"));
         assert!(page([5.0; 4], json!({ "overloaded": true })).contains("| 2.00 | 4.00 |\n"));
@@ -390,7 +386,7 @@ mod tests {
 
     #[test]
     fn a_floor_has_a_row_with_the_multiples_of_both_brokers() {
-        let row = json!({ "workload": "W6", "metric": "broker CPU", "unit": "s/GB", "milena": cell(3.0), "kafka_warm": cell(4.0), "floor": cell(2.0) });
+        let row = json!({ "workload": "cached-read", "metric": "broker CPU", "unit": "s/GB", "milena": cell(3.0), "kafka_warm": cell(4.0), "floor": cell(2.0) });
         assert!(page_of(&[row], &[]).contains("| `cached-read` | broker CPU, s/GB | 2.00 | 1.50 | 2.00 |"));
     }
 
@@ -410,7 +406,7 @@ mod tests {
     fn each_figure_names_its_commit() {
         let tables = |commits: [&str; 2]| {
             let mut results = Results::default();
-            for (id, commit) in ["W1", "W43"].into_iter().zip(commits) {
+            for (id, commit) in ["produce", "cold-read"].into_iter().zip(commits) {
                 let row = json!({ "workload": id, "metric": "broker CPU", "unit": "s/GB", "milena": cell(1.0) });
                 results.add(&json!({ "conditions": { "commit": commit }, "results": [row] })).unwrap();
             }
@@ -426,7 +422,8 @@ mod tests {
         let only = ["whole-page".to_owned()];
         let named = crate::bench::named(&only).unwrap();
         for row in rows_of_both_pages() {
-            let mut with_variants = growth::ALL.iter().map(|(id, ..)| *id).chain([crate::bench::perf_tools::ID]);
+            let mut with_variants =
+                crate::bench::standalone::ALL.iter().map(|(id, ..)| *id).chain([crate::bench::perf_tools::ID]);
             let whole = with_variants.find(|id| row.workload.starts_with(id));
             assert!(named.contains(&whole.unwrap_or(row.workload.trim_end_matches("/low"))), "{}", row.workload);
         }
@@ -435,7 +432,11 @@ mod tests {
     #[test]
     fn a_run_stays_until_all_its_workloads_are_replaced() {
         let mut results = Results::default();
-        for (ids, runs) in [(["W1", "W3"], 1), (["W1", "W4"], 2), (["W3", "W4"], 2)] {
+        for (ids, runs) in [
+            (["produce", "small-batches"], 1),
+            (["produce", "small-requests"], 2),
+            (["small-batches", "small-requests"], 2),
+        ] {
             let rows = ids.map(|id| json!({ "workload": id }));
             results.add(&json!({ "conditions": {}, "results": rows })).unwrap();
             assert_eq!(results.runs.len(), runs);
@@ -445,17 +446,18 @@ mod tests {
     #[test]
     fn the_page_counts_dropped_rounds_and_failures() {
         let mut results = Results::default();
-        results.add(&json!({ "conditions": {}, "results": [], "dropped_rounds": [0, 3], "failures": ["W1"] })).unwrap();
+        results
+            .add(&json!({ "conditions": {}, "results": [], "dropped_rounds": [0, 3], "failures": ["produce"] }))
+            .unwrap();
         assert!(results.list_of_runs().contains("Dropped rounds: 2. Failed workloads: 1."));
     }
 
     /// Whether Kafka has the better median, or only Milena is overloaded.
     fn kafka_wins(figure: &Figure) -> bool {
-        let more_is_better =
-            ["throughput", "requests", "records", "transactions", "highest rate", "read from the device"];
+        let more_is_better = ["throughput", "requests", "transactions", "highest rate", "read from the device"];
         // These metrics describe the machine, or only explain other metrics.
         let of_the_machine =
-            ["a bare fdatasync", "the device alone", "not in the page cache", "longest pause of the machine"];
+            ["fdatasync on the idle disk", "the device alone", "not in the page cache", "longest pause of the machine"];
         let explanations = ["client CPU", "CPU in overload", "outside the kernel", "syncs"];
 
         let metric = figure.metric.as_str();
@@ -471,7 +473,7 @@ mod tests {
         let (page, results) = (read(PAGE), serde_json::from_str::<Results>(&read(COPY)).unwrap());
         let section = page.split("\n## ").find(|section| section.starts_with("Where Kafka wins")).unwrap();
 
-        let name = |figure: &Figure| format!("`{}`", with_names(&figure.workload));
+        let name = |figure: &Figure| format!("`{}`", figure.workload);
         let listed: BTreeSet<_> = results.figures.iter().map(name).filter(|it| section.contains(it.as_str())).collect();
         let wins: BTreeSet<_> = results.figures.iter().filter(|figure| kafka_wins(figure)).map(name).collect();
         assert_eq!(listed, wins, "update \"Where Kafka wins\" in {PAGE}");
@@ -482,7 +484,8 @@ mod tests {
         let wins = |metric: &str, milena: Option<f64>, kafka: Option<f64>| {
             let [milena, kafka] = [milena, kafka]
                 .map(|it| it.map_or(json!({ "overloaded": true }), |it| json!({ "median": it, "min": it, "max": it })));
-            let row = json!({ "workload": "W1", "metric": metric, "unit": "x", "milena": milena, "kafka_warm": kafka });
+            let row =
+                json!({ "workload": "produce", "metric": metric, "unit": "x", "milena": milena, "kafka_warm": kafka });
             let mut results = Results::default();
             results.add(&json!({ "conditions": {}, "results": [row] })).unwrap();
             kafka_wins(&results.figures[0])
