@@ -53,7 +53,7 @@ fn smoke_run(options: &[&str]) -> (String, Vec<Value>) {
 }
 
 #[test]
-#[ignore = "needs librdkafka and kcat"]
+#[ignore = "needs librdkafka"]
 fn a_sample_of_the_workloads_is_read_on_milena() {
     let (_, rows) =
         smoke_run(&["--milena-only", "--only", "produce,cached-read,transactions,rebalance/848/1,replicated-single"]);

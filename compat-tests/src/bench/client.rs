@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     Outcome,
-    bench::shell::{run, workspace},
+    bench::shell::{output_of, run, workspace},
     cluster::Tools,
 };
 
@@ -30,20 +30,27 @@ use crate::{
 const STATISTICS_INTERVAL_MS: &str = "100";
 const QUICK_STATISTICS_INTERVAL_MS: &str = "10";
 const STATISTICS_PARTITIONS_MAX: i32 = 16;
+const SYSTEM_LIBRARY: &str = "librdkafka.so.1";
+/// The workloads that need [`SystemClients`].
+const NEED_SYSTEM_LIBRARY: [&str; 3] = ["tls", "tls/fetch", "compressed/zstd"];
 
 /// The compiled clients.
 pub(crate) struct Client {
     program: PathBuf,
-    /// The same with the system's librdkafka, which comes with kcat. The one that cargo builds has no TLS.
-    program_with_tls: PathBuf,
+    system: Option<SystemClients>,
     /// That of the coordinators' workloads.
     compat: PathBuf,
-    /// `steady_load.c` with both builds of librdkafka.
+    /// `steady_load.c`.
     steady: PathBuf,
-    steady_with_zstd: PathBuf,
     is_java_compiled: Cell<bool>,
     statistics_interval_ms: &'static str,
     dir: PathBuf,
+}
+
+/// The C clients with the system's librdkafka, which comes with kcat. The one that cargo builds has no TLS and no zstd.
+struct SystemClients {
+    program: PathBuf,
+    steady: PathBuf,
 }
 
 /// What one run of a client moved, and what it cost.
@@ -76,26 +83,45 @@ impl Client {
                 .map(|()| dir.join(name))
         };
 
-        let (own, system) = (source.join("src/librdkafka.a"), Path::new("-l:librdkafka.so.1"));
+        let own = source.join("src/librdkafka.a");
         let performance = source.join("examples/rdkafka_performance.c");
         let (steady, lints) = (workspace().join("compat-tests/c/steady_load.c"), ["-Wall", "-Wextra", "-Werror"]);
+        let system = match system_library() {
+            Some(library) => Some(SystemClients {
+                program: compile("rdkafka_performance_tls", &performance, &[], &library)?,
+                steady: compile("steady_load_zstd", &steady, &lints, &library)?,
+            }),
+            None => None,
+        };
         Ok(Self {
             program: compile("rdkafka_performance", &performance, &[], &own)?,
-            program_with_tls: compile("rdkafka_performance_tls", &performance, &[], system)?,
+            system,
             compat,
             steady: compile("steady_load", &steady, &lints, &own)?,
-            steady_with_zstd: compile("steady_load_zstd", &steady, &lints, system)?,
             is_java_compiled: Cell::new(false),
             statistics_interval_ms: if quick { QUICK_STATISTICS_INTERVAL_MS } else { STATISTICS_INTERVAL_MS },
             dir: dir.to_path_buf(),
         })
     }
 
+    /// Fails if this machine lacks the client of a workload.
+    pub(super) fn check(&self, workload: &str) -> Outcome {
+        if NEED_SYSTEM_LIBRARY.contains(&workload) {
+            self.system()?;
+        }
+        Ok(())
+    }
+
+    fn system(&self) -> Outcome<&SystemClients> {
+        let workloads = NEED_SYSTEM_LIBRARY.join(", ");
+        Ok(self.system.as_ref().ok_or_else(|| format!("{workloads} need {SYSTEM_LIBRARY}, which comes with kcat"))?)
+    }
+
     /// The program of a steady load, without its arguments.
     pub(super) fn steady(&self, library: Library) -> Outcome<Command> {
         let (java, jars) = match library {
             Library::Librdkafka => return Ok(pinned::command(pinned::CLIENT_CORE, &self.steady)),
-            Library::SystemLibrdkafka => return Ok(pinned::command(pinned::CLIENT_CORE, &self.steady_with_zstd)),
+            Library::SystemLibrdkafka => return Ok(pinned::command(pinned::CLIENT_CORE, &self.system()?.steady)),
             Library::Java | Library::JavaOnBothCores => java()?,
         };
 
@@ -132,15 +158,15 @@ impl Client {
     }
 
     /// The client with the address of a broker, or with that of its listener with TLS.
-    fn command(&self, broker: &Broker, tls_port: Option<u16>) -> Command {
-        let program = if tls_port.is_some() { &self.program_with_tls } else { &self.program };
+    fn command(&self, broker: &Broker, tls_port: Option<u16>) -> Outcome<Command> {
+        let program = if tls_port.is_some() { &self.system()?.program } else { &self.program };
         let (mut command, mut address) = (pinned::command(pinned::CLIENT_CORE, program), broker.address());
         if let Some(port) = tls_port {
             address.set_port(port);
             command.args(["-X", "security.protocol=ssl", "-X", &format!("ssl.ca.location={}", pem_file("ca"))]);
         }
         command.args(["-b", &address.to_string()]);
-        command
+        Ok(command)
     }
 
     /// The version of librdkafka, as the client's usage text tells it.
@@ -167,7 +193,7 @@ impl Client {
         amount: u64,
     ) -> Outcome<Run> {
         let latencies = self.dir.join("latencies");
-        let mut command = self.command(broker, tls_port);
+        let mut command = self.command(broker, tls_port)?;
         command.args(["-t", topic]);
         // The statistics list every partition: those of many cost more than the workload.
         if partitions <= STATISTICS_PARTITIONS_MAX {
@@ -220,6 +246,12 @@ impl Client {
         }
         Ok(run)
     }
+}
+
+/// The path of the system's librdkafka. The compiler prints only the file's name if it finds none.
+fn system_library() -> Option<PathBuf> {
+    let printed = output_of(Command::new("cc").arg(format!("-print-file-name={SYSTEM_LIBRARY}")))?;
+    Some(PathBuf::from(printed)).filter(|path| path.is_absolute())
 }
 
 /// The JVM's binary, and the class path of Kafka's Java client.

@@ -170,6 +170,13 @@ fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>
     let (dir, quick) = (workspace().join("target/bench"), options.quick);
     fs::create_dir_all(&dir)?;
     let client = Client::build(&dir, quick)?;
+    named.iter().try_for_each(|id| client.check(id))?;
+    if named.is_empty()
+        && let Err(reason) = ids().into_iter().try_for_each(|id| client.check(id))
+    {
+        say(&format!("skipped: {reason}"));
+    }
+
     // A smoke run ends before the optimising compiler pays.
     let jvm_options: &[&str] = if quick { &["-XX:TieredStopAtLevel=1"] } else { &[] };
     let kafka = (!options.milena_only).then(|| Program::kafka(&Tools::find().dir, jvm_options)).transpose()?;

@@ -99,7 +99,7 @@ impl Session<'_> {
     }
 
     fn wants(&self, id: &str) -> bool {
-        self.named.is_empty() || self.named.contains(&id)
+        if self.named.is_empty() { self.runs.client.check(id).is_ok() } else { self.named.contains(&id) }
     }
 
     fn workloads(&self) -> Vec<&'static Workload> {
