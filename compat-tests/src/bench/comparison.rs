@@ -1,7 +1,7 @@
 //! `cluster`: three nodes under a load that people run. Brokers and Java's clients share both cores.
 //!
 //! Each program gets one cluster with two listeners and three topics. The loads take turns, and the replicas fetch without TLS.
-//! `journal` repeats the synced load on ext4 with a journal, and `sizing` the plain load at ten times the rate.
+//! `journal` repeats the synced load on ext4 with a journal, and `sizing` the plain load at six times the rate.
 
 use std::{
     path::Path,
@@ -58,7 +58,8 @@ const PLAIN: Load = Load {
 const ENCRYPTED: Load = Load { id: "cluster/tls", topic: "encrypted", settings: &[STICKY, TLS], ..PLAIN };
 const SYNCED: Load = Load { id: "cluster/synced", topic: "synced", configs: &[SMALL_SEGMENTS, EACH_RECORD], ..PLAIN };
 const JOURNALED: Load = Load { id: "journal", ..SYNCED };
-const TENFOLD: Load = Load { id: "sizing", rate: 10 * PLAIN.rate, configs: &[("segment.bytes", "20971520")], ..PLAIN };
+/// At 50 MB/s, brokers and clients fill both cores for seconds at a time.
+const SIZING: Load = Load { id: "sizing", rate: 6 * PLAIN.rate, configs: &[("segment.bytes", "12582912")], ..PLAIN };
 const LOADS: [Load; 3] = [PLAIN, ENCRYPTED, SYNCED];
 /// The id of each reading, its place in [`LOADS`], and its rate.
 const READINGS: [(&str, usize, u32); 5] = [
@@ -109,9 +110,9 @@ pub(super) fn with_a_journal(trial: &mut Trial<'_>) -> Outcome {
     one_load(trial, &disk.log_dir()?, JOURNALED)
 }
 
-pub(super) fn at_ten_times_the_rate(trial: &mut Trial<'_>) -> Outcome {
+pub(super) fn at_a_higher_rate(trial: &mut Trial<'_>) -> Outcome {
     let dir = trial.runs.dir.join(format!("{:?}", trial.contender));
-    one_load(trial, &dir, TENFOLD)
+    one_load(trial, &dir, SIZING)
 }
 
 fn one_load(trial: &mut Trial<'_>, dir: &Path, load: Load) -> Outcome {
@@ -150,7 +151,7 @@ fn warm_up(
     if contender != Contender::Milena {
         let read = |_: &mut Runs, id: &str| {
             let load = loads.iter().position(|load| load.id == id).ok_or("no such load")?;
-            let step = clients[load].step(PLAIN.rate, WARM_UP_READING_SECONDS)?;
+            let step = clients[load].step(loads[load].rate, WARM_UP_READING_SECONDS)?;
             Ok(Cost::of(&step.brokers, step.records / 1e6, "µs/record"))
         };
         let ids: Vec<_> = loads.iter().map(|load| load.id).collect();
@@ -158,7 +159,9 @@ fn warm_up(
     }
     let started = Instant::now();
     while !runs.quick && started.elapsed() < CLIENTS_WARM_UP {
-        clients.iter_mut().try_for_each(|clients| clients.step(PLAIN.rate, WARM_UP_READING_SECONDS).map(drop))?;
+        for (load, clients) in loads.iter().zip(&mut *clients) {
+            clients.step(load.rate, WARM_UP_READING_SECONDS)?;
+        }
     }
     Ok(())
 }

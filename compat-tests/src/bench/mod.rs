@@ -26,6 +26,7 @@ mod perf_tools;
 mod pinned;
 mod report;
 mod runs;
+mod saturation;
 mod session;
 mod shell;
 mod slow_disk;

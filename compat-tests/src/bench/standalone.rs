@@ -18,7 +18,7 @@ pub(crate) const ALL: [(&str, &str, Measure); 6] = [
     ("cluster", "three nodes and Java's clients on both cores", comparison::run),
     ("slow-log-dir", "a healthy log dir beside one whose writes take 300 ms", slow_log_dir::run),
     ("journal", "three nodes sync each write on ext4 with a journal", comparison::with_a_journal),
-    ("sizing", "three nodes take 50 MB a second", comparison::at_ten_times_the_rate),
+    ("sizing", "three nodes take 30 MB a second", comparison::at_a_higher_rate),
 ];
 
 /// One program under one of these workloads.

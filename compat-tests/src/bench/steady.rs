@@ -13,6 +13,7 @@ use super::{
     dialogue::Dialogue,
     report::{Contender, Metric, OVERLOADED},
     runs::Runs,
+    saturation,
     usage::{self, Spent, Usage},
     wire,
 };
@@ -24,6 +25,8 @@ const RECORD_FILE_BYTES: usize = 1_000_000;
 const QUICK_SECONDS: f64 = 0.2;
 /// A broker does not sustain a rate if the median record takes longer.
 pub(super) const LATE_FROM_MS: f64 = 100.0;
+/// Shared cores are overloaded if more of the seconds were full. One full second in a minute may be a pause of the machine.
+const FULL_PERCENT_MAX: f64 = 5.0;
 /// Among the settings of a load in Java, it makes both clients use the listener with TLS.
 pub(super) const TLS: &str = "security.protocol=SSL";
 /// The topic config that syncs before each acknowledgement.
@@ -100,11 +103,13 @@ pub(super) struct Clients {
 }
 
 /// What one step cost.
+#[derive(Default)]
 pub(super) struct Step {
     pub(super) records: f64,
     /// The time in which the records were due.
     planned_seconds: f64,
-    is_shared: bool,
+    /// The percentage of the seconds in which both cores were full, if brokers and clients share them.
+    full_percent: Option<f64>,
     /// From producer to consumer.
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
@@ -147,14 +152,15 @@ impl Clients {
         let records = (f64::from(rate) * planned_seconds).ceil();
         let (clients, brokers) = (Usage::of(&[self.program.pid()])?, Usage::of(&self.nodes)?);
 
-        let answer = self.program.ask(&format!("{rate} {records}"))?;
+        let (answer, full_percent) =
+            saturation::full_percent_during(|| self.program.ask(&format!("{rate} {records}")))?;
         let times_ms = answer.split(' ').map(|us| Ok(us.parse::<f64>()? / 1e3)).collect::<Outcome<Vec<_>>>()?;
         let [p50_ms, p99_ms, p999_ms, max_ms] = times_ms[..] else { return Err("the client failed".into()) };
 
         Ok(Step {
             records,
             planned_seconds,
-            is_shared: self.is_shared,
+            full_percent: self.is_shared.then_some(full_percent),
             p50_ms,
             p99_ms,
             p999_ms,
@@ -180,10 +186,11 @@ impl Step {
     /// Whether the brokers' cores were full, or the records were late. A full core says nothing about the cost of a record:
     /// clients then send fewer and larger requests.
     pub(super) fn is_overloaded(&self) -> bool {
-        let percent = |spent: &Spent| spent.percent_of_a_core() + spent.compilers_percent_of_a_core();
-        let brokers = percent(&self.brokers);
-        let busy = if self.is_shared { f64::midpoint(brokers, percent(&self.clients)) } else { brokers };
-        busy >= 90.0 || self.is_late()
+        let is_full = match self.full_percent {
+            Some(percent) => percent > FULL_PERCENT_MAX,
+            None => self.brokers.percent_of_a_core() + self.brokers.compilers_percent_of_a_core() >= 90.0,
+        };
+        is_full || self.is_late()
     }
 
     pub(super) fn is_late(&self) -> bool {
@@ -210,6 +217,9 @@ impl Step {
         add("voluntary switches", "per record", self.if_sustained(self.brokers.voluntary_switches / self.records));
         add("preemptions", "per record", self.if_sustained(self.brokers.preemptions / self.records));
         add("client CPU", "% of a core", clients);
+        if let Some(percent) = self.full_percent {
+            add("both cores full", "% of the seconds", percent);
+        }
         if self.is_overloaded() {
             add("CPU in overload", "% of a core", brokers);
         }
@@ -264,13 +274,23 @@ mod tests {
 
     #[test]
     fn a_full_core_or_late_records_are_an_overload() {
-        let cost = |cpu_seconds, seconds, p50_ms| {
-            let (brokers, clients) = (Spent { seconds, cpu_seconds, ..Spent::default() }, Spent::default());
-            let (records, planned_seconds, is_shared, [p99_ms, p999_ms, max_ms]) = (1e4, 10.0, false, [500.0; 3]);
-            let step = Step { records, planned_seconds, is_shared, p50_ms, p99_ms, p999_ms, max_ms, brokers, clients };
-            Some(step.if_sustained(cpu_seconds * 100.0)).filter(|cost| cost.is_finite())
+        let is_overloaded = |cpu_seconds, seconds, p50_ms| {
+            let brokers = Spent { seconds, cpu_seconds, ..Spent::default() };
+            Step { planned_seconds: 10.0, p50_ms, brokers, ..Step::default() }.is_overloaded()
         };
-        assert_eq!(cost(8.0, 10.1, 7.0), Some(800.0));
-        assert_eq!([cost(9.5, 10.1, 7.0), cost(8.0, 11.0, 7.0), cost(8.0, 10.1, 300.0)], [None; 3]);
+        assert!(!is_overloaded(8.0, 10.1, 7.0));
+        assert!(is_overloaded(9.5, 10.1, 7.0) && is_overloaded(8.0, 11.0, 7.0) && is_overloaded(8.0, 10.1, 300.0));
+    }
+
+    /// Brokers at 102 % of a core and clients at 53 % once passed as 78 % of both cores, although full seconds decided the p99.
+    #[test]
+    fn full_seconds_overload_shared_cores_whatever_the_average() {
+        let is_overloaded = |full_percent| {
+            let [brokers, clients] =
+                [61.2, 31.8].map(|cpu_seconds| Spent { seconds: 60.0, cpu_seconds, ..Spent::default() });
+            Step { planned_seconds: 60.0, full_percent: Some(full_percent), brokers, clients, ..Step::default() }
+                .is_overloaded()
+        };
+        assert_eq!([0.0, 1.7, 10.0].map(is_overloaded), [false, false, true]);
     }
 }

@@ -458,7 +458,7 @@ mod tests {
         // These metrics describe the machine, or only explain other metrics.
         let of_the_machine =
             ["fdatasync on the idle disk", "the device alone", "not in the page cache", "longest pause of the machine"];
-        let explanations = ["client CPU", "CPU in overload", "outside the kernel", "syncs"];
+        let explanations = ["client CPU", "CPU in overload", "both cores full", "outside the kernel", "syncs"];
 
         let metric = figure.metric.as_str();
         let (Some(milena), Some(kafka)) = (figure.milena, figure.kafka.and_then(Cell::median)) else { return false };
