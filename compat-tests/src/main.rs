@@ -53,7 +53,6 @@ use std::{
     path::{Path, PathBuf},
     process::{Command, ExitCode},
     sync::LazyLock,
-    time::Duration,
 };
 
 use clap::{Parser, Subcommand};
@@ -162,15 +161,6 @@ enum Task {
     StreamsFailover,
     /// Tiered storage on three nodes with an object store, through kills, a store that stands still, and a new disk.
     Tiering(tiering::Options),
-    /// The S3 server of `cargo xtask bench`. Prints the keys that name it, and serves until standard input ends.
-    ObjectStore {
-        /// The time that is added to each round trip.
-        #[arg(long, default_value_t = 0)]
-        latency_ms: u64,
-        /// Serves HTTPS, with the certificate of the tests.
-        #[arg(long)]
-        tls: bool,
-    },
     /// The disks of three nodes fill together; each cure of `docs/operations.md` must make room.
     FullCluster {
         /// Only the cures with this in their names.
@@ -362,9 +352,6 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Copiers(options) => Ok(copiers::run(&options, &tools)),
         Task::StreamsFailover => Ok(streams_failover::run(&tools)),
         Task::Tiering(options) => Ok(tiering::run(&options, &tools)),
-        Task::ObjectStore { latency_ms, tls } => {
-            tiering::store::serve(&tools, Duration::from_millis(latency_ms), tls).map(|()| true)
-        }
         Task::FullCluster { only } => Ok(full_cluster::run(&tools, only.as_deref())),
         Task::Reassignments(options) => Ok(reassignments::run(&options, &tools)),
         Task::Distant(options) => Ok(distant::run(&options, &tools)),

@@ -32,8 +32,6 @@ mod past;
 mod peers;
 mod raft;
 mod recovery;
-#[cfg(feature = "stand-ins")]
-pub mod stand_in;
 mod statistics;
 mod submit;
 mod timers;

@@ -5,7 +5,6 @@
 use std::{
     env,
     fs::{self, File},
-    io,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -19,11 +18,9 @@ use super::gcs_uploads::{AS_SIGNED, relay_to};
 use crate::{
     Outcome,
     cluster::{Tools, free_port},
-    print_line,
     testbed::{
         network::NodeId,
         nodes::{until, until_within},
-        proxy,
     },
 };
 
@@ -118,17 +115,12 @@ pub(crate) struct Store {
 impl Store {
     /// Returns when the bucket exists. The first writes may wait some seconds longer.
     pub(crate) fn start(tools: &Tools, kind: Kind) -> Outcome<Self> {
-        Self::start_with(tools, kind, &[])
-    }
-
-    fn start_with(tools: &Tools, kind: Kind, options: &[String]) -> Outcome<Self> {
         let (dir, port) = (tempfile::Builder::new().prefix("milena-store-").tempdir()?, free_port()?);
         let address = format!("127.0.0.1:{port}");
         let endpoint = if kind == Kind::Gcs { relay_to(address.clone())? } else { address.clone() };
 
         let (mut server, log) = (kind.command(tools, port, dir.path())?, File::create(dir.path().join("server.log"))?);
-        let process =
-            server.args(options).current_dir(&dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
+        let process = server.current_dir(&dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
         let store = Self { kind, process, address, endpoint, dir };
         until_within(START_PATIENCE, "the bucket is created", || match kind {
             Kind::S3 => store.ask("", &["--request", "PUT"]),
@@ -244,27 +236,6 @@ impl Drop for Store {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
-}
-
-/// `compat object-store`: prints the lines of `server.properties` and an empty line, and serves until standard input ends.
-pub(crate) fn serve(tools: &Tools, round_trip: Duration, has_tls: bool) -> Outcome {
-    let (port, pem) = (free_port()?, concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/base/tls/testdata/broker.pem"));
-    let https = [format!("-s3.port.https={port}"), format!("-s3.key.file={pem}"), format!("-s3.cert.file={pem}")];
-    let mut store = Store::start_with(tools, Kind::S3, if has_tls { &https } else { &[] })?;
-    if has_tls {
-        store.endpoint = format!("127.0.0.1:{port}");
-    }
-    until("the store takes objects", || store.put("first", &vec![0; 1 << 20]))?;
-    if !round_trip.is_zero() {
-        store.endpoint = proxy::start(store.endpoint.clone(), round_trip)?;
-    }
-
-    for (key, value) in store.settings(1) {
-        print_line(&format!("{key}={}", if has_tls { value.replace("http://", "https://") } else { value }));
-    }
-    print_line("");
-    io::copy(&mut io::stdin(), &mut io::sink())?;
-    Ok(())
 }
 
 /// It allows everything in Azurite's account.
