@@ -22,7 +22,7 @@ pub(crate) struct Consumer<'a> {
 }
 
 /// A member as it sees itself.
-struct Member {
+pub(crate) struct Member {
     group: String,
     id: String,
     epoch: i32,
@@ -32,7 +32,23 @@ struct Member {
 }
 
 impl Member {
-    fn beat(&mut self) -> ConsumerGroupHeartbeatRequest {
+    pub(crate) fn new(group: &str, index: usize) -> Self {
+        Self { group: group.to_owned(), id: format!("member-{index:04}"), epoch: 0, owned: Vec::new(), has_news: true }
+    }
+
+    /// The first heartbeat.
+    pub(crate) fn join(&mut self, topic: &str) -> ConsumerGroupHeartbeatRequest {
+        self.beat().with_rebalance_timeout_ms(30_000).with_subscribed_topic_names(Some(vec![topic_name(topic)]))
+    }
+
+    /// The last heartbeat. The member can then join again.
+    pub(crate) fn leave(&mut self) -> ConsumerGroupHeartbeatRequest {
+        let request = self.beat().with_member_epoch(LEAVING);
+        (self.epoch, self.owned, self.has_news) = (0, Vec::new(), true);
+        request
+    }
+
+    pub(crate) fn beat(&mut self) -> ConsumerGroupHeartbeatRequest {
         let news = std::mem::take(&mut self.has_news).then(|| self.owned.clone());
         ConsumerGroupHeartbeatRequest::default()
             .with_group_id(text(&self.group).into())
@@ -42,7 +58,7 @@ impl Member {
             .with_topic_partitions(news)
     }
 
-    fn follow(&mut self, answer: &ConsumerGroupHeartbeatResponse) -> Outcome {
+    pub(crate) fn follow(&mut self, answer: &ConsumerGroupHeartbeatResponse) -> Outcome {
         if answer.error_code != 0 {
             return Err(format!("a heartbeat was answered {answer:?}").into());
         }
@@ -65,14 +81,7 @@ impl Member {
 
 impl<'a> Consumer<'a> {
     pub(crate) fn new(group: &str, topic: &'a str, partitions: usize, connections: Vec<Connection>) -> Self {
-        let member = |index: usize| Member {
-            group: group.to_owned(),
-            id: format!("member-{index:04}"),
-            epoch: 0,
-            owned: Vec::new(),
-            has_news: true,
-        };
-        let clients = connections.into_iter().enumerate().map(|(index, connection)| (connection, member(index)));
+        let clients = connections.into_iter().zip((0..).map(|index| Member::new(group, index)));
         Self { topic, partitions, clients: clients.collect(), members: 0 }
     }
 
@@ -98,8 +107,7 @@ impl<'a> Consumer<'a> {
 impl Group for Consumer<'_> {
     fn join(&mut self) -> Outcome {
         let (connection, member) = &mut self.clients[self.members];
-        let request = member.beat().with_rebalance_timeout_ms(30_000);
-        connection.send(VERSION, &request.with_subscribed_topic_names(Some(vec![topic_name(self.topic)])))?;
+        connection.send(VERSION, &member.join(self.topic))?;
         member.follow(&answer_of::<ConsumerGroupHeartbeatRequest>(VERSION, connection)?)?;
         self.members += 1;
         self.settle()
@@ -108,8 +116,7 @@ impl Group for Consumer<'_> {
     fn leave(&mut self) -> Outcome {
         self.members -= 1;
         let (connection, member) = &mut self.clients[self.members];
-        connection.call(VERSION, &member.beat().with_member_epoch(LEAVING))?;
-        (member.epoch, member.owned, member.has_news) = (0, Vec::new(), true);
+        connection.call(VERSION, &member.leave())?;
         self.settle()
     }
 }
