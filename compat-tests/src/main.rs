@@ -252,6 +252,8 @@ enum Task {
     },
     /// What Milena costs beside Apache Kafka. `cargo xtask bench` builds the broker first.
     Bench(bench::Options),
+    /// How the cost of a unit of work grows with the load's size. `cargo xtask bench --sweep` builds the broker first.
+    Sweep(bench::sweep::Options),
     /// Generates the charts and the results of docs/performance.md.
     Charts {
         /// JSON files of `bench`, which replace the run in docs/performance. Without any, it uses that run.
@@ -378,6 +380,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Guides { only, .. } if only.as_deref() == Some("kubernetes") => kubernetes::run_guide(&tools),
         Task::Guides { only, all } => Ok(guides::run(&tools, only.as_deref(), all)),
         Task::Bench(options) => bench::run(&options),
+        Task::Sweep(options) => bench::sweep::run(&options, &tools),
         Task::Charts { files } => bench::page::run(&files).map(|()| true),
         Task::Transactions(plan) => bench::load::transactions::run(&plan).map(|()| true),
         Task::Rebalances(plan) => bench::load::rebalances::run(&plan).map(|()| true),

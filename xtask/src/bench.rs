@@ -11,18 +11,20 @@ use crate::{
     tools::Tools,
 };
 
-/// True if every workload has run.
+/// True if every workload has run. `--sweep` selects the sweep of growth, which has its own options.
 pub(crate) fn run(options: &[String]) -> Outcome<bool> {
+    let (sweep, options): (Vec<_>, Vec<_>) = options.iter().map(String::as_str).partition(|it| *it == "--sweep");
+    let task = if sweep.is_empty() { "bench" } else { "sweep" };
     let built = Built::build(&COMPAT)?;
     let compat = built.program("compat")?;
     // The broker may take an hour to build, so a wrong option is refused first.
-    let is_valid = Command::new(&compat).args(["bench", "--check"]).args(options).status()?.success();
-    if !is_valid || options.iter().any(|option| option == "--help" || option == "-h") {
+    let is_valid = Command::new(&compat).args([task, "--check"]).args(&options).status()?.success();
+    if !is_valid || options.contains(&"--help") || options.contains(&"-h") {
         return Ok(is_valid);
     }
 
-    let mut bench = with_broker(&compat, &broker(options.iter().any(|option| option == "--quick"))?);
-    bench.arg("bench").args(options).env("MILENA_LIBRDKAFKA", built.made_by_build_script("rdkafka-sys")?);
+    let mut bench = with_broker(&compat, &broker(options.contains(&"--quick"))?);
+    bench.arg(task).args(options).env("MILENA_LIBRDKAFKA", built.made_by_build_script("rdkafka-sys")?);
     Ok(bench.status()?.success())
 }
 

@@ -46,7 +46,7 @@ enum Task {
     /// What Milena costs beside Apache Kafka: a table, and JSON in `target/bench`.
     #[command(disable_help_flag = true)]
     Bench {
-        /// `--help` shows them.
+        /// `--help` shows them. `--sweep` runs the sweep of growth instead.
         #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
         options: Vec<String>,
     },

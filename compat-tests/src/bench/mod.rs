@@ -34,6 +34,7 @@ mod slow_log_dir;
 mod standalone;
 mod steady;
 mod still;
+pub(crate) mod sweep;
 mod usage;
 mod warm_up;
 mod wire;
