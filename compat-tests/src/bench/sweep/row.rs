@@ -10,6 +10,8 @@ pub(super) const HEADER: &str = "| direction | sizes | unit | Milena, µs | Kafk
 /// The aims. The table shows a figure above them in bold.
 const RATIO_MAX: f64 = 0.5;
 const GROWTH_MAX: f64 = 2.0;
+/// The table marks a cell in which the JIT compilers used more of a core.
+const WARM_COMPILERS_PERCENT_MAX: f64 = 25.0;
 
 /// One broker at one size.
 #[derive(Serialize)]
@@ -20,6 +22,14 @@ struct Cell {
     compilers_percent_of_a_core: f64,
     /// Since the start of the direction.
     grown_megabytes: Memory,
+}
+
+impl Cell {
+    fn cost_text(&self) -> String {
+        let cost = self.cpu_microseconds_per_unit;
+        let mark = if self.compilers_percent_of_a_core > WARM_COMPILERS_PERCENT_MAX { "†" } else { "" };
+        format!("{cost:.*}{mark}", usize::from(cost < 100.0) + usize::from(cost < 10.0))
+    }
 }
 
 /// One broker in one direction. A failure leaves fewer than three cells, or no time for the backlog.
@@ -53,7 +63,7 @@ impl Series {
     }
 
     fn costs_text(&self) -> String {
-        let costs = self.costs().map(|cost| format!("{cost:.*}", usize::from(cost < 100.0) + usize::from(cost < 10.0)));
+        let costs = self.cells.iter().map(Cell::cost_text);
         joined(costs.chain(self.failure.iter().filter(|_| self.cells.len() < 3).map(|_| "**failed**".to_owned())))
     }
 

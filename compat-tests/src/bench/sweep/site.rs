@@ -111,8 +111,8 @@ impl Site {
     pub(super) fn warm_up_seconds_max(&self, index: usize) -> f64 {
         let seconds = match (self.loads, index) {
             (0, _) => 20.0,
-            (_, 0) => 4.5,
-            _ => 1.0,
+            (_, 0) => 3.5,
+            _ => 1.5,
         };
         if self.shape == Shape::OneNode { seconds } else { 2.5 * seconds }
     }
