@@ -18,10 +18,7 @@ use super::gcs_uploads::{AS_SIGNED, relay_to};
 use crate::{
     Outcome,
     cluster::{Tools, free_port},
-    testbed::{
-        network::NodeId,
-        nodes::{until, until_within},
-    },
+    testbed::{network::NodeId, nodes::until_within},
 };
 
 /// It is Base64, as Azure demands.
