@@ -205,3 +205,20 @@ fn a_consumer_commits_no_record_that_it_could_not_write() {
 
     assert_eq!(node.run(&format!("{CONSUME} 2")), "2\n3\n");
 }
+
+/// A failed write undid the whole poll, so each run of `| head` printed the same records.
+#[test]
+fn a_consumer_commits_the_records_that_it_wrote_before_its_output_closed() {
+    let (node, _) = node_with_numbers();
+    let input = node.dir().join("input");
+    fs::write(&input, format!("{}\n", "x".repeat(99)).repeat(5_000)).unwrap();
+    assert_eq!(run(node.command("console-producer --topic t").stdin(File::open(input).unwrap())).code, Some(0));
+
+    let (mut reader, stdout) = io::pipe().unwrap();
+    let head = thread::spawn(move || io::Read::read_exact(&mut reader, &mut vec![0; 50_000]).unwrap());
+    let ran = run(node.command(&format!("{CONSUME} 5200")).stdout(stdout));
+    head.join().unwrap();
+    assert!(ran.stderr.contains("Unable to write to standard out"), "{ran:?}");
+
+    assert!(node.run(&format!("{CONSUME} 1")).starts_with('x'));
+}

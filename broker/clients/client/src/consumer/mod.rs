@@ -62,8 +62,6 @@ pub struct Consumer {
     resetting: BTreeMap<TopicPartition, i64>,
     /// The partitions that can be fetched, with their positions.
     positions: Positions,
-    /// The positions that the last poll may have advanced, as they were before it.
-    before_poll: Positions,
     /// The last positions in revoked partitions. If the group has no committed offset, the consumer resumes there.
     former: Positions,
     /// Partitions that are not fetched before the next refresh, because their leader failed.
@@ -99,7 +97,6 @@ impl Consumer {
             new: Assignment::new(),
             resetting,
             positions,
-            before_poll: Positions::new(),
             former: Positions::new(),
             paused: BTreeSet::new(),
             links: BTreeMap::new(),
@@ -127,7 +124,6 @@ impl Consumer {
         &mut self,
         take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        self.before_poll.clear();
         if Instant::now() >= self.next_refresh {
             self.next_refresh = Instant::now() + self.config.metadata_age_max.max(self.client.settings().retry_backoff);
             let refreshed = Box::pin(self.refresh()).await;
@@ -151,10 +147,10 @@ impl Consumer {
         }
     }
 
-    /// Treats the records of the last poll as unread, so that no commit covers them.
-    pub fn undo_poll(&mut self) {
-        for (partition, position) in &mut self.positions {
-            *position = self.before_poll.remove(partition).unwrap_or(*position);
+    /// Treats the partition's records from `offset` on as unread, so that no commit covers them.
+    pub fn unread(&mut self, partition: &TopicPartition, offset: i64) {
+        if let Some(position) = self.positions.get_mut(partition) {
+            position.offset = position.offset.min(offset);
         }
     }
 
@@ -319,7 +315,6 @@ impl Consumer {
             let position =
                 self.positions.get_mut(&partition).filter(|position| requested.get(&partition) == Some(position));
             let Some(position) = position else { continue };
-            self.before_poll.insert(partition.clone(), *position);
             let (offset, diverging) = (position.offset, partition_response.diverging_epoch.end_offset);
             if partition_response.error_code == code::OFFSET_OUT_OF_RANGE {
                 let message = format!("Fetch position {offset} is out of range for partition {partition}");

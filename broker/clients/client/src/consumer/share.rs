@@ -149,12 +149,6 @@ impl ShareConsumer {
         }
     }
 
-    /// Drops the unsent acknowledgements, which include those of the last poll. [`ShareConsumer::close`] releases their
-    /// records.
-    pub fn drop_acknowledgements(&mut self) {
-        self.sessions.values_mut().flatten().for_each(Session::drop_acknowledgements);
-    }
-
     /// Sends the last acknowledgements, releases all other records and leaves the group.
     pub async fn close(mut self) {
         // A session belongs to its connection, so a request in flight must finish first.

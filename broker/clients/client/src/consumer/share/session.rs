@@ -65,10 +65,6 @@ impl Session {
         self.unsent.entry(partition).or_default().extend(batches);
     }
 
-    pub(super) fn drop_acknowledgements(&mut self) {
-        self.unsent.clear();
-    }
-
     /// Sends the acknowledgements and fetches records from `wanted`. If `wanted` is empty, only closes the session.
     pub(super) async fn fetch(mut self, node: i32, wanted: Partitions, records_max: i32) -> Fetched {
         let response = self.try_fetch(wanted, records_max).await;

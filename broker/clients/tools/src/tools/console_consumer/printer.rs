@@ -3,7 +3,7 @@
 use std::{io::Write, ops::ControlFlow, time::Duration};
 
 use milena_client::{
-    Error,
+    Error, TopicPartition,
     consumer::{Acknowledge, Consumer, ShareConsumer},
     records::Record,
 };
@@ -18,6 +18,9 @@ use crate::{
     shell::{End, Shell},
     signals::{interruption, second_signal},
 };
+
+/// Output that a consumer gathers for one write. It is less than the shell's buffer, so that the buffer seldom writes by itself.
+const WRITE_BYTES: usize = 6 * 1024;
 
 /// The options of both console consumers.
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -77,14 +80,6 @@ impl Reader {
         }
     }
 
-    /// Closing then neither commits nor acknowledges the records of the last poll.
-    fn undo_poll(&mut self) {
-        match self {
-            Self::Consumer(consumer) => consumer.undo_poll(),
-            Self::Share(consumer, ..) => consumer.drop_acknowledgements(),
-        }
-    }
-
     async fn close(self) {
         match self {
             Self::Consumer(consumer) => Box::pin(consumer.close()).await,
@@ -108,7 +103,11 @@ pub(crate) struct Printer {
     formatter: Formatter,
     decoder: Option<Decoder>,
     skips_errors: bool,
-    has_write_failed: bool,
+    /// A share consumer acknowledges each record when it is printed, so it writes each record at once.
+    is_unbuffered: bool,
+    /// The first offset of each partition that is in the output's buffer. No commit may cover these records.
+    unwritten: Vec<(TopicPartition, i64)>,
+    unwritten_bytes: usize,
     count: i64,
     count_max: i64,
     silence_max: Duration,
@@ -133,7 +132,9 @@ impl Printer {
             decoder: decoder.filter(|_| matches!(formatter, Formatter::Columns(_))),
             formatter,
             skips_errors: options.has(skip_option),
-            has_write_failed: false,
+            is_unbuffered: false,
+            unwritten: Vec::new(),
+            unwritten_bytes: 0,
             count: 0,
             count_max: options.parsed("max-messages")?.filter(|count| *count != -1).unwrap_or(i64::MAX),
             silence_max: timeout_ms.map_or(Duration::MAX, Duration::from_millis),
@@ -147,6 +148,12 @@ impl Printer {
             ended = self.print_all(&mut reader, shell) => ended,
             end = interruption()? => Err(end),
         };
+        if let Reader::Consumer(consumer) = &mut reader {
+            for (partition, offset) in &self.unwritten {
+                consumer.unread(partition, *offset);
+            }
+        }
+
         // A second Ctrl-C does not wait for a coordinator that is gone.
         tokio::select! {
             () = reader.close() => {}
@@ -161,6 +168,7 @@ impl Printer {
     }
 
     async fn print_all(&mut self, reader: &mut Reader, shell: &mut Shell) -> Result<(), End> {
+        self.is_unbuffered = matches!(reader, Reader::Share(..));
         let mut last_record = Instant::now();
         while self.count < self.count_max {
             let (count_before, time_left) = (self.count, self.silence_max.saturating_sub(last_record.elapsed()));
@@ -172,23 +180,14 @@ impl Printer {
             let mut printed = Ok(Fate::Printed);
             let polling = reader.poll(|origin, record| {
                 printed = self.print(origin, record, shell);
-                (
-                    *printed.as_ref().unwrap_or(&Fate::Failed),
-                    printed.is_ok() && !self.has_write_failed && self.count < self.count_max,
-                )
+                (*printed.as_ref().unwrap_or(&Fate::Failed), printed.is_ok() && self.count < self.count_max)
             });
             let error = match timeout(time_left, polling).await {
                 Ok(polled) => polled.err().map(|error| error.with_class()),
                 Err(_) => Some("org.apache.kafka.common.errors.TimeoutException".to_owned()),
             };
-
-            // The reader commits these records in its next poll or when it closes, so they must be written out first.
-            if self.has_write_failed || shell.output().flush().is_err() {
-                reader.undo_poll();
-                shell.complain("Unable to write to standard out, closing consumer.");
-                return Err(End::said(""));
-            }
             printed?;
+            self.flush(shell)?;
             if let Some(error) = error {
                 shell.complain(format_args!("ERROR Error processing message, terminating consumer process: {error}"));
                 break;
@@ -207,13 +206,40 @@ impl Printer {
         let (key, value) = (key.as_deref().or(record.key), value.as_deref().or(record.value));
         let record = &Record { key, value, headers: record.headers.clone(), ..*record };
         match self.formatter.format(origin, record, &mut self.line).map_err(|error| error.with_class()) {
-            Ok(()) => self.has_write_failed = shell.output().write_all(&self.line).is_err(),
+            Ok(()) => self.write_line(origin, record.offset, shell)?,
             Err(error) if self.skips_errors => {
                 shell.complain(format_args!("ERROR Error processing message, skipping this message: {error}"));
                 return Ok(Fate::Skipped);
             }
-            Err(error) => return Err(End::failed(format!("ERROR Unknown error when running consumer: {error}"))),
+            Err(error) => {
+                self.flush(shell)?;
+                return Err(End::failed(format!("ERROR Unknown error when running consumer: {error}")));
+            }
         }
         Ok(Fate::Printed)
     }
+
+    fn write_line(&mut self, origin: Origin<'_>, offset: i64, shell: &mut Shell) -> Result<(), End> {
+        let is_noted =
+            |(last, _): &(TopicPartition, i64)| last.partition == origin.partition && last.topic == origin.topic;
+        if !self.unwritten.last().is_some_and(is_noted) {
+            self.unwritten.push((TopicPartition::new(origin.topic, origin.partition), offset));
+        }
+        self.unwritten_bytes += self.line.len();
+        shell.output().write_all(&self.line).map_err(|_| output_closed(shell))?;
+
+        if self.is_unbuffered || self.unwritten_bytes >= WRITE_BYTES { self.flush(shell) } else { Ok(()) }
+    }
+
+    fn flush(&mut self, shell: &mut Shell) -> Result<(), End> {
+        shell.output().flush().map_err(|_| output_closed(shell))?;
+        self.unwritten.clear();
+        self.unwritten_bytes = 0;
+        Ok(())
+    }
+}
+
+fn output_closed(shell: &mut Shell) -> End {
+    shell.complain("Unable to write to standard out, closing consumer.");
+    End::said("")
 }
