@@ -82,18 +82,19 @@ impl<'a, G: Draftable> Draft<'a, G> {
         })
     }
 
-    /// A member's timers, to change them.
-    pub(super) fn timers(&mut self, member: &Arc<str>) -> &mut Timers {
-        self.group.timers().or_default(member)
+    pub(super) fn update_timers(&mut self, member: &Arc<str>, change: impl FnOnce(&mut Timers)) {
+        self.group.timers().update(member, change);
     }
 
     pub(super) fn start_session(&mut self, member: &Arc<str>) {
-        self.timers(member).session = Some(self.session_ends());
+        let session_ends = self.session_ends();
+        self.update_timers(member, |timers| timers.session = Some(session_ends));
     }
 
     /// Starts a member's timer for revoking partitions or tasks. `None` stops it.
     pub(super) fn set_revocation_timeout(&mut self, member: &Arc<str>, timeout_ms: Option<i32>) {
-        self.timers(member).revocation = timeout_ms.map(|timeout_ms| self.at.now + Millis::from(timeout_ms));
+        let revocation = timeout_ms.map(|timeout_ms| self.at.now + Millis::from(timeout_ms));
+        self.update_timers(member, |timers| timers.revocation = revocation);
     }
 
     /// Returns the outcome that writes the records, and replaces the group with the draft.

@@ -86,7 +86,8 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
         draft.push(member.assignment_record(name, id));
     }
     for member in group.members() {
-        draft.timers(&member.member_id).session = Some(at.now + Millis::from(member.session_timeout_ms));
+        let session_ends = at.now + Millis::from(member.session_timeout_ms);
+        draft.update_timers(&member.member_id, |timers| timers.session = Some(session_ends));
     }
     Ok(draft)
 }

@@ -128,10 +128,11 @@ fn join_member(
         return Ok(migration::downgrade(draft, &[], group.epoch, reply));
     }
     let (rebalance_timeout_ms, session_timeout_ms) = timers;
-    let timers = draft.timers(id);
-    timers.join = None;
-    timers.session = Some(at.now + Millis::from(session_timeout_ms));
-    timers.sync = Some(at.now + Millis::from(rebalance_timeout_ms));
+    draft.update_timers(id, |timers| {
+        timers.join = None;
+        timers.session = Some(at.now + Millis::from(session_timeout_ms));
+        timers.sync = Some(at.now + Millis::from(rebalance_timeout_ms));
+    });
     Ok(draft.finish(reply))
 }
 

@@ -76,8 +76,7 @@ impl<'a> ClassicCaller<'a> {
     /// Returns the soft change that updates the member's timers.
     fn update_timers(&self, group_id: &str, update: impl FnOnce(&mut Timers)) -> GroupSoft {
         let mut group = self.group.clone();
-        let timers = group.soft.timers.or_default(self.id);
-        update(timers);
+        group.soft.timers.update(self.id, update);
         GroupSoft::Put(group_id.into(), Group::Consumer(Arc::new(group)))
     }
 
