@@ -49,18 +49,19 @@ impl Broker {
 
     /// A size in `/proc/<pid>/status`, in bytes.
     fn status(&self, name: &str) -> usize {
-        self.number_in_status(name) * 1024
+        status_of(self.running.process.pid(), name) * 1024
     }
 
     fn threads(&self) -> usize {
-        self.number_in_status("Threads")
+        status_of(self.running.process.pid(), "Threads")
     }
+}
 
-    fn number_in_status(&self, name: &str) -> usize {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.running.process.pid())).unwrap();
-        let line = status.lines().find(|line| line.starts_with(name)).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse().unwrap()
-    }
+/// A number in `/proc/<pid>/status`.
+fn status_of(pid: u32, name: &str) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let line = status.lines().find(|line| line.starts_with(name)).unwrap();
+    line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
 /// A small question with a large answer: all configs of the broker with their documentation, many times.

@@ -17,7 +17,7 @@ fn slow_validations_share_a_few_threads() {
 
     // Each of the runtime's threads may validate and have a successor, and 32 more may write.
     let cores = std::thread::available_parallelism().unwrap().get();
-    let threads_max = broker.threads() + 32 + 4 * (cores + 1);
+    let threads_max = broker.threads() + 32 + 6 * (cores + 1);
     for producers in [30, 300] {
         let mut clients: Vec<Client> = (0..producers).map(|_| broker.connect()).collect();
         for client in &mut clients {

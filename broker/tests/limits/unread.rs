@@ -8,13 +8,15 @@ use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
 use milena_test_nodes::{PATIENCE, Voters, until};
 use milena_tls::{Settings, Tls};
 
-use super::{Broker, Client};
+use super::{Broker, Client, status_of};
 use crate::client::{encoded, frame, topic_name};
 use crate::support;
 use crate::tls::node::STORES;
 
 const PARTITIONS: i32 = 400;
 const VALUE_BYTES: usize = 7_000;
+/// Responses may take 2 MB.
+const LIMITS: [&str; 2] = ["queued.max.request.bytes=4000000", "socket.request.max.bytes=1000000"];
 const STALLED: &str = "stalled while holding memory";
 
 fn fetch_of(partitions: i32) -> FetchRequest {
@@ -42,11 +44,12 @@ fn stopped_consumer(broker: &Broker) -> Client {
     consumer
 }
 
-fn check_whole_response(consumer: &mut Client, partitions: i32) {
+/// Receives a response, and counts the partitions that have their record.
+fn whole_partitions(consumer: &mut Client) -> i32 {
     let response: FetchResponse = consumer.receive(ApiKey::Fetch, 12);
     let records = response.responses[0].partitions.iter().filter_map(|partition| partition.records.as_ref());
-    let is_whole = |records: &&bytes::Bytes| records[..records.len() - 1].ends_with(&[b'v'; VALUE_BYTES]);
-    assert_eq!(records.filter(is_whole).count(), partitions as usize);
+    let tail = [&[b'v'; VALUE_BYTES][..], &[0]].concat();
+    records.filter(|records| records.ends_with(&tail)).count() as i32
 }
 
 /// Each small range was copied into the response. A hundred consumers of 1,000 partitions took 692 MB.
@@ -61,23 +64,39 @@ fn an_unread_response_leaves_its_records_in_their_files() {
         assert!(each < PARTITIONS as usize * VALUE_BYTES / 4, "{each} bytes for each of {count} consumers");
     }
     for consumer in &mut consumers {
-        check_whole_response(consumer, PARTITIONS);
+        assert_eq!(whole_partitions(consumer), PARTITIONS);
     }
 }
 
-/// A Fetch never waited for memory, and nobody was disconnected unless another request waited.
+/// A healthy consumer gets fewer records in a response, and no client waits for the stopped ones.
 #[test]
-fn stopped_consumers_that_fill_the_memory_are_disconnected_and_others_are_served() {
-    let broker = broker_with_small_ranges(&["queued.max.request.bytes=4000000", "socket.request.max.bytes=1000000"]);
-    // The memory holds about 17 of these responses. So each later one has to wait for a disconnect.
-    let stopped: Vec<Client> = (0..25).map(|_| stopped_consumer(&broker)).collect();
-    until("a stopped consumer is disconnected", || broker.running.process.log().contains(STALLED).then_some(()));
+fn stopped_consumers_slow_other_consumers_before_they_fill_the_memory() {
+    let broker = broker_with_small_ranges(&LIMITS);
+    let stopped: Vec<Client> = (0..20).map(|_| stopped_consumer(&broker)).collect();
 
     let mut healthy = broker.connect();
-    for partitions in [1, PARTITIONS, PARTITIONS] {
-        healthy.send(ApiKey::Fetch, 12, &fetch_of(partitions));
-        check_whole_response(&mut healthy, partitions);
-    }
+    healthy.send(ApiKey::Fetch, 12, &fetch_of(PARTITIONS));
+    assert_eq!(whole_partitions(&mut healthy), 100);
+    assert!(!broker.running.process.log().contains(STALLED));
+
+    drop(stopped);
+    until("the consumer gets all partitions again", || {
+        healthy.send(ApiKey::Fetch, 12, &fetch_of(PARTITIONS));
+        (whole_partitions(&mut healthy) == PARTITIONS).then_some(())
+    });
+}
+
+/// No consumer was disconnected unless another request waited for memory.
+#[test]
+fn stopped_consumers_that_fill_the_memory_are_disconnected() {
+    let broker = broker_with_small_ranges(&LIMITS);
+    let stopped: Vec<Client> = (0..150).map(|_| stopped_consumer(&broker)).collect();
+    let mut healthy = broker.connect();
+    until("a stopped consumer is disconnected", || {
+        healthy.send(ApiKey::Fetch, 12, &fetch_of(PARTITIONS));
+        assert!(whole_partitions(&mut healthy) >= 100);
+        broker.running.process.log().contains(STALLED).then_some(())
+    });
     drop(stopped);
 }
 
@@ -86,7 +105,8 @@ fn stopped_consumers_that_fill_the_memory_are_disconnected_and_others_are_served
 fn encrypted_bytes_count_against_the_limit() {
     let keys = format!(
         "ssl.keystore.type=PEM\nssl.keystore.location={STORES}/broker.pem\nlog.retention.ms=-1\n\
-         queued.max.request.bytes=4000000\nsocket.request.max.bytes=1000000"
+         {}",
+        LIMITS.join("\n")
     );
     let mut nodes = support::nodes(1, Voters::Fixed, &keys);
     let secured = nodes.add_listener(1, "SECURED", "SSL");
@@ -110,10 +130,14 @@ fn encrypted_bytes_count_against_the_limit() {
         (stream, u32::from_be_bytes(length) as usize)
     };
 
-    let stopped: Vec<_> = (0..40).map(|_| consumer()).collect();
+    let memory = || status_of(nodes.pid(1), "RssAnon") * 1024;
+    let mut stopped: Vec<_> = (0..20).map(|_| consumer()).collect();
+    let before = memory();
+    stopped.resize_with(220, consumer);
+    let each = memory().saturating_sub(before) / 200;
+    assert!(each < 100_000, "{each} bytes for each consumer");
+
     let (mut healthy, length) = consumer();
     assert!(length > 9_000_000);
     healthy.read_exact(&mut vec![0; length]).unwrap();
-    until("a stopped consumer is disconnected", || nodes.log(1).contains(STALLED).then_some(()));
-    drop(stopped);
 }

@@ -299,6 +299,11 @@ impl Budget {
         self.responses_used >= self.limits.responses
     }
 
+    /// From half of the limit on, consumers take less memory. So they cannot fill it by themselves, and delay others.
+    pub(crate) fn is_response_memory_scarce(&self) -> bool {
+        self.responses_used >= self.limits.responses / 2
+    }
+
     /// Counts a response of this connection, until [`release_response`](Self::release_response) is called.
     pub(crate) fn reserve_response(&mut self, id: AccountId, bytes: usize) {
         if let Some(account) = self.accounts.get_mut(&id) {

@@ -24,6 +24,7 @@ const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Memory {
     shared: Mutex<Shared>,
+    response_memory_scarce: AtomicBool,
     response_memory_full: AtomicBool,
     shortage_begun: Notify,
     /// Only the holder of this lock waits for `response_memory_freed`. The others queue behind it, because its response
@@ -66,6 +67,7 @@ impl Memory {
         let shared = Shared { budget: Budget::new(limits), waiting: BTreeMap::new(), ends: BTreeMap::new() };
         Arc::new(Self {
             shared: Mutex::new(shared),
+            response_memory_scarce: AtomicBool::new(false),
             response_memory_full: AtomicBool::new(false),
             shortage_begun: Notify::new(),
             next_response: tokio::sync::Mutex::new(()),
@@ -128,6 +130,7 @@ impl Memory {
         let mut shared = self.shared.lock();
         let served = change(&mut shared.budget);
         let wakers: Vec<Waker> = served.into_iter().filter_map(|id| shared.waiting.remove(&id)).collect();
+        self.response_memory_scarce.store(shared.budget.is_response_memory_scarce(), Ordering::Relaxed);
         let full = shared.budget.is_response_memory_full();
         let was_full = self.response_memory_full.swap(full, Ordering::Relaxed);
         drop(shared);
@@ -181,6 +184,11 @@ impl MemoryAccount {
             Vec::new()
         });
         Some(ResponseReservation { account: Arc::clone(self), bytes })
+    }
+
+    /// Whether the unsent responses use half of their memory. A response should then be as small as it can be.
+    pub fn is_response_memory_scarce(&self) -> bool {
+        self.memory.response_memory_scarce.load(Ordering::Relaxed)
     }
 
     /// Whether the unsent responses leave memory for another response.

@@ -197,14 +197,14 @@ impl Unsent {
     }
 }
 
-/// Sends one step, and returns its size. While the memory for responses is full, a step is too small to need any.
+/// Sends one step, and returns its size. While the memory for responses is scarce, a step is too small to need any.
 async fn send_encrypted(
     socket: &mut Writing,
     tls: &Session,
     account: &Arc<MemoryAccount>,
     rest: &Unsent,
 ) -> io::Result<usize> {
-    let bytes_max = if account.has_response_memory() { SEND_STEP_BYTES } else { FREE_BYTES };
+    let bytes_max = if account.is_response_memory_scarce() { FREE_BYTES } else { SEND_STEP_BYTES };
     let len = STEP.with_borrow_mut(|step| {
         let len = rest.copy_into(&mut step[..bytes_max])?;
         tls.encrypt(&step[..len]).map(|()| len)

@@ -25,8 +25,10 @@ use crate::replica::partition::{
     AccessError, Check, FetchSpec, Fetched, Found, Isolation, LocalRange, Partition, PartitionError,
 };
 
-/// Without its records, a response with so few partitions is too small to count against the memory limit.
-const SMALL_RESPONSE_PARTITIONS_MAX: usize = 100;
+/// While the memory for responses is scarce, so many partitions get records. Their file ranges are too few to be counted.
+const SCARCE_RANGES_MAX: usize = 100;
+/// A response with more partitions waits while that memory is full, because it needs much even without records.
+const UNDELAYED_PARTITIONS_MAX: usize = 2_000;
 
 /// A partition that the reader may read.
 pub type Readable = Result<Arc<Partition>, Failure>;
@@ -189,7 +191,7 @@ impl ResponseBudget {
 impl Read<'_> {
     /// Waits for records. Returns a result for each slot that is not quiet, in the order of reading.
     ///
-    /// While unsent responses fill their memory, a response with many partitions waits, and a small one takes no copies.
+    /// While the memory for responses is scarce, it returns fewer records, as if `max_bytes` were reached.
     pub async fn records(
         &self,
         slots: &mut Slots,
@@ -197,21 +199,27 @@ impl Read<'_> {
         account: Option<&MemoryAccount>,
     ) -> Vec<PartitionRead> {
         let mut reads = self.planned(slots).await;
-        let mut copies = Copies::for_client();
-        if let Some(account) = account.filter(|account| !account.has_response_memory()) {
-            copies = Copies::none();
-            if reads.len() > SMALL_RESPONSE_PARTITIONS_MAX {
-                // The plans take more memory than the response will, and would be stale.
-                drop(reads);
-                Box::pin(account.wait_for_response_memory()).await;
-                reads = Box::pin(self.plan_due(slots, Pass::AfterWait)).await;
-            }
+        if reads.len() > UNDELAYED_PARTITIONS_MAX
+            && let Some(account) = account.filter(|account| !account.has_response_memory())
+        {
+            // The plans take more memory than the response will, and would be stale.
+            drop(reads);
+            Box::pin(account.wait_for_response_memory()).await;
+            reads = Box::pin(self.plan_due(slots, Pass::AfterWait)).await;
         }
 
+        let is_scarce = account.is_some_and(MemoryAccount::is_response_memory_scarce);
+        let mut ranges_left = if is_scarce { SCARCE_RANGES_MAX } else { usize::MAX };
+        let mut copies = Copies::within(account);
         for read in &mut reads {
             let Ok(fetched) = &mut read.outcome else { continue };
             let Some(partition) = &read.partition else { continue };
             let Some(local) = fetched.found.take_local() else { continue };
+            if ranges_left == 0 {
+                fetched.aborted.iter_mut().for_each(Vec::clear);
+                continue;
+            }
+            ranges_left -= 1;
             match ready(partition, local, cold, &mut copies).await {
                 Ok(chunk) => read.records = Some(chunk),
                 Err(error) => read.outcome = Err(Failure::Partition(error)),

@@ -14,6 +14,7 @@ use std::io;
 use std::ops::Range;
 
 use bytes::BytesMut;
+use milena_net::MemoryAccount;
 use milena_protocol::checksum;
 use milena_protocol::file_range::{Chunk, FileRange};
 use milena_protocol::legacy::message_set::MessageView;
@@ -45,13 +46,17 @@ pub struct Copies {
 }
 
 impl Copies {
-    /// For a response that leaves all records in their files.
-    pub(super) fn none() -> Self {
-        Self { bytes_left: 0 }
-    }
-
     pub fn for_client() -> Self {
         Self { bytes_left: 64 * 1024 }
+    }
+
+    /// As [`Copies::for_client`], but all records stay in their files while the memory for responses is scarce.
+    pub fn within(account: Option<&MemoryAccount>) -> Self {
+        if account.is_some_and(MemoryAccount::is_response_memory_scarce) {
+            Self { bytes_left: 0 }
+        } else {
+            Self::for_client()
+        }
     }
 
     /// Followers are few, and each of them fetches many partitions.

@@ -216,8 +216,16 @@ async fn fetch(
         is_exact: request.share_acquire_mode == RECORD_LIMIT,
     };
     let (shares, group) = (&context.node.shares, &member.group);
-    let fetch =
-        Fetch { shares, group, config, request: acquire, min_bytes: request.min_bytes.min(max_bytes), max_bytes, wait };
+    let fetch = Fetch {
+        shares,
+        group,
+        config,
+        request: acquire,
+        min_bytes: request.min_bytes.min(max_bytes),
+        max_bytes,
+        wait,
+        account: context.connection.account.as_deref(),
+    };
 
     let mut outcomes = Vec::new();
     let reading = async {

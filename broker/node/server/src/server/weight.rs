@@ -37,7 +37,7 @@ pub(super) fn weight(frame: &[u8]) -> Weight {
         Ok(ApiKey::ApiVersions | ApiKey::Heartbeat | ApiKey::WriteTxnMarkers | ApiKey::AddPartitionsToTxn) => {
             Weight::Light
         }
-        // A Fetch waits for memory later, and only if it turns out to need some.
+        // A Fetch waits for memory later, and only if it turns out to need much.
         Ok(ApiKey::Fetch) if version >= FIRST_UNCONVERTED_FETCH_VERSION => Weight::Light,
         Ok(ApiKey::ShareFetch | ApiKey::ShareAcknowledge) => Weight::Light,
         _ => Weight::LargeResponse,

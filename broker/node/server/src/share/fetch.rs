@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use milena_coordinator::share_state::SharePartitionKey;
+use milena_net::MemoryAccount;
 use milena_protocol::messages::share_fetch::AcquiredRecords;
 use milena_protocol::{Chunk, FileRange, Offset, TopicIdPartition};
 use milena_replica::fetch::Copies;
@@ -48,6 +49,8 @@ pub struct Fetch<'a> {
     pub max_bytes: i32,
     /// How long the fetch may wait.
     pub wait: Wait,
+    /// The connection's share of the memory for responses.
+    pub account: Option<&'a MemoryAccount>,
 }
 
 /// The records that one partition delivers to the member.
@@ -210,7 +213,7 @@ impl Fetch<'_> {
 
         let (mut request, mut has_moved) = (self.request.clone(), false);
         let (mut bytes_left, each_bytes) = (self.max_bytes, self.max_bytes / open.len() as i32);
-        let mut copies = Copies::for_client();
+        let mut copies = Copies::within(self.account);
         for Acquirable { entry, partition, window, from } in open {
             let spec = self.spec(each_bytes.min(bytes_left), bytes_left == self.max_bytes);
             let outcome =
