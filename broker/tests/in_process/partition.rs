@@ -75,13 +75,22 @@ impl Fixture {
     }
 
     fn with_lag_time(disk: SimDisk, flush_messages: i64, replica_lag_time_max_ms: i64) -> Self {
+        Self::load(disk, load(flush_messages), replica_lag_time_max_ms)
+    }
+
+    pub(crate) fn with_config(config: LogConfig) -> Self {
+        Self::load(SimDisk::new(1), LoadLog { config: Arc::new(config), ..load(i64::MAX) }, i64::MAX)
+    }
+
+    fn load(disk: SimDisk, load: LoadLog, replica_lag_time_max_ms: i64) -> Self {
+        let flush_messages = load.config.flush_messages;
         let path = Path::new("/data");
         let dir = LogDir::open(Arc::new(disk.clone()), Descriptors::new(10, 1 << 20), path).unwrap();
         let found = FoundDir { path: path.to_owned(), dir: Some((dir, Uuid::from_u128(2))) };
         let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(NOW));
         let env = Env { clock: Arc::clone(&clock), disk_threads: Arc::new(InlineThreads), seed: 0 };
         let directories = Directories::new(vec![found], path, 1, &env).unwrap();
-        let log = directories.open_log(0, load(flush_messages), &Default::default()).unwrap();
+        let log = directories.open_log(0, load, &Default::default()).unwrap();
         let host = Host::new(LOCAL, 1, directories.shared(), clock, Arc::default());
         let settings = Settings { min_in_sync_replicas: 1, flush_messages, replica_lag_time_max_ms };
         let partition = Partition::new(&host, Uuid::from_u128(1), 0, log, settings);

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 
 use milena_partition_core::FollowerFetch;
-use milena_storage::AppendOrigin;
+use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
+use milena_storage::{AppendOrigin, CompressionType, LogConfig};
 
 use crate::partition::{Fixture, LOCAL, NOW, OTHER, append, batch, elect, first_fetch, run};
 
@@ -85,4 +86,28 @@ fn a_producer_that_waits_for_its_acknowledgement_is_woken_once() {
         }
         assert_eq!(executor.polls, 2 * producers);
     }
+}
+
+/// On a compressed topic, a marker waited for a permit behind clients' batches, and a later marker overtook it.
+#[tokio::test]
+async fn markers_and_coordinators_do_not_queue_behind_slow_validations() {
+    // This runtime has one thread, so each validation needs a permit, and there is one for each size.
+    let fixture = Fixture::with_config(LogConfig { compression_type: CompressionType::Gzip, ..LogConfig::default() });
+    let partition = &fixture.partition;
+    elect(partition, LOCAL, 1, &[LOCAL]);
+    let _large = partition.validator(&batch(&"v".repeat(100_000))).await;
+    let small = partition.validator(&batch("v")).await;
+
+    let marker = EndTransactionMarker { result: TransactionResult::Abort, coordinator_epoch: 0 }.batch(7, 0, NOW);
+    let appends: [Task<'_>; 3] = [
+        Box::pin(async { drop(partition.append(batch("client"), AppendOrigin::Client, -1, NOW).await.unwrap()) }),
+        Box::pin(async { drop(partition.append(marker, AppendOrigin::PLAIN_MARKER, -1, NOW).await.unwrap()) }),
+        Box::pin(async {
+            drop(partition.append_in_term(1, batch("v"), AppendOrigin::Coordinator, NOW).await.unwrap());
+        }),
+    ];
+    let mut executor = Executor::new(appends.into_iter());
+    assert_eq!(executor.run(), 2);
+    drop(small);
+    assert_eq!(executor.run(), 3);
 }

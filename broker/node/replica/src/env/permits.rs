@@ -20,7 +20,7 @@ impl<P: Permit> Permit for &P {}
 /// The permit of a caller whose tasks are few, whatever clients do and however many partitions there are.
 #[derive(Clone, Copy, Debug)]
 pub enum FewTasks {
-    /// Startup, shutdown, or a background task of which a node has a fixed number for each log dir at most.
+    /// Startup, shutdown, a coordinator's shard, or a background task of which a node has a fixed number for each log dir at most.
     OfNode,
     /// A task that serves one connection between brokers, or that holds a log dir's permit to apply a leader's response.
     OfReplication,

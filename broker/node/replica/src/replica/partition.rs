@@ -92,6 +92,7 @@ pub struct Partition {
     mirrored: Mutex<Mirrored>,
     checks: Pace,
     writes: Pace,
+    searches: Pace,
     /// Until when consumers are expected to read from this follower.
     has_readers_until_ms: AtomicI64,
     /// A copy of [`Log::is_marked_synced`] for readers without the append lock.
@@ -139,6 +140,7 @@ impl Partition {
             mirrored: Mutex::default(),
             checks: Pace::default(),
             writes: Pace::default(),
+            searches: Pace::default(),
             has_readers_until_ms: AtomicI64::new(0),
             is_marked_synced: AtomicBool::new(false),
             expected_truncation: AtomicI64::new(Offset::MAX),

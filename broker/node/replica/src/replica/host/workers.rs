@@ -14,8 +14,9 @@ pub struct Workers {
     busy_max: usize,
     /// Limits the long computations, and with them their memory.
     computations: Threads,
-    /// Slow validations have their own queue, so that no other request waits behind a flood of them.
-    pub(in crate::replica) validations: Threads,
+    /// Slow validations have their own queues, so that no other request waits behind a flood of them.
+    pub(in crate::replica) small_validations: Threads,
+    pub(in crate::replica) large_validations: Threads,
 }
 
 /// A thread of the runtime may write or compute until this is dropped.
@@ -36,7 +37,8 @@ impl Workers {
             busy: AtomicUsize::new(0),
             busy_max: threads - 1,
             computations: Threads::new(threads),
-            validations: Threads::new(threads),
+            small_validations: Threads::new(threads),
+            large_validations: Threads::new(threads),
         }
     }
 

@@ -10,6 +10,7 @@ use milena_storage::{
 use tokio::sync::MutexGuard;
 
 use super::{AccessError, AppendFailure, Appended, Partition};
+use crate::env::FewTasks;
 use crate::metrics::traffic::Counted;
 
 /// Decides whether the batch of an idempotent producer that leaves a gap has to wait for an earlier one.
@@ -62,7 +63,9 @@ impl Partition {
         origin: AppendOrigin,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(Some(leader_epoch), None, self.prepare(records, origin, now).await, None, -1, now).await
+        // The caller holds its shard's lock.
+        let prepared = self.urgent_validator(&records, FewTasks::OfNode).prepare(records, origin, now, None);
+        self.append_in(Some(leader_epoch), None, prepared, None, -1, now).await
     }
 
     /// Appends a client's batch with `acks=all`, if the log ends at the offset `at` in this leader epoch.

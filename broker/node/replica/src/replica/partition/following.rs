@@ -200,7 +200,10 @@ impl Partition {
                 let log_start_offset = self.start_to_follow(leaders_start, read_for.fetch_offset)?;
                 let is_start_held_back = log_start_offset < leaders_start;
 
-                let replicated = self.verify_response(|| Replicated::new(records)).map_err(AppendError::from)?;
+                let replicated = self
+                    .urgent_validator(records, FewTasks::OfReplication)
+                    .run(|_| Replicated::new(records))
+                    .map_err(AppendError::from)?;
                 let batches = FetchedBatches::of(&replicated);
                 let outcome =
                     FetchOutcome::Records { batches, high_watermark, log_start_offset, gap_end, cleaned_everywhere };

@@ -7,10 +7,10 @@ use bytes::BytesMut;
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::{Codec, Timestamp};
 use milena_storage::validate::{Inspector, ValidateConfig, ValidationError};
-use milena_storage::{AppendOrigin, CompressionType, Log, Prepared};
+use milena_storage::{AppendOrigin, CompressionType, Log, LogReader, Prepared, ReadError};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::Partition;
+use super::{Partition, PartitionError};
 use crate::env::{self, FewTasks};
 use crate::replica::host::workers::Busy;
 
@@ -18,6 +18,8 @@ use crate::replica::host::workers::Busy;
 const SLOW: Duration = Duration::from_millis(1);
 /// Without compression, a batch of this size is validated in far less than [`SLOW`].
 const QUICK_BYTES_MAX: usize = 64 * 1024;
+/// Batches up to this size do not queue behind larger ones.
+const SMALL_BYTES_MAX: usize = 16 * 1024;
 
 /// Predicts whether one kind of work will be slow: a disk stalls, or batches take long to decompress.
 ///
@@ -58,6 +60,8 @@ enum Lane<'a> {
         _busy: Busy<'a>,
     },
     Blocking(OwnedSemaphorePermit),
+    /// As `Blocking`, for a caller that must not wait.
+    Urgent(FewTasks),
 }
 
 impl Validator<'_> {
@@ -84,6 +88,7 @@ impl Validator<'_> {
             Lane::Quick => validate(),
             Lane::Inline { _busy } => checks.measure(validate),
             Lane::Blocking(permit) => env::blocking(permit, || checks.measure(validate)),
+            Lane::Urgent(permit) => env::blocking(permit, || checks.measure(validate)),
         }
     }
 }
@@ -92,35 +97,56 @@ impl Partition {
     /// Waits until these records may be validated. A validation that may take long never occupies the last free thread
     /// of the runtime. Cancel-safe.
     pub async fn validator(&self, records: &[u8]) -> Validator<'_> {
-        let lane = if self.is_quick_to_validate(records) {
-            Lane::Quick
-        } else if let Some(busy) = self.occupy_for_validation() {
-            Lane::Inline { _busy: busy }
+        let lane = if let Some(lane) = self.free_lane(records) {
+            lane
+        } else if records.len() <= SMALL_BYTES_MAX {
+            Lane::Blocking(self.host.workers.small_validations.permit().await)
         } else {
-            Lane::Blocking(self.host.workers.validations.permit().await)
+            Lane::Blocking(self.host.workers.large_validations.permit().await)
         };
         Validator { partition: self, lane }
     }
 
-    /// Verifies the checksums of a leader's response. It never occupies the last free thread of the runtime.
-    pub(super) fn verify_response<T>(&self, verify: impl FnOnce() -> T) -> T {
-        match self.occupy_for_validation() {
-            Some(_busy) => self.checks.measure(verify),
-            None => env::blocking(FewTasks::OfReplication, || self.checks.measure(verify)),
-        }
+    /// As [`Partition::validator`], for a caller that must not queue behind clients.
+    pub(super) fn urgent_validator(&self, records: &[u8], caller: FewTasks) -> Validator<'_> {
+        Validator { partition: self, lane: self.free_lane(records).unwrap_or(Lane::Urgent(caller)) }
     }
 
-    fn occupy_for_validation(&self) -> Option<Busy<'_>> {
-        if self.checks.is_slow() { None } else { self.host.workers.occupy() }
+    /// A lane that needs no other thread.
+    fn free_lane(&self, records: &[u8]) -> Option<Lane<'_>> {
+        if self.is_quick_to_validate(records) {
+            return Some(Lane::Quick);
+        }
+        if self.checks.is_slow() {
+            return None;
+        }
+        self.host.workers.occupy().map(|busy| Lane::Inline { _busy: busy })
     }
 
     fn is_quick_to_validate(&self, records: &[u8]) -> bool {
-        let is_plain = |header: BatchHeader| {
-            header.attributes.codec() == Ok(Codec::None) && header.size_in_bytes() == records.len()
-        };
-        records.len() <= QUICK_BYTES_MAX
-            && matches!(self.config.load().compression_type, CompressionType::Producer | CompressionType::Uncompressed)
-            && BatchHeader::parse(records).is_ok_and(is_plain)
+        let Ok(header) = BatchHeader::parse(records) else { return false };
+        let is_plain = header.attributes.codec() == Ok(Codec::None) && header.size_in_bytes() == records.len();
+        let stays_plain =
+            matches!(self.config.load().compression_type, CompressionType::Producer | CompressionType::Uncompressed);
+        // A marker has a few bytes. It must not wait here, or its retry could overtake it.
+        is_plain && records.len() <= QUICK_BYTES_MAX && (stays_plain || header.attributes.is_control())
+    }
+
+    /// As [`Partition::search`], but on the calling thread if the last search was quick and this one needs no device.
+    pub(super) async fn search_by_time<T>(
+        &self,
+        search: impl Fn(&LogReader) -> Result<T, ReadError>,
+    ) -> Result<T, PartitionError> {
+        // One request may search thousands of partitions.
+        tokio::task::consume_budget().await;
+        let search = |reader: &LogReader| self.searches.measure(|| search(reader));
+        if !self.searches.is_slow()
+            && let Some(_busy) = self.host.workers.occupy()
+            && let Some(found) = self.seek_in_memory(&search)
+        {
+            return found;
+        }
+        self.search(search).await
     }
 
     /// Treats the next write as slow if these batches must wait for a sync.

@@ -288,7 +288,7 @@ impl Partition {
     }
 
     /// `None` if the seek needs the device.
-    fn seek_in_memory<T>(
+    pub(super) fn seek_in_memory<T>(
         &self,
         seek: &impl Fn(&LogReader) -> Result<T, ReadError>,
     ) -> Option<Result<T, PartitionError>> {

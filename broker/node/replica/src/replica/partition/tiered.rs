@@ -123,7 +123,7 @@ impl Partition {
         if let Some(found) = self.search_tier(timestamp, local_start).await? {
             return Ok(Some(found).filter(|found| found.offset < bound));
         }
-        let found = self.search(|reader| reader.offset_for_timestamp(timestamp, bound)).await?;
+        let found = self.search_by_time(|reader| reader.offset_for_timestamp(timestamp, bound)).await?;
         // An earlier record with this time may be among the lost ones.
         let may_be_lost = self.reader.lost_from().is_some() && found.is_some_and(|it| it.offset <= local_start);
         if may_be_lost || (self.reader.log_start_offset() > local_start && self.tier().is_some()) {
@@ -137,7 +137,7 @@ impl Partition {
     /// # Errors
     /// Store and disk errors.
     pub async fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, PartitionError> {
-        let local = self.search(LogReader::max_timestamp_offset).await?;
+        let local = self.search_by_time(LogReader::max_timestamp_offset).await?;
         let local_start = self.reader.log_start_offset();
         let to_beat = local.map_or(0, |local| local.timestamp);
         let may_have_it =
