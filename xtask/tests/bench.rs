@@ -90,3 +90,15 @@ fn the_further_workloads_on_three_nodes_are_read_on_both_brokers() {
         assert!(rows.iter().any(|row| row["workload"] == workload && is_read(row)), "{workload}");
     }
 }
+
+#[test]
+#[ignore = "needs librdkafka, kafka and time"]
+fn a_quick_sweep_runs_every_direction() {
+    let mut sweep = Command::new(env!("CARGO_BIN_EXE_xtask"));
+    let output = sweep.args(["bench", "--sweep", "--quick", "--milena-only"]).output().unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
+    for direction in ["producers", "search/zstd", "share-consumers", "keyed/32-cores"] {
+        assert!(stdout.contains(&format!("| {direction} | ")), "{direction} in the table");
+    }
+}
