@@ -113,7 +113,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn the_deadline_is_the_earliest_of_all_members(
-            steps in proptest::collection::vec((0..4, 0..40, 0..30_i64), 0..300),
+            steps in proptest::collection::vec((0..4_u8, 0..40_u8, 0..30_i64), 0..300),
         ) {
             let mut timers = GroupTimers::default();
             for (action, member, time) in steps {
