@@ -84,7 +84,7 @@ impl Sender {
                     socket.write_all(&step).await?;
                     (step.len(), &mut self.bytes_copied)
                 }
-                (None, Writing::Machine(socket)) => match rest.for_sendfile(&rest.chunks[0]) {
+                (None, Writing::Machine(socket)) => match rest.kernel_range(&rest.chunks[0]) {
                     None => (when_writable(socket, |socket| rest.send_step(socket)).await?, &mut self.bytes_copied),
                     Some((file, range)) => {
                         let sent = send_file(socket, file, range).await?;
@@ -131,7 +131,7 @@ impl Unsent {
     }
 
     /// The descriptor and the range, if the kernel should send this chunk by itself.
-    fn for_sendfile<'a>(&self, chunk: &'a Chunk) -> Option<(BorrowedFd<'a>, &'a FileRange)> {
+    fn kernel_range<'a>(&self, chunk: &'a Chunk) -> Option<(BorrowedFd<'a>, &'a FileRange)> {
         match chunk {
             Chunk::File(range) if self.uses_sendfile && range.len >= COPY_BELOW_BYTES => {
                 Some((range.source.descriptor()?, range))
@@ -155,7 +155,7 @@ impl Unsent {
                     Chunk::Bytes(bytes) => bytes,
                     // Only the first range is cut, so that a small range is read in one piece.
                     Chunk::File(range) if whole_chunks > 0 && range.len > unused.len() => break,
-                    Chunk::File(_) if whole_chunks > 0 && self.for_sendfile(chunk).is_some() => break,
+                    Chunk::File(_) if whole_chunks > 0 && self.kernel_range(chunk).is_some() => break,
                     Chunk::File(range) => {
                         let len = range.len.min(unused.len());
                         let read;
