@@ -14,6 +14,7 @@ use crate::{
     Outcome,
     cluster::Cluster,
     load::{self, Ended, Finish, From, Load},
+    testbed::nodes::until,
 };
 
 pub(crate) const CASES: &[Case] = &[
@@ -40,6 +41,8 @@ const STORAGE_ERROR: i16 = 56;
 const TOPIC: &str = "trouble";
 const PARTITIONS: i32 = 4;
 const UNDER_LOAD: Duration = Duration::from_millis(100);
+/// The broker sends a smaller response through memory.
+const SENDFILE_BYTES_MIN: u64 = 128 * 1024;
 
 /// Two log dirs, the metadata log elsewhere, and a topic whose partitions lie on both dirs.
 struct TwoDirs {
@@ -274,6 +277,14 @@ fn send_error(bench: &mut Bench<'_>) -> Outcome {
 /// Reading under these injections gives an error, or records as they were written; after a restart all are there.
 fn wrong_read(bench: &mut Bench<'_>, what: &[&str]) -> Outcome {
     let mut two = TwoDirs::start(bench, &[], &[])?;
+    let running = two.load.start(&two.broker.bootstrap())?;
+    let logs = two.logs_of(0)?;
+    until("the logs are large enough for sendfile", || {
+        let is_large = |log: &PathBuf| log.metadata().is_ok_and(|it| it.len() > SENDFILE_BYTES_MIN);
+        require(logs.iter().all(is_large), || "a log is still small".to_owned())
+    })?;
+    two.load.finish(running, Finish::Ask)?;
+
     // Records that a process has just written may be sent without any read.
     two.broker.kill()?;
     two.broker.start()?;
@@ -282,7 +293,6 @@ fn wrong_read(bench: &mut Bench<'_>, what: &[&str]) -> Outcome {
     let bootstrap = two.broker.bootstrap();
     {
         // Of one log dir: without any a broker ends.
-        let logs = two.logs_of(0)?;
         let injection = Injection::attach_all(two.broker.pid()?, what, &logs, two.broker.scratch_dir())?;
         for partition in 0..PARTITIONS {
             // An error is what is expected; records, if any, must be the right ones.
@@ -335,7 +345,7 @@ const RENAME: &str = "rename,renameat,renameat2";
 const UNLINK: &str = "unlink,unlinkat";
 
 /// What a broker may be doing when it dies.
-const CALLS: [&str; 6] = ["pwrite64", "fdatasync", RENAME, "openat", "sendfile", "ftruncate"];
+const CALLS: [&str; 6] = ["pwrite64", "fdatasync", RENAME, "openat", "sendfile,sendmsg,sendto", "ftruncate"];
 
 fn killed_inside(bench: &mut Bench<'_>) -> Outcome {
     let settings =
