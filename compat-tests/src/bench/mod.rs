@@ -179,7 +179,7 @@ fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>
         say(&format!("skipped: {reason}"));
     }
 
-    // A smoke run ends before the optimising compiler pays.
+    // A smoke run is too short to gain from the JVM's optimising compiler.
     let jvm_options: &[&str] = if quick { &["-XX:TieredStopAtLevel=1"] } else { &[] };
     let kafka = (!options.milena_only).then(|| Program::kafka(&Tools::find().dir, jvm_options)).transpose()?;
     let milena = Program::milena(&Tools::find().milena)?;

@@ -64,7 +64,7 @@ mod tests {
         let stat = |first, second| format!("cpu  9 9 9 9\ncpu0 {first}\ncpu1 {second}\ncpu10 0 0 0 {first}\n");
         let samples = [
             stat("0 0 0 0 0 0 0 0", "0 0 0 0 0 0 0 0"),
-            // One core is idle, and then it waits for the disk.
+            // The second core is idle for one second, and waits for the disk in the next.
             stat("100 0 0 0 0 0 0 0", "0 0 0 100 0 0 0 0"),
             stat("200 0 0 0 0 0 0 0", "0 0 0 100 100 0 0 0"),
             // Interrupts and the host take that core, and then it is idle for a third.

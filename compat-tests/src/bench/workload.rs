@@ -229,7 +229,7 @@ pub(crate) const REPLICATED: Workload = Workload {
 };
 
 /// Fills the topic of `catch-up` evenly. The groups of `rebalance` subscribe to it, too.
-/// It stays for all rounds, because Kafka takes long to create and delete its logs.
+/// All rounds share the topic, because Kafka takes long to create and delete its logs.
 pub(crate) const BACKLOG: Workload = Workload {
     id: "backlog",
     title: "produce, 1 KB messages, batches of 64 KB, 1,000 partitions",

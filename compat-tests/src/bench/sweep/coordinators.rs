@@ -38,7 +38,7 @@ const TRANSACTION: i8 = 1;
 
 /// The connections of a load whose size is not a number of clients.
 const CLIENTS: usize = 5;
-/// A client's producers that are between two transactions. Their commits have ended when their turn comes.
+/// How many producers of a client have no open transaction. Each commit thus ends before its producer is used again.
 const RESTING_PRODUCERS: usize = 10;
 
 /// All share consumers wait on one partition. One of them gets each record, and accepts it with its next fetch.

@@ -67,7 +67,7 @@ impl Work {
     }
 }
 
-/// Directions of one shape are neighbours, so that one Kafka serves them. Those that leave much state in it come last.
+/// Directions with the same nodes are adjacent, so that one Kafka serves them. Those that add much state come last.
 fn all() -> Vec<Direction> {
     let on = |shape, name: &str, size, unit, work| Direction { name: name.to_owned(), size, unit, shape, work };
     let one = |name: &str, size, unit, work| on(Shape::OneNode, name, size, unit, work);

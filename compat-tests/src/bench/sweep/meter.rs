@@ -20,13 +20,13 @@ use crate::{
     bench::{machine, usage::Usage},
 };
 
-/// Loads of large requests write no faster, so that the kernel does not throttle the broker for its dirty pages.
+/// Maximum write rate of a load. At a higher rate, the kernel would throttle the broker for its dirty pages.
 const WRITTEN_BYTES_PER_SECOND_MAX: f64 = 200e6;
-/// A load fails if no step ends for so long.
+/// A load fails if no step ends within this time.
 const STEP_PATIENCE: Duration = Duration::from_mins(1);
 /// At half the highest rate, a backlog should drain in about the time of the pause.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(15);
-/// A backlog has drained when it is no more than one step and the steps of so many seconds.
+/// A backlog counts as drained when it holds at most this many seconds of work, plus one step.
 const DRAINED_SECONDS: f64 = 0.1;
 
 /// Clients that have not started yet. Each repeats a step, which is one or several requests.
@@ -58,7 +58,7 @@ impl Load {
         self.tasks.push(Box::pin(task));
     }
 
-    /// Limits the rate of a load whose steps each write so many bytes.
+    /// Limits the write rate of a load. Each of its steps writes `bytes`.
     pub(super) fn writes(&self, bytes: usize) {
         self.meter.seconds_per_step_min.set(bytes as f64 / WRITTEN_BYTES_PER_SECOND_MAX);
     }

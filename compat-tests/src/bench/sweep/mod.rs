@@ -66,7 +66,7 @@ impl Options {
     }
 }
 
-/// Prints the table and writes `target/bench/sweep-<time>.json`. Says whether every load ran and every backlog drained.
+/// Prints the table and writes `target/bench/sweep-<time>.json`. Returns true if every load ran and every backlog drained.
 pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
     let directions = directions::named(&options.only)?;
     if !options.scale.is_normal() || options.scale < 0.0 {

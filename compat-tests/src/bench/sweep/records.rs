@@ -34,7 +34,7 @@ const FETCH: i16 = 12;
 
 const BATCH_HEADER_BYTES: usize = 61;
 const DAY_MS: i64 = 86_400_000;
-/// The records of one round of compaction, without compression.
+/// Uncompressed size of the records that one round of compaction reads.
 const COMPACTED_KILOBYTES: usize = 9000;
 
 /// While `size` connections are open, a client connects, sends one request and disconnects.

@@ -7,7 +7,7 @@ use super::{directions::Direction, meter::Window, site::Memory};
 pub(super) const HEADER: &str = "| direction | sizes | unit | Milena, µs | Kafka, µs | ratio | growth, Milena | growth, Kafka \
     | memory, Milena | memory, Kafka | drained in |\n|---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|";
 
-/// The aims. The table shows a figure above them in bold.
+/// The table shows a ratio or a growth above these aims in bold.
 const RATIO_MAX: f64 = 0.5;
 const GROWTH_MAX: f64 = 2.0;
 /// The table marks a cell in which the JIT compilers used more of a core.

@@ -48,7 +48,7 @@ const PROPERTIES: &str = "message.max.bytes=50000000\n\
 /// The time of a compiler thread that has ended would count as the broker's.
 const KEEP_COMPILERS: &str = "-XX:-UseDynamicNumberOfCompilerThreads";
 const CLAIM_32_CORES: &str = "-XX:ActiveProcessorCount=32";
-/// A smoke run ends before the optimising compiler pays.
+/// A smoke run is too short to gain from the JVM's optimising compiler.
 const START_FAST: &str = "-XX:TieredStopAtLevel=1";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,7 +107,7 @@ impl Site {
         Ok(Self { product, shape, dir, nodes, loads: 0 })
     }
 
-    /// How long the JIT compilers may go on before the size with this index is measured.
+    /// Maximum warm-up time for the size with this index.
     pub(super) fn warm_up_seconds_max(&self, index: usize) -> f64 {
         let seconds = match (self.loads, index) {
             (0, _) => 20.0,

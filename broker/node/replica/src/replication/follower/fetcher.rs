@@ -69,7 +69,7 @@ enum AfterRequest {
     Reconnect,
 }
 
-/// The records of a response that count for the size of the window, and for the number of fetchers.
+/// Measures the records of one response. The result sizes the fetch window, and decides on more fetchers.
 #[derive(Debug, Default)]
 struct Progress {
     bytes: usize,
