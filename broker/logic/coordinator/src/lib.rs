@@ -8,6 +8,8 @@
 //! Absent on purpose: IO, clocks, global randomness, hash order. The time and a seed are arguments.
 
 pub mod group;
+#[cfg(test)]
+mod model;
 mod re2;
 pub mod record;
 pub mod shard;

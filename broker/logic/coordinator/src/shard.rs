@@ -185,6 +185,12 @@ pub trait Shard: Sized + Send + Sync + 'static {
         Ok(())
     }
 
+    /// Whether clients give up at this reply. A replaced coordinator may have decided it from stale state, so the broker
+    /// sends it only after it has proved its leadership. Otherwise the client gets NOT_COORDINATOR.
+    fn is_fatal(_reply: &Self::Reply) -> bool {
+        false
+    }
+
     /// The approximate bytes of memory that the state of clients takes. The call is cheap.
     fn weight(&self) -> usize;
 

@@ -134,6 +134,25 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
         self.execute(outcome, None);
     }
 
+    /// Another broker's shard, which has loaded a copy of the partition. It takes over the effects that are pending.
+    pub(crate) fn successor(&mut self) -> Self
+    where
+        S::Settings: Clone,
+    {
+        let mut successor = Self {
+            shard: S::new(0),
+            settings: self.settings.clone(),
+            image: self.image.clone(),
+            log: self.log.clone(),
+            effects: std::mem::take(&mut self.effects),
+            parked: BTreeMap::new(),
+            replies: BTreeMap::new(),
+            ..*self
+        };
+        successor.reload();
+        successor
+    }
+
     /// The records of the log, without their places.
     pub(crate) fn records(&self) -> Vec<S::Record> {
         let record = |entry: &LogEntry<S::Record>| match entry {
