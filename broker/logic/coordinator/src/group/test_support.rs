@@ -48,6 +48,8 @@ pub(crate) struct Member {
     pub(crate) generation: i32,
     /// Whether it leads this generation.
     pub(crate) leads: bool,
+    /// The protocol that its last JoinGroup response named.
+    pub(crate) chosen_protocol: Option<String>,
     pub(crate) protocol_type: String,
     pub(crate) protocols: Vec<(String, Bytes)>,
     pub(crate) session_timeout_ms: i32,
@@ -65,6 +67,7 @@ impl Member {
             instance_id: None,
             generation: -1,
             leads: false,
+            chosen_protocol: None,
             protocol_type: "consumer".into(),
             protocols: vec![("range".into(), subscription(topics))],
             session_timeout_ms: 10_000,
@@ -124,6 +127,7 @@ impl Member {
             .with_member_id(wire(&self.id))
             .with_group_instance_id(self.wire_instance_id())
             .with_generation_id(self.generation)
+            .with_protocol_name(self.chosen_protocol.as_deref().map(wire))
             .with_assignments(assignment.iter().map(part).collect());
         GroupRequest::SyncGroup { client: client("client", 4), request }
     }
@@ -150,6 +154,7 @@ impl Member {
         self.id = response.member_id.to_string();
         self.generation = response.generation_id;
         self.leads = response.leader == response.member_id;
+        self.chosen_protocol = response.protocol_name.as_deref().map(str::to_owned);
     }
 }
 
@@ -252,6 +257,11 @@ impl Groups {
 
     /// The topics that there are, with their partitions.
     pub(crate) fn set_topics(&mut self, topics: &[(&str, i32)]) {
+        self.set_topics_with_ids(topics, topic_id);
+    }
+
+    /// The same with other ids, as if topics had been created again.
+    pub(crate) fn set_topics_with_ids(&mut self, topics: &[(&str, i32)], topic_id: impl Fn(&str) -> Uuid) {
         let mut records = Vec::new();
         for (name, partitions) in topics {
             let topic_id = topic_id(name);

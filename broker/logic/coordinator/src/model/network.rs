@@ -2,7 +2,7 @@
 //!
 //! Each client has a number, and at most one request in flight.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use super::Schedule;
@@ -18,7 +18,7 @@ const FORMER_REQUESTS: usize = 12;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Disconnected;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     RequestLost,
     ResponseLost,
@@ -75,11 +75,13 @@ pub(crate) struct Network<S: Shard> {
     pub(crate) coordinator: Driver<S>,
     /// How often the coordinator has reloaded or been replaced.
     pub(crate) failovers: usize,
+    /// The clients whose late requests have arrived. A model takes them from here.
+    pub(crate) overtaken: BTreeSet<usize>,
     former: Option<Former<S>>,
     /// Each client's request, and the polls for which its response is delayed.
     in_flight: BTreeMap<usize, (InFlight<S>, usize)>,
-    /// Late requests, and the number of requests that overtake each.
-    late: Vec<(S::Request, usize)>,
+    /// Each late request with its client, and the number of requests that overtake it.
+    late: Vec<(usize, S::Request, usize)>,
     effect: Effect<S>,
 }
 
@@ -88,14 +90,32 @@ where
     S: Shard<Request: Clone + Debug, Reply: Debug, Record: Clone, Settings: Clone> + Recount,
 {
     pub(crate) fn new(coordinator: Driver<S>, effect: Effect<S>) -> Self {
-        Self { coordinator, failovers: 0, former: None, in_flight: BTreeMap::new(), late: Vec::new(), effect }
+        Self {
+            coordinator,
+            failovers: 0,
+            overtaken: BTreeSet::new(),
+            former: None,
+            in_flight: BTreeMap::new(),
+            late: Vec::new(),
+            effect,
+        }
     }
 
     /// Sends a client's request. It replaces the client's request in flight, as a new connection would.
     pub(crate) fn send(&mut self, schedule: &mut Schedule, client: usize, request: S::Request) {
+        self.send_except(schedule, client, request, &[]);
+    }
+
+    /// Sends a request that clients never repeat unchanged, such as a heartbeat with only the changed fields.
+    pub(crate) fn send_once(&mut self, schedule: &mut Schedule, client: usize, request: S::Request) {
+        self.send_except(schedule, client, request, &[Fault::Repeated, Fault::RepeatedAfterReload]);
+    }
+
+    fn send_except(&mut self, schedule: &mut Schedule, client: usize, request: S::Request, excluded: &[Fault]) {
         self.count_request(schedule);
-        let offered = if self.former.is_some() { &FAULTS[..] } else { &FAULTS[..FAULTS.len() - 1] };
-        let fault = schedule.fault(offered);
+        let is_possible =
+            |fault: &Fault| !excluded.contains(fault) && (*fault != Fault::Misdirected || self.former.is_some());
+        let fault = schedule.fault(&FAULTS.into_iter().filter(is_possible).collect::<Vec<_>>());
         schedule.trace(|| format!("{client} sends {request:?}"));
 
         let failed = InFlight::Done(Err(Disconnected));
@@ -107,7 +127,7 @@ where
                 (failed, 0)
             }
             Some(Fault::RequestLate(requests)) => {
-                self.late.push((request, requests));
+                self.late.push((client, request, requests));
                 (failed, 0)
             }
             Some(Fault::ResponseLate(polls)) => (self.deliver(client, request), polls),
@@ -132,6 +152,13 @@ where
     /// Whether the client has a request in flight.
     pub(crate) fn is_waiting(&self, client: usize) -> bool {
         self.in_flight.contains_key(&client)
+    }
+
+    /// Whether no request or response is under way, and no client uses a former coordinator.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.in_flight.is_empty()
+            && self.late.is_empty()
+            && self.former.as_ref().is_none_or(|former| former.client.is_none())
     }
 
     /// The result of the client's request; `None` if it has none, or must wait longer.
@@ -183,12 +210,13 @@ where
 
     /// Delivers the late requests that are due, and ends a former coordinator whose time is over.
     fn count_request(&mut self, schedule: &Schedule) {
-        for (request, overtakers) in std::mem::take(&mut self.late) {
+        for (client, request, overtakers) in std::mem::take(&mut self.late) {
             if overtakers == 0 {
                 schedule.trace(|| format!("late: {request:?}"));
                 self.coordinator.submit(request);
+                self.overtaken.insert(client);
             } else {
-                self.late.push((request, overtakers - 1));
+                self.late.push((client, request, overtakers - 1));
             }
         }
         self.former.take_if(|former| {

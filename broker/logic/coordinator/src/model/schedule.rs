@@ -76,10 +76,8 @@ pub(crate) fn enumerate(faults_max: usize, model: impl Fn(&mut Schedule)) {
 
 /// Runs the model with random plans of up to twelve faults. `PROPTEST_CASES` replaces `runs`.
 pub(crate) fn sample(runs: u32, model: impl Fn(&mut Schedule)) {
-    let mut config = ProptestConfig { failure_persistence: None, ..ProptestConfig::default() };
-    if std::env::var_os("PROPTEST_CASES").is_none() {
-        config.cases = runs;
-    }
+    let config = proptest::test_runner::contextualize_config(ProptestConfig::with_cases(runs));
+    let config = ProptestConfig { failure_persistence: None, ..config };
     let fault = (0..40_usize, 0..840_usize).prop_map(|(steps_before, index)| Fault { steps_before, index });
     let result = TestRunner::new(config).run(&prop::collection::vec(fault, 2..=12), |plan| {
         run(&plan, false, &model);

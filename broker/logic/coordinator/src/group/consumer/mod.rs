@@ -10,6 +10,8 @@ mod heartbeat;
 mod member;
 mod membership;
 mod migration;
+#[cfg(test)]
+mod model;
 mod on_image;
 mod owned;
 mod owners;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use kafka_protocol::messages::consumer_group_heartbeat_response::Assignment;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, TopicName};
 use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
@@ -88,10 +89,7 @@ impl Consumer {
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
         self.epoch = response.member_epoch;
         if let Some(assignment) = &response.assignment {
-            let topics = assignment.topic_partitions.iter();
-            self.owned = topics
-                .flat_map(|topic| topic.partitions.iter().map(|index| TopicIdPartition::new(topic.topic_id, *index)))
-                .collect();
+            self.owned = partitions(assignment);
         }
     }
 
@@ -131,6 +129,13 @@ impl Consumer {
             .map(|TopicIdPartition { topic_id, partition }| format!("{}-{partition}", name(*topic_id)))
             .collect()
     }
+}
+
+pub(super) fn partitions(assignment: &Assignment) -> BTreeSet<TopicIdPartition> {
+    let topics = assignment.topic_partitions.iter();
+    topics
+        .flat_map(|topic| topic.partitions.iter().map(|index| TopicIdPartition::new(topic.topic_id, *index)))
+        .collect()
 }
 
 impl Groups {

@@ -14,11 +14,9 @@
 mod heartbeat;
 mod join;
 mod leave;
-#[cfg(test)]
-mod model;
 mod sync;
 #[cfg(test)]
-mod test_client;
+pub(super) mod test_client;
 #[cfg(test)]
 mod tests;
 

@@ -10,9 +10,11 @@ use kafka_protocol::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, JoinGroupResponse, SyncGroupResponse, TopicName,
 };
 use kafka_protocol::protocol::Encodable;
+use milena_metadata::image::MetadataImage;
 
 use super::super::test_client::Groups;
-use crate::group::consumer_protocol::{assignment, assignment_bytes, subscribed_topics};
+use crate::group::consumer_protocol::{assignment, assignment_bytes, subscribed_topics, subscription};
+use crate::group::request::GroupRequest;
 use crate::group::test_support::Member;
 use crate::group::text::wire;
 use crate::shard::Ticket;
@@ -95,7 +97,8 @@ impl Classic {
 
     fn begin_join(&mut self, groups: &mut Groups) {
         if self.is_cooperative {
-            self.member.protocols = vec![("cooperative-sticky".into(), self.subscription())];
+            let topics = subscribed_topics(&self.member.protocols[0].1).expect("a subscription");
+            self.member.protocols = vec![("cooperative-sticky".into(), subscription_bytes(&topics, &self.owned))];
         } else {
             self.owned.clear();
         }
@@ -106,9 +109,8 @@ impl Classic {
         match response.error_code {
             0 => {
                 self.member.joined(response);
-                let parts = if self.member.leads { self.assign(groups, response) } else { Vec::new() };
-                let parts: Vec<_> = parts.iter().map(|(member_id, part)| (member_id.as_str(), &part[..])).collect();
-                self.phase = Phase::Syncs(groups.submit(self.member.sync(&parts)));
+                let sync = sync_request(&self.member, response, &groups.image, self.user_data.as_ref());
+                self.phase = Phase::Syncs(groups.submit(sync));
             }
             MEMBER_ID_REQUIRED => {
                 self.member.id = response.member_id.to_string();
@@ -122,11 +124,7 @@ impl Classic {
         if response.error_code != 0 {
             return self.give_up(response.error_code);
         }
-        let topics = assignment(&response.assignment).map(|assignment| assignment.assigned_partitions);
-        let topics = topics.unwrap_or_default().into_iter();
-        self.owned = topics
-            .flat_map(|topic| topic.partitions.into_iter().map(move |part| (topic.topic.to_string(), part)))
-            .collect();
+        self.owned = assigned_partitions(response);
         self.phase = Phase::In;
     }
 
@@ -142,46 +140,68 @@ impl Classic {
             error => panic!("{error}"),
         }
     }
+}
 
-    /// Every topic's partitions in turns to its subscribers.
-    fn assign(&self, groups: &Groups, response: &JoinGroupResponse) -> Vec<(String, Bytes)> {
-        let mut subscribers = BTreeMap::<_, Vec<usize>>::new();
-        for (index, member) in response.members.iter().enumerate() {
-            for topic in subscribed_topics(&member.metadata).expect("a subscription") {
-                subscribers.entry(topic).or_default().push(index);
-            }
+/// The SyncGroup request that follows a JoinGroup response. A leader assigns each topic's partitions to its subscribers
+/// in turn. As a cooperative assignor does, it withholds a partition that another member still owns.
+pub(in crate::group::consumer) fn sync_request(
+    member: &Member,
+    joined: &JoinGroupResponse,
+    image: &MetadataImage,
+    user_data: Option<&Bytes>,
+) -> GroupRequest {
+    let members = if joined.skip_assignment { &[] } else { &joined.members[..] };
+    let mut subscribers = BTreeMap::<_, Vec<usize>>::new();
+    let mut owners = BTreeMap::new();
+    for (index, member) in members.iter().enumerate() {
+        let subscription = subscription(&member.metadata).expect("a subscription");
+        for topic in subscription.topics {
+            subscribers.entry(topic).or_default().push(index);
         }
-        let mut parts = vec![Vec::new(); response.members.len()];
-        for (name, subscribers) in subscribers {
-            let partitions = groups.image.topics.by_name(&name).map_or(0, |topic| topic.partition_count());
-            for (partition, member) in (0..partitions).zip(subscribers.into_iter().cycle()) {
-                let topic = AssignedPartition::default().with_topic(TopicName(wire(&name)));
-                parts[member].push(topic.with_partitions(vec![partition]));
-            }
+        for owned in subscription.owned_partitions {
+            owners.extend(owned.partitions.iter().map(|partition| ((owned.topic.0.clone(), *partition), index)));
         }
-        let assignment = ConsumerProtocolAssignment::default().with_user_data(self.user_data.clone());
-        let members = response.members.iter().zip(parts);
-        members
-            .map(|(member, part)| {
-                let assignment = assignment.clone().with_assigned_partitions(part);
-                (member.member_id.to_string(), assignment_bytes(&assignment, &member.metadata))
-            })
-            .collect()
     }
 
-    /// With the partitions that the member owns.
-    fn subscription(&self) -> Bytes {
-        let topics = subscribed_topics(&self.member.protocols[0].1).expect("a subscription");
-        let owned = self.owned.iter().map(|(topic, partition)| {
-            OwnedPartition::default().with_topic(TopicName(wire(topic))).with_partitions(vec![*partition])
-        });
-        let subscription = ConsumerProtocolSubscription::default()
-            .with_topics(topics.iter().map(|topic| wire(topic)).collect())
-            .with_user_data(None)
-            .with_owned_partitions(owned.collect());
-        let mut bytes = BytesMut::new();
-        bytes.put_i16(3);
-        subscription.encode(&mut bytes, 3).expect("version 3 has all fields");
-        bytes.freeze()
+    let mut parts = vec![Vec::new(); members.len()];
+    for (name, subscribers) in subscribers {
+        let partitions = image.topics.by_name(&name).map_or(0, |topic| topic.partition_count());
+        for (partition, index) in (0..partitions).zip(subscribers.into_iter().cycle()) {
+            if owners.get(&(name.clone(), partition)).is_none_or(|owner| *owner == index) {
+                let topic = AssignedPartition::default().with_topic(TopicName(name.clone()));
+                parts[index].push(topic.with_partitions(vec![partition]));
+            }
+        }
     }
+
+    let empty = ConsumerProtocolAssignment::default().with_user_data(user_data.cloned());
+    let parts = members.iter().zip(parts);
+    let parts: Vec<_> = parts
+        .map(|(member, part)| assignment_bytes(&empty.clone().with_assigned_partitions(part), &member.metadata))
+        .collect();
+    let parts: Vec<_> = members.iter().zip(&parts).map(|(member, part)| (&*member.member_id, &part[..])).collect();
+    member.sync(&parts)
+}
+
+pub(in crate::group::consumer) fn assigned_partitions(synced: &SyncGroupResponse) -> BTreeSet<(String, i32)> {
+    let topics = assignment(&synced.assignment).into_iter().flat_map(|assignment| assignment.assigned_partitions);
+    topics.flat_map(|topic| topic.partitions.into_iter().map(move |index| (topic.topic.to_string(), index))).collect()
+}
+
+/// A subscription in version 3, which reports the partitions that the member owns.
+pub(in crate::group::consumer) fn subscription_bytes(
+    topics: &[impl AsRef<str>],
+    owned: &BTreeSet<(String, i32)>,
+) -> Bytes {
+    let owned = owned.iter().map(|(topic, partition)| {
+        OwnedPartition::default().with_topic(TopicName(wire(topic))).with_partitions(vec![*partition])
+    });
+    let subscription = ConsumerProtocolSubscription::default()
+        .with_topics(topics.iter().map(|topic| wire(topic.as_ref())).collect())
+        .with_user_data(None)
+        .with_owned_partitions(owned.collect());
+    let mut bytes = BytesMut::new();
+    bytes.put_i16(3);
+    subscription.encode(&mut bytes, 3).expect("version 3 has all fields");
+    bytes.freeze()
 }
