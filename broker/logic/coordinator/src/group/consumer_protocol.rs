@@ -7,15 +7,39 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use kafka_protocol::protocol::{Decodable, Encodable};
-use milena_protocol::guard;
+use milena_metadata::image::MetadataImage;
+use milena_protocol::{TopicIdPartition, guard};
 
 use super::text::to_arc;
 
 /// The protocol type of consumers.
 pub(super) const CONSUMER: &str = "consumer";
 
+/// The assignors of Java, librdkafka and franz-go. Their user data only makes the next assignment sticky.
+const BUILT_IN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
+
+/// The assignor of Kafka Streams. Its members need the tasks in its user data.
+pub(super) const STREAMS_ASSIGNOR: &str = "stream";
+
 /// The newest version of both messages. Each later one begins with its fields.
 const VERSION_MAX: i16 = 3;
+
+pub(super) fn is_built_in(assignor: &str) -> bool {
+    BUILT_IN_ASSIGNORS.contains(&assignor)
+}
+
+/// Looks up the partitions that a classic member names. An item is `None` if its partition does not exist.
+pub(super) fn find_partitions<'a>(
+    image: &'a MetadataImage,
+    topic: &str,
+    partitions: &'a [i32],
+) -> impl Iterator<Item = Option<TopicIdPartition>> + use<'a> {
+    let topic = image.topics.by_name(topic);
+    partitions.iter().map(move |partition| {
+        let topic = topic.filter(|topic| topic.partitions.contains_key(partition))?;
+        Some(TopicIdPartition::new(topic.id, *partition))
+    })
+}
 
 /// The topics of a subscription; `None` if the bytes are malformed.
 ///

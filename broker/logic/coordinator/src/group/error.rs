@@ -37,9 +37,6 @@ pub(super) enum GroupError {
     OtherKind(GroupKind, Arc<str>),
     #[error("Cannot upgrade classic group {group} to consumer group because {reason}.")]
     CannotUpgrade { group: Arc<str>, reason: &'static str },
-    /// Kafka responds with UNKNOWN_SERVER_ERROR and no message.
-    #[error("Cannot upgrade classic group {0} to consumer group because a partition is assigned to several members.")]
-    OverlappingAssignments(Arc<str>),
     #[error("The {0} group has reached its maximum capacity of {1} members.")]
     GroupMaxSizeReached(GroupKind, i32),
     #[error("Member {member} is not a member of group {group}.")]
@@ -105,9 +102,7 @@ impl GroupError {
             Self::UnreleasedInstance { .. } => ResponseError::UnreleasedInstanceId,
             Self::FencedInstance { .. } => ResponseError::FencedInstanceId,
             Self::InvalidRegularExpression { .. } => ResponseError::InvalidRegularExpression,
-            Self::Assignor { .. } | Self::Malformed | Self::OverlappingAssignments(_) => {
-                ResponseError::UnknownServerError
-            }
+            Self::Assignor { .. } | Self::Malformed => ResponseError::UnknownServerError,
         }
     }
 }

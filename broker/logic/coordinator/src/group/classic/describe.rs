@@ -40,7 +40,7 @@ pub(in crate::group) fn describe(shard: &GroupShard, client: &Client, group_id: 
 }
 
 impl ClassicGroup {
-    /// Shows the protocol and the members' metadata only while the group is stable.
+    /// Shows the protocol, and the members' metadata and assignments, only while the group is stable.
     fn describe(&self, named: DescribedGroup) -> DescribedGroup {
         let protocol = self.protocol_name.as_deref().filter(|_| self.state == State::Stable);
         let member = |member: &Arc<ClassicMember>| {
@@ -50,7 +50,7 @@ impl ClassicGroup {
                 .with_client_id(wire(&member.client_id))
                 .with_client_host(wire(&member.client_host))
                 .with_member_metadata(protocol.map(|name| member.metadata(Some(name))).unwrap_or_default())
-                .with_member_assignment(member.assignment.clone())
+                .with_member_assignment(protocol.map(|_| member.assignment.clone()).unwrap_or_default())
         };
         named
             .with_group_state(wire(self.state_name()))

@@ -24,7 +24,7 @@ pub struct ClassicMember {
     pub session_timeout_ms: i32,
     /// The supported protocols, in order of preference.
     pub protocols: Arc<[Protocol]>,
-    /// The member's assignment in the current generation.
+    /// The member's last assignment.
     pub assignment: Bytes,
     /// Whether the member still waits for its first JoinGroup response. Until then it may not know its id, and cannot
     /// send heartbeats.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
 use super::member::{ClassicMember, Parked};
@@ -46,10 +45,9 @@ impl ClassicGroup {
         }
     }
 
-    /// Clears all assignments, and fails the parked SyncGroup requests with `error`.
+    /// Fails the parked SyncGroup requests with `error`. The members keep their assignments, which they may still read.
     pub(super) fn refuse_syncs(&mut self, at: At<'_>, error: ResponseError, outcome: &mut Outcome<GroupShard>) {
         self.update_members(|group, member| {
-            member.assignment = Bytes::new();
             if matches!(member.parked, Parked::Sync(_)) {
                 group.refuse_parked(member, "", error, outcome);
                 member.session_ends = session_end(at, member.session_timeout_ms);

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::JoinGroupRequest;
+use milena_metadata::image::MetadataImage;
 
-use super::super::consumer_protocol::{CONSUMER, subscribed_topics};
+use super::super::consumer_protocol::{CONSUMER, assignment, find_partitions, subscribed_topics};
 use super::member::{ClassicMember, Parked, protocols, rebalance_timeout_ms};
 use super::reply::{join_error, sync_error};
 use super::{ClassicGroup, State};
@@ -128,6 +129,26 @@ impl ClassicGroup {
             topics.extend(subscribed_topics(&member.metadata(self.protocol_name.as_deref()))?);
         }
         Some(Arc::new(topics))
+    }
+
+    /// Whether the assignments give each partition of the subscribed topics to one of its subscribers, and have no
+    /// other partition.
+    pub(in crate::group) fn assigns_each_partition_once(&self, image: &MetadataImage) -> bool {
+        let mut assigned = BTreeSet::new();
+        for member in self.members() {
+            let subscribed = subscribed_topics(&member.metadata(self.protocol_name.as_deref()));
+            let subscribed: BTreeSet<_> = subscribed.into_iter().flatten().collect();
+            for topic in assignment(&member.assignment).iter().flat_map(|assignment| &assignment.assigned_partitions) {
+                let is_subscribed = subscribed.contains(topic.topic.as_str());
+                let mut partitions = find_partitions(image, &topic.topic, &topic.partitions);
+                if !partitions.all(|partition| is_subscribed && partition.is_some_and(|id| assigned.insert(id))) {
+                    return false;
+                }
+            }
+        }
+        let Some(names) = self.read_subscriptions() else { return false };
+        let topics = names.iter().filter_map(|name| image.topics.by_name(name));
+        topics.map(|topic| topic.partitions.len()).sum::<usize>() == assigned.len()
     }
 
     fn is_common(&self, protocol_name: &str) -> bool {

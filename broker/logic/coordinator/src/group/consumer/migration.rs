@@ -12,16 +12,16 @@
 //! epoch, and vice versa. Parked requests of the classic group are told to rejoin. `group.consumer.migration.policy`
 //! may forbid either direction.
 //!
-//! Source: `GroupMetadataManager.{convertToConsumerGroup,convertToClassicGroup}`, `ConsumerGroup.fromClassicGroup`.
-//! Different on purpose: a classic group can be upgraded during its very first rebalance. A group that is not stable
-//! rebalances even if a static member changes only its protocol.
+//! Source: `GroupMetadataManager.{convertToConsumerGroup,convertToClassicGroup}`, `ClassicGroupConverter`. Different on
+//! purpose: the user data of a built-in assignor does not prevent an upgrade. A downgrade stores the partitions that
+//! members have, not those that they should get.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
-use kafka_protocol::messages::{ConsumerProtocolAssignment, TopicName};
+use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicName};
 use milena_metadata::image::MetadataImage;
 use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
@@ -32,8 +32,10 @@ use super::member::{Member, MemberState};
 use super::owned::{Owned, OwnedPartitions};
 use super::state::ConsumerGroup;
 use super::target;
-use crate::group::classic::{ClassicGroup, ClassicMember};
-use crate::group::consumer_protocol::{CONSUMER, assignment, assignment_bytes, subscription};
+use crate::group::classic::{ClassicGroup, ClassicMember, Protocol};
+use crate::group::consumer_protocol::{
+    CONSUMER, STREAMS_ASSIGNOR, assignment, assignment_bytes, find_partitions, is_built_in, subscription,
+};
 use crate::group::error::GroupError;
 use crate::group::metadata_hash;
 use crate::group::record::{
@@ -43,35 +45,37 @@ use crate::group::record::{
 use crate::group::request::GroupReply;
 use crate::group::settings::{GroupSettings, MigrationPolicy};
 use crate::group::text::{to_arc, wire};
-use crate::group::{At, GroupShard};
+use crate::group::{At, GroupShard, LOG};
 use crate::shard::{Millis, Outcome};
+
+const MALFORMED: &str = "the embedded consumer protocol is malformed";
 
 /// Converts a classic group that has members into a consumer group.
 pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>, GroupError> {
     let name = &group.group_id;
-    let refused = |reason| GroupError::CannotUpgrade { group: Arc::clone(name), reason };
-    check_upgrade(group, at.settings).map_err(refused)?;
+    // The epoch 0 means that a member is joining.
+    let epoch = group.generation.max(1);
+    let converted = check_upgrade(group, at.settings).and_then(|()| upgrade_members(group, epoch, at.image));
+    let members = converted.map_err(|reason| {
+        // librdkafka does not show the reason to its user.
+        tracing::warn!(
+            target: LOG,
+            "[GroupId {name}] A consumer with group.protocol=consumer cannot join this classic group, because \
+             {reason}. Run it with group.protocol=classic, or stop all members of the group first"
+        );
+        GroupError::CannotUpgrade { group: Arc::clone(name), reason }
+    })?;
     let mut draft = Draft::replacing_classic(name, at);
     draft.replies = group.rejoin_replies();
-
-    let members = group.members().map(|member| Ok((Arc::clone(&member.member_id), upgrade_member(group, member, at)?)));
-    let members = members.collect::<Result<BTreeMap<_, _>, _>>().map_err(refused)?;
-    // Kafka cannot load a consumer group in which a partition has two owners.
-    let mut owned = BTreeSet::new();
-    if !members.values().flat_map(Member::partitions).all(|partition| owned.insert(partition)) {
-        return Err(GroupError::OverlappingAssignments(Arc::clone(name)));
-    }
 
     for (id, member) in &members {
         draft.push(member.metadata_record(name, id));
     }
-    // A static member may return with the other protocol and change nothing else. A group that is not stable still
-    // needs an assignment then. The hash 0 makes the metadata count as changed.
-    let metadata_hash = match group.state_name() {
-        "Stable" => metadata_hash::of_group(draft.group.subscribed_topics(), at.image),
-        _ => 0,
-    };
-    let value = Some(ConsumerGroupMetadataValue { epoch: group.generation, metadata_hash });
+    // A static member may return with the other protocol and change nothing else. The group may still need a new
+    // assignment then. The hash 0 makes the metadata count as changed.
+    let is_settled = group.state_name() == "Stable" && group.assigns_each_partition_once(at.image);
+    let metadata_hash = if is_settled { metadata_hash::of_group(draft.group.subscribed_topics(), at.image) } else { 0 };
+    let value = Some(ConsumerGroupMetadataValue { epoch, metadata_hash });
     draft.push(GroupRecord::ConsumerGroupMetadata { group: Arc::clone(name), value });
     for (id, member) in &members {
         let mut assignment = MemberAssignment::default();
@@ -80,7 +84,7 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
         }
         draft.push(target::record(name, id, &assignment));
     }
-    let value = TargetAssignmentMetadataValue { assignment_epoch: group.generation, assignment_timestamp: 0 };
+    let value = TargetAssignmentMetadataValue { assignment_epoch: epoch, assignment_timestamp: 0 };
     draft.push(GroupRecord::ConsumerGroupTargetAssignmentMetadata { group: Arc::clone(name), value: Some(value) });
     for (id, member) in &members {
         draft.push(member.assignment_record(name, id));
@@ -105,34 +109,72 @@ fn check_upgrade(group: &ClassicGroup, settings: &GroupSettings) -> Result<(), &
     }
 }
 
-/// Converts a member, with the assignment from the group's leader.
-fn upgrade_member(group: &ClassicGroup, member: &ClassicMember, at: At<'_>) -> Result<Member, &'static str> {
-    const MALFORMED: &str = "the embedded consumer protocol is malformed";
-    let chosen = group.protocol_name.clone().or_else(|| group.select_protocol());
-    let subscription = subscription(&member.metadata(chosen.as_deref())).ok_or(MALFORMED)?;
-    let mut assigned: Vec<Owned> = Vec::new();
-    if !member.assignment.is_empty() {
-        let assignment = assignment(&member.assignment).ok_or(MALFORMED)?;
-        if assignment.user_data.is_some_and(|user_data| !user_data.is_empty()) {
-            return Err("an unsupported custom assignor is in use. \
-                        Please refer to the documentation or switch to a default assignor before re-attempting the upgrade");
-        }
-        for owned in assignment.assigned_partitions {
-            if let Some(topic) = at.image.topics.by_name(&owned.topic) {
-                assigned.extend(
-                    owned
-                        .partitions
-                        .iter()
-                        .map(|partition| (TopicIdPartition::new(topic.id, *partition), group.generation)),
-                );
-            }
-        }
+/// Converts the members. Each partition that exists gets at most one owner: the first member whose last assignment has
+/// it, or else the first member whose last JoinGroup has reported it. A cooperative leader assigns a moving partition
+/// to no member, and its former owner reads it until the revocation callback ends.
+fn upgrade_members(
+    group: &ClassicGroup,
+    epoch: i32,
+    image: &MetadataImage,
+) -> Result<BTreeMap<Arc<str>, Member>, &'static str> {
+    let mut owned = BTreeSet::new();
+    let mut claim = |topic: &str, partitions: &[i32]| -> Vec<Owned> {
+        let unowned = find_partitions(image, topic, partitions).flatten().filter(|partition| owned.insert(*partition));
+        unowned.map(|partition| (partition, epoch)).collect()
+    };
+
+    let mut assigned = Vec::new();
+    for member in group.members() {
+        let topics = assigned_topics(group, member)?;
+        assigned.push(topics.iter().flat_map(|topic| claim(&topic.topic, &topic.partitions)).collect());
     }
+
+    let mut members = BTreeMap::new();
+    for (member, assigned) in group.members().zip(assigned) {
+        // A consumer group expects the first protocol in SyncGroup, and the member may have been told the chosen one.
+        let mut protocols = member.protocols.to_vec();
+        protocols.sort_by_key(|protocol| Some(&protocol.name) != group.protocol_name.as_ref());
+        let subscription = protocols.first().and_then(|protocol| subscription(&protocol.metadata)).ok_or(MALFORMED)?;
+
+        let reported = subscription.owned_partitions.iter();
+        let pending_revocation: OwnedPartitions =
+            reported.flat_map(|topic| claim(&topic.topic, &topic.partitions)).collect();
+        let state = if pending_revocation.is_empty() { MemberState::Stable } else { MemberState::UnrevokedPartitions };
+        let metadata = Arc::new(upgrade_metadata(member, protocols, &subscription));
+        let converted = Member { metadata, epoch, previous_epoch: epoch, state, assigned, pending_revocation };
+        members.insert(Arc::clone(&member.member_id), converted);
+    }
+    Ok(members)
+}
+
+/// The member's last assignment. Fails if its assignor needs user data, which a consumer group cannot deliver.
+fn assigned_topics(group: &ClassicGroup, member: &ClassicMember) -> Result<Vec<TopicPartition>, &'static str> {
+    const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. \
+        Please refer to the documentation or switch to a default assignor before re-attempting the upgrade";
+    if member.protocols.iter().any(|protocol| &*protocol.name == STREAMS_ASSIGNOR) {
+        return Err(CUSTOM_ASSIGNOR);
+    }
+    if member.assignment.is_empty() {
+        return Ok(Vec::new());
+    }
+    let assignment = assignment(&member.assignment).ok_or(MALFORMED)?;
+    let has_user_data = assignment.user_data.is_some_and(|user_data| !user_data.is_empty());
+    if has_user_data && !group.protocol_name.as_deref().is_some_and(is_built_in) {
+        return Err(CUSTOM_ASSIGNOR);
+    }
+    Ok(assignment.assigned_partitions)
+}
+
+fn upgrade_metadata(
+    member: &ClassicMember,
+    protocols: Vec<Protocol>,
+    subscription: &ConsumerProtocolSubscription,
+) -> ConsumerGroupMemberMetadataValue {
     let topics: BTreeSet<Arc<str>> = subscription.topics.iter().map(to_arc).collect();
-    let protocols = member.protocols.iter().map(|protocol| (Arc::clone(&protocol.name), protocol.metadata.clone()));
-    let metadata = ConsumerGroupMemberMetadataValue {
+    let protocols = protocols.into_iter().map(|protocol| (protocol.name, protocol.metadata));
+    ConsumerGroupMemberMetadataValue {
         instance_id: member.instance_id.clone(),
-        rack_id: subscription.rack_id.filter(|rack_id| !rack_id.is_empty()).as_ref().map(to_arc),
+        rack_id: subscription.rack_id.as_ref().filter(|rack_id| !rack_id.is_empty()).map(to_arc),
         client_id: Arc::clone(&member.client_id),
         client_host: Arc::clone(&member.client_host),
         subscribed_topic_names: topics.into_iter().collect(),
@@ -143,15 +185,7 @@ fn upgrade_member(group: &ClassicGroup, member: &ClassicMember, at: At<'_>) -> R
             session_timeout_ms: member.session_timeout_ms,
             supported_protocols: protocols.collect(),
         }),
-    };
-    Ok(Member {
-        metadata: Arc::new(metadata),
-        epoch: group.generation,
-        previous_epoch: group.generation,
-        state: MemberState::Stable,
-        assigned: assigned.into(),
-        pending_revocation: OwnedPartitions::default(),
-    })
+    }
 }
 
 /// Whether a group should become a classic one once `leaving` are gone and `joining` members of the classic protocol have come.
