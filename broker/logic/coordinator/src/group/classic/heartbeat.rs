@@ -9,7 +9,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::HeartbeatRequest;
 
 use super::reply::heartbeat_reply;
-use super::{At, State, session_end};
+use super::{At, ClassicGroup, State, session_end};
 use crate::group::{Group, GroupShard, GroupSoft};
 use crate::shard::{Client, Outcome};
 
@@ -36,6 +36,14 @@ pub(in crate::group) fn heartbeat(
     }
     let error = match group.state {
         State::Empty => return refused(ResponseError::UnknownMemberId),
+        State::Stable if group.leader.is_none() && at.now >= group.leaderless_until => {
+            let mut outcome = Outcome::reply(heartbeat_reply(Some(ResponseError::RebalanceInProgress)));
+            let mut group = ClassicGroup::clone(group);
+            group.touch(member_id, session_end(at, member.session_timeout_ms));
+            group.prepare_rebalance(at, &mut outcome);
+            group.put(&mut outcome);
+            return outcome;
+        }
         State::PreparingRebalance { .. } => Some(ResponseError::RebalanceInProgress),
         State::CompletingRebalance | State::Stable => None,
     };

@@ -83,7 +83,7 @@ pub(in crate::group) fn join(
     };
     let is_new = !matches!(existing, Some((_, Group::Classic(_))));
     if is_new && !shard.offsets.contains(&group.group_id) {
-        outcome.records.push(group.record());
+        group.write(&mut outcome);
     }
 
     let join = Join { at, ticket, client, request };
@@ -232,7 +232,7 @@ impl ClassicGroup {
         if self.state == State::Stable && self.select_protocol() == self.protocol_name {
             let reply = self.joined_unchanged(client.version, new_id, old_leader.as_deref());
             self.complete_parked_join(new_id, reply, outcome);
-            outcome.records.push(self.record());
+            self.write(outcome);
         } else {
             // In CompletingRebalance, too: the leader may already assign to the old id.
             self.rebalance(at, outcome);

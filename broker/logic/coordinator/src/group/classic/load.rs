@@ -21,8 +21,8 @@ pub(in crate::group) fn apply(shard: &mut GroupShard, group_id: Arc<str>, value:
     }
 }
 
-/// Restarts all sessions after a replay. A group that exceeds the current `group.max.size` rebalances, which shrinks
-/// it.
+/// Restarts all sessions after a replay. A group rebalances if it has no leader, or exceeds the current
+/// `group.max.size`.
 pub(in crate::group) fn loaded(
     _name: &Arc<str>,
     group: &Arc<ClassicGroup>,
@@ -37,7 +37,7 @@ pub(in crate::group) fn loaded(
         member.session_ends = session_end(at, member.session_timeout_ms);
         group.wake_at(member.session_ends);
     });
-    if group.members.len() > usize::try_from(at.settings.group_max_size).unwrap_or(0) {
+    if group.leader.is_none() || group.members.len() > usize::try_from(at.settings.group_max_size).unwrap_or(0) {
         group.prepare_rebalance(at, &mut outcome);
     }
     group.put(&mut outcome);
@@ -45,8 +45,8 @@ pub(in crate::group) fn loaded(
 }
 
 impl ClassicGroup {
-    /// Builds the group's record.
-    pub(in crate::group) fn record(&self) -> GroupRecord {
+    /// Writes the group's record.
+    pub(in crate::group) fn write(&mut self, outcome: &mut Outcome<GroupShard>) {
         let protocol = self.protocol_name.as_deref();
         let member = |member: &Arc<ClassicMember>| MemberMetadata {
             member_id: Arc::clone(&member.member_id),
@@ -66,7 +66,11 @@ impl ClassicGroup {
             current_state_timestamp: self.state_timestamp.unwrap_or(NO_TIMESTAMP),
             members: self.members().map(member).collect(),
         };
-        GroupRecord::GroupMetadata { group: Arc::clone(&self.group_id), value: Some(value) }
+        self.write_value(value, outcome);
+    }
+
+    fn write_value(&mut self, value: GroupMetadataValue, outcome: &mut Outcome<GroupShard>) {
+        outcome.records.push(GroupRecord::GroupMetadata { group: Arc::clone(&self.group_id), value: Some(value) });
     }
 
     /// The group is stable if the record has members, and empty otherwise. The members support only the chosen
@@ -75,7 +79,6 @@ impl ClassicGroup {
         let mut group = Self::new(group_id, value.current_state_timestamp);
         group.state_timestamp = Some(value.current_state_timestamp).filter(|timestamp| *timestamp != NO_TIMESTAMP);
         group.generation = value.generation;
-        group.leader = value.leader;
         let chosen = value.protocol.clone().unwrap_or_default();
         for member in value.members {
             // Milena 0.8 and earlier cut long member ids, so that several members can have the same one.
@@ -105,6 +108,7 @@ impl ClassicGroup {
         }
         group.protocol_type = Some(value.protocol_type).filter(|protocol_type| !protocol_type.is_empty());
         group.protocol_name = value.protocol;
+        group.leader = value.leader;
         if !group.members.is_empty() {
             group.state = State::Stable;
         }

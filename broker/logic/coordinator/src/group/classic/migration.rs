@@ -12,6 +12,10 @@ use crate::group::record::{ClassicMemberMetadata, ConsumerGroupMemberMetadataVal
 use crate::group::request::GroupReply;
 use crate::shard::{Millis, Ticket};
 
+/// How long a downgraded group stays stable without a leader. The static member whose return has caused the downgrade
+/// expects its assignment first.
+const LEADERLESS_MS: Millis = 10_000;
+
 impl ClassicMember {
     /// Converts a member of a consumer group that uses the classic protocol. The result has no assignment yet.
     pub(in crate::group) fn from_consumer(
@@ -40,6 +44,7 @@ impl ClassicMember {
 
 impl ClassicGroup {
     /// Creates a stable group from members that already have their assignments. Their sessions begin now.
+    /// It has no leader: a member learns that it leads only from a rebalance.
     pub(in crate::group) fn from_consumers(
         group_id: Arc<str>,
         generation: i32,
@@ -52,6 +57,8 @@ impl ClassicGroup {
             let session_ends = session_end(at, member.session_timeout_ms);
             group.add(ClassicMember { session_ends, ..member }, CONSUMER);
         }
+        group.leader = None;
+        group.leaderless_until = at.now + LEADERLESS_MS;
         group.protocol_name = group.select_protocol();
         group.subscribed_topics = group.read_subscriptions();
         group.state = State::Stable;

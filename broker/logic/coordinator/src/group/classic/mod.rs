@@ -76,8 +76,11 @@ pub struct ClassicGroup {
     pub(super) protocol_type: Option<Arc<str>>,
     /// The protocol that was chosen among those of the members.
     pub(super) protocol_name: Option<Arc<str>>,
-    /// The member that assigns.
+    /// The member that assigns, and that rejoins when the topics change. A group that was downgraded has none until it
+    /// has rebalanced.
     pub(super) leader: Option<Arc<str>>,
+    /// When a stable group without a leader rebalances to elect one.
+    leaderless_until: Millis,
     members: WeighedSmallMap<Arc<ClassicMember>>,
     /// The member of each `group.instance.id`.
     static_members: SmallMap<Arc<str>, Arc<str>>,
@@ -144,6 +147,7 @@ impl ClassicGroup {
             protocol_type: None,
             protocol_name: None,
             leader: None,
+            leaderless_until: 0,
             members: WeighedSmallMap::default(),
             static_members: SmallMap::default(),
             pending_members: WeighedSmallMap::default(),

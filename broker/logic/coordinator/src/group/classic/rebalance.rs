@@ -92,7 +92,7 @@ impl ClassicGroup {
             self.protocol_name = None;
             self.subscribed_topics = self.read_subscriptions();
             self.enter(at, State::Empty);
-            outcome.records.push(self.record());
+            self.write(outcome);
         } else if self.elect_leader() {
             self.begin_generation(at, outcome);
         } else {

@@ -106,7 +106,10 @@ impl ClassicGroup {
             |requested: Option<&str>, known: Option<&str>| requested.is_none() || known.is_none() || requested == known;
         let names_type = request.protocol_type.as_deref();
         let names_protocol = request.protocol_name.as_deref();
-        if agrees(names_type, self.protocol_type.as_deref()) && agrees(names_protocol, self.protocol_name.as_deref()) {
+        // Before a downgrade, each member was told its own first protocol. The rebalance chooses a common one.
+        let is_choosing = matches!(self.state, State::PreparingRebalance { .. });
+        let has_protocol = is_choosing || agrees(names_protocol, self.protocol_name.as_deref());
+        if agrees(names_type, self.protocol_type.as_deref()) && has_protocol {
             Ok(())
         } else {
             Err(ResponseError::InconsistentGroupProtocol)
@@ -139,7 +142,7 @@ impl ClassicGroup {
                 group.wake_at(member.session_ends);
             }
         });
-        outcome.records.push(self.record());
+        self.write(outcome);
         outcome.if_refused = Some(GroupRequest::AssignmentRefused { group: Arc::clone(&self.group_id) });
         self.enter(at, State::Stable);
     }

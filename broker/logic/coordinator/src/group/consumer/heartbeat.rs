@@ -22,6 +22,7 @@ use super::reconcile::Report;
 use super::state::ConsumerGroup;
 use super::{migration, target};
 use crate::group::config::GroupKind;
+use crate::group::consumer_protocol::CONSUMER;
 use crate::group::error::GroupError;
 use crate::group::record::ConsumerGroupMemberMetadataValue;
 use crate::group::request::GroupReply;
@@ -150,6 +151,13 @@ fn join_or_stay(
 fn open<'a>(shard: &GroupShard, at: At<'a>, request: &ConsumerGroupHeartbeatRequest) -> Result<Draft<'a>, GroupError> {
     let name = to_arc(&request.group_id);
     if request.member_epoch != JOIN_EPOCH {
+        // The group may have been downgraded when this member timed out. Kafka's GROUP_ID_NOT_FOUND is fatal, while
+        // UNKNOWN_MEMBER_ID makes the client join again.
+        if let Some(Group::Classic(group)) = shard.groups.get(&name)
+            && group.protocol_type.as_deref() == Some(CONSUMER)
+        {
+            return Err(GroupError::UnknownMember { group: name, member: to_arc(&request.member_id) });
+        }
         return Draft::of_member(shard, &name, at);
     }
     match shard.groups.get(&name) {

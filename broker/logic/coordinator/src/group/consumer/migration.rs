@@ -207,7 +207,7 @@ pub(super) fn is_downgrade(
 }
 
 /// Converts the group into a classic group without `leaving`. All other members use the classic protocol. The new group
-/// rebalances, unless no member leaves and all are reconciled.
+/// rebalances at once, unless no member leaves, all are reconciled, and all were told the same protocol.
 pub(super) fn downgrade(
     draft: Draft<'_>,
     leaving: &[Arc<str>],
@@ -215,7 +215,12 @@ pub(super) fn downgrade(
     reply: Option<GroupReply>,
 ) -> Outcome<GroupShard> {
     let (at, name, group) = (draft.at, Arc::clone(&draft.name), draft.group.clone());
+    let classic_metadata =
+        group.members().values().filter_map(|member| member.metadata.classic_member_metadata.as_ref());
+    let told: BTreeSet<_> =
+        classic_metadata.filter_map(|classic| Some(&classic.supported_protocols.first()?.0)).collect();
     let is_settled = leaving.is_empty()
+        && told.len() == 1
         && group.assignment_epoch == group.epoch
         && group.members().values().all(|member| member.is_reconciled_to(group.epoch));
     let mut outcome = draft.finish(reply);
@@ -224,19 +229,13 @@ pub(super) fn downgrade(
 
     let members = group.members().iter().filter(|(id, _)| !leaving.contains(id)).filter_map(|(id, member)| {
         let classic = member.metadata.classic_member_metadata.as_ref()?;
-        Some((ClassicMember::from_consumer(id, &member.metadata, classic), group.target_assignment(id)))
-    });
-    let members = members.map(|(mut member, target)| {
-        let target = target.into_iter().flat_map(|target| target.iter());
-        let target = target.flat_map(|(topic, partitions)| {
-            partitions.iter().map(|partition| TopicIdPartition::new(*topic, *partition))
-        });
-        let subscription = member.protocols.first().map(|protocol| protocol.metadata.clone()).unwrap_or_default();
-        member.assignment = to_consumer_protocol(target, &subscription, at.image);
-        member
+        let mut converted = ClassicMember::from_consumer(id, &member.metadata, classic);
+        let subscription = converted.protocols.first().map(|protocol| protocol.metadata.clone()).unwrap_or_default();
+        converted.assignment = to_consumer_protocol(member.assigned.keys().copied(), &subscription, at.image);
+        Some(converted)
     });
     let mut classic = ClassicGroup::from_consumers(name, generation, members, at);
-    outcome.records.push(classic.record());
+    classic.write(&mut outcome);
     if !is_settled {
         classic.prepare_rebalance(at, &mut outcome);
     }
