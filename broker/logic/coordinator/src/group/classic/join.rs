@@ -17,6 +17,7 @@ use milena_protocol::wire::STRING_BYTES_MAX;
 use super::member::{ClassicMember, Parked};
 use super::reply::join_error;
 use super::{At, ClassicGroup, PendingMember, State, extract_reply, session_end};
+use crate::group::consumer_protocol::{assignment, is_built_in};
 use crate::group::membership::group_tombstones;
 use crate::group::text::{random_uuid, to_arc};
 use crate::group::{Group, GroupShard};
@@ -125,10 +126,22 @@ impl ClassicGroup {
         if !self.has_capacity_for(member_id, at.settings.group_max_size) {
             self.remove(member_id, ResponseError::GroupMaxSizeReached, outcome);
             outcome.replies.push((ticket, join_error(client.version, "", ResponseError::GroupMaxSizeReached)));
+            // The others may have waited only for this member.
+            if matches!(self.state, State::PreparingRebalance { .. }) {
+                self.rebalance(at, outcome);
+            }
             return Ok(());
         }
         if !self.supports(request) {
-            return Err((member_id, ResponseError::InconsistentGroupProtocol));
+            if !self.may_support(request) {
+                return Err((member_id, ResponseError::InconsistentGroupProtocol));
+            }
+            // The members name all their protocols when they rejoin. The client retries meanwhile.
+            self.rebalance(at, outcome);
+            outcome
+                .replies
+                .push((ticket, join_error(client.version, member_id, ResponseError::CoordinatorLoadInProgress)));
+            return Ok(());
         }
         let instance_id = request.group_instance_id.as_deref();
         if !member_id.is_empty() {
@@ -202,7 +215,7 @@ impl ClassicGroup {
             State::PreparingRebalance { .. } => false,
             State::CompletingRebalance => member.has_same_protocols(request),
             // A leader rejoins to compute a new assignment: the topics may have changed.
-            State::Stable => !self.is_leader(member_id) && member.has_same_protocols(request),
+            State::Stable => self.leader.is_some() && !self.is_leader(member_id) && member.has_same_protocols(request),
         };
         if is_unchanged {
             outcome.replies.push((ticket, self.joined(member_id)));
@@ -213,8 +226,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Handles a static member that has restarted and has no member id. If the group is stable and its protocol does
-    /// not change, the member keeps its assignment without a rebalance.
+    /// Handles a static member that has restarted and has no member id. If the group is stable and its assignment is
+    /// still right, the member keeps its part without a rebalance.
     fn join_static_again(
         &mut self,
         join: Join<'_>,
@@ -224,12 +237,21 @@ impl ClassicGroup {
     ) {
         let Join { at, ticket, client, request } = join;
         let old_leader = self.leader.clone();
+        let old_topics = self.topics_of(replaced_id);
         self.replace(replaced_id, new_id, outcome);
         self.update(new_id, client, ticket, request, outcome);
         let session_ends = session_end(at, request.session_timeout_ms);
         self.touch(new_id, session_ends);
         self.wake_at(session_ends);
-        if self.state == State::Stable && self.select_protocol() == self.protocol_name {
+
+        // Only the leader watches the topics, and a restarted one does not know what they were at its last assignment.
+        let has_missed_topics = self.is_leader(new_id)
+            && old_topics.is_some()
+            && self.protocol_name.as_deref().is_some_and(is_built_in)
+            && self.members().all(|member| assignment(&member.assignment).is_some())
+            && !self.assigns_each_partition_once(at.image);
+        let is_unchanged = self.select_protocol() == self.protocol_name && self.topics_of(new_id) == old_topics;
+        if self.state == State::Stable && is_unchanged && !has_missed_topics {
             let reply = self.joined_unchanged(client.version, new_id, old_leader.as_deref());
             self.complete_parked_join(new_id, reply, outcome);
             self.write(outcome);

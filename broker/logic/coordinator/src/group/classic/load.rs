@@ -69,7 +69,28 @@ impl ClassicGroup {
         self.write_value(value, outcome);
     }
 
+    /// Writes the last record again if it has a former id of a static member. Call it before a rebalance reveals new
+    /// ids: the next coordinator would otherwise fence such a member with a fatal error.
+    pub(super) fn write_static_ids(&mut self, outcome: &mut Outcome<GroupShard>) {
+        let Some(stored) = self.stored.clone() else { return };
+        let mut value = GroupMetadataValue::clone(&stored);
+        for member in &mut value.members {
+            let Some(id) = member.group_instance_id.as_ref().and_then(|instance| self.static_members.get(instance))
+            else {
+                continue;
+            };
+            if value.leader.as_ref() == Some(&member.member_id) {
+                value.leader = Some(Arc::clone(id));
+            }
+            member.member_id = Arc::clone(id);
+        }
+        if value != *stored {
+            self.write_value(value, outcome);
+        }
+    }
+
     fn write_value(&mut self, value: GroupMetadataValue, outcome: &mut Outcome<GroupShard>) {
+        self.stored = copy_if_static(&value);
         outcome.records.push(GroupRecord::GroupMetadata { group: Arc::clone(&self.group_id), value: Some(value) });
     }
 
@@ -78,6 +99,7 @@ impl ClassicGroup {
     fn from_record(group_id: Arc<str>, value: GroupMetadataValue) -> Self {
         let mut group = Self::new(group_id, value.current_state_timestamp);
         group.state_timestamp = Some(value.current_state_timestamp).filter(|timestamp| *timestamp != NO_TIMESTAMP);
+        group.stored = copy_if_static(&value);
         group.generation = value.generation;
         let chosen = value.protocol.clone().unwrap_or_default();
         for member in value.members {
@@ -101,6 +123,7 @@ impl ClassicGroup {
                 protocols: Arc::new([protocol]),
                 assignment: member.assignment,
                 is_new: false,
+                has_all_protocols: false,
                 session_ends: Millis::MAX,
                 parked: Parked::Nothing,
             };
@@ -116,4 +139,8 @@ impl ClassicGroup {
         group.wakes_at = None;
         group
     }
+}
+
+fn copy_if_static(value: &GroupMetadataValue) -> Option<Arc<GroupMetadataValue>> {
+    value.members.iter().any(|member| member.group_instance_id.is_some()).then(|| Arc::new(value.clone()))
 }

@@ -29,6 +29,8 @@ pub struct ClassicMember {
     /// Whether the member still waits for its first JoinGroup response. Until then it may not know its id, and cannot
     /// send heartbeats.
     pub(super) is_new: bool,
+    /// False from a load until the member rejoins: the group's record has only the chosen protocol.
+    pub(super) has_all_protocols: bool,
     pub(super) session_ends: Millis,
     pub(super) parked: Parked,
 }
@@ -65,6 +67,7 @@ impl ClassicMember {
             protocols: protocols(request),
             assignment: Bytes::new(),
             is_new: true,
+            has_all_protocols: true,
             session_ends: Millis::MAX,
             parked: Parked::Nothing,
         }

@@ -64,7 +64,7 @@ impl ClassicGroup {
     }
 
     /// Whether the group's protocol type is `consumer`.
-    fn is_of_consumers(&self) -> bool {
+    pub(in crate::group) fn is_of_consumers(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 }

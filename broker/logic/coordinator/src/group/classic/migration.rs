@@ -36,6 +36,7 @@ impl ClassicMember {
                 .collect(),
             assignment: bytes::Bytes::new(),
             is_new: false,
+            has_all_protocols: true,
             session_ends: Millis::MAX,
             parked: Parked::Nothing,
         }

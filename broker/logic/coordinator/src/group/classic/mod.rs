@@ -40,6 +40,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use milena_protocol::Timestamp;
 
+use super::record::{GroupMetadataValue, MemberMetadata};
 use super::{At, Group, GroupShard, GroupSoft};
 use crate::shard::{Millis, Outcome, Ticket};
 use crate::small_map::SmallMap;
@@ -96,6 +97,8 @@ pub struct ClassicGroup {
     /// The union of the members' subscriptions; `None` if the members are not consumers, or a subscription is
     /// unreadable.
     subscribed_topics: Option<Arc<BTreeSet<Arc<str>>>>,
+    /// The group's last record, if that has static members.
+    stored: Option<Arc<GroupMetadataValue>>,
     /// No timeout expires before this time. The next timeout may be later.
     wakes_at: Option<Millis>,
 }
@@ -156,6 +159,7 @@ impl ClassicGroup {
             pending_syncs: SmallMap::default(),
             pending_syncs_end: 0,
             subscribed_topics: None,
+            stored: None,
             wakes_at: None,
         }
     }
@@ -225,7 +229,8 @@ impl ClassicGroup {
 impl Weigh for ClassicGroup {
     fn weight(&self) -> usize {
         let topics = self.subscribed_topics.as_ref().map_or(0, |topics| topics.len());
-        GROUP_WEIGHT + self.members.weight() + self.pending_members.weight() + TOPIC_WEIGHT * topics
+        let stored = self.stored.as_ref().map_or(0, |stored| size_of::<MemberMetadata>() * stored.members.len());
+        GROUP_WEIGHT + self.members.weight() + self.pending_members.weight() + TOPIC_WEIGHT * topics + stored
     }
 }
 

@@ -104,6 +104,7 @@ impl ClassicGroup {
 
     /// Responds to the parked JoinGroup requests with the new generation, and starts the sync timeout.
     fn begin_generation(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
+        self.write_static_ids(outcome);
         self.generation = self.generation.wrapping_add(1);
         self.protocol_name = self.select_protocol();
         self.subscribed_topics = self.read_subscriptions();

@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::JoinGroupRequest;
 use milena_metadata::image::MetadataImage;
 
-use super::super::consumer_protocol::{CONSUMER, assignment, find_partitions, subscribed_topics};
+use super::super::consumer_protocol::{assignment, find_partitions, subscribed_topics};
 use super::member::{ClassicMember, Parked, protocols, rebalance_timeout_ms};
 use super::reply::{join_error, sync_error};
 use super::{ClassicGroup, State};
@@ -62,6 +62,7 @@ impl ClassicGroup {
         self.refuse_parked(&mut member, member_id, ResponseError::RebalanceInProgress, outcome);
         self.count_protocols(&member, Count::Out);
         member.protocols = protocols(request);
+        member.has_all_protocols = true;
         member.rebalance_timeout_ms = rebalance_timeout_ms(client, request);
         member.session_timeout_ms = request.session_timeout_ms;
         member.parked = Parked::Join(ticket, client.version);
@@ -109,6 +110,17 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(request.protocol_type.as_str()) && names.any(|name| self.is_common(name))
     }
 
+    /// Whether the request may have a common protocol, among those that loaded members have not named again yet.
+    pub(super) fn may_support(&self, request: &JoinGroupRequest) -> bool {
+        let may_be_common = |name: &str| {
+            let mut known = self.members().filter(|member| member.has_all_protocols);
+            known.all(|member| member.protocols.iter().any(|protocol| *protocol.name == *name))
+        };
+        self.members().any(|member| !member.has_all_protocols)
+            && self.protocol_type.as_deref() == Some(request.protocol_type.as_str())
+            && request.protocols.iter().any(|protocol| may_be_common(&protocol.name))
+    }
+
     /// Of the protocols that all members support, the one that most members prefer.
     pub(in crate::group) fn select_protocol(&self) -> Option<Arc<str>> {
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
@@ -121,7 +133,7 @@ impl ClassicGroup {
 
     /// The subscribed topics; `None` if the members are not consumers, or a subscription is unreadable.
     pub(super) fn read_subscriptions(&self) -> Option<Arc<BTreeSet<Arc<str>>>> {
-        if self.protocol_type.as_deref() != Some(CONSUMER) {
+        if !self.is_of_consumers() {
             return None;
         }
         let mut topics = BTreeSet::new();
@@ -131,13 +143,18 @@ impl ClassicGroup {
         Some(Arc::new(topics))
     }
 
+    /// The topics that a member subscribes to; `None` if it is no consumer, or its subscription is unreadable.
+    pub(super) fn topics_of(&self, member_id: &str) -> Option<BTreeSet<Arc<str>>> {
+        let member = self.members.get(member_id).filter(|_| self.is_of_consumers())?;
+        Some(subscribed_topics(&member.metadata(self.protocol_name.as_deref()))?.into_iter().collect())
+    }
+
     /// Whether the assignments give each partition of the subscribed topics to one of its subscribers, and have no
     /// other partition.
     pub(in crate::group) fn assigns_each_partition_once(&self, image: &MetadataImage) -> bool {
         let mut assigned = BTreeSet::new();
         for member in self.members() {
-            let subscribed = subscribed_topics(&member.metadata(self.protocol_name.as_deref()));
-            let subscribed: BTreeSet<_> = subscribed.into_iter().flatten().collect();
+            let subscribed = self.topics_of(&member.member_id).unwrap_or_default();
             for topic in assignment(&member.assignment).iter().flat_map(|assignment| &assignment.assigned_partitions) {
                 let is_subscribed = subscribed.contains(topic.topic.as_str());
                 let mut partitions = find_partitions(image, &topic.topic, &topic.partitions);

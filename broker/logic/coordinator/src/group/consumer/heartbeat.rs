@@ -22,7 +22,6 @@ use super::reconcile::Report;
 use super::state::ConsumerGroup;
 use super::{migration, target};
 use crate::group::config::GroupKind;
-use crate::group::consumer_protocol::CONSUMER;
 use crate::group::error::GroupError;
 use crate::group::record::ConsumerGroupMemberMetadataValue;
 use crate::group::request::GroupReply;
@@ -154,7 +153,7 @@ fn open<'a>(shard: &GroupShard, at: At<'a>, request: &ConsumerGroupHeartbeatRequ
         // The group may have been downgraded when this member timed out. Kafka's GROUP_ID_NOT_FOUND is fatal, while
         // UNKNOWN_MEMBER_ID makes the client join again.
         if let Some(Group::Classic(group)) = shard.groups.get(&name)
-            && group.protocol_type.as_deref() == Some(CONSUMER)
+            && group.is_of_consumers()
         {
             return Err(GroupError::UnknownMember { group: name, member: to_arc(&request.member_id) });
         }

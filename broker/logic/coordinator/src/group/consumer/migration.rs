@@ -34,7 +34,7 @@ use super::state::ConsumerGroup;
 use super::target;
 use crate::group::classic::{ClassicGroup, ClassicMember, Protocol};
 use crate::group::consumer_protocol::{
-    CONSUMER, STREAMS_ASSIGNOR, assignment, assignment_bytes, find_partitions, is_built_in, subscription,
+    STREAMS_ASSIGNOR, assignment, assignment_bytes, find_partitions, is_built_in, subscription,
 };
 use crate::group::error::GroupError;
 use crate::group::metadata_hash;
@@ -100,7 +100,7 @@ fn check_upgrade(group: &ClassicGroup, settings: &GroupSettings) -> Result<(), &
     let policy = settings.group_consumer_migration_policy;
     if !matches!(policy, MigrationPolicy::Bidirectional | MigrationPolicy::Upgrade) {
         Err("online upgrade is disabled")
-    } else if group.protocol_type.as_deref() != Some(CONSUMER) {
+    } else if !group.is_of_consumers() {
         Err("the group does not use the consumer embedded protocol")
     } else if group.members().count() > usize::try_from(settings.group_consumer_max_size).unwrap_or(0) {
         Err("the group size exceeds the consumer group maximum size")
