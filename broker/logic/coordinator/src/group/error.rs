@@ -77,6 +77,18 @@ pub(super) fn require(holds: bool, reason: &'static str) -> Result<(), GroupErro
 }
 
 impl GroupError {
+    /// Checks that a known member joins with the instance id that it already has.
+    pub(super) fn check_same_instance(member: &str, known: Option<&Arc<str>>, instance: &Arc<str>) -> Result<(), Self> {
+        let user = match known {
+            Some(known) if known == instance => return Ok(()),
+            Some(known) => format!("a static member with instance id {known}"),
+            None => "a dynamic member".into(),
+        };
+        Err(Self::InvalidValue(format!(
+            "Member {member} with instance id {instance} cannot join the group because the member id is already used by {user}."
+        )))
+    }
+
     /// The text for the client.
     pub(super) fn message(&self) -> String {
         clipped(self.to_string())

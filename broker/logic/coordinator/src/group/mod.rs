@@ -311,7 +311,10 @@ impl Shard for GroupShard {
                 self.enforce_memory_limit(at, outcome, || classic::sync_error(OUT_OF_MEMORY))
             }
             GroupRequest::Heartbeat { client, request } => match self.groups.get(&*request.group_id.0) {
-                Some(Group::Consumer(group)) => consumer::classic_member::heartbeat(group, at, &request),
+                Some(Group::Consumer(group)) => {
+                    let outcome = consumer::classic_member::heartbeat(group, at, &request);
+                    self.enforce_memory_limit(at, outcome, || classic::heartbeat_reply(Some(OUT_OF_MEMORY)))
+                }
                 Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) | None => {
                     classic::heartbeat(self, at, &client, &request)
                 }

@@ -106,8 +106,9 @@ impl Draft<'_> {
         let mut has_changed = false;
         for (regex, value) in resolved {
             if self.group.subscribed_regexes().contains_key(&regex) {
-                let known = self.group.resolved_regexes().get(&regex).map_or(&[][..], |known| &known.topics);
-                has_changed |= known != value.topics;
+                // A first resolution is a change even without topics: its subscriber has given up its partitions.
+                has_changed |=
+                    self.group.resolved_regexes().get(&regex).is_none_or(|known| known.topics != value.topics);
                 let group = Arc::clone(&self.name);
                 self.push(GroupRecord::ConsumerGroupRegularExpression { group, regex, value: Some(value) });
             }

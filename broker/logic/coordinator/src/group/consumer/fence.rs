@@ -7,7 +7,7 @@ use super::migration;
 use super::state::ConsumerGroup;
 use crate::group::request::GroupReply;
 use crate::group::{At, GroupShard};
-use crate::shard::Outcome;
+use crate::shard::{Millis, Outcome};
 
 /// Removes members and releases their partitions. Downgrades the group if it can, or else raises its epoch.
 pub(super) fn fence(draft: Draft<'_>, members: &[Arc<str>], reply: Option<GroupReply>) -> Outcome<GroupShard> {
@@ -44,8 +44,14 @@ pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ConsumerGroup, at: A
     let mut draft = Draft::new(name, group, at);
     draft.group.soft.newest_topics_version = at.image.offset;
     for (id, member) in group.members().iter() {
-        draft.start_session(id);
-        draft.set_revocation_timeout(id, member.revocation_timeout_ms());
+        if let Some(classic) = &member.metadata.classic_member_metadata {
+            // Its next heartbeat starts the timer for rejoining, if it must revoke partitions.
+            let session_ends = at.now + Millis::from(classic.session_timeout_ms);
+            draft.update_timers(id, |timers| timers.session = Some(session_ends));
+        } else {
+            draft.start_session(id);
+            draft.set_revocation_timeout(id, member.revocation_timeout_ms());
+        }
     }
     draft
 }

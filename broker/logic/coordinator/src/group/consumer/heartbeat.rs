@@ -130,7 +130,8 @@ fn join_or_stay(
     }
     draft.update_target_assignment()?;
     let owned = request.topic_partitions.as_deref();
-    draft.reconcile(&id, Report { owned, has_new_subscription: change.any() })?;
+    let has_previous_epoch = request.member_epoch == before.previous_epoch;
+    draft.reconcile(&id, Report { owned, has_new_subscription: change.any(), has_previous_epoch })?;
 
     let after = draft.group.member(&id).cloned().unwrap_or_default();
     let is_full_request = request.rebalance_timeout_ms != -1
@@ -191,7 +192,8 @@ fn admit_dynamic_member(
     }
 }
 
-/// A static member may replace a member that has left with the same instance id.
+/// A static member may replace a member that has left with the same instance id. A join with the holder's own member id
+/// follows a lost response or a fenced epoch.
 fn admit_static_member(
     draft: &mut Draft<'_>,
     id: &Arc<str>,
@@ -203,12 +205,17 @@ fn admit_static_member(
         let owner = check_static_member(&draft.group, id, instance)?;
         return check_epoch(owner, request);
     }
+    if let Some(known) = draft.group.member(id) {
+        GroupError::check_same_instance(id, known.metadata.instance_id.as_ref(), instance)?;
+    }
+
     let Some((owner, member)) = holder else { return Ok(()) };
-    if !member.is_classic() && member.epoch != STATIC_LEAVE_EPOCH {
+    if member.is_classic() || member.epoch == STATIC_LEAVE_EPOCH {
+        draft.replace(&owner, id);
+    } else if owner != *id {
         let (member, instance) = (Arc::clone(id), Arc::clone(instance));
         return Err(GroupError::UnreleasedInstance { member, instance, owner });
     }
-    draft.replace(&owner, id);
     Ok(())
 }
 

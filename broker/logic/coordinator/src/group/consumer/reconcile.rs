@@ -28,6 +28,9 @@ pub(super) struct Report<'a> {
     /// Whether the member has just changed its subscription. The partitions of unsubscribed topics are then revoked at
     /// once.
     pub(super) has_new_subscription: bool,
+    /// Whether the member has missed the response with its current epoch. It may miss the next one, too, so its
+    /// previous epoch stays valid.
+    pub(super) has_previous_epoch: bool,
 }
 
 /// Returns the member after its next reconciliation step. It may be unchanged.
@@ -135,7 +138,9 @@ impl Step<'_> {
     }
 
     fn at_epoch(&self, epoch: i32) -> Member {
-        Member { epoch, previous_epoch: self.member.epoch, ..self.member.clone() }
+        let previous_epoch =
+            if self.report.has_previous_epoch { self.member.previous_epoch } else { self.member.epoch };
+        Member { epoch, previous_epoch, ..self.member.clone() }
     }
 
     /// The member's part of the target assignment, without topics that it does not subscribe to any more.

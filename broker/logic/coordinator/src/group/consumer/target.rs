@@ -4,6 +4,7 @@
 //! state before the current heartbeat. It may then assign nothing until the next rebalance. Here every member's current
 //! subscription counts.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -16,21 +17,14 @@ use crate::group::At;
 use crate::group::record::{GroupRecord, TopicPartitions};
 use crate::group::settings::GroupSettings;
 
-/// The assignor that most members ask for, else the broker's first.
+/// The configured assignor that most members ask for. The earlier one in `group.consumer.assignors` wins a tie.
 pub(super) fn assignor(group: &ConsumerGroup, settings: &GroupSettings) -> Assignor {
     let votes = |assignor: Assignor| {
         let chosen = group.members().values().filter_map(|member| member.metadata.server_assignor.as_deref());
         chosen.filter(|name| Assignor::named(name) == Some(assignor)).count()
     };
-    match votes(Assignor::Uniform).cmp(&votes(Assignor::Range)) {
-        std::cmp::Ordering::Greater => Assignor::Uniform,
-        std::cmp::Ordering::Less => Assignor::Range,
-        std::cmp::Ordering::Equal if votes(Assignor::Uniform) > 0 => Assignor::Uniform,
-        std::cmp::Ordering::Equal => {
-            let configured = settings.group_consumer_assignors.iter().find_map(|name| Assignor::named(name));
-            configured.unwrap_or(Assignor::Uniform)
-        }
-    }
+    let configured = settings.group_consumer_assignors.iter().filter_map(|name| Assignor::named(name));
+    configured.min_by_key(|assignor| Reverse(votes(*assignor))).unwrap_or(Assignor::Uniform)
 }
 
 /// Computes a new target assignment, and returns the records of the members whose part has changed.

@@ -1,7 +1,7 @@
 //! Heartbeat (key 12) in a consumer group.
 //!
-//! Different on purpose: if the last member of the consumer protocol has left and the group cannot be downgraded, Kafka
-//! computes no assignment until a member joins. The partitions of the member that left are then not consumed.
+//! The members have no leader that watches the topics. So this heartbeat refreshes the metadata and the target
+//! assignment, as that of the consumer protocol does.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use milena_protocol::TopicIdPartition;
 use super::ClassicCaller;
 use crate::group::classic::heartbeat_reply;
 use crate::group::consumer::ConsumerGroup;
+use crate::group::consumer::draft::Draft;
 use crate::group::consumer::member::MemberState;
 use crate::group::timers::Timers;
 use crate::group::{At, GroupShard, GroupSoft};
@@ -28,20 +29,39 @@ pub(in crate::group) fn heartbeat(
         Ok(caller) => caller,
         Err(error) => return Outcome::reply(heartbeat_reply(Some(error))),
     };
-    let must_join = caller.must_rejoin();
-    let has_join_timer = group.soft.timers.get(caller.id).is_some_and(|timers| timers.join.is_some());
-    let soft = if must_join && !has_join_timer {
-        let (session, join) = (Some(caller.session_ends(at)), Some(caller.join_ends(at)));
-        caller.update_timers(&request.group_id, |timers| *timers = Timers { session, join, ..*timers })
-    } else {
-        let session_ends = caller.session_ends(at);
-        GroupSoft::Touch { group: request.group_id.as_str().into(), member: Arc::clone(caller.id), session_ends }
-    };
-    let error = must_join.then_some(ResponseError::RebalanceInProgress);
-    Outcome { soft: vec![soft], ..Outcome::reply(heartbeat_reply(error)) }
+    if !group.soft.wants_refresh && group.assignment_epoch >= group.epoch {
+        return caller.extend_session(at, &request.group_id);
+    }
+
+    let mut draft = Draft::new(&request.group_id.as_str().into(), group, at);
+    draft.refresh_metadata(false);
+    if let Err(error) = draft.update_target_assignment() {
+        return Outcome::reply(heartbeat_reply(Some(error.code())));
+    }
+    let extended = ClassicCaller { group: &draft.group, ..caller }.extend_session(at, &request.group_id);
+    let mut outcome = draft.finish(extended.reply);
+    outcome.soft.extend(extended.soft);
+    outcome
 }
 
 impl ClassicCaller<'_> {
+    fn extend_session(&self, at: At<'_>, group_id: &str) -> Outcome<GroupShard> {
+        let must_join = self.must_rejoin();
+        let has_join_timer = self.group.soft.timers.get(self.id).is_some_and(|timers| timers.join.is_some());
+        let soft = if must_join && !has_join_timer {
+            let (session, join) = (Some(self.session_ends(at)), Some(self.join_ends(at)));
+            self.update_timers(group_id, |timers| *timers = Timers { session, join, ..*timers })
+        } else {
+            GroupSoft::Touch {
+                group: group_id.into(),
+                member: Arc::clone(self.id),
+                session_ends: self.session_ends(at),
+            }
+        };
+        let error = (must_join || has_join_timer).then_some(ResponseError::RebalanceInProgress);
+        Outcome { soft: vec![soft], ..Outcome::reply(heartbeat_reply(error)) }
+    }
+
     /// Whether a rejoin would make progress: there is a new target assignment, the member must revoke partitions, or
     /// all partitions that it waits for are released.
     fn must_rejoin(&self) -> bool {
@@ -51,14 +71,6 @@ impl ClassicCaller<'_> {
                 MemberState::UnreleasedPartitions => !self.has_unreleased_partitions(),
                 MemberState::Stable | MemberState::Unknown => false,
             }
-            || self.needs_join_to_assign()
-    }
-
-    /// Whether a new target assignment is due, and only a JoinGroup can trigger it because all members use the classic
-    /// protocol.
-    fn needs_join_to_assign(&self) -> bool {
-        self.group.assignment_epoch < self.group.epoch
-            && self.group.members().values().all(|member| member.is_classic())
     }
 
     /// Whether a partition of this member's target assignment still has a previous owner.

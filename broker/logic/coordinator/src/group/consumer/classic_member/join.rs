@@ -114,7 +114,7 @@ fn join_member(
     }
     if !is_last_consumer || draft.group.assignment_epoch == draft.group.epoch {
         let owned = owned_partitions(&subscription, at);
-        let report = Report { owned: Some(&owned), has_new_subscription: change.any() };
+        let report = Report { owned: Some(&owned), has_new_subscription: change.any(), has_previous_epoch: false };
         draft.reconcile(id, report).map_err(|error| error.code())?;
     }
 
