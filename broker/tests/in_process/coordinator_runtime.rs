@@ -224,6 +224,7 @@ fn runtime(node: &Node) -> Arc<Runtime<Sums>> {
         TOPIC,
         ShardContext {
             replicas: Arc::clone(&node.replicas),
+            successors: Arc::clone(&node.coordinators.successors),
             live: Arc::clone(&node.live),
             settings: |_| &(),
             compression: |_| Codec::Lz4,

@@ -185,8 +185,9 @@ pub trait Shard: Sized + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Whether clients give up at this reply. A replaced coordinator may have decided it from stale state, so the broker
-    /// sends it only after it has proved its leadership. Otherwise the client gets NOT_COORDINATOR.
+    /// Whether this reply would harm its client if a replaced coordinator had decided it from stale state: a fatal
+    /// error, or an assignment. Unless the decision writes a record, the broker must prove its leadership first.
+    /// Otherwise the client gets NOT_COORDINATOR.
     fn is_fatal(_reply: &Self::Reply) -> bool {
         false
     }

@@ -33,7 +33,7 @@ pub mod server;
 pub mod share;
 pub mod startup;
 mod streams_topics;
-mod successors;
+pub mod successors;
 mod topic_settings;
 
 use std::sync::Arc;

@@ -71,7 +71,7 @@ pub struct Node {
     /// The fetch sessions of followers.
     pub followers: FollowerSessions,
     /// Tells whether this broker still leads a partition.
-    pub(crate) successors: Successors,
+    pub(crate) successors: Arc<Successors>,
     /// Whether the ACLs are at least as new as this process.
     pub(crate) has_current_acls: Arc<AtomicBool>,
     /// The log of denied and allowed operations.

@@ -80,7 +80,6 @@ use crate::sasl::Sasl;
 use crate::schema_checks::SchemaChecks;
 use crate::server::{self, BoundListener};
 use crate::share::Shares;
-use crate::successors::Successors;
 use crate::topic_settings::LiveTopicSettings;
 use crate::{Broker, descriptors, kept_security, metadata_updates, mirroring};
 
@@ -375,7 +374,7 @@ impl Opened {
             &controller,
             Arc::clone(&auto_creation),
         );
-        let successors = Successors::new(&replicas, &brokers, &controller, &live);
+        let successors = Arc::clone(&coordinators.successors);
         let base = Arc::new(ReplicaNode {
             id: config.node_id,
             broker_epoch,

@@ -42,7 +42,7 @@ const REPORT_FOR: Duration = Duration::from_mins(5);
 type Term = (Arc<Partition>, LeaderEpoch);
 
 /// Asks the replicas of this broker's partitions whether it still leads.
-pub(crate) struct Successors {
+pub struct Successors {
     replicas: Arc<Replicas>,
     brokers: Arc<Brokers>,
     controller: Controller,

@@ -372,6 +372,10 @@ impl Shard for GroupShard {
         Ok(())
     }
 
+    fn is_fatal(reply: &GroupReply) -> bool {
+        reply.changes_membership()
+    }
+
     fn weight(&self) -> usize {
         self.groups.weight() + self.offsets.weight()
     }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::error::ParseResponseErrorCode as _;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -155,6 +156,35 @@ pub enum GroupReply {
     /// An error comes with its message.
     ShareState(Result<ShareStateStep, (ResponseError, String)>),
     ListGroups(Vec<ListedGroup>),
+}
+
+impl GroupReply {
+    /// Whether the reply gives a member partitions, or has an error at which it may give them up or fail.
+    pub(super) fn changes_membership(&self) -> bool {
+        use ResponseError::{
+            CoordinatorLoadInProgress, CoordinatorNotAvailable, MemberIdRequired, RebalanceInProgress,
+        };
+        const RETRIED: [ResponseError; 4] =
+            [CoordinatorLoadInProgress, CoordinatorNotAvailable, MemberIdRequired, RebalanceInProgress];
+        let is_refusal = |code: i16| code.err().is_some_and(|error| !RETRIED.contains(&error));
+        match self {
+            Self::JoinGroup(response) => is_refusal(response.error_code),
+            Self::SyncGroup(response) => is_refusal(response.error_code) || !response.assignment.is_empty(),
+            Self::Heartbeat(response) => is_refusal(response.error_code),
+            Self::ConsumerGroupHeartbeat(response) => is_refusal(response.error_code) || response.assignment.is_some(),
+            Self::ShareGroupHeartbeat(response) => is_refusal(response.error_code) || response.assignment.is_some(),
+            Self::StreamsGroupHeartbeat(response, _) => {
+                is_refusal(response.error_code) || response.active_tasks.is_some()
+            }
+            Self::OffsetCommit(response) => {
+                response.topics.iter().flat_map(|topic| &topic.partitions).any(|it| is_refusal(it.error_code))
+            }
+            Self::TxnOffsetCommit(response) => {
+                response.topics.iter().flat_map(|topic| &topic.partitions).any(|it| is_refusal(it.error_code))
+            }
+            _ => false,
+        }
+    }
 }
 
 /// An offset that a mirror brings.

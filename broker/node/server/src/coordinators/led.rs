@@ -6,7 +6,7 @@
 
 mod append;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -336,10 +336,13 @@ impl<S: Shard> LedShard<S> {
         active.shard.on_high_watermark(self.partition.high_watermark());
         let ticket = Ticket { id: active.tickets, seed: active.seeds.next_u64() };
         let outcome = self.context.with_moment(|at| active.shard.decide(at, ticket, request));
+        let end_before = active.end;
         let (reply, wait) = match self.execute_with_fallback(active, ticket, outcome, origin).await {
             Ok(executed) => executed,
             Err(error) => return Deferred::Now(Err(error)),
         };
+        // A replaced coordinator cannot replicate a record, so a write proves the leadership.
+        let needs_proof = active.end == end_before && reply.as_ref().is_some_and(S::is_fatal);
 
         // Park only now: a caller that is cancelled while the log is busy must leave no entry behind.
         let parked = reply.is_none().then(|| {
@@ -352,6 +355,9 @@ impl<S: Shard> LedShard<S> {
         }
         drop(status);
 
+        if needs_proof && !self.is_still_leader().await {
+            return Deferred::Now(Err(ResponseError::NotCoordinator));
+        }
         match (reply, parked, wait) {
             (Some(reply), _, None) => Deferred::Now(Ok(reply)),
             (Some(reply), _, Some(wait)) => {
@@ -366,6 +372,13 @@ impl<S: Shard> LedShard<S> {
                 unreachable!("a coordinator request that has no reply yet must be registered as waiting")
             }
         }
+    }
+
+    /// Whether no other broker has led the partition since this shard was loaded.
+    async fn is_still_leader(&self) -> bool {
+        let doubtful = self.context.successors.doubtful(|| BTreeSet::from([self.partition.id()])).await;
+        // A broker that was paused gets its lease back together with the news of its successor.
+        doubtful.is_empty() && self.partition.leader_epoch() == Some(self.leader_epoch)
     }
 
     /// Writes a marker into the shard's own partition.

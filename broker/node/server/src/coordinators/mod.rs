@@ -46,6 +46,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use crate::auto_creation::AutoCreation;
+use crate::successors::Successors;
 use effects::Effects;
 use remote_brokers::RemoteBrokers;
 
@@ -80,6 +81,8 @@ pub struct Coordinators {
     pub markers: Arc<Markers>,
     /// Ids for producers.
     pub producer_ids: Arc<ProducerIds>,
+    /// Tells whether this broker still leads a partition.
+    pub successors: Arc<Successors>,
     /// The client for coordinators and partitions on other brokers.
     brokers: Arc<RemoteBrokers>,
     /// The queue of transaction effects, until [`Coordinators::run`] takes it.
@@ -100,11 +103,13 @@ impl Coordinators {
         auto_creation: Arc<AutoCreation>,
     ) -> Self {
         let memory = Memory::of_this_process();
+        let successors = Arc::new(Successors::new(replicas, &brokers, controller, live));
         let (effects, initializations) = mpsc::unbounded_channel();
         let groups = Runtime::new(
             OFFSETS_TOPIC,
             ShardContext {
                 replicas: Arc::clone(replicas),
+                successors: Arc::clone(&successors),
                 live: Arc::clone(live),
                 settings: |settings| &settings.groups,
                 compression: |settings| settings.offsets_topic_compression_codec,
@@ -120,6 +125,7 @@ impl Coordinators {
             TRANSACTIONS_TOPIC,
             ShardContext {
                 replicas: Arc::clone(replicas),
+                successors: Arc::clone(&successors),
                 live: Arc::clone(live),
                 settings: |settings| &settings.transactions,
                 compression: |_| Codec::None,
@@ -134,6 +140,7 @@ impl Coordinators {
             SHARE_GROUPS_TOPIC,
             ShardContext {
                 replicas: Arc::clone(replicas),
+                successors: Arc::clone(&successors),
                 live: Arc::clone(live),
                 settings: |settings| &settings.share_states,
                 compression: |settings| settings.share_coordinator_state_topic_compression_codec,
@@ -163,6 +170,7 @@ impl Coordinators {
             share_states,
             markers,
             producer_ids,
+            successors,
             brokers,
             transaction_effects: Mutex::new(Some(transaction_effects)),
             initializations: Mutex::new(Some(initializations)),

@@ -29,6 +29,7 @@ use uuid::Uuid;
 use super::deferred::Deferred;
 use super::led::LedShard;
 use super::memory::Memory;
+use crate::successors::Successors;
 
 /// How often [`Runtime::until_all`] reads the shards that it waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -37,6 +38,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 pub struct ShardContext<S: Shard> {
     /// This broker's partitions.
     pub replicas: Arc<Replicas>,
+    /// Tells whether this broker still leads a partition.
+    pub successors: Arc<Successors>,
     /// The configuration as it is now.
     pub live: Arc<LiveConfig>,
     /// The coordinator's part of it.

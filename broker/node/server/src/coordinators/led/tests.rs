@@ -35,6 +35,7 @@ async fn lead(broker: &Broker) -> Arc<LedShard<GroupShard>> {
     let partition = node.replicas.get(node.image().topics.by_name(TOPIC).unwrap().id, 0).unwrap();
     let context = ShardContext {
         replicas: Arc::clone(&node.replicas),
+        successors: Arc::clone(&node.coordinators.successors),
         live: Arc::clone(&node.live),
         settings: |settings| &settings.groups,
         compression: |_| Codec::None,
