@@ -17,6 +17,7 @@
 
 use std::sync::Arc;
 
+use kafka_protocol::ResponseError;
 use milena_metadata::authorizer::Requester;
 use milena_metadata::image::{MetadataDelta, MetadataImage};
 use milena_protocol::control_record::TransactionResult;
@@ -108,6 +109,8 @@ pub struct Outcome<S: Shard> {
     /// The request to decide instead if the log rejects the records as too large. Without it, the client gets an error
     /// and nothing changes. The outcome of this fallback must not have a fallback itself.
     pub if_refused: Option<S::Request>,
+    /// The client's error if the log rejects the records as too large, where their size is the client's own fault.
+    pub if_too_large: Option<ResponseError>,
     /// Changes that need not survive the coordinator.
     pub soft: Vec<S::Soft>,
     /// Replies to parked requests.
@@ -125,6 +128,7 @@ impl<S: Shard> Default for Outcome<S> {
             is_divisible: false,
             is_immediate: false,
             if_refused: None,
+            if_too_large: None,
             soft: Vec::new(),
             replies: Vec::new(),
             effects: Vec::new(),

@@ -540,7 +540,10 @@ impl<S: Shard> LedShard<S> {
                     let second = records.split_off(records.len() / 2);
                     parts.extend([second, records]);
                 }
-                Err(error) => return Err(to_response_error(&error)),
+                Err(error) => {
+                    let own_error = outcome.if_too_large.filter(|_| is_too_large(&error));
+                    return Err(own_error.unwrap_or_else(|| to_response_error(&error)));
+                }
             }
         }
         Ok(())

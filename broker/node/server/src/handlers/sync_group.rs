@@ -36,6 +36,11 @@ pub(super) async fn handle(
         _ => None,
     };
     call_group_coordinator(context, &group, group_request, extract, |error| {
+        // The rebalance is lost with the former coordinator. Java's consumer does not expect the first error here.
+        let error = match error {
+            ResponseError::CoordinatorLoadInProgress => ResponseError::RebalanceInProgress,
+            error => error,
+        };
         SyncGroupResponse::default().with_error_code(error.code())
     })
     .await

@@ -27,6 +27,8 @@ const GROUP_ID_NOT_FOUND: i16 = 9;
 const TRANSACTIONAL_GROUP_ERRORS: i16 = 6;
 /// The `retention_time_ms` that selects the broker's retention.
 const DEFAULT_RETENTION: i64 = -1;
+/// The error for a commit that does not fit into one batch.
+const TOO_LARGE: ResponseError = ResponseError::InvalidCommitOffsetSize;
 
 /// OffsetCommit. `commit_timestamps` are there in v1 only, one for each offset; -1 is now.
 pub(in crate::group) fn commit(
@@ -84,7 +86,7 @@ pub(in crate::group) fn commit(
     let touch = group.and_then(|group| group.touch_on_commit(&request.member_id, at.now));
     let response = OffsetCommitResponse::default().with_topics(topics);
     let reply = Outcome::reply(GroupReply::OffsetCommit(response));
-    Outcome { records: offsets.records, soft: touch.into_iter().collect(), ..reply }
+    Outcome { records: offsets.records, soft: touch.into_iter().collect(), if_too_large: Some(TOO_LARGE), ..reply }
 }
 
 /// The same error for every partition.
@@ -142,7 +144,7 @@ pub(in crate::group) fn commit_in_transaction(
     }
     let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };
     let reply = Outcome::reply(GroupReply::TxnOffsetCommit(response));
-    Outcome { records: offsets.records, producer: Some(producer), ..reply }
+    Outcome { records: offsets.records, producer: Some(producer), if_too_large: Some(TOO_LARGE), ..reply }
 }
 
 /// The same error for every partition. Older producers know generations only.
