@@ -3,8 +3,9 @@
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{
-    GroupId, InitProducerIdRequest, InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, InitProducerIdRequest,
+    InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetFetchRequest, OffsetFetchResponse,
 };
 
 use super::*;
@@ -62,6 +63,14 @@ impl Cluster {
         until("the offset is committed", || brokers.iter().copied().any(is_taken).then_some(()));
     }
 
+    /// A connection that broker 1 already serves.
+    fn accepted_client(&self) -> Client {
+        let mut client = Client::connect(self.address(1));
+        client.send(ApiKey::Metadata, 12, &about_the_topic());
+        let _: MetadataResponse = client.receive(ApiKey::Metadata, 12);
+        client
+    }
+
     fn listed_offset(&self, timestamp: i64) -> Result<i64, ResponseError> {
         listed(&self.call(1, ApiKey::ListOffsets, 5, &list_offsets(timestamp)).unwrap())
     }
@@ -74,13 +83,8 @@ impl Cluster {
 #[test]
 fn a_leader_that_stood_still_tells_no_outdated_offset() {
     let cluster = Cluster::with_group(3, &[1, 2, 3]);
-    let connect = |_| {
-        let mut client = Client::connect(cluster.address(1));
-        client.send(ApiKey::Metadata, 12, &about_the_topic());
-        let _: MetadataResponse = client.receive(ApiKey::Metadata, 12);
-        client
-    };
-    let (mut listers, mut fetchers): (Vec<_>, Vec<_>) = (0..10).map(|it| (connect(it), connect(it))).unzip();
+    let (mut listers, mut fetchers): (Vec<_>, Vec<_>) =
+        (0..10).map(|_| (cluster.accepted_client(), cluster.accepted_client())).unzip();
 
     cluster.signal(1, "STOP");
     let successor = cluster.until_in_sync(&[2, 3]).leader_id.0;
@@ -99,6 +103,35 @@ fn a_leader_that_stood_still_tells_no_outdated_offset() {
     for (lister, fetcher) in listers.iter_mut().zip(&mut fetchers) {
         assert_eq!(listed(&lister.receive(ApiKey::ListOffsets, 5)), Err(ResponseError::NotLeaderOrFollower));
         assert_eq!(fetched(&fetcher.receive(ApiKey::OffsetFetch, 7)), Err(ResponseError::NotCoordinator));
+    }
+}
+
+#[test]
+fn a_coordinator_that_stood_still_sends_no_fatal_error() {
+    let cluster = Cluster::with_group(3, &[1, 2, 3]);
+    let mut members: Vec<_> = (0..10).map(|_| cluster.accepted_client()).collect();
+
+    // The member joins at the successor. The former coordinator knows no consumer group of that name.
+    cluster.signal(1, "STOP");
+    let heartbeat = ConsumerGroupHeartbeatRequest::default().with_group_id(group()).with_member_id("member".into());
+    let join = heartbeat
+        .clone()
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![topic_name(TOPIC)]))
+        .with_topic_partitions(Some(Vec::new()));
+    let join_at = |id: i32| {
+        let joined: ConsumerGroupHeartbeatResponse = cluster.call(id, ApiKey::ConsumerGroupHeartbeat, 1, &join)?;
+        (joined.error_code == 0).then_some(joined.member_epoch)
+    };
+    let epoch = until("the member has joined", || [2, 3].into_iter().find_map(join_at));
+    for member in &mut members {
+        member.send(ApiKey::ConsumerGroupHeartbeat, 1, &heartbeat.clone().with_member_epoch(epoch));
+    }
+    cluster.signal(1, "CONT");
+
+    for member in &mut members {
+        let response: ConsumerGroupHeartbeatResponse = member.receive(ApiKey::ConsumerGroupHeartbeat, 1);
+        assert_eq!(response.error_code, ResponseError::NotCoordinator.code());
     }
 }
 

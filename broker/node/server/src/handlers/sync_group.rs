@@ -27,7 +27,7 @@ pub(super) async fn handle(
         read.check(context, &request.group_id)
     };
     if let Err(error) = checked {
-        return Deferred::Now(SyncGroupResponse::default().with_error_code(error.code()));
+        return Deferred::Now(refused(error));
     }
     let group = request.group_id.clone();
     let group_request = GroupRequest::SyncGroup { client: context.client(), request };
@@ -35,13 +35,26 @@ pub(super) async fn handle(
         GroupReply::SyncGroup(response) => Some(response),
         _ => None,
     };
-    call_group_coordinator(context, &group, group_request, extract, |error| {
-        // The rebalance is lost with the former coordinator. Java's consumer does not expect the first error here.
-        let error = match error {
-            ResponseError::CoordinatorLoadInProgress => ResponseError::RebalanceInProgress,
-            error => error,
-        };
-        SyncGroupResponse::default().with_error_code(error.code())
-    })
-    .await
+    call_group_coordinator(context, &group, group_request, extract, refused).await
+}
+
+fn refused(error: ResponseError) -> SyncGroupResponse {
+    // The rebalance was lost with the former coordinator. Java's consumer throws at the first of these errors.
+    let error = match error {
+        ResponseError::CoordinatorLoadInProgress => ResponseError::RebalanceInProgress,
+        error => error,
+    };
+    SyncGroupResponse::default().with_error_code(error.code())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loading_coordinator_tells_the_member_to_rejoin() {
+        let code = |error| refused(error).error_code;
+        assert_eq!(code(ResponseError::CoordinatorLoadInProgress), ResponseError::RebalanceInProgress.code());
+        assert_eq!(code(ResponseError::NotCoordinator), ResponseError::NotCoordinator.code());
+    }
 }

@@ -1,6 +1,8 @@
 //! The rules of the classic protocol, as a client meets them.
 
 use bytes::BytesMut;
+use kafka_protocol::ResponseError;
+use kafka_protocol::error::ParseResponseErrorCode as _;
 use kafka_protocol::messages::{GroupId, JoinGroupResponse, LeaveGroupRequest};
 use kafka_protocol::protocol::Encodable;
 
@@ -474,7 +476,37 @@ fn a_group_that_is_too_large_after_a_restart_shrinks() {
     let tickets: Vec<_> = members.iter().map(|member| groups.submit(member.join())).collect();
     let errors: Vec<_> =
         tickets.into_iter().map(|ticket| groups.take_join(ticket).map(|reply| reply.error_code)).collect();
-    assert_eq!(errors, [None, None, Some(GROUP_MAX_SIZE_REACHED)]);
+    assert_eq!(errors, [Some(0), Some(0), Some(GROUP_MAX_SIZE_REACHED)]);
+}
+
+#[test]
+fn a_rebalancing_group_shows_no_assignments() {
+    let mut groups = groups();
+    stable(&mut groups, 1);
+    let has_assignment = |groups: &mut Groups| {
+        let request = GroupRequest::DescribeGroup { client: client("admin", 5), group: "group".into() };
+        let GroupReply::DescribeGroup(group) = groups.call(request) else { panic!() };
+        group.members.iter().any(|member| !member.member_assignment.is_empty())
+    };
+    assert!(has_assignment(&mut groups));
+    groups.begin_join(&mut Member::new("group", &["topic"]));
+    assert!(!has_assignment(&mut groups));
+}
+
+#[test]
+fn a_loaded_group_rejects_an_assignor_only_after_its_members_have_named_theirs() {
+    let mut groups = groups();
+    let members = stable(&mut groups, 1);
+    groups.reload();
+    let other = Member::new("group", &["topic"]).with_protocols(&["sticky"]);
+    let refusal = |groups: &mut Groups| {
+        let ticket = groups.submit(other.join());
+        groups.take_join(ticket).unwrap().error_code.err()
+    };
+    assert_eq!(refusal(&mut groups), Some(ResponseError::CoordinatorLoadInProgress));
+    assert_eq!(groups.heartbeat(&members[0]).error_code, REBALANCE_IN_PROGRESS);
+    groups.submit(members[0].join());
+    assert_eq!(refusal(&mut groups), Some(ResponseError::InconsistentGroupProtocol));
 }
 
 #[test]

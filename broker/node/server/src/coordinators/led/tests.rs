@@ -2,7 +2,8 @@
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::{CreateTopicsRequest, GroupId, JoinGroupRequest, TopicName};
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{CreateTopicsRequest, GroupId, JoinGroupRequest, OffsetCommitRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use milena_config::ServerConfig;
 use milena_coordinator::Client;
@@ -112,4 +113,21 @@ fn offsets_of_a_transaction_have_the_sequence_zero() {
     let tombstone = GroupRecord::GroupMetadata { group: "g".into(), value: None };
     let bytes = encode(&[tombstone], ValueVersions::LATEST, producer, 0, Codec::None).unwrap();
     assert_eq!(BatchView::parse(&bytes).unwrap().header().base_sequence, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_does_not_fit_into_a_batch_has_an_invalid_size() {
+    let config = ServerConfig::from_properties([("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", "/data")]);
+    let broker = Broker::start_on(config.unwrap(), Arc::new(SimDisk::new(1))).await.unwrap();
+    let led = lead(&broker).await;
+
+    let offset = OffsetCommitRequestPartition::default().with_committed_metadata(Some("m".repeat(4_000).into()));
+    let partitions = (0..300).map(|index| offset.clone().with_partition_index(index)).collect();
+    let request = OffsetCommitRequest::default()
+        .with_topics(vec![OffsetCommitRequestTopic::default().with_partitions(partitions)]);
+    let client = Client { id: "client".into(), host: "/127.0.0.1".into(), version: 8, requester: None };
+    let commit = GroupRequest::OffsetCommit { client, request, commit_timestamps: Vec::new() };
+    let reply = led.call(commit, AppendOrigin::Coordinator).await.wait().await;
+    assert_eq!(reply, Err(ResponseError::InvalidCommitOffsetSize));
+    broker.shutdown().await;
 }

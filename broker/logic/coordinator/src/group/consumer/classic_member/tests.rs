@@ -86,9 +86,8 @@ fn a_classic_group_becomes_a_consumer_group_while_its_members_go_on() {
     assert_eq!([classic[0].owned.len(), classic[1].owned.len(), consumer.owned.len()], [2, 2, 2]);
 }
 
-/// The upgrade wrote two owners for one partition, and Kafka could then load no group of that partition of `__consumer_offsets`.
 #[test]
-fn a_group_whose_assignments_overlap_stays_classic() {
+fn a_partition_that_the_leader_assigned_twice_keeps_one_owner() {
     let mut groups = groups();
     let mut members = vec![Member::new("group", &["a"]); 2];
     let tickets: Vec<_> = members.iter_mut().map(|member| groups.begin_join(member)).collect();
@@ -101,9 +100,37 @@ fn a_group_whose_assignments_overlap_stays_classic() {
     let parts: Vec<_> = members.iter().map(|member| (member.id.as_str(), &part[..])).collect();
     groups.submit(members.iter().find(|member| member.leads).unwrap().sync(&parts));
 
-    let records = groups.records();
-    assert_eq!(groups.beat(Consumer::new("new", &["a"]).full_request()).error_code, -1);
-    assert_eq!((listed(&mut groups), groups.records()), (("classic".into(), "Stable".into()), records));
+    let mut consumer = Consumer::new("new", &["a"]);
+    consumer.join(&mut groups);
+    assert_eq!(groups.group().members().values().filter(|member| member.assigned.len() == 1).count(), 1);
+    let mut classic: Vec<_> =
+        members.into_iter().map(|member| Classic { member, phase: Phase::In, ..Classic::new(&["a"]) }).collect();
+    settle(&mut groups, &mut classic, std::slice::from_mut(&mut consumer));
+}
+
+#[test]
+fn a_member_that_lacks_the_last_chosen_assignor_does_not_prevent_the_upgrade() {
+    let mut groups = groups();
+    let mut first = Classic::new(&["a"]);
+    first.member = first.member.with_protocols(&["range", "roundrobin"]);
+    classic_group_of(&mut groups, vec![first]);
+    groups.begin_join(&mut Member::new("group", &["a"]).with_protocols(&["roundrobin"]));
+    Consumer::new("new", &["a"]).join(&mut groups);
+    assert_eq!(groups.group().members().len(), 3);
+}
+
+#[test]
+fn a_loaded_classic_member_keeps_its_own_session_timeout() {
+    let mut groups = groups_with(MigrationPolicy::Upgrade);
+    let mut classic = Classic::new(&["a"]);
+    classic.member.session_timeout_ms = 120_000;
+    classic_group_of(&mut groups, vec![classic]);
+    Consumer::new("new", &["a"]).join(&mut groups);
+    groups.reload();
+    groups.advance(119_999);
+    assert_eq!(groups.group().members().len(), 1);
+    groups.advance(1);
+    assert!(groups.group().is_empty());
 }
 
 #[test]
@@ -232,8 +259,11 @@ fn only_groups_whose_assignments_the_coordinator_understands_are_upgraded() {
     let connect = || Member { protocol_type: "connect".into(), ..Member::new("group", &["a"]) };
     check(&|groups| groups.settle(&mut [connect()]), "does not use the consumer embedded protocol");
     check(&|groups| groups.settle(&mut [Member::new("group", &["a"])]), "protocol is malformed");
-    let custom = Classic { user_data: Some(Bytes::from_static(b"mine")), ..Classic::new(&["a"]) };
-    check(&|groups| _ = classic_group_of(groups, vec![custom.clone()]), "custom assignor is in use");
+    for (assignor, user_data) in [("mine", Some(Bytes::from_static(b"state"))), ("stream", None)] {
+        let member = Member::new("group", &["a"]).with_protocols(&[assignor]);
+        let custom = Classic { member, user_data, ..Classic::new(&["a"]) };
+        check(&|groups| _ = classic_group_of(groups, vec![custom.clone()]), "custom assignor is in use");
+    }
 }
 
 #[test]
@@ -347,7 +377,7 @@ fn a_mixed_group_survives_its_coordinator() {
     settle(&mut groups, &mut classic, std::slice::from_mut(&mut consumer));
     consumer.leave(&mut groups);
     groups.reload();
-    assert_eq!(listed(&mut groups), ("classic".into(), "Stable".into()));
+    assert_eq!(listed(&mut groups), ("classic".into(), "PreparingRebalance".into()));
     let last = groups.records().into_iter().next_back();
     let Some(GroupRecord::GroupMetadata { value: Some(value), .. }) = last else { panic!("{last:?}") };
     assert!(value.members.iter().all(|member| !member.assignment.is_empty()));

@@ -197,6 +197,19 @@ fn a_group_has_no_more_members_than_it_may() {
 }
 
 #[test]
+fn the_order_of_the_configured_assignors_decides_a_tied_vote() {
+    for order in [["uniform", "range"], ["range", "uniform"]] {
+        let settings =
+            GroupSettings { group_consumer_assignors: order.map(Into::into).into(), ..GroupSettings::default() };
+        let mut groups = groups_with(settings, &[("a", 2)]);
+        for name in ["range", "uniform"] {
+            Consumer { assignor: Some(name.into()), ..Consumer::new(name, &["a"]) }.join(&mut groups);
+        }
+        assert_eq!(super::target::assignor(groups.group(), &groups.settings).name(), order[0]);
+    }
+}
+
+#[test]
 fn most_members_choose_the_assignor_and_it_must_be_one_of_the_brokers() {
     let mut groups = groups(&[("a", 2), ("b", 2)]);
     let mut consumer = Consumer { assignor: Some("range".into()), ..Consumer::new("1", &["a", "b"]) };

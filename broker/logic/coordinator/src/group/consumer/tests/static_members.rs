@@ -49,6 +49,18 @@ fn an_instance_id_belongs_to_one_member_until_that_leaves() {
 }
 
 #[test]
+fn a_known_member_cannot_join_with_another_instance_id() {
+    let mut groups = groups(&[("a", 2)]);
+    Consumer::new("1", &["a"]).with_instance_id("i").join(&mut groups);
+    Consumer::new("2", &["a"]).join(&mut groups);
+    for (id, user) in [("1", "a static member with instance id i"), ("2", "a dynamic member")] {
+        let (error, message) = groups.refusal(Consumer::new(id, &["a"]).with_instance_id("j").full_request());
+        assert_eq!(error, 42);
+        assert!(message.ends_with(&format!("the member id is already used by {user}.")), "{message}");
+    }
+}
+
+#[test]
 fn a_static_member_comes_back_to_a_full_group() {
     let settings = GroupSettings { group_consumer_max_size: 1, ..GroupSettings::default() };
     let mut groups = groups_with(settings, &[("a", 2)]);
