@@ -51,7 +51,6 @@ impl Schedule {
     }
 
     /// Adds a line to the output of a failed run.
-    #[expect(clippy::print_stderr, reason = "the test harness shows it with the failure")]
     pub(crate) fn trace(&self, line: impl FnOnce() -> String) {
         if self.is_traced {
             eprintln!("{}", line());

@@ -12,7 +12,8 @@ use super::super::Group;
 use super::super::record::GroupRecord;
 use super::super::settings::GroupSettings;
 use super::super::test_support::{Groups, Member};
-use crate::shard::{Millis, Ticket};
+use super::ClassicGroup;
+use crate::shard::{Millis, Outcome, Ticket};
 
 const CLIENTS: usize = 6;
 const PARTITIONS: u8 = 7;
@@ -197,7 +198,9 @@ impl World {
     /// The group as it would be written, if it is in a state that is.
     fn settled_record(&self) -> Option<GroupRecord> {
         let Some(Group::Classic(group)) = self.groups.shard.groups.get("group") else { return None };
-        let mut record = group.record();
+        let mut outcome = Outcome::default();
+        ClassicGroup::clone(group).write(&mut outcome);
+        let mut record = outcome.records.remove(0);
         if let GroupRecord::GroupMetadata { value: Some(value), .. } = &mut record {
             value.current_state_timestamp = 0;
         }
