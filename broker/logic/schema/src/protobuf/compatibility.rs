@@ -1,6 +1,7 @@
 //! Whether a reader's schema reads all data of a writer's. Messages match by name, and fields by number.
 //!
-//! Fields may be added, removed and renamed, and enums may change in any way. Imported messages count where a field uses them.
+//! Fields may be added, removed and renamed, and enums may change in any way. Imported messages count where a field
+//! uses them, and may move to another package. Source: Confluent's `MessageSchemaDiff` and `FieldSchemaDiff`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
@@ -70,7 +71,7 @@ impl<'a> Comparison<'a> {
 
     fn report(&mut self, rule: &'static str, scope: &str, name: &str, message: impl FnOnce(&str) -> String) {
         if self.problems.len() < PROBLEMS_MAX {
-            let scope = scope.strip_prefix(self.package).and_then(|rest| rest.strip_prefix('.')).unwrap_or(scope);
+            let scope = without_package(scope, self.package);
             let path = if name.is_empty() { scope.to_owned() } else { join(scope, name) };
             self.problems.push(Incompatibility { rule, message: message(&path), path });
         }
@@ -114,7 +115,7 @@ impl<'a> Comparison<'a> {
             (Some(one), Some(other)) => {
                 // The name of a map's entry message derives from the field's name, so it may differ.
                 let is_map = one.message.is_map_entry || other.message.is_map_entry;
-                if is_map || one.message.full_name == other.message.full_name {
+                if is_map || local_name(one) == local_name(other) {
                     return self.add(one, other);
                 }
                 "FIELD_NAMED_TYPE_CHANGED"
@@ -135,19 +136,23 @@ impl<'a> Comparison<'a> {
         let scope = &reader.full_name;
         let ours: BTreeMap<i32, Option<usize>> =
             reader.fields.iter().map(|field| (field.number, field.oneof)).collect();
-        let our_oneof = |field: &Field| ours.get(&field.number).copied().flatten();
+        let is_kept = |field: &Field| ours.contains_key(&field.number);
 
-        // A writer's oneof corresponds to the reader's oneof that has one of its fields, or else the same name.
-        // Removing a whole oneof is compatible.
-        let by_name: BTreeMap<&str, usize> = (reader.fields.iter().filter_map(|field| field.oneof))
-            .map(|index| (&*reader.oneofs[index].name, index))
-            .collect();
+        // A field may move out of a oneof, because the reader still gets its value. It may be removed only together
+        // with the whole oneof.
+        let names: BTreeSet<&str> =
+            reader.fields.iter().filter_map(|field| Some(&*reader.oneofs[field.oneof?].name)).collect();
         for fields in writer.fields.chunk_by(|one, other| one.oneof == other.oneof) {
             let Some(name) = fields[0].oneof.map(|index| &*writer.oneofs[index].name) else { continue };
-            let Some(successor) = fields.iter().find_map(our_oneof).or(by_name.get(name).copied()) else { continue };
-            for field in fields.iter().filter(|field| our_oneof(field) != Some(successor)) {
+            if !names.contains(name) && !fields.iter().any(is_kept) {
+                continue;
+            }
+            for field in fields.iter().filter(|field| !is_kept(field)) {
                 self.report("ONEOF_FIELD_REMOVED", scope, &field.name, |path| {
-                    format!("the writer has {path} in the oneof {name}, and the reader does not: keep the field there, and mark it as deprecated")
+                    format!(
+                        "the writer has {path} in the oneof {name}, and the reader has no field with its number: \
+                        keep the field, and mark it as deprecated"
+                    )
                 });
             }
         }
@@ -155,7 +160,7 @@ impl<'a> Comparison<'a> {
         // The reader keeps only one field of a oneof, so the writer must not be able to set two.
         let mut first: BTreeMap<usize, &Field> = BTreeMap::new();
         for field in writer.fields.iter().rev() {
-            let Some(index) = our_oneof(field) else { continue };
+            let Some(&Some(index)) = ours.get(&field.number) else { continue };
             let other = *first.entry(index).or_insert(field);
             if !ptr::eq(other, field) && (field.oneof.is_none() || field.oneof != other.oneof) {
                 let rule = if other.oneof.is_some() {
@@ -173,6 +178,14 @@ impl<'a> Comparison<'a> {
             }
         }
     }
+}
+
+fn local_name(of: Type<'_>) -> &str {
+    without_package(&of.message.full_name, of.unit.file.package())
+}
+
+fn without_package<'a>(full_name: &'a str, package: &str) -> &'a str {
+    full_name.strip_prefix(package).and_then(|rest| rest.strip_prefix('.')).unwrap_or(full_name)
 }
 
 /// Groups the types that can read each other's data.

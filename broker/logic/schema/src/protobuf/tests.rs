@@ -1,5 +1,6 @@
 //! `golden/record.py` makes the descriptors and records of real clients that these tests read.
 
+mod moves;
 mod spellings;
 
 use std::sync::Arc;
@@ -190,7 +191,7 @@ fn each_change_has_its_verdict() {
         ("repeated int32 a = 1 [packed = true];", two, "FIELD_NUMERIC_LABEL_CHANGED A.a"),
         (two, "required int32 a = 1; required int32 c = 3;", "REQUIRED_FIELD_ADDED A.a, REQUIRED_FIELD_ADDED A.c"),
         ("required int32 a = 1;", "", "REQUIRED_FIELD_REMOVED A.a"),
-        (oneof, half, "ONEOF_FIELD_REMOVED A.b"),
+        (oneof, "oneof o { int32 a = 1; }", "ONEOF_FIELD_REMOVED A.b"),
         (two, oneof, "MULTIPLE_FIELDS_MOVED_TO_ONEOF A.a"),
         (half, oneof, "FIELD_MOVED_TO_EXISTING_ONEOF A.b"),
     ] {
