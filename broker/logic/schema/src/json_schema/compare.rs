@@ -5,8 +5,8 @@
 //! - Branches of a `oneOf` overlap. It counts as `anyOf`, also below `not`.
 //! - The writer has no `type`. It counts as having the types of its keywords.
 //! - Two different patterns of `patternProperties` match one name, or a pattern is beyond the crate `regex`.
-//! - `format`, `propertyNames`, `contains`, `if` or `unevaluatedItems` changes. The same holds for
-//!   `unevaluatedProperties` beside `allOf`, `$ref` and the like.
+//! - `format`, `propertyNames`, `contains` or `if` changes. The same holds for `unevaluatedProperties` beside `allOf`,
+//!   `$ref` and the like, and for `unevaluatedItems` beside `contains`, `$ref` or a subschema that describes items.
 //! - With the policy LENIENT: only the reader has a property and the writer is open, or only the writer has it and the
 //!   reader is closed.
 

@@ -211,6 +211,9 @@ impl<'a> Parser<'a> {
             "items" if is_tuple() => rules.items.first = self.schemas(location).ok_or("an array of schemas")?,
             "items" => rules.items.others = self.schema(location).ok_or(SCHEMA)?,
             "additionalItems" if is_tuple() => rules.items.others = self.schema(location).ok_or(SCHEMA)?,
+            "unevaluatedItems" if is_later && evaluates_only_own_tuple(object.value) => {
+                rules.items.others = self.schema(location).ok_or(SCHEMA)?;
+            }
             "properties" => rules.properties.named = self.named_schemas(location)?,
             "patternProperties" => rules.properties.patterns = self.named_schemas(location)?,
             "additionalProperties" => rules.properties.others = self.schema(location).ok_or(SCHEMA)?,
@@ -293,6 +296,27 @@ impl<'a> Parser<'a> {
     fn text(&mut self, text: &str) -> Result<String, Error> {
         self.documents.spend(text.len() + 32).map(|()| text.to_owned())
     }
+}
+
+/// Whether `unevaluatedItems` applies to exactly the items that follow the object's own tuple.
+fn evaluates_only_own_tuple(object: &Json) -> bool {
+    let has = |keyword| object.get(keyword).is_some();
+    let is_tuple = object.get("items").and_then(Json::as_array).is_some();
+    let has_other_items = has(if is_tuple { "additionalItems" } else { "items" });
+    !has_other_items && !has("contains") && !subschemas_may_evaluate_items(object)
+}
+
+/// Looks at the schemas that apply to the same value as this object. It does not follow a `$ref`.
+fn subschemas_may_evaluate_items(object: &Json) -> bool {
+    let may_evaluate = |schema: &Json| {
+        ["prefixItems", "items", "contains", "unevaluatedItems"].iter().any(|keyword| schema.get(keyword).is_some())
+            || subschemas_may_evaluate_items(schema)
+    };
+    object.as_object().unwrap_or_default().iter().any(|(keyword, value)| match keyword.as_str() {
+        "allOf" | "anyOf" | "oneOf" => value.as_array().unwrap_or_default().iter().any(may_evaluate),
+        "if" | "then" | "else" => may_evaluate(value),
+        keyword => REF_KEYWORDS.contains(&keyword),
+    })
 }
 
 /// `None` if the keyword alone limits nothing.

@@ -45,6 +45,8 @@ false | true | TYPE_CHANGED
 {'items':{'type':'null'},'uniqueItems':true} | {} | UNIQUE_ITEMS_ADDED, ITEM_ADDED_TO_OPEN_CONTENT_MODEL []
 {'items':[{}],'additionalItems':false} | {'prefixItems':[{},{}],'items':false} | ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL [1]
 {'items':[{}],'additionalItems':false} | {'items':[{}]} | ADDITIONAL_ITEMS_REMOVED []
+{'unevaluatedItems':false} | {'unevaluatedItems':{'type':'null'}} | ADDITIONAL_ITEMS_REMOVED []
+{'unevaluatedItems':{'type':'integer'}} | {'items':{'type':'number'},'unevaluatedItems':false} | TYPE_NARROWED []
 {'items':{'properties':{'a':{'maxItems':1}}}} | {'items':{'properties':{'a':{'maxItems':2}}}} | MAX_ITEMS_DECREASED [].a
 {'additionalProperties':false} | {'type':'object'} | ADDITIONAL_PROPERTIES_REMOVED *
 {'unevaluatedProperties':false} | {'additionalProperties':{'type':'null'}} | ADDITIONAL_PROPERTIES_REMOVED *
@@ -90,6 +92,48 @@ fn a_new_property_depends_on_the_content_model_and_the_policy() {
         let verdicts =
             [false, true].map(|is_lenient| [verdict(&new, &old, is_lenient), verdict(&old, &new, is_lenient)]);
         assert_eq!(verdicts.concat(), row[3..], "{row:?}");
+    }
+}
+
+#[test]
+fn a_tuple_may_grow_by_an_item_that_its_other_items_allowed() {
+    // The schema of the other items, and the new item; then backward and forward.
+    let table = "
+        {'type':'boolean'} | {'type':'boolean'} | |
+        {'type':'integer'} | {'type':'number'} | | TYPE_NARROWED [1]
+        {'type':'boolean'} | {'type':'string'} | TYPE_CHANGED [1] | TYPE_CHANGED [1]
+        false | {'type':'string'} | | ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL [1]
+        true | {'type':'string'} | ITEM_ADDED_TO_OPEN_CONTENT_MODEL [1] |";
+    for (tuple, others) in [
+        ("prefixItems", "'unevaluatedItems'"),
+        ("prefixItems", "'anyOf':[{'minItems':1},{'maxItems':0}],'unevaluatedItems'"),
+        ("prefixItems", "'items'"),
+        ("items", "'unevaluatedItems'"),
+        ("items", "'additionalItems'"),
+    ] {
+        for row in rows(table) {
+            let array = |items: &str| schema(&format!("{{'type':'array','{tuple}':[{items}],{others}:{}}}", row[0]));
+            let (old, new) = (array("{'type':'null'}"), array(&format!("{{'type':'null'}},{}", row[1])));
+            assert_eq!([verdict(&new, &old, false), verdict(&old, &new, false)], row[2..], "{tuple} {others} {row:?}");
+        }
+    }
+}
+
+#[test]
+fn unevaluated_items_spares_the_items_that_other_keywords_evaluate() {
+    let closed = |keywords: &str| schema(&format!("{{{keywords},'unevaluatedItems':false,'x':{{'items':true}}}}"));
+    let empty = closed("'minItems':0");
+    assert_ne!(refusal(&empty, "[1]"), "");
+    for keywords in [
+        "'items':true",
+        "'items':[],'additionalItems':true",
+        "'contains':true",
+        "'allOf':[{'anyOf':[{'prefixItems':[true]}]}]",
+        "'if':true,'then':{'unevaluatedItems':true}",
+        "'allOf':[{'$ref':'#/x'}]",
+    ] {
+        assert_eq!(refusal(&closed(keywords), "[1]"), "", "{keywords}");
+        assert_ne!(verdict(&empty, &closed(keywords), false), "", "{keywords}");
     }
 }
 

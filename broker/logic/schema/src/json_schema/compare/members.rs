@@ -52,8 +52,8 @@ const ITEM_REMOVED: Wording = (
 );
 const ARRAY_CLOSED: Wording = (
     "ADDITIONAL_ITEMS_REMOVED",
-    "the writer allows additional array items, but the reader does not: give the reader the writer's \"items\" and \
-     \"additionalItems\"",
+    "the writer allows additional array items, but the reader does not: give the reader the writer's \"items\", \
+     \"additionalItems\" and \"unevaluatedItems\"",
 );
 
 impl<'a> Comparison<'a> {
