@@ -8,6 +8,7 @@ pub(super) mod launched;
 mod layout;
 mod leaders;
 mod link;
+mod members;
 mod orders;
 
 use std::{

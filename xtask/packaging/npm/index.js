@@ -59,6 +59,7 @@ const { createInterface } = require("node:readline");
  * @property {(api: string, ms: number, requests?: Requests) => Promise<Rule>} delay Executes the next request only after a delay.
  * @property {() => Promise<void>} clearRules Removes all rules, and ends running delays.
  * @property {(clients?: {node?: number, clientId?: string}) => Promise<number>} disconnect Closes the connections of clients, and returns their number.
+ * @property {(group: string, members?: {clientId?: string}) => Promise<number>} expel Removes members from a group, as their session timeouts would. Returns their number.
  * @property {(topic: string, partition: number, node?: number) => Promise<Node>} moveLeader Makes `node`, or any other node, the partition's leader.
  * @property {(group: string, node?: number) => Promise<Node>} moveGroupCoordinator Makes `node`, or any other node, the group's coordinator.
  * @property {(transactionalId: string, node?: number) => Promise<Node>} moveTransactionCoordinator The same for a `transactional.id`.
@@ -95,6 +96,8 @@ async function start(options = {}) {
     delay: (api, ms, requests) => addRule("delay", { api, ms }, requests),
     clearRules: async () => void (await ask("clear", {})),
     disconnect: async (clients = {}) => (await ask("disconnect", clients)).connections,
+    expel: async (group, members = {}) =>
+      (await ask("expel", { ...Object.fromEntries(entries("members", members)), group })).members,
     moveLeader: async (topic, partition, node) => (await ask("move_leader", { topic, partition, node })).node,
     moveGroupCoordinator: async (group, node) => (await ask("move_coordinator", { group, node })).node,
     moveTransactionCoordinator: async (id, node) => (await ask("move_coordinator", { transactionalId: id, node })).node,

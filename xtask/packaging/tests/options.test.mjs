@@ -61,6 +61,9 @@ test("rules select requests, and leaders and coordinators move", (t) =>
     assert.equal(await milena.disconnect({ clientId: "nobody" }), 0);
     assert.ok((await milena.disconnect({ clientId: "clerk" })) > 0);
     assert.equal((await milena.moveGroupCoordinator("shop", 3)).id, 3);
+    assert.equal(await milena.expel("shop", { clientId: "nobody" }), 0);
+    // @ts-expect-error: without the check, this mistake would expel all members.
+    await assert.rejects(milena.expel("shop", "till"), /must be a plain object/);
     await milena.stopNode(2);
     assert.equal(await send(till), "NONE");
   }));

@@ -78,6 +78,7 @@ def test_leaders_and_coordinators_move(seeded: Cluster) -> None:
     admin = AdminClient(seeded.client_config | {"client.id": "clerk"})
     assert seeded.move_group_coordinator("shop", 2) == seeded.nodes[1]
     assert admin.describe_consumer_groups(["shop"])["shop"].result(60).coordinator.id == 2
+    assert seeded.expel("shop") == seeded.expel("shop", client_id="nobody") == 0
     assert seeded.disconnect(client_id="nobody") == 0 < seeded.disconnect(node=2, client_id="clerk")
 
     seeded.stop_node(other)

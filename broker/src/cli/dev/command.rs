@@ -29,6 +29,7 @@ enum Command {
     Fired { rule: u64 },
     Clear {},
     Disconnect { node: Option<u16>, client_id: Option<String> },
+    Expel { group: String, client_id: Option<String> },
     MoveLeader { topic: String, partition: Option<i32>, node: Option<u16> },
     MoveCoordinator { group: Option<String>, transactional_id: Option<String>, node: Option<u16> },
     KeepLogs { lines: Option<usize> },
@@ -99,6 +100,7 @@ async fn execute(cluster: &mut Cluster, command: Command) -> io::Result<Value> {
         Command::Disconnect { node, client_id } => {
             return Ok(json!({"connections": cluster.disconnect(node, client_id).await?}));
         }
+        Command::Expel { group, client_id } => return Ok(json!({"members": cluster.expel(group, client_id).await?})),
         Command::KeepLogs { lines } => return Ok(json!({"report": cluster.keep_logs(lines.unwrap_or(LOG_LINES))?})),
     };
     Ok(json!({"node": describe_node(node)}))

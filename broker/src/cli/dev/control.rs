@@ -96,7 +96,8 @@ async fn execute_commands(started: &mut Started, mut lines: mpsc::Receiver<Strin
 }
 
 fn in_words(response: &Value) -> String {
-    let number = ["rule", "fired", "connections"].into_iter().find_map(|field| Some((field, response.get(field)?)));
+    let number =
+        ["rule", "fired", "connections", "members"].into_iter().find_map(|field| Some((field, response.get(field)?)));
     match (response["error"].as_str(), response["report"].as_str(), number) {
         (Some(error), ..) => format!("Failed: {error}"),
         (_, Some(report), _) => report.to_owned(),

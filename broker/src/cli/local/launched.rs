@@ -22,6 +22,7 @@ use tokio::{
 use super::{
     ORDER_TIMEOUT, POLL_INTERVAL, leaders,
     link::{FromNode, Order, Setup, ToNode, Topic, Waiting, line_of},
+    members,
 };
 use crate::{
     cli::provision::{self, User},
@@ -89,6 +90,7 @@ async fn execute(node: &Node, order: Order) -> Result<i32, String> {
     match order {
         Order::SetRules(_) | Order::ClearRules => {}
         Order::Disconnect(client_id) => return Ok(FAULTS.disconnect(node, client_id.as_deref()).await as i32),
+        Order::Expel { group, client_id } => return members::expel(node, &group, client_id.as_deref()).await,
         Order::Move { led, targets, running } => return leaders::move_to_one_of(node, &led, &targets, &running).await,
         Order::AwaitLeader(led, leader) => leaders::until_led_by(node, &led, leader).await,
         Order::AwaitStop(id) => {

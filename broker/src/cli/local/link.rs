@@ -16,6 +16,9 @@ use tokio::{
 
 use crate::faults::rule::{Rule, Rules};
 
+/// The response to [`Order::Expel`] from a node that is not the group's coordinator.
+pub(super) const NOT_COORDINATOR: i32 = -1;
+
 /// What a node must do before it reports that it has started.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::cli) struct Setup {
@@ -55,6 +58,8 @@ pub(in crate::cli) enum Order {
     ClearRules,
     /// Closes the connections of one client id or of all clients, and returns their number.
     Disconnect(Option<String>),
+    /// Removes the members with one client id or all members from a group. Returns their number, or `NOT_COORDINATOR`.
+    Expel { group: String, client_id: Option<String> },
     /// Moves the leadership to one of the `targets`, and returns the new leader's id. The current leader stays only if it
     /// is the only target. The move is refused if no in-sync replica is among the `running` nodes.
     Move { led: Led, targets: Vec<i32>, running: Vec<i32> },

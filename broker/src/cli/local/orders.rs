@@ -1,4 +1,4 @@
-//! What the launcher asks of its running nodes: rules, disconnects and moves. Each function returns when all nodes
+//! What the launcher asks of its running nodes: rules, disconnects, expulsions and moves. Each function returns when all nodes
 //! that are not paused have applied the change.
 
 use std::{io, num::NonZeroU64};
@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::{
     Cluster, Node, ORDER_TIMEOUT,
-    link::{Led, Order},
+    link::{Led, NOT_COORDINATOR, Order},
 };
 use crate::faults::rule::Rule;
 
@@ -40,6 +40,13 @@ impl Cluster {
     pub(in crate::cli) async fn disconnect(&self, node: Option<u16>, client_id: Option<String>) -> io::Result<i32> {
         let closed = ask_each(self.serving(node)?.into_iter(), Order::Disconnect(client_id)).await?;
         Ok(closed.iter().sum())
+    }
+
+    /// Removes members from a group, and returns their number.
+    pub(in crate::cli) async fn expel(&self, group: String, client_id: Option<String>) -> io::Result<i32> {
+        let counts = ask_each(self.serving(None)?.into_iter(), Order::Expel { group, client_id }).await?;
+        let count = counts.into_iter().filter(|count| *count != NOT_COORDINATOR).max();
+        count.ok_or_else(|| io::Error::other("no running node is the coordinator of the group"))
     }
 
     /// Moves a leader to this node, or to any other node than the current leader. Returns the new leader.

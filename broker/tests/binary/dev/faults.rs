@@ -1,5 +1,7 @@
 //! A test makes the requests of its clients fail, and moves leaders and coordinators.
 
+mod expel;
+
 use std::io::Write as _;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -162,6 +164,7 @@ fn an_error_reaches_a_consumer_with_a_session_and_a_topic_id() {
         ("move_leader topic=missing node=1", "the topic missing does not exist"),
         ("move_leader topic=orders partition=1 node=1", "orders-1 does not exist"),
         ("move_coordinator node=1", "either group or transactional_id"),
+        ("expel client_id=t", "missing field `group`"),
         ("{", "EOF"),
     ] {
         let response = fixture.call(command);

@@ -147,6 +147,10 @@ class Cluster:
         """Closes the connections of clients, and returns their number."""
         return int(self._launcher.ask("disconnect", node=node, client_id=client_id)["connections"])
 
+    def expel(self, group: str, *, client_id: str | None = None) -> int:
+        """Removes members from a group, as their session timeouts would. Returns their number."""
+        return int(self._launcher.ask("expel", group=group, client_id=client_id)["members"])
+
     def move_leader(self, topic: str, partition: int, node: int | None = None) -> Node:
         """Makes `node`, or any other node, the partition's leader. Returns that node."""
         return _node(self._launcher.ask("move_leader", topic=topic, partition=partition, node=node)["node"])

@@ -139,6 +139,18 @@ public final class Cluster implements AutoCloseable {
         return launcher.ask(command).get("connections").number();
     }
 
+    /** Removes all members from a group, as their session timeouts would. Returns their number. */
+    public int expel(String group) {
+        return expel(group, null);
+    }
+
+    /** Removes the members with this client id from a group. Null stands for all members. */
+    public int expel(String group, String clientId) {
+        Map<String, Object> command = new HashMap<>(Map.of("command", "expel", "group", group));
+        command.put("client_id", clientId);
+        return launcher.ask(command).get("members").number();
+    }
+
     /** Makes another node the partition's leader, and returns that node. */
     public Node moveLeader(String topic, int partition) {
         return move(Map.of("command", "move_leader", "topic", topic, "partition", partition));

@@ -57,6 +57,7 @@ class OptionsTest {
             assertEquals(milena.nodes().get(1), milena.moveGroupCoordinator("shop", 2));
             assertNotEquals(2, milena.moveGroupCoordinator("shop").id());
             assertEquals(3, milena.moveTransactionCoordinator("checkout", 3).id());
+            assertEquals(0, milena.expel("shop") + milena.expel("shop", "nobody"));
             assertEquals(0, milena.disconnect(1, "nobody"));
             assertTrue(milena.disconnect() > 0);
         }
