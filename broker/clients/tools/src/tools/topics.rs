@@ -38,9 +38,12 @@ pub(super) const OPTIONS: [Opt; 24] = [
     flag(&["unavailable-partitions"], "Describe only partitions without an available leader."),
     flag(
         &["under-min-isr-partitions"],
-        "Describe only partitions with fewer in-sync replicas than min.insync.replicas.",
+        "Describe only partitions with fewer in-sync replicas than min.insync.replicas, capped at the replica count.",
     ),
-    flag(&["at-min-isr-partitions"], "Describe only partitions with exactly min.insync.replicas in-sync replicas."),
+    flag(
+        &["at-min-isr-partitions"],
+        "Describe only partitions with as many in-sync replicas as min.insync.replicas, capped at the replica count.",
+    ),
     flag(&["topics-with-overrides"], "Describe only topics with config overrides."),
     flag(&["if-exists"], "Do nothing if the topic does not exist."),
     flag(&["if-not-exists"], "Do nothing if the topic to create exists."),

@@ -288,6 +288,8 @@ impl Report {
 
     fn wants(self, partition: &Partition, min_in_sync: usize, living: &[i32]) -> bool {
         let in_sync = partition.in_sync.len();
+        // A leader demands no more in-sync replicas than the partition has replicas.
+        let min_in_sync = min_in_sync.min(partition.replicas.len());
         !self.is_about_partitions()
             || self.under_replicated && partition.replication_factor() > in_sync
             || self.unavailable && partition.leader.is_none_or(|leader| !living.contains(&leader))
@@ -407,6 +409,14 @@ mod tests {
         assert_eq!(shown(Report { under_min_isr: true, ..none }, &[1, 2]), "2");
         assert_eq!(shown(Report { at_min_isr: true, ..none }, &[1, 2]), "1");
         assert_eq!(lines(&topic(), Report { overridden: true, ..none }, &[]).len(), 1);
+    }
+
+    #[test]
+    fn the_minimum_isr_is_at_most_the_number_of_replicas() {
+        let topic = Topic { configs: vec![("min.insync.replicas".to_owned(), "3".to_owned(), true)], ..topic() };
+        let shown = |report| topic.reported(report, &[1, 2]).iter().map(|it| it.index).collect::<Vec<_>>();
+        assert_eq!(shown(Report { under_min_isr: true, ..Report::default() }), [1, 2]);
+        assert_eq!(shown(Report { at_min_isr: true, ..Report::default() }), [0]);
     }
 
     #[test]
