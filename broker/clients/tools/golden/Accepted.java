@@ -40,10 +40,11 @@ public class Accepted {
             List<?> keys = call(ConfigCommand.class, null, "parseConfigsToBeDeleted", options(ConfigCommand.class, "--delete-config", list));
             return keys.stream().map(key -> key + "=");
         }, "a,b,", ",a,, b");
-        print("topic-config", NOTHING, pair -> {
+        // Difference on purpose: a second equals sign is refused here, as in later releases of Kafka.
+        print("topic-config", "(?s).*=.*=.*", pair -> {
             Object options = options(TopicCommand.class, "--bootstrap-server", "a:1", "--create", "--topic", "t", "--config", pair);
             return Accepted.<Map<?, ?>>call(TopicCommand.class, null, "parseTopicConfigsToBeAdded", options).entrySet().stream();
-        }, "retention.ms=1", "retention.ms = 1=");
+        }, "retention.ms=1", "retention.ms = 1");
         print("replica-assignment", NOTHING, list -> {
             Map<?, ?> partitions = call(TopicCommand.class, null, "parseReplicaAssignment", list);
             return Stream.of(partitions.values());

@@ -208,15 +208,13 @@ async fn create(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
 }
 
 fn new_topic(name: &str, options: &Options) -> Result<CreatableTopic, End> {
-    let configs = options.values("config").into_iter().map(|config| {
-        match java::split(config.trim_end(), '=').collect::<Vec<_>>()[..] {
-            [key, value] if !value.trim().is_empty() => {
-                Ok(CreatableTopicConfig::default().with_name(text(key.trim())).with_value(Some(text(value.trim()))))
-            }
-            _ => Err(End::failed(
-                "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
-            )),
+    let configs = options.values("config").into_iter().map(|config| match config.split('=').collect::<Vec<_>>()[..] {
+        [key, value] => {
+            Ok(CreatableTopicConfig::default().with_name(text(key.trim())).with_value(Some(text(value.trim()))))
         }
+        _ => Err(End::failed(
+            "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
+        )),
     });
     let topic = CreatableTopic::default().with_name(topic_name(name)).with_configs(configs.collect::<Result<_, _>>()?);
     if let Some(partitions) = assignment(options)? {
@@ -339,7 +337,15 @@ mod tests {
         ] {
             assert_eq!(topic(line).unwrap_err().stderr, message);
         }
-        assert!(topic("--config retention.ms").is_err());
+    }
+
+    #[test]
+    fn a_config_has_one_equals_sign_and_may_be_empty() {
+        let topic = |pair: &str| new_topic("t", &options(&format!("--config {pair}")));
+        assert_eq!(topic("cleanup.policy=").unwrap().configs[0].value.as_deref(), Some(""));
+        for pair in ["retention.ms", "retention.ms=1=", "retention.ms==1"] {
+            assert!(topic(pair).is_err(), "{pair}");
+        }
     }
 
     #[test]
