@@ -222,3 +222,16 @@ fn a_consumer_commits_the_records_that_it_wrote_before_its_output_closed() {
 
     assert!(node.run(&format!("{CONSUME} 1")).starts_with('x'));
 }
+
+#[test]
+fn delete_records_fails_if_one_partition_fails() {
+    let (node, _) = node_with_numbers();
+    node.run("topics --create --topic empty --partitions 1");
+    let file = node.dir().join("offsets.json");
+    let partitions = ["empty", "t"].map(|topic| json!({"topic": topic, "partition": 0, "offset": 5}));
+    fs::write(&file, json!({"version": 1, "partitions": partitions}).to_string()).unwrap();
+
+    let ran = node.try_run(&format!("delete-records --offset-json-file {}", file.display()));
+    assert_eq!((ran.code, &*ran.stderr), (Some(1), "Failed to delete records for partitions [empty-0]\n"));
+    assert!(ran.stdout.ends_with("partition: t-0\tlow_watermark: 5\n"), "{ran:?}");
+}

@@ -38,13 +38,18 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let outcome = client.operation("deleteRecords", async |client| delete(client, &mut left, &mut done).await).await;
     shell.say("Records delete operation completed:");
     done.extend(left.into_keys().filter_map(|partition| Some((partition, Err(outcome.clone().err()?)))));
-    for (partition, low_watermark) in done {
+    for (partition, low_watermark) in &done {
         shell.say(match low_watermark {
             Ok(offset) => format!("partition: {partition}\tlow_watermark: {offset}"),
             Err(error) => format!("partition: {partition}\terror: {}", error.with_class()),
         });
     }
-    Ok(())
+
+    let failed: Vec<String> = done.iter().filter(|(_, result)| result.is_err()).map(|(it, _)| it.to_string()).collect();
+    if failed.is_empty() {
+        return Ok(());
+    }
+    Err(End::failed(format!("Failed to delete records for partitions [{}]", failed.join(", "))))
 }
 
 fn offsets(file: &JsonFile) -> Result<BTreeMap<TopicPartition, i64>, End> {
