@@ -235,3 +235,19 @@ fn delete_records_fails_if_one_partition_fails() {
     assert_eq!((ran.code, &*ran.stderr), (Some(1), "Failed to delete records for partitions [empty-0]\n"));
     assert!(ran.stdout.ends_with("partition: t-0\tlow_watermark: 5\n"), "{ran:?}");
 }
+
+#[test]
+fn each_record_of_an_internal_topic_is_printed_on_its_own_line() {
+    let (node, _) = node_with_numbers();
+    for offset in [1, 2, 3] {
+        node.run(&format!("consumer-groups --reset-offsets --group g --topic t --to-offset {offset} --execute"));
+    }
+
+    // The record of the group itself may be among the three, and this formatter skips it.
+    let printed = node.run(
+        "console-consumer --topic __consumer_offsets --partition 0 --offset earliest --max-messages 3 \
+         --formatter org.apache.kafka.tools.consumer.OffsetsMessageFormatter",
+    );
+    let offset = |line| serde_json::from_str::<Value>(line).unwrap()["value"]["data"]["offset"].clone();
+    assert_eq!(printed.lines().take(2).map(offset).collect::<Value>(), json!([1, 2]));
+}

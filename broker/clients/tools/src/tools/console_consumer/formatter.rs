@@ -56,8 +56,8 @@ impl Formatter {
                 Some(Ok(CoordinatorRecord { record_type, key, value })) if types.contains(&record_type) => {
                     let value = value.map(|(version, data)| format!(r#"{{"version":{version},"data":{data}}}"#));
                     let value = value.as_deref().unwrap_or("null");
-                    // Kafka's formatters print no line break between records.
                     line.extend(format!(r#"{{"key":{{"type":{record_type},"data":{key}}},"value":{value}}}"#).bytes());
+                    line.push(b'\n');
                     Ok(())
                 }
                 None | Some(Ok(_) | Err(Unreadable::Type(_))) => Ok(()),
