@@ -39,8 +39,15 @@ pub async fn list(client: &mut Client, states: &[&str], types: &[&str]) -> Resul
         check_filters(used_version, states, types)?;
         groups.extend(response.groups);
     }
-    groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
+    merge_listings(&mut groups);
     Ok(groups)
+}
+
+/// Sorts the groups of several brokers by id, and keeps each once. While a coordinator moves, two brokers may list a
+/// group.
+pub fn merge_listings(groups: &mut Vec<ListedGroup>) {
+    groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
+    groups.dedup_by(|one, other| one.group_id == other.group_id);
 }
 
 /// Refuses filters that this version of ListGroups lacks. Brokers without a filter for types have only classic groups.
@@ -319,6 +326,14 @@ pub(crate) fn check_commit(response: &OffsetCommitResponse) -> Result<(), Error>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_group_that_two_brokers_list_is_kept_once() {
+        let group = |id| ListedGroup::default().with_group_id(text(id).into());
+        let mut groups = vec![group("b"), group("a"), group("b")];
+        merge_listings(&mut groups);
+        assert_eq!(groups, [group("a"), group("b")]);
+    }
 
     #[test]
     fn a_filter_that_the_broker_lacks_is_refused() {

@@ -26,7 +26,8 @@ pub struct Filter<'a> {
     pub producers: &'a [i64],
 }
 
-/// Transactional id, coordinator, producer id and state of all transactions, by transactional id.
+/// Transactional id, coordinator, producer id and state of all transactions, by transactional id and then by
+/// coordinator. While a coordinator moves, two brokers may list the same id, even with different producer ids.
 pub async fn list(client: &mut Client, filter: &Filter<'_>) -> Result<Vec<[String; 4]>, Error> {
     let brokers: Vec<i32> = client.cluster().await?.nodes.keys().copied().collect();
     let mut entries = Vec::new();
@@ -44,7 +45,7 @@ pub async fn list(client: &mut Client, filter: &Filter<'_>) -> Result<Vec<[Strin
             [id, broker.to_string(), state.producer_id.0.to_string(), state_name]
         }));
     }
-    entries.sort();
+    entries.sort_by(|[one, ..], [other, ..]| one.cmp(other));
     Ok(entries)
 }
 

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use milena_client::{
     Client, Coordinated, Error, GroupKind, To, TopicPartition, by_topic, check,
-    groups::{Group, Member},
+    groups::{Group, Member, merge_listings},
     lag::Standing,
     timestamp,
 };
@@ -49,8 +49,7 @@ pub(crate) async fn list(pool: &Pool) -> Result<Listing, Error> {
             Err(error) => listing.failures.push((broker, error)),
         }
     }
-    listing.groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
-    listing.groups.dedup_by(|one, other| one.group_id == other.group_id);
+    merge_listings(&mut listing.groups);
     Ok(listing)
 }
 

@@ -65,9 +65,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
                 producers: &[],
             };
             let listed = client.operation("listTransactions", async |client| list(client, &filter).await).await;
-            let rows: Vec<Vec<String>> =
-                listed.map_err(failed("list transactions"))?.into_iter().map(Vec::from).collect();
-            shell.say(tabbed(&["TransactionalId", "Coordinator", "ProducerId", "TransactionState"], &rows));
+            shell.say(listing(listed.map_err(failed("list transactions"))?));
         }
         "describe" => {
             let id = options.required("transactional-id")?;
@@ -103,6 +101,13 @@ fn partition(options: &Options) -> Result<TopicPartition, End> {
     let topic = options.required("topic")?;
     options.required("partition")?;
     Ok(TopicPartition::new(topic, options.parsed("partition")?.unwrap_or_default()))
+}
+
+/// Shows each transactional id once, with the first coordinator that lists it.
+fn listing(mut entries: Vec<[String; 4]>) -> String {
+    entries.dedup_by(|[one, ..], [other, ..]| one == other);
+    let rows: Vec<Vec<String>> = entries.into_iter().map(Vec::from).collect();
+    tabbed(&["TransactionalId", "Coordinator", "ProducerId", "TransactionState"], &rows)
 }
 
 fn description(coordinator: i32, state: &TransactionState, now: i64) -> String {
@@ -228,6 +233,15 @@ async fn fence(client: &mut Client, id: &str) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_id_that_two_coordinators_list_is_shown_once() {
+        let entry = |id, coordinator| [id, coordinator, "7", "Ongoing"].map(str::to_owned);
+        assert_eq!(
+            listing(vec![entry("a", "2"), entry("a", "10"), entry("b", "10")]),
+            listing(vec![entry("a", "2"), entry("b", "10")])
+        );
+    }
 
     #[test]
     fn a_transaction_is_described_with_its_duration() {
