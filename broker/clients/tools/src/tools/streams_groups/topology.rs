@@ -60,16 +60,22 @@ fn text_of(group: &DescribedGroup) -> Result<String, String> {
 }
 
 fn formatted(description: &TopologyDescription) -> Result<String, String> {
-    let mut text = "Topologies:\n".to_owned();
+    let mut sections = Vec::new();
     for part in &description.subtopologies {
-        let _ = writeln!(text, "   Sub-topology: {}\n{}", part.subtopology_id, nodes(&part.nodes)?);
+        let id = &part.subtopology_id;
+        sections.push((id.parse::<usize>().ok(), format!("   Sub-topology: {id}\n{}\n", nodes(&part.nodes)?)));
     }
-    for (index, store) in description.global_stores.iter().enumerate() {
-        let (id, lines) =
-            (description.subtopologies.len() + index, nodes(&[store.source.clone(), store.processor.clone()])?);
-        let _ = writeln!(text, "   Sub-topology: {id} for global store (will not generate tasks)\n{lines}");
+
+    // Kafka Streams numbers subtopologies and global stores together, but does not send the numbers of the stores.
+    let taken: BTreeSet<usize> = sections.iter().filter_map(|(id, _)| *id).collect();
+    for (store, id) in description.global_stores.iter().zip((0..).filter(|id| !taken.contains(id))) {
+        let lines = nodes(&[store.source.clone(), store.processor.clone()])?;
+        sections
+            .push((Some(id), format!("   Sub-topology: {id} for global store (will not generate tasks)\n{lines}\n")));
     }
-    Ok(text)
+
+    sections.sort_by_key(|(id, _)| *id);
+    Ok(format!("Topologies:\n{}", sections.into_iter().map(|(_, text)| text).collect::<String>()))
 }
 
 /// The lines for the nodes of one subtopology.
@@ -112,20 +118,36 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_description_is_printed_with_the_predecessors_of_its_nodes() {
-        let node = |name: &str, node_type, successors: &[&str]| TopologyDescriptionNode {
+    fn node(name: &str, node_type: i8, successors: &[&str]) -> TopologyDescriptionNode {
+        TopologyDescriptionNode {
             name: name.into(),
             node_type,
             source_topics: vec!["b".into(), "a".into()],
             successors: successors.iter().map(|&name| name.into()).collect(),
             ..TopologyDescriptionNode::default()
-        };
-        let nodes = vec![node("in", SOURCE, &["out"]), node("out", SINK, &[])];
-        let store = TopologyDescriptionGlobalStore {
+        }
+    }
+
+    fn store() -> TopologyDescriptionGlobalStore {
+        TopologyDescriptionGlobalStore {
             source: node("all", SOURCE, &["keep"]),
             processor: node("keep", PROCESSOR, &[]),
-        };
+        }
+    }
+
+    #[test]
+    fn global_stores_get_the_numbers_that_no_subtopology_has() {
+        let part = |id: &str| TopologyDescriptionSubtopology { subtopology_id: id.into(), nodes: Vec::new() };
+        let description =
+            TopologyDescription { subtopologies: vec![part("1"), part("2")], global_stores: vec![store(), store()] };
+        let text = formatted(&description).unwrap();
+        let headings = text.lines().filter_map(|line| line.strip_prefix("   Sub-topology: ")?.split(" (").next());
+        assert_eq!(headings.collect::<Vec<_>>(), ["0 for global store", "1", "2", "3 for global store"]);
+    }
+
+    #[test]
+    fn a_description_is_printed_with_the_predecessors_of_its_nodes() {
+        let nodes = vec![node("in", SOURCE, &["out"]), node("out", SINK, &[])];
         let subtopologies = vec![TopologyDescriptionSubtopology { subtopology_id: "0".into(), nodes }];
         let expected = [
             "Topologies:",
@@ -144,7 +166,7 @@ mod tests {
             "\n",
         ];
         assert_eq!(
-            formatted(&TopologyDescription { subtopologies, global_stores: vec![store] }),
+            formatted(&TopologyDescription { subtopologies, global_stores: vec![store()] }),
             Ok(expected.join("\n"))
         );
     }
