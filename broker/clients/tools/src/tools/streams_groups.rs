@@ -120,6 +120,10 @@ fn check_options(options: &Options) -> Result<(), End> {
             "Option [delete-all-internal-topics] takes [execute] when [reset-offsets] is used.",
         ),
         (
+            has("delete-internal-topic") && has("delete"),
+            "Option [delete-internal-topic] can't be used with [delete]. Use [delete-all-internal-topics] instead.",
+        ),
+        (
             has("delete-internal-topic") && !(resets && executes),
             "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
         ),
@@ -296,4 +300,21 @@ fn table(plan: &Plan) -> String {
         }
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(words: &str) -> String {
+        let words: Vec<String> =
+            format!("--bootstrap-server a:1 --group g {words}").split(' ').map(str::to_owned).collect();
+        let refused = check_options(&Options::parse("", &OPTIONS, &words).unwrap()).unwrap_err().stderr;
+        refused.lines().next().unwrap().to_owned()
+    }
+
+    #[test]
+    fn a_deletion_with_one_internal_topic_names_the_option_that_works() {
+        assert!(refusal("--delete --delete-internal-topic t").ends_with("Use [delete-all-internal-topics] instead."));
+    }
 }
