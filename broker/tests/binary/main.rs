@@ -34,6 +34,7 @@ mod secured_upgrade;
 mod share_groups;
 #[path = "../operations/small_disk.rs"]
 mod small_disk;
+mod streams_groups;
 #[expect(dead_code, reason = "each test program uses another part of it")]
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,14 +1,9 @@
-//! The tools for share groups and streams groups, where they differ from Kafka's or did.
+//! The tools for share groups, where they differ from Kafka's or did.
 
 use std::fs::{self, File};
 
-use kafka_protocol::protocol::{Decodable as _, Request as _};
-use milena_protocol::messages::streams_group::{
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TopicInfo, Topology,
-};
 use milena_test_nodes::{Nodes, Voters, run, until};
 
-use crate::client::{Client, encoded};
 use crate::support::MILENA;
 
 const RESET: &str = "share-groups --reset-offsets --group workers --execute";
@@ -21,8 +16,7 @@ fn with_jobs(count: i32, records: usize) -> Nodes {
         "share.coordinator.state.topic.num.partitions=1
          share.coordinator.state.topic.replication.factor=1
          share.coordinator.state.topic.min.isr=1
-         group.share.assignment.interval.ms=0
-         group.streams.initial.rebalance.delay.ms=0",
+         group.share.assignment.interval.ms=0",
     );
     nodes.start_all();
     let replicas = nodes.ids().iter().map(i32::to_string).collect::<Vec<_>>().join(",");
@@ -98,46 +92,4 @@ fn a_group_gets_the_records_that_replace_lost_ones_and_no_others() {
     nodes.kill(1);
     nodes.start(1);
     assert_eq!(take(&nodes, 10), (15..25).collect::<Vec<_>>());
-}
-
-/// The application then read its input again on top of its old state.
-#[test]
-fn a_reset_deletes_the_internal_topics_of_a_streams_group_without_offsets() {
-    let nodes = with_jobs(1, 1);
-    nodes.run("topics --create --topic app-counts-changelog");
-    // It creates the topic of offsets.
-    nodes.try_run("consumer-groups --describe --group app");
-    let part = Subtopology {
-        subtopology_id: "0".into(),
-        source_topics: vec!["jobs".into()],
-        state_changelog_topics: vec![TopicInfo { name: "app-counts-changelog".into(), ..TopicInfo::default() }],
-        ..Subtopology::default()
-    };
-    let leave = StreamsGroupHeartbeatRequest {
-        group_id: "app".into(),
-        member_id: "a".into(),
-        member_epoch: -1,
-        ..Default::default()
-    };
-    let join = StreamsGroupHeartbeatRequest {
-        member_epoch: 0,
-        rebalance_timeout_ms: 60_000,
-        topology: Some(Topology { epoch: 0, subtopologies: vec![part] }),
-        active_tasks: Some(Vec::new()),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
-        process_id: Some("a".into()),
-        ..leave.clone()
-    };
-    let mut client = Client::connect(nodes.address(1));
-    for request in [join, leave] {
-        until("the coordinator has loaded", || {
-            client.try_to_send_body(StreamsGroupHeartbeatRequest::KEY, 0, &encoded(&request, 0)).unwrap();
-            let answer = StreamsGroupHeartbeatResponse::decode(&mut client.receive_bytes().slice(5..), 0).unwrap();
-            (answer.error_code == 0).then_some(())
-        });
-    }
-
-    nodes.run("streams-groups --reset-offsets --group app --all-input-topics --to-earliest --execute --delete-all-internal-topics");
-    assert_eq!(nodes.run("topics --list --exclude-internal"), "jobs\n");
 }
