@@ -62,3 +62,44 @@ fn a_reset_deletes_the_internal_topics_of_a_streams_group_without_offsets() {
     node.run(&format!("{RESET} --all-input-topics --to-earliest --delete-all-internal-topics"));
     assert_eq!(node.run("topics --list --exclude-internal"), "jobs\n");
 }
+
+/// Runs a reset, and returns the rows of its CSV.
+fn exported(node: &Nodes, words: &str) -> String {
+    node.run(&format!("{words} --export")).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_reset_includes_added_partitions_unless_it_starts_from_the_committed_offsets() {
+    let node = stopped_application();
+    node.run(&format!("{RESET} --input-topic jobs --to-offset 2"));
+    node.run("topics --alter --topic jobs --partitions 2");
+    until("the partition is known", || node.run("get-offsets --topic jobs").contains("jobs:1:").then_some(()));
+
+    for scope in ["--input-topic jobs", "--all-input-topics"] {
+        let reset = format!("streams-groups --reset-offsets --dry-run --group app {scope}");
+        assert_eq!(exported(&node, &format!("{reset} --to-latest")), "jobs,0,5 jobs,1,0");
+        assert_eq!(exported(&node, &format!("{reset} --to-current")), "jobs,0,2");
+        assert_eq!(exported(&node, &format!("{reset} --shift-by 1")), "jobs,0,3");
+    }
+}
+
+#[test]
+fn a_reset_that_sets_no_offset_fails_and_deletes_no_topic() {
+    let node = stopped_application();
+    for (words, reason) in [
+        ("app --input-topic app-counts-changelog --to-latest", "not part of the group"),
+        ("app --all-input-topics --to-current", "no current committed offset"),
+        ("new --input-topic jobs --to-latest", "needs an existing streams group"),
+    ] {
+        let reset = "streams-groups --reset-offsets --execute --delete-internal-topic app-counts-changelog";
+        let ran = node.try_run(&format!("{reset} --group {words}"));
+        assert!(ran.code == Some(1) && [&ran.stdout, &ran.stderr].iter().any(|it| it.contains(reason)), "{ran:?}");
+    }
+    assert_eq!(node.run("topics --list --exclude-internal"), "app-counts-changelog\njobs\n");
+}
+
+#[test]
+fn an_application_can_get_offsets_before_its_first_start() {
+    let reset = "streams-groups --reset-offsets --execute --group new --input-topic jobs --to-latest";
+    assert_eq!(exported(&stopped_application(), reset), "jobs,0,5");
+}

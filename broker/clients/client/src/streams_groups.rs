@@ -54,6 +54,11 @@ impl StreamsGroup {
         self.subtopologies().flat_map(|it| &it.source_topics).map(|name| &**name).collect()
     }
 
+    /// The topics for which the application commits offsets: its input topics and its repartition topics.
+    pub fn consumed_topics(&self) -> BTreeSet<&str> {
+        self.subtopologies().flat_map(consumed_by).collect()
+    }
+
     /// The repartition and changelog topics. An input topic that serves as a changelog is not among them.
     pub fn internal_topics(&self) -> BTreeSet<&str> {
         let topics =
@@ -98,7 +103,7 @@ impl StreamsGroup {
             let Some(part) = self.subtopologies().find(|it| it.subtopology_id == tasks.subtopology_id) else {
                 continue;
             };
-            for topic in part.source_topics.iter().chain(part.repartition_source_topics.iter().map(|it| &it.name)) {
+            for topic in consumed_by(part) {
                 partitions.extend(tasks.partitions.iter().map(|index| TopicPartition::new(topic, *index)));
             }
         }
@@ -108,6 +113,10 @@ impl StreamsGroup {
     fn subtopologies(&self) -> impl Iterator<Item = &DescribedSubtopology> {
         self.described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten())
     }
+}
+
+fn consumed_by(part: &DescribedSubtopology) -> impl Iterator<Item = &str> {
+    part.source_topics.iter().chain(part.repartition_source_topics.iter().map(|it| &it.name)).map(|name| &**name)
 }
 
 #[cfg(test)]
@@ -136,6 +145,7 @@ mod tests {
 
         let group = StreamsGroup { coordinator: 1, described };
         assert_eq!(group.internal_topics(), ["a-changelog", "a-repartition"].into());
+        assert_eq!(group.consumed_topics(), ["a-repartition", "table"].into());
         let member = group.to_group().members.remove(0);
         assert_eq!(member.partitions, [TopicPartition::new("table", 1), TopicPartition::new("a-repartition", 1)]);
         assert_eq!([member.active_tasks, member.standby_tasks], [["7_1"], ["7_0"]]);

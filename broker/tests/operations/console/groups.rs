@@ -37,10 +37,13 @@ fn share_groups_and_streams_groups_are_shown_reset_and_deleted() {
     http.get("group?id=app&all=1").expect(200, ">7_0<");
     http.get("delete-group?id=app").expect(200, "streams-groups");
     heartbeat(&nodes, -1);
-    nodes.run("consumer-groups --reset-offsets --group app --topic jobs --to-offset 22 --execute");
+    nodes.run("streams-groups --reset-offsets --group app --input-topic jobs --to-offset 22 --execute");
     http.get("group?id=app&all=1").expect(200, ">55<");
     http.act("reset-offsets?id=app&target=--shift-by&at=11", &[("confirm", "app")]).expect(303, "");
     http.get("group?id=app&all=1").expect(200, ">44<");
+    nodes.run("topics --alter --topic jobs --partitions 2");
+    until_output(&nodes, "get-offsets --topic jobs", "jobs:1:", true);
+    http.post("reset-offsets?id=app", &[("target", "--to-latest"), ("preview", "1")]).expect(200, "jobs-1");
 
     for id in ["workers", "app"] {
         http.act(&format!("delete-group?id={id}"), &[("confirm", id)]).expect(303, "");

@@ -151,7 +151,7 @@ impl Reset {
         let takes_whole_topics = match kind {
             GroupKind::Consumer => !self.topic.is_empty(),
             GroupKind::Share => true,
-            GroupKind::Streams => false,
+            GroupKind::Streams => self.target != Target::Shift,
         };
         let mut partitions: BTreeSet<TopicPartition> =
             if takes_whole_topics { layout.topics.values().flat_map(Topic::all_partitions).collect() } else { known };

@@ -3,15 +3,13 @@
 //! Errors from brokers are printed on standard output.
 
 mod describe;
+mod reset_offsets;
 mod topology;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::LazyLock,
-};
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use milena_client::{
-    Client, Error, GroupKind, TopicPartition,
+    Client, Error, GroupKind,
     error::code,
     streams_groups::{self, StreamsGroup},
 };
@@ -20,16 +18,14 @@ use super::streams_application_reset::is_named_as_internal;
 use crate::{
     group_tools::{
         self, deletion, error_text, requires_one_of,
-        reset::{self, Offsets, Reset, ResetTarget, TARGET_OPTIONS},
+        reset::{self, TARGET_OPTIONS},
     },
-    offsets_file::Plan,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, optional, value},
     shell::{End, Shell},
     topic_changes,
 };
 
-pub(super) static OPTIONS: LazyLock<Vec<Opt>> =
-    LazyLock::new(|| [OWN_OPTIONS, reset::OPTIONS, &[reset::TO_CURRENT]].concat());
+pub(super) static OPTIONS: LazyLock<Vec<Opt>> = LazyLock::new(|| [OWN_OPTIONS, reset::OPTIONS].concat());
 const OWN_OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
@@ -40,11 +36,14 @@ const OWN_OPTIONS: &[Opt] = &[
     ),
     flag(&["delete"], "Delete streams groups and their offsets. The groups must have no members."),
     flag(&["delete-offsets"], "Delete a group's offsets for the given input topics."),
-    flag(&["reset-offsets"], "Set a group's offsets. It needs --dry-run or --execute."),
+    flag(
+        &["reset-offsets"],
+        "Set a group's offsets. It needs --dry-run or --execute. The exit code is 1 if no offset results.",
+    ),
     value(&["group"], "group", "The streams group. May be repeated, except with --delete-offsets."),
     flag(&["all-groups"], "All streams groups."),
     value(&["input-topic"], "topic", "A topic, or some of its partitions as in topic1:0,1,2. May be repeated."),
-    flag(&["all-input-topics"], "All source topics that the group has offsets for."),
+    flag(&["all-input-topics"], "All source topics of the group's topology."),
     value(&["timeout"], "ms", "How long an operation may take; 30000 by default."),
     flag(&["members"], "describe: the members of the group, and their tasks."),
     flag(&["offsets"], "describe: the lag (the default)."),
@@ -56,6 +55,7 @@ const OWN_OPTIONS: &[Opt] = &[
     ),
     flag(&["topology"], "describe: the topology, if the broker stores a description of it."),
     flag(&["verbose"], "describe: show more details."),
+    flag(&["to-current"], "Keep the committed offsets; partitions without a committed offset are skipped."),
     flag(&["dry-run"], "reset-offsets: only show the new offsets."),
     flag(&["execute"], "reset-offsets: change the offsets."),
     flag(&["export"], "reset-offsets: print the new offsets as CSV."),
@@ -83,7 +83,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         "describe" if options.has("topology") => topology::run(client, &options, shell).await,
         "describe" => describe::run(client, &options, shell).await,
         "delete" => delete(client, &options, shell).await,
-        "reset-offsets" => Box::pin(reset_offsets(client, &options, shell)).await,
+        "reset-offsets" => Box::pin(reset_offsets::run(client, &options, shell)).await,
         _ => delete_offsets(client, &options, shell).await,
     }
 }
@@ -135,6 +135,9 @@ fn check_options(options: &Options) -> Result<(), End> {
     }
 
     reset::check_target_options(options, &TARGET_OPTIONS)?;
+    if resets {
+        options.excludes("all-input-topics", &["input-topic"])?;
+    }
     options.excludes("group", &["all-groups", "list"])?;
     options.excludes("input-topic", &["list", "describe"])
 }
@@ -145,13 +148,6 @@ fn failed(error: Error) -> End {
 
 async fn described(client: &mut Client, id: &str) -> Result<StreamsGroup, Error> {
     client.operation("describeStreamsGroups", async |client| streams_groups::describe(client, id).await).await
-}
-
-/// The partitions of input topics among `present`.
-async fn input_partitions(client: &mut Client, id: &str, present: &Offsets) -> Result<BTreeSet<TopicPartition>, End> {
-    let group = described(client, id).await.map_err(failed)?;
-    let topics = group.input_topics();
-    Ok(present.keys().filter(|partition| topics.contains(&*partition.topic)).cloned().collect())
 }
 
 /// The internal topics of a group that may be deleted: those with a name that Kafka Streams gives.
@@ -215,91 +211,11 @@ async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shel
     }
 
     let present = reset::committed(client, id).await.map_err(failed)?;
-    let partitions = input_partitions(client, id, &present).await?;
-    let named: Vec<String> = partitions.iter().map(|it| format!("{}:{}", it.topic, it.partition)).collect();
+    let group = described(client, id).await.map_err(failed)?;
+    let topics = group.input_topics();
+    let partitions = present.keys().filter(|partition| topics.contains(&*partition.topic));
+    let named: Vec<String> = partitions.map(|it| format!("{}:{}", it.topic, it.partition)).collect();
     deletion::delete_offsets(client, KIND, id, &named.iter().map(String::as_str).collect::<Vec<_>>(), shell).await
-}
-
-async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
-    let groups = group_tools::chosen(client, KIND, options).await?;
-    let reset = Reset { kind: KIND, options, target: reset::reset_target(options, &TARGET_OPTIONS, &groups)? };
-    let mut plan = Plan::new();
-    for id in groups {
-        let is_inactive = reset.is_inactive(client, &id, shell).await?;
-        let offsets = if is_inactive { reset_group(client, &reset, &id, shell).await? } else { None };
-        // An application that loses its state and keeps its offsets computes wrong results.
-        if options.has("execute") && offsets.is_some() {
-            delete_topics_after_reset(client, options, &id, shell).await;
-        }
-        plan.insert(id, offsets.unwrap_or_default());
-    }
-
-    if options.has("export") {
-        reset::export(&plan, options, shell);
-    } else {
-        shell.say(table(&plan));
-    }
-    Ok(())
-}
-
-/// `None` if the reset is refused, or leaves all offsets of the group as they are.
-async fn reset_group(
-    client: &mut Client,
-    reset: &Reset<'_>,
-    id: &str,
-    shell: &mut Shell,
-) -> Result<Option<Offsets>, End> {
-    let (present, topics) = (reset::committed(client, id).await.map_err(failed)?, reset.options.values("input-topic"));
-    let wanted = if matches!(reset.target, ResetTarget::These(_)) {
-        BTreeSet::new()
-    } else if reset.options.has("all-input-topics") {
-        input_partitions(client, id, &present).await?
-    } else if topics.is_empty() {
-        return Err(reset
-            .options
-            .usage("One of the reset scopes should be defined: --all-input-topics, --input-topic."));
-    } else {
-        reset::partitions(client, &topics).await.map_err(|error| group_tools::failed(KIND, &error.message))?
-    };
-
-    if !wanted.iter().all(|partition| present.contains_key(partition)) {
-        shell.say(error_text(&format!("One or more topics are not part of the group '{id}'.")));
-        return Ok(None);
-    }
-    let offsets = reset.apply(client, id, wanted, &present, shell).await?;
-    Ok((present.is_empty() || !offsets.is_empty()).then_some(offsets))
-}
-
-async fn delete_topics_after_reset(client: &mut Client, options: &Options, id: &str, shell: &mut Shell) {
-    let names = if options.has("delete-all-internal-topics") {
-        internal_topics(client, id, shell).await
-    } else {
-        Ok(options.values("delete-internal-topic").into_iter().map(str::to_owned).collect())
-    };
-    let deleted = match names {
-        Ok(names) if !names.is_empty() => topic_changes::delete(client, &names).await,
-        names => names.map(drop),
-    };
-
-    let reason = match deleted {
-        Ok(()) => return,
-        Err(error) if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => "because the topics do not exist.".to_owned(),
-        Err(error) => format!("due to {}", error.with_class()),
-    };
-    shell.say(error_text(&format!("Deleting internal topics for group '{id}' failed {reason}")));
-}
-
-fn table(plan: &Plan) -> String {
-    let line = |group: &str, topic: &str, partition: &str, offset: &str| {
-        format!("\n{group:<30} {topic:<30} {partition:<10} {offset:<15}")
-    };
-    let mut text = if plan.is_empty() { String::new() } else { line("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET") };
-    for (group, offsets) in plan {
-        for (TopicPartition { topic, partition }, offset) in offsets {
-            text += &line(group, topic, &partition.to_string(), &offset.to_string());
-        }
-    }
-    text
 }
 
 #[cfg(test)]
@@ -316,5 +232,13 @@ mod tests {
     #[test]
     fn a_deletion_with_one_internal_topic_names_the_option_that_works() {
         assert!(refusal("--delete --delete-internal-topic t").ends_with("Use [delete-all-internal-topics] instead."));
+    }
+
+    #[test]
+    fn a_reset_takes_either_some_input_topics_or_all() {
+        assert_eq!(
+            refusal("--reset-offsets --execute --to-latest --input-topic t --all-input-topics"),
+            r#"Option "[all-input-topics]" can't be used with option "[input-topic]""#
+        );
     }
 }
