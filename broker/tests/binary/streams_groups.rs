@@ -103,3 +103,12 @@ fn an_application_can_get_offsets_before_its_first_start() {
     let reset = "streams-groups --reset-offsets --execute --group new --input-topic jobs --to-latest";
     assert_eq!(exported(&stopped_application(), reset), "jobs,0,5");
 }
+
+#[test]
+fn the_lag_of_a_stopped_application_is_shown() {
+    let node = stopped_application();
+    node.run(&format!("{RESET} --input-topic jobs --to-offset 2"));
+    let ran = node.try_run("streams-groups --describe --group app");
+    assert_eq!(ran.stdout.split_whitespace().skip(4).collect::<Vec<_>>(), ["app", "jobs", "0", "3"]);
+    assert_eq!(ran.stderr, "\nStreams group 'app' has no active members.\n");
+}

@@ -30,10 +30,7 @@ const OWN_OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["list"], "List all streams groups."),
-    flag(
-        &["describe"],
-        "Show a running group's lag. With --members or --state, show a group's members or state instead.",
-    ),
+    flag(&["describe"], "Show a group's lag. With --members or --state, show its members or state instead."),
     flag(&["delete"], "Delete streams groups and their offsets. The groups must have no members."),
     flag(&["delete-offsets"], "Delete a group's offsets for the given input topics."),
     flag(

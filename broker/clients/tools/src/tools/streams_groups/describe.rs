@@ -1,4 +1,4 @@
-//! `kafka-streams-groups.sh --describe`. As Kafka's tool, it shows no offsets of a group without members.
+//! `kafka-streams-groups.sh --describe`.
 
 use std::collections::BTreeSet;
 
@@ -35,12 +35,13 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
         let streams_group = described(client, &id).await.map_err(failed)?;
         let group = streams_group.to_group();
 
+        match &*group.state {
+            "Dead" => shell.say(error_text(&format!("Streams group '{id}' does not exist."))),
+            "Empty" => shell.complain(format_args!("\nStreams group '{id}' has no active members.")),
+            _ => {}
+        }
+
         if options.has("state") {
-            match &*group.state {
-                "Dead" => shell.say(error_text(&format!("Streams group '{id}' does not exist."))),
-                "Empty" => shell.say(error_text(&format!("Streams group '{id}' has no active members."))),
-                _ => {}
-            }
             let coordinator = group_tools::node(client, group.coordinator).await.map_err(failed)?;
             let headers = [
                 ("GROUP", 15),
@@ -54,10 +55,14 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
             let mut row = group_tools::state_row(&group, coordinator.as_ref(), " ");
             row.insert(2, group.assignor);
             shell.say(columns_without(hidden, &headers, [row]));
-        } else if !group.members.is_empty() && options.has("members") {
-            shell.say(members(&streams_group.described, hidden));
-        } else if !group.members.is_empty() {
-            shell.say(offsets(client, &group, hidden).await.map_err(failed)?);
+        } else if options.has("members") {
+            if !group.members.is_empty() {
+                shell.say(members(&streams_group.described, hidden));
+            }
+        } else if let Some(table) =
+            offsets(client, &group, &streams_group.consumed_topics(), hidden).await.map_err(failed)?
+        {
+            shell.say(table);
         }
     }
     Ok(())
@@ -109,12 +114,23 @@ fn tasks(prefix: &str, assignment: &Assignment) -> String {
     texts.collect::<Vec<_>>().concat()
 }
 
-/// The partitions of active tasks. Without a committed offset, all records count as lag.
-async fn offsets(client: &mut Client, group: &Group, hidden: &[&str]) -> Result<String, Error> {
-    let partitions: BTreeSet<TopicPartition> =
-        group.members.iter().flat_map(|member| &member.partitions).cloned().collect();
+/// The partitions of active tasks, and those of `topics` with a committed offset. Returns `None` if there are none.
+/// Without a committed offset, all records count as lag.
+async fn offsets(
+    client: &mut Client,
+    group: &Group,
+    topics: &BTreeSet<&str>,
+    hidden: &[&str],
+) -> Result<Option<String>, Error> {
     let committed =
         client.operation("listStreamsGroupOffsets", async |client| groups::committed(client, &group.id).await).await?;
+    let owned = group.members.iter().flat_map(|member| &member.partitions);
+    let partitions: BTreeSet<TopicPartition> =
+        owned.chain(committed.keys().filter(|partition| topics.contains(&*partition.topic))).cloned().collect();
+    if partitions.is_empty() {
+        return Ok(None);
+    }
+
     let starts = list_offsets(client, &partitions, timestamp::EARLIEST).await?;
     let ends = list_offsets(client, &partitions, timestamp::LATEST).await?;
 
@@ -140,5 +156,5 @@ async fn offsets(client: &mut Client, group: &Group, hidden: &[&str]) -> Result<
             or_missing(offset.or(starts.get(partition).copied()).map(|offset| end.saturating_sub(offset))),
         ]
     });
-    Ok(columns_without(hidden, &headers, entries))
+    Ok(Some(columns_without(hidden, &headers, entries)))
 }
