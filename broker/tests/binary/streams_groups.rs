@@ -112,3 +112,19 @@ fn the_lag_of_a_stopped_application_is_shown() {
     assert_eq!(ran.stdout.split_whitespace().skip(4).collect::<Vec<_>>(), ["app", "jobs", "0", "3"]);
     assert_eq!(ran.stderr, "\nStreams group 'app' has no active members.\n");
 }
+
+#[test]
+fn a_tool_resets_no_group_of_another_kind() {
+    let node = stopped_application();
+    let streams = format!("{RESET} --input-topic jobs");
+    let consumers = "consumer-groups --reset-offsets --execute --group readers --topic jobs".to_owned();
+    for (right, wrong, advice) in [
+        (&streams, consumers.replace("readers", "app"), "Use kafka-streams-groups.sh"),
+        (&consumers, streams.replace("app", "readers"), "Use kafka-consumer-groups.sh"),
+    ] {
+        node.run(&format!("{right} --to-offset 2"));
+        let ran = node.try_run(&format!("{wrong} --to-latest"));
+        assert!(ran.stdout.contains(advice), "{ran:?}");
+        assert_eq!(exported(&node, &format!("{right} --to-current")), "jobs,0,2");
+    }
+}

@@ -160,17 +160,35 @@ pub(crate) struct Reset<'a> {
 }
 
 impl Reset<'_> {
-    /// Whether the offsets of a group may be reset. That is also true for a group that does not exist.
+    /// Whether the offsets of a group may be reset. That is also true for an id that no group of any kind has.
     pub(crate) async fn is_inactive(&self, client: &mut Client, group: &str, shell: &mut Shell) -> Result<bool, End> {
-        let state = match super::describe(client, self.kind, group).await {
-            Ok(described) if !["Empty", "Dead"].contains(&&*described.state) => described.state,
-            Err(error) if !error.is(code::GROUP_ID_NOT_FOUND) => return Err(failed(self.kind, &error.with_class())),
+        let found = Box::pin(self.find(client, group)).await.map_err(|error| failed(self.kind, &error.with_class()))?;
+        let refusal = match found {
+            Some((kind, _)) if kind != self.kind => {
+                let name = kind.name();
+                format!("Group '{group}' is a {name} group. Use kafka-{name}-groups.sh to reset its offsets.")
+            }
+            Some((_, state)) if !["Empty", "Dead"].contains(&&*state) => format!(
+                "Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
+            ),
             _ => return Ok(true),
         };
-        shell.say(error_text(&format!(
-            "Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
-        )));
+        shell.say(error_text(&refusal));
         Ok(false)
+    }
+
+    /// The kind and the state of a group. A coordinator calls a group unknown if the request is for another kind.
+    async fn find(&self, client: &mut Client, group: &str) -> Result<Option<(GroupKind, String)>, Error> {
+        let others =
+            [GroupKind::Consumer, GroupKind::Streams, GroupKind::Share].into_iter().filter(|it| *it != self.kind);
+        for kind in [self.kind].into_iter().chain(others) {
+            match super::describe(client, kind, group).await {
+                Err(error) if error.is(code::GROUP_ID_NOT_FOUND) => {}
+                Err(error) if error.is_unsupported_version() && kind != self.kind => {}
+                described => return Ok(Some((kind, described?.state))),
+            }
+        }
+        Ok(None)
     }
 
     /// Computes the new offsets of `wanted`, or of the partitions in the file. With `--execute`, also sets them.
