@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use milena_protocol::iso_duration;
 
 use crate::config_def::{ConfigDef, ConfigType, InvalidConfig, Validator, Value};
+use crate::decide::validate_topic_name;
 use crate::image::ConfigMap;
 use crate::topic_config::{ConfigSource, EffectiveConfig, Layers};
 
@@ -277,8 +278,8 @@ pub fn has_duplicates(list: &str) -> bool {
 }
 
 /// Checks all keys that a group would have: names, values, the broker's bounds, and that a session is longer than the time between
-/// two heartbeats.
-pub fn validate(group: &ConfigMap, layers: &Layers<'_>) -> Result<(), InvalidConfig> {
+/// two heartbeats. `stored` has the keys that the group has now.
+pub fn validate(group: &ConfigMap, stored: &ConfigMap, layers: &Layers<'_>) -> Result<(), InvalidConfig> {
     if let Some(unknown) = group.keys().find(|name| KEYS.iter().all(|key| key.definition.name != &***name)) {
         return Err(InvalidConfig(format!("Unknown group config name: {unknown}")));
     }
@@ -311,10 +312,21 @@ pub fn validate(group: &ConfigMap, layers: &Layers<'_>) -> Result<(), InvalidCon
             return Err(InvalidConfig(format!("{session} must be greater than {heartbeat}")));
         }
     }
-    if own(DEAD_LETTER_TOPIC).is_some_and(|topic| topic.starts_with("__")) {
-        return Err(InvalidConfig(format!("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'")));
+
+    // Kafka 4.4.0 stores illegal names. Such a name must not block a change of the group's other keys.
+    if group.get(DEAD_LETTER_TOPIC) == stored.get(DEAD_LETTER_TOPIC) {
+        return Ok(());
     }
-    Ok(())
+    check_dead_letter_topic(own(DEAD_LETTER_TOPIC).unwrap_or_default())
+}
+
+fn check_dead_letter_topic(name: &str) -> Result<(), InvalidConfig> {
+    let reason = match validate_topic_name(name) {
+        _ if name.starts_with("__") => "must not start with '__'".to_owned(),
+        Err(error) if !name.is_empty() => format!("is not valid - {error}"),
+        _ => return Ok(()),
+    };
+    Err(InvalidConfig(format!("{DEAD_LETTER_TOPIC}: DLQ topic name {reason}")))
 }
 
 /// The keys as DescribeConfigs returns them, sorted by name. `group` has the keys that are set on the group.
@@ -422,7 +434,7 @@ mod tests {
                 Some("consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms"),
             ),
         ] {
-            let refused = with_layers(static_config, |layers| validate(&group(configs), layers)).err();
+            let refused = with_layers(static_config, |layers| validate(&group(configs), &group(&[]), layers)).err();
             assert_eq!(refused.map(|error| error.0).as_deref(), refusal, "{configs:?}");
         }
     }
@@ -438,7 +450,7 @@ mod tests {
             (RACK_AWARE_TAGS, "a, a", " must not contain duplicate tag keys."),
             (DEAD_LETTER_TOPIC, "__x", ": DLQ topic name must not start with '__'"),
         ] {
-            let refused = with_layers(&[], |layers| validate(&group(&[(key, value)]), layers));
+            let refused = with_layers(&[], |layers| validate(&group(&[(key, value)]), &group(&[]), layers));
             assert_eq!(refused, Err(InvalidConfig(format!("{key}{reason}"))));
         }
     }

@@ -131,7 +131,7 @@ pub(super) fn check(
         ConfigResourceType::Broker => check_broker(context, &resource.name),
         ConfigResourceType::Group if resource.name.is_empty() => invalid("Default group resources are not allowed."),
         ConfigResourceType::ClientMetrics if resource.name.is_empty() => invalid("Subscription name can't be empty"),
-        ConfigResourceType::Group => group_config::validate(&all, &context.layers())
+        ConfigResourceType::Group => group_config::validate(&all, stored, &context.layers())
             .map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string())),
         ConfigResourceType::ClientMetrics => match Subscription::parse(&all) {
             Ok(_) => Ok(()),

@@ -8,7 +8,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
 use milena_metadata::decide::raise_min_isr;
 use milena_metadata::image::{ConfigMap, MILENA_VERSION, MIN_INSYNC_REPLICAS};
-use milena_metadata::record::{decode_all, encode_all};
+use milena_metadata::record::{ConfigRecord, decode_all, encode_all};
 use milena_metadata::topic_config::{self, ConfigSource, Layers, TOPIC_CONFIGS};
 use milena_metadata::{MetadataImage, Operation, Record, Response};
 
@@ -256,6 +256,29 @@ fn refuses_changes_that_kafka_refuses() {
     check_refused(resource(4, "1", &[("min.insync.replicas", 1, None)]), 40, broker_level);
     let cluster_level = Some("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
     check_refused(resource(4, "", &[("min.insync.replicas", 1, None)]), 40, cluster_level);
+}
+
+#[test]
+fn an_illegal_dead_letter_topic_is_refused_but_a_stored_one_blocks_no_change() {
+    const KEY: &str = "errors.deadletterqueue.topic.name";
+    let set = |key, value| resource(32, "g", &[(key, 0, Some(value))]);
+    let message = format!("{KEY}: DLQ topic name is not valid - Topic name is invalid: '..' is not allowed");
+    check_refused(set(KEY, ".."), 40, Some(&message));
+
+    let mut cluster = cluster();
+    let stored =
+        ConfigRecord { resource_type: 32, resource_name: "g".into(), name: KEY.into(), value: Some("a b".into()) };
+    cluster.apply(&[Record::Config(stored)]);
+    for (key, value, error_code) in [
+        ("share.auto.offset.reset", "earliest", 0),
+        (KEY, "a b", 0),
+        (KEY, "a/b", 40),
+        (KEY, " dlq.a ", 0),
+        (KEY, "a b", 40),
+        (KEY, "", 0),
+    ] {
+        assert_eq!(alter(&mut cluster, vec![set(key, value)])[0].0, error_code, "{key}={value}");
+    }
 }
 
 #[test]
