@@ -46,6 +46,11 @@ impl ScramMechanism {
         }
     }
 
+    /// The length in bytes of a hash, and so of a salted password.
+    pub(crate) fn hash_length(self) -> usize {
+        self.algorithm().digest_algorithm().output_len()
+    }
+
     /// `H(data)` of the RFC.
     pub fn hash(self, data: &[u8]) -> Vec<u8> {
         digest::digest(self.algorithm().digest_algorithm(), data).as_ref().to_vec()
@@ -63,7 +68,7 @@ impl ScramMechanism {
             Self::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
         };
         let iterations = NonZeroU32::new(iterations.max(0) as u32).unwrap_or(NonZeroU32::MIN);
-        let mut salted = vec![0; self.algorithm().digest_algorithm().output_len()];
+        let mut salted = vec![0; self.hash_length()];
         pbkdf2::derive(algorithm, iterations, salt, password, &mut salted);
         salted
     }

@@ -12,8 +12,9 @@ use crate::{Outcome, context::Context, raw::text};
 pub(super) fn scram_credentials(context: &mut Context<'_>) -> Outcome {
     let delete = |user, mechanism| ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(mechanism);
     let set = |user, mechanism, iterations| {
+        let salted = vec![1; if mechanism == 2 { 64 } else { 32 }];
         let upsertion =
-            ScramCredentialUpsertion::default().with_salt("s\0lt".into()).with_salted_password("any".into());
+            ScramCredentialUpsertion::default().with_salt("s\0lt".into()).with_salted_password(salted.into());
         upsertion.with_name(text(user)).with_mechanism(mechanism).with_iterations(iterations)
     };
     let mut connection = context.connect()?;

@@ -18,6 +18,8 @@ use crate::image::MetadataImage;
 use crate::record::{Record, UserScramCredentialRecord};
 use crate::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
+const SALT_BYTES_MAX: usize = 1024;
+
 pub(super) fn decide(context: &Context<'_>, request: &AlterUserScramCredentialsRequest) -> Decision {
     let deletions = request.deletions.iter().map(|deletion| (&deletion.name, delete(context.image, deletion)));
     let upsertions = request.upsertions.iter().map(|upsertion| (&upsertion.name, upsert(context.image, upsertion)));
@@ -68,14 +70,18 @@ fn upsert(image: &MetadataImage, upsertion: &ScramCredentialUpsertion) -> Result
     let ScramCredentialUpsertion { name, iterations, salt, salted_password, .. } = upsertion;
     check_security_records(image)?;
     let mechanism = validate(name, upsertion.mechanism)?;
+    let refuse = |message: &str| Err(ApiError::new(ResponseError::UnacceptableCredential, message));
     if iterations < ITERATIONS.start() {
-        return Err(ApiError::new(ResponseError::UnacceptableCredential, "Too few iterations"));
+        return refuse("Too few iterations");
     }
     if iterations > ITERATIONS.end() {
-        return Err(ApiError::new(ResponseError::UnacceptableCredential, "Too many iterations"));
+        return refuse("Too many iterations");
     }
-    if salted_password.is_empty() {
-        return Err(ApiError::without_message(ResponseError::UnknownServerError));
+    if salt.len() > SALT_BYTES_MAX {
+        return refuse("Salt is too long");
+    }
+    if salted_password.len() != mechanism.hash_length() {
+        return refuse("Invalid salted password length");
     }
     let credential = ScramCredential::new(mechanism, salt, salted_password, *iterations);
     Ok(Record::UserScramCredential(UserScramCredentialRecord { name: name.as_str().into(), mechanism, credential }))

@@ -66,10 +66,35 @@ pub(crate) fn one_mutation_a_second() -> Operation {
 
 pub(crate) fn one_of_each() -> [Operation; 4] {
     let upsertion = ScramCredentialUpsertion::default().with_name(text("alice")).with_mechanism(1);
-    let upsertion = upsertion.with_iterations(4096).with_salt("pepper".into()).with_salted_password("any".into());
+    let upsertion = upsertion.with_iterations(4096).with_salt("pepper".into()).with_salted_password(vec![1; 32].into());
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
     let credential = Operation::AlterUserScramCredentials { version: 0, request };
     [create_acl("logs", PatternType::Literal), credential, create_token(-1), one_mutation_a_second()]
+}
+
+#[test]
+fn a_credential_needs_a_short_salt_and_a_salted_password_as_long_as_its_hash() {
+    let wrong_length = (93, Some("Invalid salted password length"));
+    for (mechanism, salt_bytes, password_bytes, expected) in [
+        (1, 1024, 32, (0, None)),
+        (2, 16, 64, (0, None)),
+        (1, 1025, 32, (93, Some("Salt is too long"))),
+        (1, 16, 64, wrong_length),
+        (2, 16, 32, wrong_length),
+        (1, 16, 0, wrong_length),
+    ] {
+        let upsertion = ScramCredentialUpsertion::default()
+            .with_name(text("alice"))
+            .with_mechanism(mechanism)
+            .with_iterations(4096)
+            .with_salt(vec![1; salt_bytes].into())
+            .with_salted_password(vec![1; password_bytes].into());
+        let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
+        let decision = Cluster::with_brokers(1).decide(Operation::AlterUserScramCredentials { version: 0, request });
+        let Response::AlterUserScramCredentials(response) = decision.response else { panic!("another response") };
+        let result = &response.results[0];
+        assert_eq!((result.error_code, result.error_message.as_deref()), expected);
+    }
 }
 
 #[test]
