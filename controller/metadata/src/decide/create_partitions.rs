@@ -2,7 +2,7 @@
 //!
 //! Versions 0-3. Order of checks, as in `ControllerApis.createPartitions` and `ReplicationControlManager`: duplicate
 //! topics, timeout, the total number of new partitions; then for each topic its existence, its mirror, the count, the
-//! number of assignments, the assignments.
+//! length of the directory names, the number of assignments, the assignments.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::placement;
 use crate::record::Record;
 
 use super::change_mirror::check_not_mirrored;
-use super::new_partitions::{assigned_partition, check_assignment, placed_partitions};
+use super::new_partitions::{assigned_partition, check_assignment, check_directory_names, placed_partitions};
 use super::response::ApiError;
 use super::{Allowance, Context, Decision, MAX_RECORDS_PER_USER_OP, Response};
 
@@ -112,6 +112,7 @@ fn create_one(
             format!("The topic {name} currently has {present} partition(s); {count} would not be an increase.");
         return refuse(ResponseError::InvalidPartitions, message);
     }
+    check_directory_names(&topic.name, count)?;
     let additional = count - present;
     if let Some(assignments) = &wanted.assignments
         && assignments.len() != additional as usize

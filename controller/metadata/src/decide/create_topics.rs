@@ -22,7 +22,7 @@ use crate::placement;
 use crate::record::{ConfigRecord, PartitionRecord, Record, TopicRecord};
 use crate::topic_config;
 
-use super::new_partitions::{assigned_partition, check_assignment, placed_partitions};
+use super::new_partitions::{assigned_partition, check_assignment, check_directory_names, placed_partitions};
 use super::response::{ApiError, check_record_count, static_number};
 use super::topic_name::{colliding_topic, validate_topic_name};
 use super::{Allowance, Context, Decision, Response};
@@ -142,6 +142,7 @@ pub(super) fn create_one(
     } else {
         by_assignment(context, topic, topic_id)?
     };
+    check_directory_names(name, partitions.len() as i32)?;
     allowance.spend(partitions.len())?;
     let replication_factor = partitions.first().map_or(0, |partition| partition.replicas.len() as i16);
     let result = CreatableTopicResult::default()

@@ -11,6 +11,23 @@ use crate::record::{LEADER_RECOVERED, PartitionRecord};
 
 use super::response::ApiError;
 
+/// The longest file name on most file systems.
+const DIRECTORY_NAME_LENGTH_MAX: usize = 255;
+
+/// Checks that brokers can create the directory `topic-partition` for each partition of a topic.
+pub(super) fn check_directory_names(topic: &str, partition_count: i32) -> Result<(), ApiError> {
+    let last = partition_count - 1;
+    let length = format!("{topic}-{last}").len();
+    if length <= DIRECTORY_NAME_LENGTH_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "The log directory name for partition {last} would be {length} characters, which is longer than the max \
+         allowed length {DIRECTORY_NAME_LENGTH_MAX}."
+    );
+    Err(ApiError::new(ResponseError::InvalidPartitions, message))
+}
+
 /// Validates the replicas that a request assigns to one partition (`validateManualPartitionAssignment`).
 ///
 /// Unlike in Kafka, a cordoned broker may keep one of the `present` replicas, if the list also has a broker that is not cordoned.

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use crate::configs::{alter, map, resource};
 use crate::features::formatted;
 use crate::support::{Cluster, topic_name};
-use crate::topics::{create, new_topic};
+use crate::topics::{create, fill_up, new_topic};
 
 pub(crate) fn operation(mirror: &str, change: MirrorChange) -> Operation {
     Operation::ChangeMirror(ChangeMirror { mirror: mirror.into(), change })
@@ -223,6 +223,14 @@ fn partitions_are_added_until_the_cut_over_ends() {
         assert_eq!(cluster.topic("t").partition_count(), count, "{present:?}");
         assert_eq!(partition(cluster, 2).reached, (count == 3).then_some(Reached { offset: 0, at_ms: 2000 }));
     }
+}
+
+#[test]
+fn a_mirror_adds_no_partition_whose_directory_name_is_too_long() {
+    let (mut cluster, name) = (in_state(Mirroring), "t".repeat(249));
+    accepts(&mut cluster, "old", MirrorChange::Follow(vec![source(&name, 1)]));
+    fill_up(&mut cluster, &name, 100_000);
+    leaves_out(&mut cluster, "old", source(&name, 100_001), "would be 256 characters");
 }
 
 #[test]

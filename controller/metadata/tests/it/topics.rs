@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Encodable;
 use milena_metadata::decide::AutoCreateTopics;
-use milena_metadata::{Operation, Response};
+use milena_metadata::{Operation, Record, Response};
 use uuid::Uuid;
 
 use crate::support::{Cluster, directory, text, topic_name};
@@ -378,6 +378,32 @@ fn refuses_growth_that_kafka_refuses() {
     let codes: Vec<_> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [44, 44]);
     assert_eq!(decision.records, []);
+}
+
+/// Adds copies of a topic's first partition, faster than requests would.
+pub(crate) fn fill_up(cluster: &mut Cluster, name: &str, partition_count: i32) {
+    let topic = cluster.topic(name);
+    let copy = |index| Record::Partition(topic.partitions[&0].to_record(topic.id, index));
+    cluster.apply(&(topic.partition_count()..partition_count).map(copy).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_topic_gets_no_partition_whose_directory_name_is_too_long() {
+    let (mut cluster, name) = (Cluster::with_brokers(1), "t".repeat(249));
+    create(&mut cluster, vec![new_topic(&name, 1, 1)]);
+    fill_up(&mut cluster, &name, 99_999);
+    let too_long = "The log directory name for partition 100000 would be 256 characters, which is longer than the max \
+                    allowed length 255.";
+    for (topic, expected) in [
+        (grow(&name, 100_000, None), (0, None)),
+        (grow(&name, 100_001, None), (37, Some(too_long))),
+        (grow(&name, 100_001, Some(&[&[1], &[1]])), (37, Some(too_long))),
+    ] {
+        let request = CreatePartitionsRequest::default().with_topics(vec![topic]);
+        let decision = cluster.decide(Operation::CreatePartitions { version: 3, request });
+        let Response::CreatePartitions(response) = decision.response else { panic!("not CreatePartitions") };
+        assert_eq!((response.results[0].error_code, response.results[0].error_message.as_deref()), expected);
+    }
 }
 
 fn names(names: &[&str]) -> Vec<Arc<str>> {

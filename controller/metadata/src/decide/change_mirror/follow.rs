@@ -12,7 +12,7 @@ use super::{Draft, acls, states};
 use crate::decide::config_change::{self, check_topic_configs};
 use crate::decide::create_topics::{CLUSTER_METADATA_TOPIC, create_one};
 use crate::decide::mutation_quota::Allowance;
-use crate::decide::new_partitions::placed_partitions;
+use crate::decide::new_partitions::{check_directory_names, placed_partitions};
 use crate::decide::response::{ApiError, text};
 use crate::decide::topic_name::{abbreviated, is_internal};
 use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
@@ -101,6 +101,7 @@ fn one(
     let first = topic.partition_count();
     let count = (source.partitions - first).min(PARTITIONS_MAX);
     if count > 0 {
+        check_directory_names(&topic.name, first + count).map_err(reason)?;
         let placed = placed_partitions(&draft.image, topic.id, first, count, topic.replication_factor(), rng);
         for partition in placed.map_err(reason)? {
             add_partition(context, draft, partition);
