@@ -106,9 +106,9 @@ fn value(key: &ConfigDef, configs: &ConfigMap) -> Result<Value, InvalidConfig> {
     key.parse(configs.get(key.name).map_or(key.default.unwrap_or_default(), |text| text))
 }
 
-/// Reads `selector=pattern`. The pattern has to match a whole value.
+/// Reads `selector=pattern`. The pattern may contain `=`, and has to match a whole value.
 fn condition(text: &str) -> Option<(usize, Pattern)> {
-    let (selector, pattern) = text.trim_end_matches('=').split_once('=').filter(|(_, rest)| !rest.contains('='))?;
+    let (selector, pattern) = text.split_once('=').filter(|(_, pattern)| !pattern.is_empty())?;
     let selector = SELECTORS.iter().position(|known| *known == selector.trim())?;
     Some((selector, Pattern::within(pattern.trim(), LIMITS).ok()?))
 }

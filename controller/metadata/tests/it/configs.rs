@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::alter_configs_request;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
+use milena_metadata::client_metrics_config::Subscription;
 use milena_metadata::decide::raise_min_isr;
 use milena_metadata::image::{ConfigMap, MILENA_VERSION, MIN_INSYNC_REPLICAS};
 use milena_metadata::record::{ConfigRecord, decode_all, encode_all};
@@ -278,6 +279,17 @@ fn an_illegal_dead_letter_topic_is_refused_but_a_stored_one_blocks_no_change() {
         (KEY, "", 0),
     ] {
         assert_eq!(alter(&mut cluster, vec![set(key, value)])[0].0, error_code, "{key}={value}");
+    }
+}
+
+#[test]
+fn a_pattern_of_a_subscription_may_contain_equals_signs() {
+    for (condition, client_id, other_id) in
+        [("client_id=app=a", "app=a", "app"), ("client_id=YQ==", "YQ==", "YQ"), ("client_id=(?=a).*", "ab", "ba")]
+    {
+        let subscription = Subscription::parse(&map(&[("match", condition)])).unwrap();
+        let matches = |client_id| subscription.matches(&["", client_id, "", "", "", ""]);
+        assert!(matches(client_id) && !matches(other_id), "{condition}");
     }
 }
 
