@@ -56,6 +56,12 @@ fn controllers(port: u16) -> Vec<(i32, u16)> {
     response.brokers.iter().map(|node| (node.broker_id.0, node.port as u16)).collect()
 }
 
+/// Returns what the tool prints.
+fn unregister(option: &str, address: &str, id: i32) -> String {
+    let ran = run(milena().args(["cluster", "unregister-controller", option, address, "--id", &id.to_string()]));
+    ran.stdout + &ran.stderr
+}
+
 /// Tells every controller that the third one has another host name. Only the leader takes it, and the others name the leader.
 fn rename_the_third(nodes: &Nodes, broker: &Broker) {
     let text = StrBytes::from_static_str;
@@ -143,6 +149,8 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
         assert_eq!(quorum(&first), (vec![port(1), port(2), port(3)], vec![]));
         assert_eq!(controllers(nodes.controller_port(2)), [port(1), port(2), port(3)]);
         rename_the_third(&nodes, &first);
+        let said = unregister("--bootstrap-server", &nodes.address(1), 3);
+        assert!(said.contains("Cannot unregister controller 3 because it is part of the voter set."), "{said}");
 
         let remove = RemoveRaftVoterRequest::default()
             .with_cluster_id(None)
@@ -153,15 +161,11 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
         assert_eq!((removed.error_code, removed.error_message), (0, None));
         assert_eq!(quorum(&second), (vec![port(2), port(3)], vec![1]));
     });
-    let unregister = |option: &str, address: &str| {
-        let ran = run(milena().args(["cluster", "unregister-controller", option, address, "--id", "1"]));
-        ran.stdout + &ran.stderr
-    };
     let lists_the_first = || block_in_place(|| controllers(nodes.controller_port(2))).contains(&port(1));
     until_true("the observer is listed as a controller", async || lists_the_first()).await;
-    let said = block_in_place(|| unregister("--bootstrap-server", &nodes.address(1)));
+    let said = block_in_place(|| unregister("--bootstrap-server", &nodes.address(1), 1));
     assert!(said.contains("Controller 1 is no longer registered."), "{said}");
-    let said = block_in_place(|| unregister("--bootstrap-controller", &nodes.controller_address(2)));
+    let said = block_in_place(|| unregister("--bootstrap-controller", &nodes.controller_address(2), 1));
     assert!(said.contains("Controller ID 1 is not currently registered."), "{said}");
     until_true("the unregistered controller is not listed", async || !lists_the_first()).await;
 

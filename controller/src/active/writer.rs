@@ -399,7 +399,12 @@ impl Writer {
 
     /// Applies UnregisterController requests, which change the quorum's membership and not metadata records. Returns
     /// the requests that remain to be decided.
-    async fn unregister_controllers(&self, due: VecDeque<Request>, registered: &[i32]) -> VecDeque<Request> {
+    async fn unregister_controllers(
+        &self,
+        due: VecDeque<Request>,
+        registered: &[i32],
+        voters: &[i32],
+    ) -> VecDeque<Request> {
         let is_possible = self.published.image().features.unregisters_controllers();
         let mut remaining = VecDeque::with_capacity(due.len());
         for request in due {
@@ -408,7 +413,7 @@ impl Writer {
                 _ => None,
             };
             if let Some(id) = named
-                && id != self.node_id
+                && !voters.contains(&id)
                 && registered.contains(&id)
                 && let Err(reason) = self.node.unregister(id).await
             {
@@ -454,7 +459,8 @@ impl Writer {
 
         // These lists cost time for each member, and no small operation reads them.
         let controllers = if are_small { Vec::new() } else { self.node.registered_controllers() };
-        let due = self.unregister_controllers(due, &controllers).await;
+        let voters = if are_small { Vec::new() } else { self.node.voter_ids() };
+        let due = self.unregister_controllers(due, &controllers, &voters).await;
         if !are_small {
             self.log_reports.lock().observe(
                 &applied,
@@ -470,6 +476,7 @@ impl Writer {
             clock: Arc::clone(&self.env.clock),
             node_id: self.node_id,
             controllers,
+            voters,
             static_config: Arc::clone(&self.static_config),
             mutation_quotas: Arc::clone(&self.mutation_quotas),
             log_reports: Arc::clone(&self.log_reports),

@@ -22,9 +22,15 @@ impl RaftNode {
         };
         let observers = self.observer_notes().into_iter().filter(|(_, note)| !note.is_unregistered);
         let observers = observers.map(|(observer, _)| observer.id).filter(is_controller);
-        let configured = peers.others().filter(|_| peers.is_static());
+        self.voter_ids().into_iter().chain(observers).collect()
+    }
+
+    /// The ids of the voters as the leader sees them, with those of a static quorum that have not joined yet. An id may
+    /// occur twice.
+    pub(crate) fn voter_ids(&self) -> Vec<i32> {
+        let configured = self.peers.others().filter(|_| self.peers.is_static());
         let voters = self.members().0.voters.into_iter().map(|voter| voter.id);
-        voters.chain(configured).chain(observers).chain([self.member.id]).collect()
+        voters.chain(configured).chain([self.member.id]).collect()
     }
 
     /// Marks the observer with this id, if there is one. Fails while the members change for another reason.

@@ -107,6 +107,7 @@ impl Controller {
             next_offset: self.image.offset + 1,
             node_id: 1,
             controllers: &[1],
+            voters: &[1],
             static_config: &self.static_config,
             seed: 1,
             log_reports: &self.log_reports,

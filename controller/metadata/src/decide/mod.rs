@@ -106,6 +106,8 @@ pub struct Context<'a> {
     pub node_id: i32,
     /// The ids of the controllers that count as registered, this node's included.
     pub controllers: &'a [i32],
+    /// The ids of the controllers that are voters.
+    pub voters: &'a [i32],
     /// The keys set in the deciding node's `server.properties`.
     pub static_config: &'a BTreeMap<String, String>,
     /// The random seed for topic ids and replica placement. It differs for every decision.

@@ -1,8 +1,9 @@
 //! UnregisterController (key 94): reports that a controller is gone permanently. Version 0.
 //!
 //! There is no record, because controllers do not register: the quorum knows its members. The active controller marks an observer
-//! there before this decision. A voter stays a controller until it is removed from the voters.
-//! Order of checks, as in `QuorumController` and `ClusterControlManager`: the active controller, the level, the id.
+//! there before this decision. A voter must first be removed from the voters.
+//! Order of checks, as in `QuorumController` and `ClusterControlManager`: the active controller, the level, the voters,
+//! the id.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
@@ -14,6 +15,9 @@ pub(super) fn decide(context: &Context<'_>, request: &UnregisterControllerReques
     let id = request.controller_id;
     let response = if id == context.node_id || !context.image.features.unregisters_controllers() {
         refuse_unregistration(id, Some(context.node_id))
+    } else if context.voters.contains(&id) {
+        let message = format!("Cannot unregister controller {id} because it is part of the voter set.");
+        response_with(ResponseError::InvalidRequest.code(), &message)
     } else if context.controllers.contains(&id) {
         response_with(0, "")
     } else {

@@ -234,10 +234,12 @@ fn metadata_version_falls_only_across_levels_that_change_no_metadata() {
 }
 
 #[test]
-fn another_controller_is_unregistered_from_level_33_on() {
-    for (level, controller_id, error_code) in [(33, 2, 0), (33, 9, 136), (33, 1, 42), (32, 1, 42), (32, 2, 35)] {
+fn a_controller_that_is_no_voter_is_unregistered_from_level_33_on() {
+    for (level, controller_id, error_code) in
+        [(33, 2, 0), (33, 3, 42), (33, 9, 136), (33, 1, 42), (32, 1, 42), (32, 2, 35)]
+    {
         let cluster = formatted(&[(METADATA_VERSION, level)]);
-        let context = Context { controllers: &[1, 2], ..cluster.context() };
+        let context = Context { controllers: &[1, 2, 3], voters: &[1, 3], ..cluster.context() };
         let request = UnregisterControllerRequest::default().with_controller_id(controller_id);
         let decision = decide(&context, Operation::UnregisterController { version: 0, request });
         let Response::UnregisterController(response) = decision.response else { panic!("another answer") };

@@ -70,6 +70,7 @@ impl Cluster {
             next_offset: self.image.offset + 1,
             node_id: 1,
             controllers: &[1],
+            voters: &[1],
             static_config: &self.static_config,
             seed: self.seed,
             log_reports: &self.log_reports,

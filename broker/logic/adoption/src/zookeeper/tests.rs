@@ -178,6 +178,7 @@ fn only_the_broker_that_stopped_last_is_elected() {
             next_offset: image.offset + 1,
             node_id: 1,
             controllers: &[1],
+            voters: &[1],
             static_config: &BTreeMap::new(),
             seed: 0,
             log_reports: &LogReports::default(),

@@ -196,6 +196,7 @@ impl Quorum {
             next_offset: image.offset + 1,
             node_id: self.leader,
             controllers: &CONTROLLERS,
+            voters: &CONTROLLERS,
             static_config: &self.static_config,
             seed: rand::random(),
             kraft_version: 0,
