@@ -282,6 +282,18 @@ fn alterations_of_a_broker_are_checked_as_kafka_does() {
 }
 
 #[test]
+fn cordoned_log_dirs_are_compared_by_their_absolute_paths() {
+    let absolute = std::path::absolute("data").unwrap();
+    let absolute = absolute.to_str().unwrap();
+    for (log_dir, cordoned, is_accepted) in
+        [("data", absolute, true), (absolute, "data", true), ("/data", "/data/", true), ("data", "other", false)]
+    {
+        let config = ServerConfig::from_properties([("log.dirs", log_dir), ("cordoned.log.dirs", cordoned)]);
+        assert_eq!(config.is_ok(), is_accepted, "{cordoned} in {log_dir}");
+    }
+}
+
+#[test]
 fn dynamic_values_take_effect_at_once_and_go_back_when_deleted() {
     let config = described_config();
     let live = LiveConfig::new(&config);

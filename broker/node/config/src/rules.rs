@@ -5,6 +5,7 @@
 //! Milena.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{self, PathBuf};
 
 use milena_coordinator::group::consumer::assignor::Assignor;
 
@@ -68,9 +69,13 @@ fn cordoned_log_dirs(values: &Values) -> Result<(), ConfigError> {
             ))
         };
     }
-    let known: BTreeSet<&String> =
-        values.optional_list("log.dirs").unwrap_or_else(|| values.list("log.dir")).iter().collect();
-    let missing: Vec<&str> = cordoned.iter().filter(|dir| !known.contains(dir)).map(String::as_str).collect();
+
+    // DescribeLogDirs reports absolute paths, even if `log.dirs` has relative ones.
+    let absolute = |dir: &String| path::absolute(dir).unwrap_or_else(|_| dir.into());
+    let known: BTreeSet<PathBuf> =
+        values.optional_list("log.dirs").unwrap_or_else(|| values.list("log.dir")).iter().map(absolute).collect();
+    let missing: Vec<&str> =
+        cordoned.iter().filter(|dir| !known.contains(&absolute(dir))).map(String::as_str).collect();
     if missing.is_empty() {
         return Ok(());
     }
