@@ -294,6 +294,16 @@ fn cordoned_log_dirs_are_compared_by_their_absolute_paths() {
 }
 
 #[test]
+fn the_tls_write_buffer_of_a_listener_may_be_set_for_all_brokers() {
+    let name = "listener.name.plaintext.ssl.max.net.write.buffer.bytes";
+    for (value, is_accepted) in [("65536", true), ("1", false)] {
+        let set = Alteration { name, operation: AlterOperation::Set, value: Some(value) };
+        let result = validate_broker_alter(&described_config(), &image(&[]), BrokerScope::ClusterDefault, &[set]);
+        assert_eq!(result.is_ok(), is_accepted, "{result:?}");
+    }
+}
+
+#[test]
 fn dynamic_values_take_effect_at_once_and_go_back_when_deleted() {
     let config = described_config();
     let live = LiveConfig::new(&config);

@@ -2,14 +2,17 @@
 
 /// The keys of brokers, topics and groups. The broker's key for all groups has the prefix `group.`, and its key for all
 /// topics may have the prefix `log.`. A name that ends in `.` stands for all keys that begin with it.
-const OF_KAFKA_4_4: [&str; 17] = [
+const OF_KAFKA_4_4: [&str; 20] = [
     "consumer.assignor.offload.enable",
     "errors.deadletterqueue.",
     "max.decompressed.message.bytes",
+    "max.partitions.per.fetch.session",
+    "message.max.array.length",
     "remote.copy.lag.",
     "sasl.oauthbearer.allow.unverified.",
     "share.assignor.offload.enable",
     "share.dlq.manager.class.name",
+    "ssl.max.net.write.buffer.bytes",
     "streams.acceptable.recovery.lag",
     "streams.assignor.name",
     "streams.assignor.offload.enable",

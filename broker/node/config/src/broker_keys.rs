@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(described().count(), 350);
         assert_eq!(described().filter(|key| key.update_mode != UpdateMode::ReadOnly).count(), 104);
         let is_new = |key: &&BrokerKey| milena_metadata::later_keys::is_of_kafka_4_4(key.definition.name);
-        assert_eq!(broker_keys().filter(is_new).count(), 19);
+        assert_eq!(broker_keys().filter(is_new).count(), 22);
         assert_eq!(broker_key("message.max.bytes").unwrap().definition.default, Some("1048588"));
         assert_eq!(broker_key("advertised.listeners").unwrap().definition.default, None);
         assert_eq!(broker_key("authorizer.class.name").unwrap().definition.default, Some(""));

@@ -302,7 +302,8 @@ const PER_LISTENER_ONLY: [&str; 10] = [
 ];
 
 /// Listener keys that may carry the prefix in the default of all brokers (`CLUSTER_LEVEL_LISTENER_CONFIGS`).
-const CLUSTER_LEVEL_LISTENER: [&str; 3] = ["max.connections", "num.network.threads", "max.connection.creation.rate"];
+const CLUSTER_LEVEL_LISTENER: [&str; 4] =
+    ["max.connections", "num.network.threads", "max.connection.creation.rate", "ssl.max.net.write.buffer.bytes"];
 
 /// Thread counts, which may at most double or halve in one step.
 const THREAD_COUNTS: [&str; 9] = [

@@ -45,7 +45,7 @@ const PLUG_INS: [(&str, &[&str]); 12] = [
 ];
 
 /// Keys without effect, by the reason that is given. A name ending in `.` stands for all keys that start with it.
-const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 25] = [
     (
         "this broker sizes its own threads and queues",
         &[
@@ -69,6 +69,10 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
             "share.fetch.purgatory.purge.interval.requests",
             "server.max.startup.time.ms",
         ],
+    ),
+    (
+        "this broker has its own limits for the memory of fetch sessions, requests and connections",
+        &["max.partitions.per.fetch.session", "message.max.array.length", "ssl.max.net.write.buffer.bytes"],
     ),
     ("segment files are never preallocated and always grow as records are appended", &["log.preallocate"]),
     ("all listeners open at the same time", &["early.start.listeners"]),

@@ -502,6 +502,10 @@ fn no_value_of_a_key_that_kafka_4_4_added_prevents_a_start() {
         ("group.streams.assignors", "com.example.Assignor", "without effect"),
         ("group.streams.topology.description.plugin.class", "com.example.Store", "without effect"),
         ("group.streams.rack.aware.assignment.tags", "zone,zone", "twice"),
+        ("max.partitions.per.fetch.session", "1", "without effect"),
+        ("message.max.array.length", "1", "without effect"),
+        ("ssl.max.net.write.buffer.bytes", "65536", "without effect"),
+        ("ssl.max.net.write.buffer.bytes", "65535", "is ignored"),
     ] {
         let Loaded { config, warnings, .. } = with_file(format!("{COMPLETE}{key}={value}\n"), "").unwrap();
         assert!(warnings.iter().any(|line| line.contains(key) && line.contains(warning)), "{key}: {warnings:#?}");
