@@ -31,7 +31,7 @@ use super::context::Context;
 use super::support::errors::code_of;
 use super::support::outcome::HasOutcome as _;
 use super::support::partitions::partition_by_name;
-use super::support::permission::OnTopic;
+use super::support::permission::{OnCluster, OnTopic};
 use super::{Reply, encode_with};
 
 const LATEST: i64 = -1;
@@ -58,14 +58,46 @@ struct FoundOffset {
 
 const NO_OFFSET: FoundOffset = FoundOffset { timestamp: -1, offset: -1, leader_epoch: -1 };
 
-pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
+/// Which topics the sender of a request may look up.
+#[derive(Clone, Copy)]
+enum Access {
+    Client(OnTopic),
+    Replica,
+    Denied,
+}
+
+impl Access {
+    /// Later Kafka releases also demand ClusterAction for [`DEBUGGING`]. But mirrors send that id with a consumer's permissions.
+    fn of(context: &Context<'_>, replica_id: i32, describe: OnTopic, cluster_action: OnCluster) -> Self {
+        match replica_id {
+            CONSUMER | DEBUGGING => Self::Client(describe),
+            _ => cluster_action.check(context).map_or(Self::Denied, |()| Self::Replica),
+        }
+    }
+
+    fn check(self, context: &Context<'_>, topic: &str) -> Result<(), ResponseError> {
+        match self {
+            Self::Client(describe) => describe.check(context, topic),
+            Self::Replica => Ok(()),
+            Self::Denied => Err(ResponseError::TopicAuthorizationFailed),
+        }
+    }
+}
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    body: BytesMut,
+    describe: OnTopic,
+    cluster_action: OnCluster,
+) -> Reply {
     if context.version == 0 {
-        return Box::pin(v0::handle(context, body, describe)).await;
+        return Box::pin(v0::handle(context, body, describe, cluster_action)).await;
     }
     let request = match ListOffsetsRequest::decode(&mut body.freeze(), context.version) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
+    let access = Access::of(context, request.replica_id.0, describe, cluster_action);
 
     let entries = request.topics.iter().flat_map(|topic| {
         topic
@@ -81,7 +113,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
     let mut searches = Vec::new();
     for topic in &request.topics {
         let mut entries = Vec::with_capacity(topic.partitions.len());
-        let allowed = describe.check(context, &topic.name);
+        let allowed = access.check(context, &topic.name);
         let mut reported = BTreeSet::new();
         let repeated = repeated.get(topic.name.as_str());
 

@@ -233,7 +233,7 @@ macro_rules! apis {
 apis! {
     Produce 0..=13 => produce (raw async) [Write OnTransactionalId, Write OnTopic] NotAudited;
     Fetch 0..=18 => fetch (raw async) [Read OnTopic, ClusterAction OnCluster] NotAudited;
-    ListOffsets 0..=11 => list_offsets (raw async) [Describe OnTopic] NotAudited;
+    ListOffsets 0..=11 => list_offsets (raw async) [Describe OnTopic, ClusterAction OnCluster] NotAudited;
     Metadata 0..=13 => metadata (message async) [Describe OnTopic, Create OnCluster, Create OnTopic, Describe OnCluster] AuditedByHandler;
     FindCoordinator 0..=6 => find_coordinator (message async) [Describe OnGroup, Describe OnTransactionalId, ClusterAction OnCluster] NotAudited;
     OffsetCommit 0..=10 => offset_commit (raw async) [Read OnGroup, Read OnTopic] AuditedByHandler;

@@ -14,8 +14,8 @@ use milena_protocol::legacy::list_offsets::{self, RequestPartition, ResponsePart
 use milena_replica::replica::partition::{Partition, PartitionError};
 
 use super::{
-    CONSUMER, Context, EARLIEST, LATEST, MaybeStale, OnTopic, Reply, check_role, check_visible, code_of, encode_with,
-    partition_by_name,
+    Access, CONSUMER, Context, EARLIEST, LATEST, MaybeStale, OnCluster, OnTopic, Reply, check_role, check_visible,
+    code_of, encode_with, partition_by_name,
 };
 
 /// Maximum offsets in one response. A request entry of 16 bytes may ask for one offset per segment, and a MiB holds 65
@@ -24,11 +24,17 @@ const OFFSETS_MAX: usize = 1 << 20;
 /// Skips the check of the leader epoch.
 const ANY_EPOCH: i32 = -1;
 
-pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    body: BytesMut,
+    describe: OnTopic,
+    cluster_action: OnCluster,
+) -> Reply {
     let request = match list_offsets::decode_request(&mut body.freeze()) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
+    let access = Access::of(context, request.replica_id, describe, cluster_action);
 
     let entries = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(move |requested| (&*topic.name, requested.index, requested.timestamp))
@@ -42,7 +48,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
             let allowed =
-                if left == 0 { Err(ResponseError::UnknownServerError) } else { describe.check(context, &topic.name) };
+                if left == 0 { Err(ResponseError::UnknownServerError) } else { access.check(context, &topic.name) };
             let found = match allowed {
                 Ok(()) => find(context, &image, &topic.name, *requested, request.replica_id, &maybe_stale).await,
                 Err(error) => Err(error),
