@@ -21,6 +21,7 @@ mod disk_trouble;
 mod dynamic_cluster;
 mod fetch_sessions;
 mod invariants;
+mod metadata;
 mod mirrored_partitions;
 mod moves;
 mod old_clients;

@@ -44,8 +44,10 @@ pub(super) async fn handle(
     create: OnTopic,
     describe_cluster: OnCluster,
 ) -> MetadataResponse {
-    if let Err(error) = check(context, &request) {
-        return refuse_all(&request, error);
+    if context.version < 12
+        && request.topics.iter().flatten().any(|topic| topic.name.is_none() || !topic.topic_id.is_nil())
+    {
+        return refuse_all(&request, ResponseError::InvalidRequest);
     }
     let mut requested = RequestedTopics::of(context, &request);
     let node = context.node;
@@ -171,18 +173,6 @@ impl RequestedTopics {
     fn is_led_by(&self, image: &MetadataImage, broker: i32) -> bool {
         self.topics(image).any(|topic| topic.partitions.values().any(|partition| partition.leader == broker))
     }
-}
-
-fn check(context: &Context<'_>, request: &MetadataRequest) -> Result<(), ResponseError> {
-    for topic in request.topics.iter().flatten() {
-        if context.version < 12 && (topic.name.is_none() || !topic.topic_id.is_nil()) {
-            return Err(ResponseError::InvalidRequest);
-        }
-        if topic.name.is_none() && topic.topic_id.is_nil() {
-            return Err(ResponseError::UnknownServerError);
-        }
-    }
-    Ok(())
 }
 
 fn refuse_all(request: &MetadataRequest, error: ResponseError) -> MetadataResponse {
