@@ -94,7 +94,7 @@ fn cve_2023_34455_a_snappy_chunk_allocates_what_is_there() {
 #[test]
 fn cve_2026_111073_telemetry_max_bytes_limits_decompression() {
     let target = Target::start();
-    for (bytes, error_code) in [(1 << 20, 0), ((1 << 20) + 1, ResponseError::InvalidRecord.code())] {
+    for (bytes, error_code) in [(1 << 20, 0), ((1 << 20) + 1, ResponseError::TelemetryTooLarge.code())] {
         let mut answer =
             target.call(ApiKey::GetTelemetrySubscriptions, 0, &GetTelemetrySubscriptionsRequest::default()).unwrap();
         let subscription = GetTelemetrySubscriptionsResponse::decode(&mut answer, 0).unwrap();

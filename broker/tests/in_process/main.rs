@@ -31,4 +31,5 @@ mod separate_roles;
 mod share_groups;
 #[path = "../support/mod.rs"]
 mod support;
+mod telemetry;
 mod wakes;

@@ -20,6 +20,8 @@ use uuid::Uuid;
 /// Number of client instances that are kept.
 const INSTANCES: usize = 16_384;
 const ALL_METRICS: &str = "*";
+/// Kafka reserves the ids 0 and 1.
+const FIRST_INSTANCE_ID: u128 = 2;
 
 /// The subscriptions, and the clients that have requested them. A change of the subscriptions replaces the whole value,
 /// so every client may request them again at once.
@@ -73,7 +75,7 @@ impl ClientMetrics {
 
     /// Returns the metrics that a client should push. A client may request them once in each interval.
     pub(crate) fn get(&self, client: MetricsClient<'_>, now: Duration) -> Result<Requested<'_>, ResponseError> {
-        let requested = self.requested_of(client);
+        let requested = self.requested_of(client)?;
         let mut instances = self.instances.lock();
         let instance = instances.entry((client.instance_id, client.peer), Instance::default);
         let may_get_early = std::mem::take(&mut instance.may_get_early);
@@ -91,12 +93,13 @@ impl ClientMetrics {
         &self,
         client: MetricsClient<'_>,
         request: &PushTelemetryRequest,
+        bytes_max: usize,
         now: Duration,
     ) -> Result<Codec, ResponseError> {
-        let requested = self.requested_of(client);
+        let requested = self.requested_of(client)?;
         let mut instances = self.instances.lock();
         let instance = instances.entry((client.instance_id, client.peer), Instance::default);
-        if std::mem::replace(&mut instance.is_terminating, request.terminating) {
+        if instance.is_terminating {
             return Err(ResponseError::InvalidRequest);
         }
         if now < instance.next_push && !request.terminating {
@@ -110,10 +113,20 @@ impl ClientMetrics {
         instance.next_push = now + requested.interval;
         instance.next_get = instance.next_push;
         instance.may_get_early = codec.is_err();
-        codec
+        let codec = codec?;
+        if request.metrics.len() > bytes_max {
+            return Err(ResponseError::TelemetryTooLarge);
+        }
+
+        // A client may repeat a last push that was rejected.
+        instance.is_terminating = request.terminating;
+        Ok(codec)
     }
 
-    fn requested_of(&self, client: MetricsClient<'_>) -> Requested<'_> {
+    fn requested_of(&self, client: MetricsClient<'_>) -> Result<Requested<'_>, ResponseError> {
+        if client.instance_id.as_u128() < FIRST_INSTANCE_ID {
+            return Err(ResponseError::InvalidRequest);
+        }
         let values = [
             &kafka_uuid::encode(client.instance_id),
             client.client_id,
@@ -131,6 +144,6 @@ impl ClientMetrics {
         let checksum = crc32c::crc32c(format!("[{}]{interval_ms}", metrics.join(", ")).as_bytes());
         let words = client.instance_id.as_bytes().as_chunks().0;
         let subscription_id = words.iter().fold(checksum as i32, |id, word| id ^ i32::from_be_bytes(*word));
-        Requested { subscription_id, metrics, interval: Duration::from_millis(interval_ms as u64) }
+        Ok(Requested { subscription_id, metrics, interval: Duration::from_millis(interval_ms as u64) })
     }
 }

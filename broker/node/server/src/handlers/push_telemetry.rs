@@ -7,14 +7,12 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
-use milena_protocol::compression::decompress;
+use milena_protocol::compression::{CompressionError, decompress};
 use milena_protocol::kafka_uuid;
 
 use super::context::Context;
 
 const LOGGER: &str = "kafka.client.metrics.logger";
-/// Kafka reserves the ids 0 and 1.
-const FIRST_INSTANCE_ID: u128 = 2;
 
 pub(super) fn handle(context: &Context<'_>, request: PushTelemetryRequest) -> PushTelemetryResponse {
     PushTelemetryResponse::default().with_error_code(receive(context, &request).err().map_or(0, |error| error.code()))
@@ -22,17 +20,15 @@ pub(super) fn handle(context: &Context<'_>, request: PushTelemetryRequest) -> Pu
 
 fn receive(context: &Context<'_>, request: &PushTelemetryRequest) -> Result<(), ResponseError> {
     let (node, instance_id) = (context.node, request.client_instance_id);
-    if instance_id.as_u128() < FIRST_INSTANCE_ID {
-        return Err(ResponseError::InvalidRequest);
-    }
-    let codec =
-        node.client_metrics.load().push(context.metrics_client(instance_id), request, node.clock.monotonic())?;
     let bytes_max = node.config.settings.telemetry_max_bytes as usize;
-    if request.metrics.len() > bytes_max {
-        return Err(ResponseError::TelemetryTooLarge);
-    }
+    let client = context.metrics_client(instance_id);
+    let codec = node.client_metrics.load().push(client, request, bytes_max, node.clock.monotonic())?;
     if !request.metrics.is_empty() {
-        let metrics = decompress(codec, &request.metrics, bytes_max).map_err(|_| ResponseError::InvalidRecord)?;
+        let metrics = decompress(codec, &request.metrics, bytes_max).map_err(|error| match error {
+            CompressionError::TooLarge { .. } => ResponseError::TelemetryTooLarge,
+            // After this error, a client sends no metrics until it restarts.
+            _ => ResponseError::InvalidRecord,
+        })?;
         tracing::debug!(
             target: LOGGER,
             "Metrics of client instance {}, client id {:?}, principal {:?}: {}",
