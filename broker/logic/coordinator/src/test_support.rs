@@ -43,6 +43,8 @@ pub(crate) struct Driver<S: Shard> {
     pub(crate) parked: BTreeMap<u64, Millis>,
     replies: BTreeMap<u64, S::Reply>,
     submitted: u64,
+    /// The leader epoch of the next load.
+    next_leader_epoch: i32,
 }
 
 /// Adds up from scratch what [`Shard::weight`] keeps up to date.
@@ -64,6 +66,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
             parked: BTreeMap::new(),
             replies: BTreeMap::new(),
             submitted: 0,
+            next_leader_epoch: 0,
         };
         driver.reload();
         driver
@@ -123,7 +126,8 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
     /// The coordinator moves: a new shard replays the partition. Who was parked is gone.
     pub(crate) fn reload(&mut self) {
         self.parked.clear();
-        self.shard = S::new(0);
+        self.shard = S::new(self.next_leader_epoch);
+        self.next_leader_epoch += 1;
         for entry in self.log.clone() {
             match entry {
                 LogEntry::Record(context, record) => self.shard.apply(context, record),
