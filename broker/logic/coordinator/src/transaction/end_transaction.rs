@@ -11,7 +11,7 @@
 //! | the producer's epoch | abort, was before | abort, is current | commit, was before | commit, is current |
 //! |---|---|---|---|---|
 //! | Empty | fenced | ends | fenced | invalid |
-//! | CompleteAbort | same reply | ends | invalid | invalid |
+//! | CompleteAbort | same reply | ends | fenced | invalid |
 //! | CompleteCommit | invalid | ends | same reply | invalid |
 //!
 //! While markers are being written, an EndTxn of `transaction.version` 2 gets CONCURRENT_TRANSACTIONS before its
@@ -235,6 +235,8 @@ fn verdict(
         {
             Ok(Verdict::HasEnded)
         }
+        // The coordinator has aborted the transaction, for example after its timeout.
+        (State::CompleteAbort, TransactionResult::Commit) if is_repeated => Err(ResponseError::ProducerFenced),
         _ => Err(ResponseError::InvalidTxnState),
     }
 }

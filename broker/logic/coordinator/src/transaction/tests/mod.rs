@@ -188,14 +188,14 @@ fn an_old_client_keeps_its_epoch_and_may_repeat_the_end_that_it_asked_for() {
 fn with_kip_890_every_end_raises_the_epoch_and_a_repeated_request_hears_the_same() {
     let mut driver = Driver::new(2);
     let mut current = driver.init(None).unwrap();
-    for (result, opposite) in [(Commit, Abort), (Abort, Commit)] {
+    for (result, opposite, error) in [(Commit, Abort, Error::InvalidTxnState), (Abort, Commit, Error::ProducerFenced)] {
         driver.add(current, &[0], 2).unwrap();
         let next = driver.end(current, result, 2).unwrap();
         assert_eq!(next, producer(1000, current.producer_epoch + 1));
         assert_eq!(driver.end(current, result, 2), Err(Error::ConcurrentTransactions));
         driver.settle();
         assert_eq!(driver.end(current, result, 2), Ok(next));
-        assert_eq!(driver.end(current, opposite, 2), Err(Error::InvalidTxnState));
+        assert_eq!(driver.end(current, opposite, 2), Err(error));
         assert_eq!(driver.end(next, Commit, 2), Err(Error::InvalidTxnState));
         driver.reload();
         assert_eq!(driver.end(current, result, 2), Ok(next));
@@ -368,7 +368,7 @@ fn a_producer_learns_at_its_commit_that_its_transaction_was_aborted() {
     driver.add(first, &[0], 2).unwrap();
     driver.sleep(70_000);
     driver.settle();
-    assert_eq!(driver.end(first, Commit, 2), Err(Error::InvalidTxnState));
+    assert_eq!(driver.end(first, Commit, 2), Err(Error::ProducerFenced));
     assert_eq!(driver.end(first, Abort, 2), Ok(producer(1000, 1)));
 }
 
