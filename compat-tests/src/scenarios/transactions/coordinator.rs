@@ -255,7 +255,6 @@ fn ends_with_a_new_epoch(context: &mut Context<'_>) -> Outcome {
     begin(context, "txn-ends-5", "producer")?;
     let mut producer = begin(context, "txn-ends-5", "producer")?;
     let mut connection = context.connect()?;
-    context.ask("empty:commit", &mut connection, 5, &end(&producer, true))?;
     finish(context, "empty:abort", &mut connection, 5, &mut producer, false)?;
     finish(context, "empty:abort-again", &mut connection, 5, &mut producer, false)?;
     for (name, committed) in [("commit", true), ("abort", false), ("commit-after-an-abort", true)] {
@@ -277,7 +276,10 @@ fn ends_with_a_new_epoch(context: &mut Context<'_>) -> Outcome {
         context.ask(step("the-opposite"), &mut connection, 5, &end(&before, !committed))?;
         context.ask(step("the-old-epoch-adds"), &mut connection, 3, &add_partitions(3, &before, &[(topic, &[0])]))?;
     }
-    describe(context, "state", &["txn-ends-5"])
+    describe(context, "state", &["txn-ends-5"])?;
+    // This comes last, because only Milena raises the epoch.
+    context.ask("empty:commit", &mut connection, 5, &end(&producer, true))?;
+    Ok(())
 }
 
 /// Produce in every version: what was added, what was not, and who may not.

@@ -10,9 +10,12 @@
 //!
 //! | the producer's epoch | abort, was before | abort, is current | commit, was before | commit, is current |
 //! |---|---|---|---|---|
-//! | Empty | fenced | ends | fenced | invalid |
-//! | CompleteAbort | same reply | ends | fenced | invalid |
-//! | CompleteCommit | invalid | ends | same reply | invalid |
+//! | Empty | fenced | ends | fenced | ends |
+//! | CompleteAbort | same reply | ends | fenced | ends |
+//! | CompleteCommit | invalid | ends | same reply | ends |
+//!
+//! A former coordinator sees a transaction of its successor as empty. It cannot replicate the record that ends it, so
+//! the producer retries at the successor.
 //!
 //! While markers are being written, an EndTxn of `transaction.version` 2 gets CONCURRENT_TRANSACTIONS before its
 //! producer id and epoch are checked. The producer already has its next epoch or its next producer id from the
@@ -223,21 +226,16 @@ fn verdict(
     if value.producer_id != producer.producer_id && !is_repeated_over_ids {
         return Err(ResponseError::InvalidProducerIdMapping);
     }
-    let has_ended = matches!(transaction.state, State::CompleteCommit | State::CompleteAbort);
-    if !(is_current || has_ended && is_repeated) {
-        return Err(ResponseError::ProducerFenced);
-    }
     match (transaction.state, result) {
-        (State::Ongoing, _) | (State::Empty, TransactionResult::Abort) => Ok(Verdict::Ends),
-        (State::CompleteCommit | State::CompleteAbort, TransactionResult::Abort) if !is_repeated => Ok(Verdict::Ends),
+        _ if is_current => Ok(Verdict::Ends),
         (State::CompleteCommit, TransactionResult::Commit) | (State::CompleteAbort, TransactionResult::Abort)
             if is_repeated =>
         {
             Ok(Verdict::HasEnded)
         }
-        // The coordinator has aborted the transaction, for example after its timeout.
-        (State::CompleteAbort, TransactionResult::Commit) if is_repeated => Err(ResponseError::ProducerFenced),
-        _ => Err(ResponseError::InvalidTxnState),
+        (State::CompleteCommit, TransactionResult::Abort) if is_repeated => Err(ResponseError::InvalidTxnState),
+        // This includes the commit of a transaction that the coordinator has aborted, for example after its timeout.
+        _ => Err(ResponseError::ProducerFenced),
     }
 }
 

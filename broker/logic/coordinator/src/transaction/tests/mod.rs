@@ -196,7 +196,6 @@ fn with_kip_890_every_end_raises_the_epoch_and_a_repeated_request_hears_the_same
         driver.settle();
         assert_eq!(driver.end(current, result, 2), Ok(next));
         assert_eq!(driver.end(current, opposite, 2), Err(error));
-        assert_eq!(driver.end(next, Commit, 2), Err(Error::InvalidTxnState));
         driver.reload();
         assert_eq!(driver.end(current, result, 2), Ok(next));
         current = next;
@@ -238,14 +237,17 @@ fn who_was_fenced_by_an_older_client_is_not_taken_for_one_that_lost_its_answer()
 }
 
 #[test]
-fn with_kip_890_an_abort_without_partitions_is_complete_at_once_and_a_commit_is_invalid() {
-    let mut driver = Driver::new(2);
-    let first = driver.init(None).unwrap();
-    assert_eq!(driver.end(first, Commit, 2), Err(Error::InvalidTxnState));
-    let second = driver.end(first, Abort, 2).unwrap();
-    assert_eq!((second, driver.state()), (producer(1000, 1), "CompleteAbort"));
-    assert_eq!(driver.end(second, Abort, 2), Ok(producer(1000, 2)));
-    assert_eq!(driver.settle(), []);
+fn with_kip_890_a_transaction_without_partitions_is_complete_at_once() {
+    for (result, state) in [(Commit, "CompleteCommit"), (Abort, "CompleteAbort")] {
+        let mut driver = Driver::new(2);
+        let first = driver.init(None).unwrap();
+        let second = driver.end(first, result, 2).unwrap();
+        assert_eq!((second, driver.state()), (producer(1000, 1), state));
+        assert_eq!(driver.end(first, result, 2), Ok(second));
+        assert_eq!(driver.end(second, Commit, 2), Ok(producer(1000, 2)));
+        assert_eq!(driver.end(producer(1000, 2), Abort, 2), Ok(producer(1000, 3)));
+        assert_eq!(driver.settle(), []);
+    }
 }
 
 #[test]
