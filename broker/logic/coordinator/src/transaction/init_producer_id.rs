@@ -15,7 +15,7 @@ use super::request::TransactionReply;
 use super::settings::TransactionSettings;
 use super::state::TransactionState;
 use super::transition::{LAST_EPOCH, Transaction};
-use super::{TransactionShard, TransactionSoft, refuse};
+use super::{TransactionShard, refuse};
 use crate::shard::{Moment, Outcome, ProducerIdAndEpoch};
 
 impl TransactionShard {
@@ -87,7 +87,7 @@ fn next_producer(
     let last_epoch = match expected.map(|expected| expected.producer_epoch) {
         None => NO_PRODUCER_EPOCH,
         Some(epoch) if epoch == current.producer_epoch => epoch,
-        Some(epoch) if epoch == transaction.last_producer_epoch => return Ok(Some((current, epoch))),
+        Some(epoch) if epoch == transaction.last_producer_epoch() => return Ok(Some((current, epoch))),
         Some(_) => return Err(ResponseError::ProducerFenced),
     };
     let producer = match new_producer_id {
@@ -105,11 +105,10 @@ fn initialized(
     value: TransactionLogValue,
     last_epoch: ProducerEpoch,
 ) -> Outcome<TransactionShard> {
-    let soft = TransactionSoft::LastProducerEpoch(Arc::clone(&transactional_id), last_epoch);
+    let value = TransactionLogValue { last_producer_epoch: last_epoch, ..value };
     Outcome {
         reply: Some(TransactionReply::Producer(value.producer())),
         records: vec![TransactionRecord { transactional_id, value: Some(value) }],
-        soft: vec![soft],
         ..Outcome::default()
     }
 }

@@ -34,8 +34,8 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataDelta;
+use milena_protocol::BrokenInvariant;
 use milena_protocol::control_record::TransactionResult;
-use milena_protocol::{BrokenInvariant, ProducerEpoch};
 
 use crate::shard::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
 use partitions::Partitions;
@@ -65,8 +65,6 @@ pub struct TransactionShard {
 /// A change that is not written to the transaction log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionSoft {
-    /// The epoch with which the producer may retry its last InitProducerId (KIP-360).
-    LastProducerEpoch(Arc<str>, ProducerEpoch),
     /// These partitions have their marker.
     MarkersWritten(Arc<str>, Partitions),
     /// The time of the next check for timed-out transactions.
@@ -171,14 +169,13 @@ impl Shard for TransactionShard {
 
     fn apply(&mut self, _at: RecordContext, record: TransactionRecord) {
         let TransactionRecord { transactional_id, value } = record;
-        let before = self.transactions.remove(&transactional_id);
-        if let Some(before) = &before {
-            self.ages.remove(&transactional_id, before);
+        if let Some(before) = self.transactions.remove(&transactional_id) {
+            self.ages.remove(&transactional_id, &before);
             self.prepared_commits -= usize::from(before.state == TransactionState::PrepareCommit);
         }
         let Some(value) = value else { return };
         let status = value.transaction_status;
-        let Some(transaction) = Transaction::of(value, before.as_ref()) else {
+        let Some(transaction) = Transaction::of(value) else {
             tracing::warn!(
                 target: "kafka.coordinator.transaction",
                 "The coordinator ignores the transactional id {transactional_id}: its record in __transaction_state \
@@ -193,11 +190,6 @@ impl Shard for TransactionShard {
 
     fn apply_soft(&mut self, soft: Self::Soft) {
         match soft {
-            TransactionSoft::LastProducerEpoch(transactional_id, epoch) => {
-                if let Some(transaction) = self.transactions.get_mut(&transactional_id) {
-                    transaction.last_producer_epoch = epoch;
-                }
-            }
             TransactionSoft::MarkersWritten(transactional_id, marked) => {
                 self.transactions.change(&transactional_id, |transaction| {
                     if let Some(open) = &mut transaction.value.transaction_partitions {

@@ -7,6 +7,7 @@ use milena_protocol::control_record::TransactionResult;
 use milena_protocol::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP};
 use milena_protocol::{ProducerEpoch, ProducerId, Timestamp};
 
+use super::EPOCH_BUMP_VERSION;
 use super::partitions::Partitions;
 use super::record::TransactionLogValue;
 use super::state::TransactionState;
@@ -22,30 +23,27 @@ pub(super) struct Transaction {
     pub(super) state: TransactionState,
     /// As in the log; while markers are written, without the partitions that have theirs.
     pub(super) value: TransactionLogValue,
-    /// The producer's previous epoch, if the producer raised it itself. A retry may still use it (KIP-360). It is not
-    /// in the log, so after a reload it is known only where the state implies it.
-    pub(super) last_producer_epoch: ProducerEpoch,
 }
 
 impl Transaction {
-    /// Applies a record's value to `before`. `None` for a status that no coordinator writes.
-    pub(super) fn of(value: TransactionLogValue, before: Option<&Self>) -> Option<Self> {
+    /// `None` for a status that no coordinator writes.
+    pub(super) fn of(value: TransactionLogValue) -> Option<Self> {
         let state = TransactionState::from_id(value.transaction_status)
             .filter(|state| !matches!(state, TransactionState::Dead | TransactionState::PrepareEpochFence))?;
-        let last_producer_epoch = match state {
-            TransactionState::Empty => NO_PRODUCER_EPOCH,
-            // KIP-890: every end raises the epoch by one, or restarts at 0 after the last epoch.
-            _ if state != TransactionState::Ongoing && value.client_transaction_version >= 2 => {
-                match value.producer_epoch {
-                    0 => LAST_EPOCH,
-                    epoch => epoch - 1,
-                }
-            }
-            _ => before
-                .filter(|before| before.producer() == value.producer())
-                .map_or(NO_PRODUCER_EPOCH, |before| before.last_producer_epoch),
-        };
-        Some(Self { state, value, last_producer_epoch })
+        Some(Self { state, value })
+    }
+
+    /// The previous epoch of the current producer, if a retry of InitProducerId may still use it (KIP-360).
+    pub(super) fn last_producer_epoch(&self) -> ProducerEpoch {
+        let has_ended = !matches!(self.state, TransactionState::Empty | TransactionState::Ongoing);
+        if !has_ended || self.value.client_transaction_version < EPOCH_BUMP_VERSION {
+            return self.value.last_producer_epoch;
+        }
+        // KIP-890: every end raises the epoch by one, or restarts at 0 after the last epoch.
+        match self.value.producer_epoch {
+            0 => LAST_EPOCH,
+            epoch => epoch - 1,
+        }
     }
 
     pub(super) fn producer(&self) -> ProducerIdAndEpoch {
@@ -111,6 +109,7 @@ impl Transaction {
             previous_producer_id: self.value.producer_id,
             next_producer_id,
             producer_epoch,
+            last_producer_epoch: NO_PRODUCER_EPOCH,
             transaction_status: match result {
                 TransactionResult::Commit => TransactionState::PrepareCommit.id(),
                 TransactionResult::Abort => TransactionState::PrepareAbort.id(),
@@ -152,6 +151,7 @@ impl TransactionLogValue {
             previous_producer_id: producer.producer_id,
             next_producer_id: NO_PRODUCER_ID,
             producer_epoch: producer.producer_epoch,
+            last_producer_epoch: NO_PRODUCER_EPOCH,
             next_producer_epoch: NO_PRODUCER_EPOCH,
             transaction_timeout_ms: timeout_ms,
             transaction_status: TransactionState::Empty.id(),

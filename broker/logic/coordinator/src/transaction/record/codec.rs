@@ -35,7 +35,7 @@ impl CoordinatorRecord for TransactionRecord {
 }
 
 impl TransactionLogValue {
-    /// Version 0 has no tagged fields. Only `transaction.version` 2 needs them.
+    /// Version 0 has no tagged fields. Without them, a reload forgets the last epoch and the previous producer id.
     fn write(&self, version: i16, bytes: &mut BytesMut) -> Result<(), StringTooLong> {
         bytes.put_i16(version);
         let mut writer = Writer::new(bytes, if version == 0 { Encoding::Plain } else { Encoding::Flexible });
@@ -61,6 +61,9 @@ impl TransactionLogValue {
         tagged.field_if(self.next_producer_epoch != NO_PRODUCER_EPOCH, 3, |field| {
             field.int16(self.next_producer_epoch);
         });
+        tagged.field_if(self.last_producer_epoch != NO_PRODUCER_EPOCH, 4, |field| {
+            field.int16(self.last_producer_epoch);
+        });
         writer.finish()
     }
 
@@ -77,6 +80,7 @@ impl TransactionLogValue {
             previous_producer_id: NO_PRODUCER_ID,
             next_producer_id: NO_PRODUCER_ID,
             producer_epoch: reader.int16()?,
+            last_producer_epoch: NO_PRODUCER_EPOCH,
             next_producer_epoch: NO_PRODUCER_EPOCH,
             transaction_timeout_ms: reader.int32()?,
             transaction_status: reader.int8()?,
@@ -91,6 +95,7 @@ impl TransactionLogValue {
                 1 => state.next_producer_id = field.int64()?,
                 2 => state.client_transaction_version = field.int16()?,
                 3 => state.next_producer_epoch = field.int16()?,
+                4 => state.last_producer_epoch = field.int16()?,
                 _ => {}
             }
             Ok(())
@@ -129,6 +134,7 @@ mod tests {
             previous_producer_id: NO_PRODUCER_ID,
             next_producer_id: NO_PRODUCER_ID,
             producer_epoch: 3,
+            last_producer_epoch: NO_PRODUCER_EPOCH,
             next_producer_epoch: NO_PRODUCER_EPOCH,
             transaction_timeout_ms: 60_000,
             transaction_status: 1,
@@ -177,6 +183,15 @@ mod tests {
     }
 
     #[test]
+    fn the_last_epoch_is_the_tagged_field_4() {
+        let value = Some(TransactionLogValue { last_producer_epoch: 2, ..ongoing() });
+        let record = TransactionRecord { transactional_id: "tx".into(), value };
+        let (key, value) = written(&record);
+        assert!(value.as_ref().unwrap().ends_with(&[1, 4, 2, 0, 2]), "{value:?}");
+        assert_eq!(TransactionRecord::read(&key, value.as_deref()), Ok(Some(record)));
+    }
+
+    #[test]
     fn a_transaction_of_version_0_is_read() {
         assert_eq!(read("transaction_v0").value, Some(ongoing()));
     }
@@ -184,7 +199,7 @@ mod tests {
     /// Kafka 3.3 could not load transactions of version 1 after a release.
     #[test]
     fn version_0_is_written_at_transaction_version_0() {
-        let value = Some(TransactionLogValue { previous_producer_id: 999, ..ongoing() });
+        let value = Some(TransactionLogValue { previous_producer_id: 999, last_producer_epoch: 2, ..ongoing() });
         let record = TransactionRecord { transactional_id: "tx".into(), value };
         assert_eq!(written_at(30, 0, &record), golden("transaction_v0"));
         assert_eq!(written_at(7, 1, &record).1.unwrap()[..2], [0, 1]);

@@ -24,6 +24,8 @@ pub struct TransactionLogValue {
     pub previous_producer_id: ProducerId,
     pub next_producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
+    /// The epoch with which the producer may repeat its InitProducerId (KIP-360).
+    pub last_producer_epoch: ProducerEpoch,
     pub next_producer_epoch: ProducerEpoch,
     pub transaction_timeout_ms: i32,
     /// Empty 0, Ongoing 1, PrepareCommit 2, PrepareAbort 3, CompleteCommit 4, CompleteAbort 5, Dead 6, PrepareEpochFence 7.

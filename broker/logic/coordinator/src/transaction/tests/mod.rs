@@ -57,6 +57,8 @@ fn a_producer_raises_its_own_epoch_and_may_repeat_that_until_somebody_else_has()
     let second = driver.init(Some(first)).unwrap();
     assert_eq!(second, producer(1000, 1));
     assert_eq!(driver.init(Some(first)), Ok(second));
+    driver.reload();
+    assert_eq!(driver.init(Some(first)), Ok(second));
     assert_eq!(driver.init(Some(producer(7, 0))), Err(Error::ProducerFenced));
     assert_eq!(driver.init(None), Ok(producer(1000, 2)));
     assert_eq!(driver.init(Some(first)), Err(Error::ProducerFenced));
