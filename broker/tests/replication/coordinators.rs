@@ -35,15 +35,20 @@ impl Cluster {
         self.call(1, ApiKey::InitProducerId, 2, &request).unwrap()
     }
 
-    /// Begins a transaction on the topic's partition, and returns the request that commits it.
-    fn begin_transaction(&self, number: i32) -> EndTxnRequest {
+    /// Starts a producer, and returns the request that commits its first transaction.
+    fn start_producer(&self, number: i32) -> EndTxnRequest {
         let producer =
             until("the coordinator is loaded", || Some(self.init_producer(number)).filter(|it| it.error_code == 0));
-        let commit = EndTxnRequest::default()
+        EndTxnRequest::default()
             .with_transactional_id(transactional_id(number))
             .with_producer_id(producer.producer_id)
             .with_producer_epoch(producer.producer_epoch)
-            .with_committed(true);
+            .with_committed(true)
+    }
+
+    /// Begins a transaction on the topic's partition, and returns the request that commits it.
+    fn begin_transaction(&self, number: i32) -> EndTxnRequest {
+        let commit = self.start_producer(number);
         self.add_partition(&commit);
         commit
     }
@@ -130,6 +135,53 @@ fn a_broker_writes_no_markers_once_it_is_not_the_coordinator() {
     // Longer than the pause between two attempts.
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(cluster.produce("first"), 0);
+}
+
+/// The transactions began at the successor. The frozen coordinator knew none of them, and responded INVALID_TXN_STATE.
+#[test]
+fn a_frozen_coordinator_gives_no_fatal_error_for_a_transaction_of_its_successor() {
+    use ResponseError::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+    let cluster = Cluster::start_with("broker.session.timeout.ms=6000\n");
+    cluster.create_partitions(TRANSACTIONS, 1, &[1, 2, 3]);
+    cluster.create_topic(&[2, 3]);
+    cluster.until_in_sync(&[2, 3]);
+    // Version 5 commits an empty transaction. Version 3 writes nothing, so it needs the proof of leadership.
+    let mut producers = [5, 3].map(|version: i16| {
+        let mut client = Client::connect(cluster.address(1));
+        client.send(ApiKey::Metadata, 12, &about_the_topic());
+        let _: MetadataResponse = client.receive(ApiKey::Metadata, 12);
+        (version, cluster.start_producer(version.into()), client)
+    });
+
+    cluster.signal(1, "STOP");
+    let metadata = MetadataRequest::default().with_topics(None);
+    until("the coordinator has a successor", || {
+        let topics = cluster.call::<_, MetadataResponse>(2, ApiKey::Metadata, 12, &metadata)?.topics;
+        topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id.0 > 1).then_some(())
+    });
+    for (version, commit, client) in &mut producers {
+        let batch = BatchBuilder::new().producer(commit.producer_id.0, commit.producer_epoch, 0).transactional(true);
+        let request = produce_request(batch, -1, "record").with_transactional_id(Some(commit.transactional_id.clone()));
+        until("the write adds its partition", || {
+            let is_written = |id| {
+                let response: Option<ProduceResponse> = cluster.call(id, ApiKey::Produce, 12, &request);
+                response.is_some_and(|response| response.responses[0].partition_responses[0].error_code == 0)
+            };
+            [2, 3].into_iter().any(is_written).then_some(())
+        });
+        client.send(ApiKey::EndTxn, *version, &*commit);
+    }
+    cluster.signal(1, "CONT");
+
+    for (version, commit, mut client) in producers {
+        let error = ResponseError::try_from_code(client.receive::<EndTxnResponse>(ApiKey::EndTxn, version).error_code);
+        let is_retriable = matches!(error, Some(NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress));
+        assert!(is_retriable, "version {version}: {error:?}");
+        until("the successor commits", || {
+            let commit_at = |id| cluster.call::<_, EndTxnResponse>(id, ApiKey::EndTxn, version, &commit);
+            (1..=3).filter_map(commit_at).any(|response| response.error_code == 0).then_some(())
+        });
+    }
 }
 
 /// Each marker under way took a connection to the leader, and kept it.

@@ -163,6 +163,19 @@ impl Shard for TransactionShard {
         invariants::check(self, &outcome.records)
     }
 
+    fn is_fatal(reply: &TransactionReply) -> bool {
+        use ResponseError::{InvalidProducerIdMapping, InvalidTxnState, ProducerFenced, TransactionAbortable};
+        // Older clients get TRANSACTION_ABORTABLE as INVALID_TXN_STATE.
+        let is_fatal = |error: &ResponseError| {
+            matches!(error, InvalidProducerIdMapping | InvalidTxnState | ProducerFenced | TransactionAbortable)
+        };
+        match reply {
+            TransactionReply::Error(error) => is_fatal(error),
+            TransactionReply::Verified(errors) => errors.values().any(is_fatal),
+            _ => false,
+        }
+    }
+
     fn weight(&self) -> usize {
         self.transactions.weight()
     }
