@@ -27,8 +27,8 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_protocol::control_record::TransactionResult;
-use milena_protocol::types::NO_PRODUCER_ID;
-use milena_protocol::{ProducerId, Timestamp};
+use milena_protocol::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
+use milena_protocol::{ProducerEpoch, ProducerId, Timestamp};
 
 use super::partitions::{self, Partitions};
 use super::record::{TransactionLogValue, TransactionRecord};
@@ -80,11 +80,13 @@ impl TransactionShard {
     }
 
     /// Aborts a transaction, and fences its producer by raising the epoch. The reply is `Done` or `NeedsProducerId`.
+    /// A producer that has asked for this itself may continue from `last_producer_epoch`.
     pub(super) fn abort_and_fence(
         &self,
         at: Moment<'_, TransactionSettings>,
         transactional_id: Arc<str>,
         transaction: &Transaction,
+        last_producer_epoch: ProducerEpoch,
         new_producer_id: Option<ProducerId>,
     ) -> Outcome<Self> {
         let outcome = if at.image.features.transaction_version() >= EPOCH_BUMP_VERSION {
@@ -93,7 +95,7 @@ impl TransactionShard {
         } else {
             let epoch = transaction.value.producer_epoch.saturating_add(1);
             let value = transaction.prepared(TransactionResult::Abort, epoch, NO_PRODUCER_ID, 0, at.wall);
-            self.prepare(transactional_id, value, at.wall)
+            self.prepare(transactional_id, TransactionLogValue { last_producer_epoch, ..value }, at.wall)
         };
         match outcome.reply {
             Some(TransactionReply::Producer(_)) => Outcome { reply: Some(TransactionReply::Done), ..outcome },
@@ -111,7 +113,7 @@ impl TransactionShard {
     ) -> Outcome<Self> {
         match self.transactions.get(&transactional_id) {
             Some(transaction) if transaction.producer() == producer && has_timed_out(transaction, at.wall) => {
-                self.abort_and_fence(at, transactional_id, transaction, new_producer_id)
+                self.abort_and_fence(at, transactional_id, transaction, NO_PRODUCER_EPOCH, new_producer_id)
             }
             // It has ended meanwhile.
             _ => Outcome::reply(TransactionReply::Done),

@@ -1,14 +1,15 @@
 //! InitProducerId with a transactional id: the producer gets an epoch that fences every earlier one.
 //!
 //! An ongoing transaction is aborted first, and the caller is told to retry. A producer that sends its current id and
-//! epoch (KIP-360) raises its own epoch. It is fenced if another producer has raised the epoch since. Source:
+//! epoch (KIP-360) raises its own epoch. It is fenced if another producer has raised the epoch since, and then changes
+//! nothing. The record keeps the request's id and epoch, so that a retry gets the same response. Source:
 //! `TransactionCoordinator.handleInitProducerId`, `TransactionMetadata.prepareIncrementProducerEpoch`.
 
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use milena_protocol::ProducerId;
 use milena_protocol::types::NO_PRODUCER_EPOCH;
-use milena_protocol::{ProducerEpoch, ProducerId};
 
 use super::record::{TransactionLogValue, TransactionRecord};
 use super::request::TransactionReply;
@@ -33,82 +34,55 @@ impl TransactionShard {
         if timeout_ms <= 0 || timeout_ms > at.settings.transaction_max_timeout_ms {
             return refuse(ResponseError::InvalidTransactionTimeout);
         }
-        let Some(transaction) = self.transactions.get(&transactional_id) else {
-            let Some(producer_id) = new_producer_id else { return Outcome::reply(TransactionReply::NeedsProducerId) };
-            let producer = ProducerIdAndEpoch { producer_id, producer_epoch: 0 };
-            let value = TransactionLogValue::initial(producer, timeout_ms, 0, at.wall);
-            return initialized(transactional_id, value, NO_PRODUCER_EPOCH);
-        };
-        if transaction.state.awaits_markers() {
-            return refuse(ResponseError::ConcurrentTransactions);
-        }
-        if expected.is_some_and(|expected| !is_valid_producer(transaction, expected)) {
-            return refuse(ResponseError::ProducerFenced);
-        }
-        match transaction.state {
-            TransactionState::Ongoing => {
-                let mut outcome = self.abort_and_fence(at, transactional_id, transaction, new_producer_id);
+        let transaction = self.transactions.get(&transactional_id);
+        let last_producer_epoch = expected.map_or(NO_PRODUCER_EPOCH, |expected| expected.producer_epoch);
+        let mut is_retry = false;
+        if let Some(transaction) = transaction {
+            if transaction.state.awaits_markers() {
+                return refuse(ResponseError::ConcurrentTransactions);
+            }
+            if let Some(expected) = expected.filter(|expected| *expected != transaction.producer()) {
+                if !was_last(transaction, expected) {
+                    return refuse(ResponseError::ProducerFenced);
+                }
+                is_retry = true;
+            }
+            if transaction.state == TransactionState::Ongoing {
+                let mut outcome =
+                    self.abort_and_fence(at, transactional_id, transaction, last_producer_epoch, new_producer_id);
                 if outcome.reply == Some(TransactionReply::Done) {
                     outcome.reply = Some(TransactionReply::Error(ResponseError::ConcurrentTransactions));
                 }
-                outcome
+                return outcome;
             }
-            TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
-                let (producer, last_epoch) = match next_producer(transaction, expected, new_producer_id) {
-                    Ok(Some(next)) => next,
-                    Ok(None) => return Outcome::reply(TransactionReply::NeedsProducerId),
-                    Err(error) => return refuse(error),
-                };
-                initialized(transactional_id, transaction.initialized(producer, timeout_ms, at.wall), last_epoch)
+        }
+
+        let current = transaction.map(Transaction::producer);
+        let producer = match (current, new_producer_id) {
+            (Some(current), _) if is_retry && current.producer_epoch <= LAST_EPOCH => current,
+            (Some(current), _) if current.producer_epoch < LAST_EPOCH => {
+                ProducerIdAndEpoch { producer_epoch: current.producer_epoch + 1, ..current }
             }
-            TransactionState::PrepareCommit
-            | TransactionState::PrepareAbort
-            | TransactionState::Dead
-            | TransactionState::PrepareEpochFence => refuse(ResponseError::ConcurrentTransactions),
+            (_, Some(producer_id)) => ProducerIdAndEpoch { producer_id, producer_epoch: 0 },
+            (_, None) => return Outcome::reply(TransactionReply::NeedsProducerId),
+        };
+        let version = transaction.map_or(0, |transaction| transaction.value.client_transaction_version);
+        let value = TransactionLogValue {
+            previous_producer_id: expected.or(current).unwrap_or(producer).producer_id,
+            last_producer_epoch,
+            ..TransactionLogValue::initial(producer, timeout_ms, version, at.wall)
+        };
+        Outcome {
+            reply: Some(TransactionReply::Producer(producer)),
+            records: vec![TransactionRecord { transactional_id, value: Some(value) }],
+            ..Outcome::default()
         }
     }
 }
 
-/// Whether `expected` can belong to this transactional id. It must have the current producer id, or the previous id
-/// with exhausted epochs: the producer may have missed the new id.
-fn is_valid_producer(transaction: &Transaction, expected: ProducerIdAndEpoch) -> bool {
-    expected.producer_id == transaction.value.producer_id
-        || expected.producer_id == transaction.value.previous_producer_id && expected.producer_epoch >= LAST_EPOCH
-}
-
-/// Returns the producer's next id and epoch, and the epoch that a retry of this request would have. `None` if a new
-/// producer id is needed and none was given.
-fn next_producer(
-    transaction: &Transaction,
-    expected: Option<ProducerIdAndEpoch>,
-    new_producer_id: Option<ProducerId>,
-) -> Result<Option<(ProducerIdAndEpoch, ProducerEpoch)>, ResponseError> {
-    let current = transaction.producer();
-    let last_epoch = match expected.map(|expected| expected.producer_epoch) {
-        None => NO_PRODUCER_EPOCH,
-        Some(epoch) if epoch == current.producer_epoch => epoch,
-        Some(epoch) if epoch == transaction.last_producer_epoch() => return Ok(Some((current, epoch))),
-        Some(_) => return Err(ResponseError::ProducerFenced),
-    };
-    let producer = match new_producer_id {
-        _ if !transaction.is_exhausted() => {
-            ProducerIdAndEpoch { producer_epoch: current.producer_epoch + 1, ..current }
-        }
-        Some(producer_id) => ProducerIdAndEpoch { producer_id, producer_epoch: 0 },
-        None => return Ok(None),
-    };
-    Ok(Some((producer, last_epoch)))
-}
-
-fn initialized(
-    transactional_id: Arc<str>,
-    value: TransactionLogValue,
-    last_epoch: ProducerEpoch,
-) -> Outcome<TransactionShard> {
-    let value = TransactionLogValue { last_producer_epoch: last_epoch, ..value };
-    Outcome {
-        reply: Some(TransactionReply::Producer(value.producer())),
-        records: vec![TransactionRecord { transactional_id, value: Some(value) }],
-        ..Outcome::default()
-    }
+/// Whether the current producer had `expected` before, and may have missed the response with its new id and epoch.
+fn was_last(transaction: &Transaction, expected: ProducerIdAndEpoch) -> bool {
+    let value = &transaction.value;
+    [value.producer_id, value.previous_producer_id].contains(&expected.producer_id)
+        && expected.producer_epoch == transaction.last_producer_epoch()
 }

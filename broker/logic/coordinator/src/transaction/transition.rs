@@ -35,14 +35,15 @@ impl Transaction {
 
     /// The previous epoch of the current producer, if a retry of InitProducerId may still use it (KIP-360).
     pub(super) fn last_producer_epoch(&self) -> ProducerEpoch {
-        let has_ended = !matches!(self.state, TransactionState::Empty | TransactionState::Ongoing);
-        if !has_ended || self.value.client_transaction_version < EPOCH_BUMP_VERSION {
-            return self.value.last_producer_epoch;
-        }
-        // KIP-890: every end raises the epoch by one, or restarts at 0 after the last epoch.
-        match self.value.producer_epoch {
-            0 => LAST_EPOCH,
-            epoch => epoch - 1,
+        let value = &self.value;
+        match self.state {
+            // The producer uses its new epoch, so a request with the previous one is late.
+            TransactionState::Ongoing => NO_PRODUCER_EPOCH,
+            TransactionState::Empty => value.last_producer_epoch,
+            _ if value.client_transaction_version < EPOCH_BUMP_VERSION => value.last_producer_epoch,
+            // KIP-890: every end raises the epoch by one, or restarts at 0 after the last epoch.
+            _ if value.producer_epoch == 0 => LAST_EPOCH,
+            _ => value.producer_epoch - 1,
         }
     }
 
@@ -63,19 +64,6 @@ impl Transaction {
     /// When the transaction times out.
     pub(super) fn ends_at(&self) -> Timestamp {
         self.value.transaction_start_timestamp_ms.saturating_add(self.value.transaction_timeout_ms.into())
-    }
-
-    /// The value after InitProducerId.
-    pub(super) fn initialized(
-        &self,
-        producer: ProducerIdAndEpoch,
-        timeout_ms: i32,
-        wall: Timestamp,
-    ) -> TransactionLogValue {
-        TransactionLogValue {
-            previous_producer_id: self.value.producer_id,
-            ..TransactionLogValue::initial(producer, timeout_ms, self.value.client_transaction_version, wall)
-        }
     }
 
     /// The value with `more` partitions. A transaction begins if none is ongoing.

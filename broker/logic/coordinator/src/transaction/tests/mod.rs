@@ -66,8 +66,40 @@ fn a_producer_raises_its_own_epoch_and_may_repeat_that_until_somebody_else_has()
 }
 
 #[test]
-fn a_producer_of_a_forgotten_id_gets_a_new_producer_id() {
-    assert_eq!(Driver::new(2).init(Some(producer(7, 3))), Ok(producer(1000, 0)));
+fn a_producer_of_a_forgotten_id_gets_a_new_producer_id_and_may_ask_for_it_again() {
+    let mut driver = Driver::new(2);
+    for _ in 0..3 {
+        assert_eq!(driver.init(Some(producer(7, 3))), Ok(producer(1000, 0)));
+    }
+}
+
+#[test]
+fn a_late_or_fenced_epoch_bump_leaves_the_transaction_of_the_current_producer() {
+    let mut driver = Driver::new(2);
+    let fenced = driver.init(None).unwrap();
+    let before = driver.init(None).unwrap();
+    let current = driver.init(Some(before)).unwrap();
+    driver.add(current, &[0], 0).unwrap();
+    for state in ["Ongoing", "CompleteCommit"] {
+        assert_eq!([fenced, before].map(|stale| driver.init(Some(stale))), [Err(Error::ProducerFenced); 2]);
+        assert_eq!((driver.state(), driver.end(current, Commit, 0)), (state, Ok(current)));
+        driver.settle();
+    }
+}
+
+#[test]
+fn a_producer_that_raises_its_epoch_in_a_transaction_does_not_fence_itself() {
+    for server in [1, 2] {
+        for (epoch, next) in [(0, producer(1000, 1)), (LAST_EPOCH, producer(1001, 0))] {
+            let mut driver = Driver::new(server);
+            driver.init(None).unwrap();
+            let first = driver.set_epoch(epoch);
+            driver.add(first, &[0], 0).unwrap();
+            assert_eq!(driver.init(Some(first)), Err(Error::ConcurrentTransactions));
+            driver.settle();
+            assert_eq!([(); 3].map(|()| driver.init(Some(first))), [Ok(next); 3]);
+        }
+    }
 }
 
 #[test]
