@@ -139,7 +139,11 @@ impl Brokers for Pair<'_> {
     }
 
     fn until_markers_are_written(&mut self, producer: usize) -> Outcome {
-        self.sides.iter_mut().try_for_each(|side| side.until_transaction_is_settled(producer))
+        self.sides.iter_mut().try_for_each(|side| side.until_transaction_is_settled(producer).map(drop))
+    }
+
+    fn is_ongoing(&mut self, producer: usize) -> Outcome<bool> {
+        self.sides[0].until_transaction_is_settled(producer)
     }
 }
 
@@ -196,14 +200,15 @@ impl Side {
     }
 
     /// Waits until the coordinator is loaded and has no markers to write for this producer.
-    fn until_transaction_is_settled(&mut self, producer: usize) -> Outcome {
+    /// Returns whether the transaction is in the state Ongoing.
+    fn until_transaction_is_settled(&mut self, producer: usize) -> Outcome<bool> {
         let id = text(&self.names.transactional_id(producer)).into();
         let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![id]);
         let settled = self.until(0, &request, |response| {
             let mut rows = response.transaction_states.iter();
             rows.all(|row| !(14..=16).contains(&row.error_code) && !row.transaction_state.starts_with("Prepare"))
         });
-        settled.map(drop)
+        Ok(settled?.transaction_states.iter().any(|row| row.transaction_state.as_str() == "Ongoing"))
     }
 
     /// Repeats a request until its response is the expected one.

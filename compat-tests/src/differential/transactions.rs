@@ -57,7 +57,9 @@ impl<B: Brokers> Workload<B> {
     /// Starts anew, or asks for the next epoch (KIP-360). Both abort an open transaction.
     fn init_producer(&mut self, sender: Sender) -> Outcome {
         let version = self.random.random_range(0..=5);
-        let goes_on = version >= 3 && sender.id >= 0 && self.once_in(2);
+        // With a stale epoch, Kafka 4.4.0 changes the transaction of the current producer.
+        let is_current = sender.id >= 0 && sender.epoch == self.writers[sender.index].epoch;
+        let goes_on = version >= 3 && is_current && self.once_in(2);
         for _ in 0..2 {
             let response = self
                 .brokers
@@ -119,12 +121,18 @@ impl<B: Brokers> Workload<B> {
         let version = if sender.adds_by_writing() { 5 } else { self.random.random_range(0..=4) };
         let mut commits = self.once_in(2);
         self.writers[sender.index].end_transaction();
+        let mut has_committed = false;
         for _ in 0..=u8::from(self.once_in(8)) {
+            // Avoids the deviations of `transactions/end-in-version-5`.
+            if sender.adds_by_writing() && !has_committed {
+                commits &= self.brokers.is_ongoing(sender.index)?;
+            }
             let response = self.brokers.ask(version, |names| end(&sender.named(names), commits))?;
             self.brokers.until_markers_are_written(sender.index)?;
             if response.error_code == 0 && sender.adds_by_writing() {
                 self.writers[sender.index].continue_as(response.producer_id.0, response.producer_epoch);
             }
+            has_committed = commits && response.error_code == 0;
             commits ^= self.once_in(3);
         }
         Ok(())

@@ -31,6 +31,9 @@ pub(super) trait Brokers {
 
     /// Waits until the transaction of this producer is no longer being ended.
     fn until_markers_are_written(&mut self, producer: usize) -> Outcome;
+
+    /// Whether this producer's transaction is in the state Ongoing.
+    fn is_ongoing(&mut self, producer: usize) -> Outcome<bool>;
 }
 
 /// A partition, which need not exist.
@@ -156,6 +159,10 @@ mod tests {
 
         fn until_markers_are_written(&mut self, _: usize) -> Outcome {
             Ok(())
+        }
+
+        fn is_ongoing(&mut self, _: usize) -> Outcome<bool> {
+            Ok(true)
         }
     }
 
