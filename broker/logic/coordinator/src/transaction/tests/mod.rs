@@ -8,7 +8,6 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError as Error;
 use milena_protocol::control_record::TransactionResult::{Abort, Commit};
 
-use super::TransactionShard;
 use super::request::{TransactionEffect, TransactionFilter, TransactionReply, TransactionRequest};
 use super::transition::LAST_EPOCH;
 use crate::shard::{ProducerIdAndEpoch, Shard};
