@@ -18,6 +18,11 @@ pub(super) enum GroupError {
     InvalidValue(String),
     #[error("{0}")]
     InvalidTopology(String),
+    #[error(
+        "The topology sent by the member differs from the group's topology with the same epoch {0}. Make sure all \
+         members of the group run the same topology."
+    )]
+    InvalidTopologyEpoch(i32),
     /// No client library sends such a request. Kafka responds with UNKNOWN_SERVER_ERROR and no message.
     #[error("The request is malformed.")]
     Malformed,
@@ -99,6 +104,7 @@ impl GroupError {
         match self {
             Self::InvalidRequest(_) | Self::InvalidValue(_) => ResponseError::InvalidRequest,
             Self::InvalidTopology(_) => ResponseError::StreamsInvalidTopology,
+            Self::InvalidTopologyEpoch(_) => ResponseError::StreamsInvalidTopologyEpoch,
             Self::OutOfMemory => OUT_OF_MEMORY,
             Self::NotEmpty => ResponseError::NonEmptyGroup,
             Self::UnsupportedAssignor { .. } => ResponseError::UnsupportedAssignor,
