@@ -256,7 +256,7 @@ fn missing_tags(required: &[String], member: &Metadata) -> Option<Status> {
 fn update_topology(draft: &mut Draft<'_>, brought: Option<&Topology>) -> Result<Value<IndexedTopology>, GroupError> {
     let known = draft.group.topics.clone();
     let Some(brought) = brought else { return known.ok_or(GroupError::UnknownStreamsMemberState) };
-    if brought.epoch < 0 || has_repeats(brought.subtopologies.iter().map(|part| &part.subtopology_id)) {
+    if has_repeats(brought.subtopologies.iter().map(|part| &part.subtopology_id)) {
         return Err(GroupError::Malformed);
     }
     let Some(known) = known else {
@@ -268,7 +268,10 @@ fn update_topology(draft: &mut Draft<'_>, brought: Option<&Topology>) -> Result<
     let [old, new] = [&known.topology, brought].map(|topology| {
         (topology.epoch, topology.subtopologies.iter().map(|it| (&it.subtopology_id, it)).collect::<BTreeMap<_, _>>())
     });
-    require(new.0 < old.0 || new == old, "Topology updates are not supported yet.")?;
+    require(new.0 <= old.0, "Topology updates are not supported yet.")?;
+    if new.0 == old.0 && new != old {
+        return Err(GroupError::InvalidTopologyEpoch(brought.epoch));
+    }
     Ok(known)
 }
 

@@ -44,6 +44,10 @@ fn check_join(request: &StreamsGroupHeartbeatRequest, parts: &[Subtopology]) -> 
     }
     require(request.topology.is_some(), "Topology must be non-null when (re-)joining.")?;
 
+    if let Some(epoch @ ..0) = request.topology.as_ref().map(|topology| topology.epoch) {
+        let reason = format!("Topology epoch must be non-negative, but it is set to {epoch}.");
+        return Err(GroupError::InvalidTopology(reason));
+    }
     match parts.iter().flat_map(|part| &part.state_changelog_topics).find(|topic| topic.partitions != 0) {
         Some(topic) => Err(GroupError::InvalidTopology(format!(
             "Changelog topic {} must have an undefined partition count, but it is set to {}.",

@@ -418,6 +418,8 @@ fn heartbeats_are_refused_in_kafkas_words() {
     );
     check(&new, |it| it.active_tasks = None, 42, "ActiveTasks must be empty when (re-)joining.");
     check(&new, |it| it.topology.as_mut().unwrap().epoch = 2, 42, "Topology updates are not supported yet.");
+    check(&new, |it| it.topology.as_mut().unwrap().epoch = -1, 130, "must be non-negative, but it is set to -1.");
+    check(&new, |it| it.topology.as_mut().unwrap().subtopologies.clear(), 131, "topology with the same epoch 1.");
 
     let mut stale = Thread { topology: Topology::default(), ..Thread::new("2", "q") };
     assert_eq!(codes(&stale.beat(&mut groups)), [0]);
