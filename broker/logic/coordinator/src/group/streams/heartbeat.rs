@@ -3,7 +3,6 @@
 //! A problem with topics is reported as a status in a successful response. The steps and their order are those of
 //! `GroupMetadataManager.streamsGroupHeartbeat`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_protocol::messages::streams_group::{
@@ -265,12 +264,10 @@ fn update_topology(draft: &mut Draft<'_>, brought: Option<&Topology>) -> Result<
         return Ok(topology);
     };
 
-    let [old, new] = [&known.topology, brought].map(|topology| {
-        (topology.epoch, topology.subtopologies.iter().map(|it| (&it.subtopology_id, it)).collect::<BTreeMap<_, _>>())
-    });
-    require(new.0 <= old.0, "Topology updates are not supported yet.")?;
-    if new.0 == old.0 && new != old {
-        return Err(GroupError::InvalidTopologyEpoch(brought.epoch));
+    let epoch = known.topology.epoch;
+    require(brought.epoch <= epoch, "Topology updates are not supported yet.")?;
+    if brought.epoch == epoch && topology::canonical(brought) != topology::canonical(&known.topology) {
+        return Err(GroupError::InvalidTopologyEpoch(epoch));
     }
     Ok(known)
 }

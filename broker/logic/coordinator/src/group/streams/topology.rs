@@ -90,6 +90,26 @@ pub(super) fn required_topics(topology: &Topology) -> BTreeSet<&Arc<str>> {
     parts.flat_map(|part| inputs(part).chain(part.state_changelog_topics.iter().map(|topic| &topic.name))).collect()
 }
 
+/// The subtopologies in a form for comparisons. Kafka Streams sorts its lists of topics, but not its copartition groups
+/// or their indexes. So two instances of one application may send these in different orders.
+pub(super) fn canonical(topology: &Topology) -> Vec<Subtopology> {
+    fn indexes(group: &CopartitionGroup) -> [&[i16]; 3] {
+        [&group.source_topics, &group.source_topic_regex, &group.repartition_source_topics]
+    }
+
+    let mut parts = topology.subtopologies.clone();
+    parts.sort_by(|one, other| one.subtopology_id.cmp(&other.subtopology_id));
+    for part in &mut parts {
+        for group in &mut part.copartition_groups {
+            group.source_topics.sort_unstable();
+            group.source_topic_regex.sort_unstable();
+            group.repartition_source_topics.sort_unstable();
+        }
+        part.copartition_groups.sort_by(|one, other| indexes(one).cmp(&indexes(other)));
+    }
+    parts
+}
+
 pub(super) fn configure(
     topology: &Topology,
     metadata_hash: i64,

@@ -71,6 +71,24 @@ fn internal_topics_get_kafkas_partition_counts_or_its_reason() {
 }
 
 #[test]
+fn a_stored_topology_accepts_members_that_list_its_joins_in_any_order() {
+    let mut groups = groups(&[("a", 2), ("b", 2), ("c", 2)]);
+    for (id, joins, error_code) in [
+        ("1", [[2, 1], [1, 0]], 0),
+        ("2", [[2, 1], [1, 0]], 0),
+        ("3", [[0, 1], [1, 2]], 0),
+        ("4", [[0, 1], [0, 2]], 131),
+    ] {
+        let mut thread = Thread::new(id, id);
+        let joins = joins.map(|at| CopartitionGroup { source_topics: at.to_vec(), ..CopartitionGroup::default() });
+        thread.topology.subtopologies =
+            vec![Subtopology { copartition_groups: joins.to_vec(), ..part("0", &["a", "b", "c"], &[], &[], &[]) }];
+        assert_eq!(thread.beat(&mut groups).error_code, error_code, "{joins:?}");
+        groups.reload();
+    }
+}
+
+#[test]
 fn a_hostile_topology_costs_bounded_memory_and_time() {
     let mut groups = groups(&TOPICS);
     let huge = vec![part("0", &["two"], &[], &["r"], &[]), part("1", &[], &[("r", i32::MAX)], &[], &["c"])];
