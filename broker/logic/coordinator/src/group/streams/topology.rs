@@ -225,18 +225,19 @@ impl<'a> Counts<'a> {
         let repartition_topics = || parts.iter().flat_map(|part| &part.repartition_source_topics);
         let internal: BTreeSet<&str> = repartition_topics().map(|topic| &*topic.name).collect();
         let fixed: BTreeSet<&str> = repartition_topics().filter(|it| it.partitions != 0).map(|it| &*it.name).collect();
-        // As in Kafka, the fixed counts of the whole topology apply to a group without source topics.
-        let fixed_counts: BTreeSet<i32> = fixed.iter().map(|topic| self.of(topic)).collect();
 
         for group in groups {
             let (repartitioned, sources): (Vec<_>, Vec<_>) =
                 group.iter().map(|topic| (*topic, self.of(topic))).partition(|(topic, _)| internal.contains(topic));
-            let count = match (sources.first(), repartitioned.iter().map(|(_, count)| *count).max()) {
-                (Some((_, first)), _) if sources.iter().all(|(_, count)| count == first) => *first,
-                (Some(_), _) => return Err(different(&sources)),
-                (None, None) => continue,
-                (None, Some(_)) if fixed_counts.len() > 1 => return Err(different(&repartitioned)),
-                (None, Some(largest)) => fixed_counts.first().copied().unwrap_or(largest),
+            let deciding = if sources.is_empty() {
+                repartitioned.iter().copied().filter(|(topic, _)| fixed.contains(topic)).collect()
+            } else {
+                sources
+            };
+            let count = match deciding.first() {
+                Some((_, first)) if deciding.iter().all(|(_, count)| count == first) => *first,
+                Some(_) => return Err(different(&deciding)),
+                None => repartitioned.iter().map(|(_, count)| *count).max().unwrap_or(0),
             };
             for (topic, has) in repartitioned {
                 if has != count && fixed.contains(topic) {

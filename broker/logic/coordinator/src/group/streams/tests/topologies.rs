@@ -71,6 +71,30 @@ fn internal_topics_get_kafkas_partition_counts_or_its_reason() {
 }
 
 #[test]
+fn a_join_of_repartition_topics_ignores_the_fixed_counts_of_other_topics() {
+    let topology = |[a, b, c, d]: [i32; 4]| {
+        vec![
+            part("0", &["four"], &[], &["a", "b", "c", "d"], &[]),
+            joined(part("1", &[], &[("a", a), ("b", b)], &[], &[]), &[], &[0, 1]),
+            joined(part("2", &[], &[("c", c), ("d", d)], &[], &[]), &[], &[0, 1]),
+        ]
+    };
+    let mut groups = groups(&TOPICS[..2]);
+    for (counts, expected) in [
+        ([2, 2, 6, 0], "a=2 b=2 c=6 d=6"),
+        ([0, 0, 1, 0], "a=4 b=4 c=1 d=1"),
+        ([2, 3, 0, 0], "do not have the same number of partitions: [{a=2, b=3}]"),
+    ] {
+        let text = response_text(&mut groups, topology(counts));
+        assert!(text.ends_with(expected), "{text}");
+    }
+
+    // Kafka 4.4.0 creates the topics of the second case like this. The application must keep running.
+    groups.set_topics(&[("four", 4), ("a", 1), ("b", 1), ("c", 1), ("d", 1)]);
+    assert_eq!(response_text(&mut groups, topology([0, 0, 1, 0])), "0");
+}
+
+#[test]
 fn a_stored_topology_accepts_members_that_list_its_joins_in_any_order() {
     let mut groups = groups(&[("a", 2), ("b", 2), ("c", 2)]);
     for (id, joins, error_code) in [
