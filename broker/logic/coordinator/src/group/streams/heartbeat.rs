@@ -95,14 +95,13 @@ fn join_or_stay(
     let (id, is_joining) = (&request.member_id, request.member_epoch == JOIN_EPOCH);
     let mut draft =
         if is_joining { join(shard, at, &request.group_id)? } else { Draft::of_member(shard, &request.group_id, at)? };
-    let (is_new, members_before) = (!draft.group.members.contains_key(id), draft.group.members.len());
+    let is_new = !draft.group.members.contains_key(id);
     if is_joining {
         instances::admit(&mut draft, request)?;
     } else {
         instances::check_member(&draft, request)?;
         check_epoch(&draft.group.current_of(id), request)?;
     }
-    let has_lost_member = draft.group.members.len() < members_before;
     let before = draft.group.current_of(id);
 
     let known = draft.group.members.get(id).cloned().unwrap_or_default();
@@ -112,7 +111,7 @@ fn join_or_stay(
     let tasks = task_config(&draft.name, at);
     let missing_tags = missing_tags(&tasks.rack_aware_assignment_tags, &metadata);
     let affects_assignment = request.instance_id.is_none() || instances::affects_assignment(&known, &metadata);
-    let is_member_changed = (draft.set_member(id, metadata) && affects_assignment) || has_lost_member;
+    let is_member_changed = draft.set_member(id, metadata) && affects_assignment;
 
     let topology = update_topology(&mut draft, request.topology.as_ref())?;
     let (topology_epoch, needed_check) = (topology.topology.epoch, draft.needs_check());

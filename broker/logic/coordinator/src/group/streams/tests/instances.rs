@@ -17,8 +17,8 @@ fn a_restarted_instance_gets_its_tasks_back_without_a_rebalance_even_in_a_full_g
         let (mut groups, mut threads) = (ready(), [of_instance("1", "p"), of_instance("2", "q")]);
         groups.settings.group_streams_max_size = 2;
         settle(&mut groups, &mut threads);
-        let mut restarted = of_instance(id, "p");
-        assert_eq!(restarted.beat(&mut groups).error_code, 111);
+        let restarted = of_instance(id, "p");
+        assert_eq!(restarted.clone().beat(&mut groups).error_code, if id == "1" { 0 } else { 111 });
 
         leave_temporarily(&mut groups, &threads[0]);
         groups.reload();
@@ -65,4 +65,25 @@ fn an_instance_with_more_tasks_than_fit_into_a_batch_returns_as_a_new_member() {
     leave_temporarily(&mut groups, &thread);
     assert_eq!([(); 2].map(|()| restarted.beat(&mut groups).error_code), [0, 0]);
     assert_eq!(indexes(&restarted.active).len(), 21_000);
+}
+
+#[test]
+fn a_static_member_that_lost_its_first_response_joins_again() {
+    let (mut groups, mut thread) = (ready(), of_instance("1", "p"));
+    let lost = thread.clone().beat(&mut groups);
+    assert_eq!(thread.beat(&mut groups), lost);
+}
+
+#[test]
+fn a_known_member_cannot_join_with_another_instance_id() {
+    let (mut groups, mut threads) = (ready(), [of_instance("1", "p"), Thread::new("2", "q"), of_instance("3", "r")]);
+    settle(&mut groups, &mut threads);
+    leave_temporarily(&mut groups, &threads[2]);
+    for (id, user) in [("1", "a static member with instance id p."), ("2", "a dynamic member.")] {
+        for instance in ["new", "r"] {
+            let response = of_instance(id, instance).beat(&mut groups);
+            assert_eq!(response.error_code, 42);
+            assert!(response.error_message.unwrap().ends_with(user));
+        }
+    }
 }
