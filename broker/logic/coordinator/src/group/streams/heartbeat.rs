@@ -208,13 +208,14 @@ fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a>
     Ok(draft)
 }
 
-/// Fields that the heartbeat leaves out keep their values. Only a member that joins can give up its endpoint.
+/// Fields that the heartbeat leaves out keep their values. Only a join can clear the endpoint or the rack.
 fn new_metadata(
     before: Metadata,
     client: &Client,
     request: &StreamsGroupHeartbeatRequest,
 ) -> Result<Metadata, GroupError> {
-    let endpoint_before = before.user_endpoint.filter(|_| request.member_epoch != JOIN_EPOCH);
+    let is_joining = request.member_epoch == JOIN_EPOCH;
+    let before = if is_joining { Metadata { user_endpoint: None, rack_id: None, ..before } } else { before };
     let mut client_tags = request.client_tags.clone().unwrap_or(before.client_tags);
     client_tags.sort_by(|one, other| one.key.cmp(&other.key));
     if has_repeats(client_tags.iter().map(|tag| &tag.key)) {
@@ -232,7 +233,7 @@ fn new_metadata(
         },
         topology_epoch: request.topology.as_ref().map_or(before.topology_epoch, |topology| topology.epoch),
         process_id: request.process_id.clone().unwrap_or(before.process_id),
-        user_endpoint: request.user_endpoint.clone().or(endpoint_before),
+        user_endpoint: request.user_endpoint.clone().or(before.user_endpoint),
         client_tags,
     })
 }

@@ -87,3 +87,16 @@ fn a_known_member_cannot_join_with_another_instance_id() {
         }
     }
 }
+
+#[test]
+fn an_instance_that_returns_without_its_rack_loses_it() {
+    let rack = |groups: &Groups| group(groups).unwrap().members.values().next().unwrap().rack_id.clone();
+    let (mut groups, mut thread) = (ready(), of_instance("1", "p"));
+    let request = StreamsGroupHeartbeatRequest { rack_id: Some("north".into()), ..thread.request() };
+    thread.epoch = send(&mut groups, request).0.member_epoch;
+    thread.beat(&mut groups);
+    assert_eq!(rack(&groups).as_deref(), Some("north"));
+
+    leave_temporarily(&mut groups, &thread);
+    assert_eq!((of_instance("2", "p").beat(&mut groups).member_epoch, rack(&groups)), (thread.epoch + 1, None));
+}
