@@ -7,7 +7,7 @@ use milena_protocol::messages::streams_group::{
     Assignment, DescribedGroup, DescribedMember, DescribedTopology, EndpointToPartitions, TopicPartition,
 };
 
-use super::reconcile::task_ids;
+use super::reconcile::with_pending_revocation;
 use super::topology::{self, ConfiguredSubtopology, ConfiguredTopology};
 use super::{StreamsGroup, assignor};
 use crate::group::GroupShard;
@@ -95,11 +95,7 @@ fn describe_member(group: &StreamsGroup, id: &Arc<str>, metadata: &Metadata) -> 
         client_tags: in_hash_order(metadata.client_tags, |tag| &tag.key),
         task_offsets: reported.offsets.to_vec(),
         task_end_offsets: reported.end_offsets.to_vec(),
-        assignment: Assignment {
-            active_tasks: task_ids(&current.active_tasks),
-            standby_tasks: task_ids(&current.standby_tasks),
-            warmup_tasks: task_ids(&current.warmup_tasks),
-        },
+        assignment: with_pending_revocation(&current),
         target_assignment: group.targets.get(id).map(|target| Assignment::clone(target)).unwrap_or_default(),
         is_classic: false,
     }

@@ -131,6 +131,20 @@ pub(super) fn task_ids(tasks: &[HeldTasks]) -> Vec<TaskIds> {
     tasks.iter().map(ids).collect()
 }
 
+/// The tasks that a member may still run: its assignment, and the tasks that it must revoke.
+pub(super) fn with_pending_revocation(member: &Current) -> Assignment {
+    let merged = |assigned: &[HeldTasks], pending: &[HeldTasks]| {
+        let mut tasks = held(assigned, 0);
+        tasks.append(&mut held(pending, 0));
+        task_ids(&with_epochs(tasks))
+    };
+    Assignment {
+        active_tasks: merged(&member.active_tasks, &member.active_tasks_pending_revocation),
+        standby_tasks: merged(&member.standby_tasks, &member.standby_tasks_pending_revocation),
+        warmup_tasks: merged(&member.warmup_tasks, &member.warmup_tasks_pending_revocation),
+    }
+}
+
 /// A member's tasks in one role, compared with its target.
 struct Difference<'a> {
     kept: Tasks<'a>,

@@ -1,6 +1,6 @@
 //! Tasks stay with their local state: reported offsets, and changes of a task's role.
 
-use milena_protocol::messages::streams_group::TaskOffset;
+use milena_protocol::messages::streams_group::{DescribedMember, TaskOffset};
 
 use super::*;
 
@@ -12,11 +12,15 @@ fn report(groups: &mut Groups, thread: &Thread, offsets: &[(i32, i64)]) -> i16 {
     send(groups, request).0.error_code
 }
 
+fn first_member(groups: &mut Groups) -> DescribedMember {
+    let reply = groups.call(GroupRequest::DescribeStreamsGroup { group: "group".into() });
+    let GroupReply::DescribeStreamsGroup(mut described) = reply else { panic!("{reply:?}") };
+    described.members.remove(0)
+}
+
 /// The tasks for which the first member has reported offsets.
 fn reported(groups: &mut Groups) -> Vec<i32> {
-    let reply = groups.call(GroupRequest::DescribeStreamsGroup { group: "group".into() });
-    let GroupReply::DescribeStreamsGroup(described) = reply else { panic!("{reply:?}") };
-    described.members[0].task_offsets.iter().map(|it| it.partition).collect()
+    first_member(groups).task_offsets.iter().map(|it| it.partition).collect()
 }
 
 fn roles(thread: &Thread) -> (usize, usize) {
@@ -61,4 +65,16 @@ fn a_task_changes_its_role_on_a_member_without_a_gap() {
     threads[1].leave(&mut groups);
     threads[0].beat(&mut groups);
     assert_eq!((roles(&threads[0]), state(&groups)), ((2, 0), "Stable"));
+}
+
+#[test]
+fn a_member_is_described_with_its_tasks_until_it_has_revoked_them() {
+    let (mut groups, mut thread) = (ready(), Thread::new("1", "p"));
+    thread.beat(&mut groups);
+    Thread::new("2", "q").beat(&mut groups);
+    for expected in [vec![0, 1, 2, 3], vec![0, 1]] {
+        thread.beat(&mut groups);
+        let described = first_member(&mut groups).assignment.active_tasks;
+        assert_eq!((described.len(), indexes(&described)), (1, expected));
+    }
 }
