@@ -187,7 +187,7 @@ impl Loads {
     /// A task goes to its previous owner, else to a member with its state, else to the process with the least load.
     fn assign_active(&mut self, mut tasks: Vec<Task>, previous: &Previous) {
         tasks.retain(|task| !self.offer(*task, Role::Active, previous.active.get(task).copied()));
-        tasks.retain(|task| !self.offer(*task, Role::Active, self.previous_standby(*task, previous)));
+        tasks.retain(|task| !self.offer(*task, Role::Active, self.previous_standby(*task, Role::Active, previous)));
 
         tasks.sort_unstable();
         for task in tasks {
@@ -201,7 +201,7 @@ impl Loads {
             let mut wanted = standbys;
             while wanted > 0
                 && (self.offer(task, Role::Standby, previous.active.get(&task).copied())
-                    || self.offer(task, Role::Standby, self.previous_standby(task, previous)))
+                    || self.offer(task, Role::Standby, self.previous_standby(task, Role::Standby, previous)))
             {
                 wanted -= 1;
             }
@@ -215,10 +215,11 @@ impl Loads {
         }
     }
 
-    /// The first member with state of the task. A later one wins if both it and its process have less load.
-    fn previous_standby(&self, task: Task, previous: &Previous) -> Option<usize> {
+    /// The first member that has state of the task and can take it. A later one wins if both it and its process have
+    /// less load.
+    fn previous_standby(&self, task: Task, role: Role, previous: &Previous) -> Option<usize> {
         let members = previous.standby.get(&task)?.iter().copied();
-        let free = members.filter(|member| !self.process_of(*member).tasks.contains(&task));
+        let free = members.filter(|member| self.can_take(task, role, *member));
         free.reduce(|best, member| {
             let has_less_load = self.process_of(member).load() < self.process_of(best).load()
                 && self.members[member].load() < self.members[best].load();
@@ -226,12 +227,16 @@ impl Loads {
         })
     }
 
-    /// Gives the task to the member if that is below its quota. Returns whether it did.
+    /// Gives the task to the member if that can take it. Returns whether it did.
     fn offer(&mut self, task: Task, role: Role, member: Option<usize>) -> bool {
-        let quota = if role == Role::Active { &self.active_quota } else { &self.total_quota };
-        let is_below_quota = |member: &usize| self.members[*member].load() < quota.per_member();
-        let member = member.filter(is_below_quota).filter(|member| !self.process_of(*member).tasks.contains(&task));
+        let member = member.filter(|member| self.can_take(task, role, *member));
         member.map(|member| self.add(task, role, member)).is_some()
+    }
+
+    /// Whether the member is below its quota, and its process lacks the task.
+    fn can_take(&self, task: Task, role: Role, member: usize) -> bool {
+        let quota = if role == Role::Active { &self.active_quota } else { &self.total_quota };
+        self.members[member].load() < quota.per_member() && !self.process_of(member).tasks.contains(&task)
     }
 
     fn add_to_least_loaded(&mut self, task: Task, role: Role) {

@@ -78,3 +78,18 @@ fn a_member_is_described_with_its_tasks_until_it_has_revoked_them() {
         assert_eq!((described.len(), indexes(&described)), (1, expected));
     }
 }
+
+#[test]
+fn a_task_goes_to_the_next_member_with_its_state_if_the_best_one_is_full() {
+    let mut groups = ready();
+    groups.settings.group_streams_initial_rebalance_delay_ms = 1_000;
+    let mut threads = [("1", "p"), ("2", "p"), ("3", "q"), ("4", "q")].map(|(id, process)| Thread::new(id, process));
+    let offsets: [&[(i32, i64)]; 4] = [&[(0, 9), (2, 9)], &[], &[(1, 9)], &[(2, 5)]];
+    for (thread, offsets) in threads.iter_mut().zip(offsets) {
+        thread.beat(&mut groups);
+        report(&mut groups, thread, offsets);
+    }
+    groups.advance(1_000);
+    settle(&mut groups, &mut threads);
+    assert_eq!(threads.map(|thread| indexes(&thread.active)), [[0], [3], [1], [2]]);
+}
