@@ -1,4 +1,5 @@
-//! The assignor `sticky`: balances the number of tasks, and leaves a task where its state is as far as that allows.
+//! The assignor `sticky`: balances the number of stateful tasks, and then that of all tasks. It leaves a task where its
+//! state is as far as that allows.
 //!
 //! A process never gets a task twice. Source: `StickyTaskAssignor`, which breaks ties by the order of its hash tables; here
 //! the first process and the first member win.
@@ -45,11 +46,14 @@ pub(super) fn assign(
     let parts = subtopologies.iter().enumerate();
     let mut tasks: Vec<Task> = parts.flat_map(|(index, part)| (0..part.tasks).map(move |it| (index, it))).collect();
     tasks.sort_by_key(|(subtopology, partition)| (*partition, *subtopology));
-    let stateful: Vec<Task> = tasks.iter().rev().filter(|task| subtopologies[task.0].is_stateful).copied().collect();
+    let (stateful, stateless): (Vec<Task>, Vec<Task>) =
+        tasks.iter().partition(|task| subtopologies[task.0].is_stateful);
 
     let previous = Previous::of(subtopologies, members);
-    let mut loads = Loads::new(members, tasks.len(), stateful.len().saturating_mul(standbys));
-    loads.assign_active(tasks, &previous);
+    let mut loads = Loads::new(members, stateful.len(), stateless.len(), standbys);
+    // Stateful tasks come first: their quota is compared with a member's whole load.
+    loads.assign_active(stateful.clone(), Role::StatefulActive, &previous);
+    loads.assign_active(stateless, Role::StatelessActive, &previous);
     loads.assign_standby(stateful, standbys, &previous);
 
     let task_ids = |tasks: BTreeSet<Task>| {
@@ -103,7 +107,8 @@ impl Previous {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    Active,
+    StatefulActive,
+    StatelessActive,
     Standby,
 }
 
@@ -123,14 +128,24 @@ impl Member {
 #[derive(Default)]
 struct Process {
     tasks: BTreeSet<Task>,
+    stateless_tasks: usize,
     /// Its members by their load.
     members: BTreeSet<(usize, usize)>,
 }
 
 impl Process {
-    /// Tasks per member. The bits of numbers that are not negative sort as the numbers do.
     fn load(&self) -> u64 {
-        (self.tasks.len() as f64 / self.members.len() as f64).to_bits()
+        self.per_member(self.tasks.len())
+    }
+
+    /// Of two processes with equal loads, the one with more stateful tasks gets the next stateless task.
+    fn rank(&self) -> (u64, u64) {
+        (self.load(), self.per_member(self.stateless_tasks))
+    }
+
+    /// The bits of numbers that are not negative sort as the numbers do.
+    fn per_member(&self, tasks: usize) -> u64 {
+        (tasks as f64 / self.members.len() as f64).to_bits()
     }
 }
 
@@ -158,14 +173,15 @@ impl Quota {
 struct Loads {
     members: Vec<Member>,
     processes: Vec<Process>,
-    /// The processes by their load.
-    by_load: BTreeSet<(u64, usize)>,
+    /// The processes by their rank.
+    by_load: BTreeSet<((u64, u64), usize)>,
+    stateful_quota: Quota,
     active_quota: Quota,
     total_quota: Quota,
 }
 
 impl Loads {
-    fn new(specs: &[MemberSpec<'_>], active_tasks: usize, standby_tasks: usize) -> Self {
+    fn new(specs: &[MemberSpec<'_>], stateful: usize, stateless: usize, standbys: usize) -> Self {
         let (mut indexes, mut members, mut processes) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (index, spec) in specs.iter().enumerate() {
             let process = *indexes.entry(spec.process_id).or_insert(processes.len());
@@ -175,29 +191,31 @@ impl Loads {
             processes[process].members.insert((0, index));
             members.push(Member { process, ..Member::default() });
         }
+        let quota = |tasks| Quota { tasks, members: specs.len() };
         Self {
-            by_load: processes.iter().map(Process::load).zip(0..).collect(),
+            by_load: processes.iter().map(Process::rank).zip(0..).collect(),
             members,
             processes,
-            active_quota: Quota { tasks: active_tasks, members: specs.len() },
-            total_quota: Quota { tasks: active_tasks.saturating_add(standby_tasks), members: specs.len() },
+            stateful_quota: quota(stateful),
+            active_quota: quota(stateful + stateless),
+            total_quota: quota(stateful.saturating_mul(standbys).saturating_add(stateful + stateless)),
         }
     }
 
     /// A task goes to its previous owner, else to a member with its state, else to the process with the least load.
-    fn assign_active(&mut self, mut tasks: Vec<Task>, previous: &Previous) {
-        tasks.retain(|task| !self.offer(*task, Role::Active, previous.active.get(task).copied()));
-        tasks.retain(|task| !self.offer(*task, Role::Active, self.previous_standby(*task, Role::Active, previous)));
+    fn assign_active(&mut self, mut tasks: Vec<Task>, role: Role, previous: &Previous) {
+        tasks.retain(|task| !self.offer(*task, role, previous.active.get(task).copied()));
+        tasks.retain(|task| !self.offer(*task, role, self.previous_standby(*task, role, previous)));
 
         tasks.sort_unstable();
         for task in tasks {
-            self.add_to_least_loaded(task, Role::Active);
+            self.add_to_least_loaded(task, role);
         }
     }
 
     fn assign_standby(&mut self, tasks: Vec<Task>, standbys: usize, previous: &Previous) {
         let mut unplaced = BTreeMap::new();
-        for task in tasks {
+        for task in tasks.into_iter().rev() {
             let mut wanted = standbys;
             while wanted > 0
                 && (self.offer(task, Role::Standby, previous.active.get(&task).copied())
@@ -235,7 +253,11 @@ impl Loads {
 
     /// Whether the member is below its quota, and its process lacks the task.
     fn can_take(&self, task: Task, role: Role, member: usize) -> bool {
-        let quota = if role == Role::Active { &self.active_quota } else { &self.total_quota };
+        let quota = match role {
+            Role::StatefulActive => &self.stateful_quota,
+            Role::StatelessActive => &self.active_quota,
+            Role::Standby => &self.total_quota,
+        };
         self.members[member].load() < quota.per_member() && !self.process_of(member).tasks.contains(&task)
     }
 
@@ -250,20 +272,25 @@ impl Loads {
     fn add(&mut self, task: Task, role: Role, index: usize) {
         let member = &mut self.members[index];
         let process = &mut self.processes[member.process];
-        self.by_load.remove(&(process.load(), member.process));
+        self.by_load.remove(&(process.rank(), member.process));
         process.members.remove(&(member.load(), index));
 
         process.tasks.insert(task);
-        if role == Role::Active {
+        if role == Role::Standby {
+            member.standby.insert(task);
+        } else {
             member.active.insert(task);
             self.active_quota.note(member.load());
-        } else {
-            member.standby.insert(task);
+        }
+        match role {
+            Role::StatefulActive => self.stateful_quota.note(member.load()),
+            Role::StatelessActive => process.stateless_tasks += 1,
+            Role::Standby => {}
         }
         self.total_quota.note(member.load());
 
         process.members.insert((member.load(), index));
-        self.by_load.insert((process.load(), member.process));
+        self.by_load.insert((process.rank(), member.process));
     }
 
     fn process_of(&self, member: usize) -> &Process {

@@ -93,3 +93,20 @@ fn a_task_goes_to_the_next_member_with_its_state_if_the_best_one_is_full() {
     settle(&mut groups, &mut threads);
     assert_eq!(threads.map(|thread| indexes(&thread.active)), [[0], [3], [1], [2]]);
 }
+
+#[test]
+fn stateful_tasks_are_balanced_on_their_own() {
+    let mut groups = groups(&[("in", 4), ("one", 1), ("log1", 1), ("log2", 1)]);
+    let subtopologies = vec![
+        part("0", &["one"], &[], &[], &["log1"]),
+        part("1", &["one"], &[], &[], &["log2"]),
+        part("2", &["in"], &[], &[], &[]),
+    ];
+    let topology = Topology { epoch: 0, subtopologies };
+    let mut threads = ["p", "q"].map(|id| Thread { topology: topology.clone(), ..Thread::new(id, id) });
+    settle(&mut groups, &mut threads);
+    for thread in threads {
+        let stateful = thread.active.iter().filter(|tasks| &*tasks.subtopology_id != "2");
+        assert_eq!((stateful.count(), roles(&thread)), (1, (3, 0)));
+    }
+}
