@@ -10,7 +10,7 @@ use milena_protocol::messages::streams_group::{
 };
 
 use super::assignor::{self, MemberSpec, SubtopologySpec};
-use super::reconcile::{check_epoch, has_gained, next_step, reports_other_tasks, task_ids};
+use super::reconcile::{check_epoch, next_step, task_ids};
 use super::topology::{self, ConfiguredTopology, StatusCode, has_repeats};
 use super::{Draft, Soft, StreamsGroup, TASKS_IN_ONE_BATCH, describe, instances, request, task_offsets};
 use crate::group::config::{initial_rebalance_delay_ms, standby_replicas, task_config};
@@ -76,7 +76,6 @@ pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &StreamsGroup, at: At
     let mut draft = Draft::loaded(name, group, at);
     for id in group.members.keys() {
         update_revocation_timeout(&mut draft, id);
-        draft.soft().in_doubt.insert(Arc::clone(id), ());
     }
     draft
 }
@@ -155,18 +154,12 @@ fn join_or_stay(
         status: Some(status),
         ..StreamsGroupHeartbeatResponse::default()
     };
-    // A client reports its tasks after each failed request. An old epoch shows that it has missed a response.
-    let is_in_doubt = draft.group.soft.in_doubt.contains_key(id) && draft.soft().in_doubt.remove(id).is_some();
     let has_changed = (&before.active_tasks, &before.standby_tasks) != (&after.active_tasks, &after.standby_tasks);
-    let has_old_epoch = request.member_epoch != before.member_epoch;
-    let has_missed_tasks = (is_in_doubt || has_old_epoch) && !has_changed && reports_other_tasks(&after, request);
-    if is_joining || has_missed_tasks || has_changed {
+    // A client reports its tasks when it joins, and after each failed request.
+    if request.active_tasks.is_some() || has_changed {
         response.active_tasks = Some(task_ids(&after.active_tasks));
         response.standby_tasks = Some(task_ids(&after.standby_tasks));
         response.warmup_tasks = Some(Vec::new());
-        if request.member_epoch == after.member_epoch && (has_missed_tasks || has_gained(&before, &after)) {
-            draft.soft().in_doubt.insert(Arc::clone(id), ());
-        }
     }
     if is_endpoint_changed || has_changed && has_endpoint {
         let epoch = &mut draft.soft().endpoint_information_epoch;

@@ -25,7 +25,6 @@ use super::record::modern::Entry;
 use super::record::streams::{STABLE, Streams};
 use super::timers::GroupTimers;
 use crate::shard::Millis;
-use crate::small_map::SmallMap;
 use crate::weight::{Weigh as _, WeighedSmallMap};
 use task_offsets::TaskOffsets;
 use topology::ConfiguredTopology;
@@ -51,9 +50,6 @@ pub struct Soft {
     shutdown_by: Option<Arc<str>>,
     /// Rises when a member changes its endpoint, or has one and gets other tasks.
     endpoint_information_epoch: i32,
-    /// The members that may have missed their last response: it had new tasks but no new epoch, or came from the
-    /// previous coordinator.
-    in_doubt: SmallMap<Arc<str>, ()>,
     /// The task offsets that each member last reported.
     task_offsets: WeighedSmallMap<TaskOffsets>,
 }
@@ -61,7 +57,6 @@ pub struct Soft {
 impl Soft {
     /// Forgets a member that is gone.
     fn forget(&mut self, member: &str) {
-        self.in_doubt.remove(member);
         self.task_offsets.remove(member);
     }
 }

@@ -105,25 +105,6 @@ pub(super) fn next_step(
     Ok(Some(next).filter(|next| *next != *member))
 }
 
-/// Whether a member has a task that it did not have in this role before.
-pub(super) fn has_gained(before: &Current, after: &Current) -> bool {
-    let gained = |before: &[HeldTasks], after: &[HeldTasks]| {
-        let before = held(before, 0);
-        after.iter().flat_map(keys).any(|task| !before.contains_key(&task))
-    };
-    gained(&before.active_tasks, &after.active_tasks) || gained(&before.standby_tasks, &after.standby_tasks)
-}
-
-/// Whether a request reports tasks, and these are not the member's.
-pub(super) fn reports_other_tasks(member: &Current, request: &StreamsGroupHeartbeatRequest) -> bool {
-    let differs = |owned: Option<&[TaskIds]>, assigned: &[HeldTasks]| {
-        let mut assigned = held(assigned, member.member_epoch);
-        owned.is_some_and(|owned| each(owned).any(|task| assigned.remove(&task).is_none()) || !assigned.is_empty())
-    };
-    differs(request.active_tasks.as_deref(), &member.active_tasks)
-        || differs(request.standby_tasks.as_deref(), &member.standby_tasks)
-}
-
 /// The tasks as messages have them.
 pub(super) fn task_ids(tasks: &[HeldTasks]) -> Vec<TaskIds> {
     let ids =

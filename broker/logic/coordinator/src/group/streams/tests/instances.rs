@@ -22,7 +22,7 @@ fn a_restarted_instance_gets_its_tasks_back_without_a_rebalance_even_in_a_full_g
 
         leave_temporarily(&mut groups, &threads[0]);
         groups.reload();
-        assert_eq!(threads[1].beat(&mut groups).active_tasks, None);
+        assert_eq!(indexes(&threads[1].beat(&mut groups).active_tasks.unwrap()), [2, 3]);
         let request = StreamsGroupHeartbeatRequest { rebalance_timeout_ms: 1, ..restarted.request() };
         let response = send(&mut groups, request).0;
         assert_eq!((response.member_epoch, indexes(&response.active_tasks.unwrap())), (threads[0].epoch, vec![0, 1]));

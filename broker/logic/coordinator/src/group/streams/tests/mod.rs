@@ -1,5 +1,6 @@
 mod copy;
 mod instances;
+mod lost_messages;
 mod model;
 mod task_state;
 mod topologies;
@@ -184,7 +185,7 @@ fn a_group_is_not_ready_until_its_source_topics_and_internal_topics_exist() {
     assert_eq!((codes(&thread.beat(&mut groups)), thread.epoch, indexes(&thread.active)), (vec![], 4, vec![0, 1, 2]));
     let records = groups.log.len();
     groups.reload();
-    assert_eq!((thread.beat(&mut groups).active_tasks, state(&groups), groups.log.len()), (None, "Stable", records));
+    assert_eq!((thread.beat(&mut groups).member_epoch, state(&groups), groups.log.len()), (4, "Stable", records));
 
     groups.set_topics(&[("in", 4), ("log", 3)]);
     assert_eq!((codes(&thread.beat(&mut groups)), indexes(&thread.active)), (vec![2], vec![]));
@@ -227,19 +228,6 @@ fn an_active_task_moves_after_its_owner_has_given_it_back_or_is_fenced() {
         second.beat(&mut groups);
         assert_eq!(indexes(&second.active), if gives_back { vec![2, 3] } else { vec![0, 1, 2, 3] });
     }
-}
-
-/// Kafka sends tasks only with the change, so they would not run.
-#[test]
-fn a_new_coordinator_repeats_the_tasks_of_an_answer_that_was_lost() {
-    let (mut groups, mut threads) = (ready(), [Thread::new("1", "p"), Thread::new("2", "q")]);
-    settle(&mut groups, &mut threads);
-    threads[1].leave(&mut groups);
-    threads[0].clone().beat(&mut groups);
-
-    groups.reload();
-    threads[0].beat(&mut groups);
-    assert_eq!(indexes(&threads[0].active), [0, 1, 2, 3]);
 }
 
 #[test]
@@ -495,17 +483,6 @@ fn a_replay_accepts_a_log_that_lacks_any_record_that_a_later_one_replaces() {
         let running: BTreeSet<i32> = threads.iter().flat_map(|thread| indexes(&thread.active)).collect();
         assert_eq!((state(&groups), running.len()), ("Stable", 4), "without {record:?}");
     }
-}
-
-#[test]
-fn the_same_coordinator_repeats_the_tasks_of_an_answer_that_was_lost() {
-    let (mut groups, mut threads) = (ready(), [Thread::new("1", "p"), Thread::new("2", "q")]);
-    settle(&mut groups, &mut threads);
-    threads[1].leave(&mut groups);
-    threads[0].clone().beat(&mut groups);
-
-    threads[0].beat(&mut groups);
-    assert_eq!(indexes(&threads[0].active), [0, 1, 2, 3]);
 }
 
 /// The target and the current assignment went into one batch, and every join failed.
