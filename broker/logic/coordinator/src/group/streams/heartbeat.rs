@@ -10,7 +10,7 @@ use milena_protocol::messages::streams_group::{
 };
 
 use super::assignor::{self, MemberSpec, SubtopologySpec};
-use super::reconcile::{check_epoch, next_step, task_ids};
+use super::reconcile::{check_epoch, holds, next_step, task_ids};
 use super::topology::{self, ConfiguredTopology, StatusCode, has_repeats};
 use super::{Draft, Soft, StreamsGroup, TASKS_IN_ONE_BATCH, describe, instances, request, task_offsets};
 use crate::group::config::{initial_rebalance_delay_ms, standby_replicas, task_config};
@@ -18,7 +18,7 @@ use crate::group::draft::Draftable as _;
 use crate::group::error::{GroupError, require};
 use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::record::modern::{Entry, Value};
-use crate::group::record::streams::{Epoch, IndexedTopology, Metadata, UNREVOKED_TASKS};
+use crate::group::record::streams::{Current, Epoch, IndexedTopology, Metadata, UNREVOKED_TASKS};
 use crate::group::request::GroupReply;
 use crate::group::{At, Group, GroupShard, metadata_hash};
 use crate::shard::{Client, Outcome};
@@ -116,8 +116,7 @@ fn join_or_stay(
     let (topology_epoch, needed_check) = (topology.topology.epoch, draft.needs_check());
     let configured = configure(&mut draft, &topology.topology)?;
     if configured.not_ready_status.is_none() {
-        let owned = request.active_tasks.iter().chain(&request.standby_tasks).chain(&request.warmup_tasks);
-        check_tasks(&configured, owned.flatten())?;
+        check_tasks(&configured, &before, request)?;
     }
     task_offsets::update(&mut draft, request)?;
     update_epoch(&mut draft, &configured, topology_epoch, &tasks.rack_aware_assignment_tags, is_member_changed);
@@ -281,16 +280,19 @@ fn configure(draft: &mut Draft<'_>, topology: &Topology) -> Result<Arc<Configure
     Ok(configured)
 }
 
-/// Checks that the tasks that a member reports exist.
-fn check_tasks<'a>(
+/// Checks that the tasks that a member reports exist. Its own tasks may be gone: their topic may have been created
+/// again with fewer partitions.
+fn check_tasks(
     configured: &ConfiguredTopology,
-    owned: impl Iterator<Item = &'a TaskIds>,
+    member: &Current,
+    request: &StreamsGroupHeartbeatRequest,
 ) -> Result<(), GroupError> {
-    for TaskIds { subtopology_id: id, partitions } in owned {
+    let owned = request.active_tasks.iter().chain(&request.standby_tasks).chain(&request.warmup_tasks);
+    for TaskIds { subtopology_id: id, partitions } in owned.flatten() {
         let Some(tasks) = configured.subtopologies.get(id).map(|part| part.tasks) else {
             return Err(GroupError::InvalidValue(format!("Subtopology {id} does not exist in the topology.")));
         };
-        if let Some(task) = partitions.iter().find(|task| !(0..tasks).contains(task)) {
+        if let Some(task) = partitions.iter().find(|task| !(0..tasks).contains(*task) && !holds(member, id, **task)) {
             return Err(GroupError::InvalidValue(format!(
                 "Task {task} for subtopology {id} is invalid. Number of tasks for this subtopology: {tasks}"
             )));

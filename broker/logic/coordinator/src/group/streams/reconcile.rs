@@ -105,6 +105,14 @@ pub(super) fn next_step(
     Ok(Some(next).filter(|next| *next != *member))
 }
 
+/// Whether a task is assigned to a member, or pending revocation.
+pub(super) fn holds(member: &Current, subtopology: &Arc<str>, partition: i32) -> bool {
+    let assigned = member.active_tasks.iter().chain(&member.standby_tasks);
+    let pending = member.active_tasks_pending_revocation.iter().chain(&member.standby_tasks_pending_revocation);
+    let mut tasks = assigned.chain(pending).filter(|tasks| tasks.subtopology_id == *subtopology);
+    tasks.any(|tasks| tasks.partitions.binary_search(&partition).is_ok())
+}
+
 /// The tasks as messages have them.
 pub(super) fn task_ids(tasks: &[HeldTasks]) -> Vec<TaskIds> {
     let ids =

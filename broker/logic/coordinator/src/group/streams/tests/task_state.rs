@@ -110,3 +110,12 @@ fn stateful_tasks_are_balanced_on_their_own() {
         assert_eq!((stateful.count(), roles(&thread)), (1, (3, 0)));
     }
 }
+
+#[test]
+fn a_member_may_report_its_tasks_after_their_topic_was_created_again_with_fewer_partitions() {
+    let (mut groups, mut thread) = (ready(), Thread::new("1", "p"));
+    thread.beat(&mut groups);
+    groups.set_topics(&[("in", 2), ("log", 2)]);
+    assert_eq!(thread.clone().beat(&mut groups).error_code, 0);
+    assert_eq!((thread.beat(&mut groups).error_code, indexes(&thread.active)), (0, vec![0, 1]));
+}
