@@ -49,6 +49,9 @@ pub(super) fn next_step(
     let (member, target_epoch) = (group.current_of(id), group.target_epoch.assignment_epoch);
     let epoch = member.member_epoch;
     let (active, standby) = (request.active_tasks.as_deref(), request.standby_tasks.as_deref());
+    // A request without the member's epoch may be a late copy. Its list of tasks does not prove a revocation.
+    let is_outdated =
+        request.member_epoch != epoch && matches!(member.state, STABLE | UNREVOKED_TASKS | UNRELEASED_TASKS);
     // A member that has missed a promotion still reports the task as a standby.
     let may_run = |of_active: &Tasks<'_>, of_standby: &Tasks<'_>, kept_standby: &Tasks<'_>| match active.zip(standby) {
         Some((active, standby)) => {
@@ -63,6 +66,7 @@ pub(super) fn next_step(
     let epoch_while_revoking = match member.state {
         STABLE if epoch == target_epoch => return Ok(None),
         STABLE | UNRELEASED_TASKS => epoch,
+        UNREVOKED_TASKS if is_outdated => return Ok(None),
         UNREVOKED_TASKS => {
             let pending = [&member.active_tasks_pending_revocation, &member.standby_tasks_pending_revocation];
             if may_run(&held(pending[0], epoch), &held(pending[1], epoch), &held(&member.standby_tasks, epoch)) {
@@ -88,8 +92,14 @@ pub(super) fn next_step(
     // An active task becomes a standby task when the member revokes it.
     standby.kept.extend(standby.new.iter().filter(|(task, _)| active.revoked.contains_key(*task)));
 
-    let mut next = Current { previous_member_epoch: epoch, ..Current::default() };
     let has_revoked = !(active.revoked.is_empty() && standby.revoked.is_empty());
+    if has_revoked && is_outdated {
+        return Ok(None);
+    }
+
+    // The previous epoch stays valid until the member has used a newer one.
+    let previous_member_epoch = if is_outdated { member.previous_member_epoch } else { epoch };
+    let mut next = Current { previous_member_epoch, ..Current::default() };
     if has_revoked && may_run(&active.revoked, &standby.revoked, &standby.kept) {
         (next.state, next.member_epoch) = (UNREVOKED_TASKS, epoch_while_revoking);
         next.active_tasks_pending_revocation = with_epochs(active.revoked);

@@ -28,3 +28,44 @@ fn a_revocation_is_repeated_after_a_lost_response() {
     thread.beat(&mut groups);
     assert_eq!(indexes(&thread.active), [0, 1]);
 }
+
+#[test]
+fn a_late_join_releases_no_task() {
+    for is_revoking in [false, true] {
+        let (mut groups, mut first, mut second) = (ready(), Thread::new("1", "p"), Thread::new("2", "q"));
+        let late = first.request();
+        first.beat(&mut groups);
+        second.beat(&mut groups);
+        if is_revoking {
+            first.beat(&mut groups);
+        }
+
+        send(&mut groups, late);
+        second.beat(&mut groups);
+        assert_eq!(second.active, []);
+        settle(&mut groups, &mut [first, second]);
+    }
+}
+
+#[test]
+fn a_late_heartbeat_with_the_previous_epoch_releases_no_task() {
+    let (mut groups, mut threads) = (ready(), [Thread::new("1", "p"), Thread::new("2", "q")]);
+    settle(&mut groups, &mut threads);
+    threads[1].leave(&mut groups);
+    let late = threads[0].request();
+    threads[0].beat(&mut groups);
+    threads[1].beat(&mut groups);
+
+    send(&mut groups, late);
+    threads[1].beat(&mut groups);
+    assert_eq!(threads[1].active, []);
+}
+
+#[test]
+fn a_member_that_waits_for_tasks_survives_two_lost_responses() {
+    let (mut groups, mut threads) = (ready(), ["p", "q", "r"].map(|id| Thread::new(id, id)));
+    for thread in &mut threads {
+        thread.beat(&mut groups);
+    }
+    assert_eq!([(); 3].map(|()| threads[1].clone().beat(&mut groups).error_code), [0; 3]);
+}
