@@ -10,7 +10,7 @@ use milena_protocol::messages::streams_group::{
 };
 
 use super::assignor::{self, MemberSpec, SubtopologySpec};
-use super::reconcile::{check_epoch, holds, next_step, task_ids};
+use super::reconcile::{check_epoch, has_same_tasks, holds, next_step, reports_its_tasks, task_ids};
 use super::topology::{self, ConfiguredTopology, StatusCode, has_repeats};
 use super::{Draft, Soft, StreamsGroup, TASKS_IN_ONE_BATCH, describe, instances, request, task_offsets};
 use crate::group::config::{initial_rebalance_delay_ms, standby_replicas, task_config};
@@ -153,9 +153,8 @@ fn join_or_stay(
         status: Some(status),
         ..StreamsGroupHeartbeatResponse::default()
     };
-    let has_changed = (&before.active_tasks, &before.standby_tasks) != (&after.active_tasks, &after.standby_tasks);
-    // A client reports its tasks when it joins, and after each failed request.
-    if request.active_tasks.is_some() || has_changed {
+    let has_changed = !has_same_tasks(&before, &after);
+    if must_send_tasks(&mut draft, request, &before, &after) {
         response.active_tasks = Some(task_ids(&after.active_tasks));
         response.standby_tasks = Some(task_ids(&after.standby_tasks));
         response.warmup_tasks = Some(Vec::new());
@@ -368,11 +367,40 @@ fn update_target_assignment(draft: &mut Draft<'_>, configured: &ConfiguredTopolo
 fn reconcile(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
     let (id, nothing) = (&request.member_id, Assignment::default());
     let target = draft.group.targets.get(id).map_or(&nothing, |target| &**target);
-    if let Some(next) = next_step(&draft.group, id, target, request)? {
+    let Some(next) = next_step(&draft.group, id, target, request)? else { return Ok(()) };
+
+    // A client that has never heard of a task would not acknowledge its revocation. So it must confirm its tasks first,
+    // within its rebalance timeout.
+    if next.state == UNREVOKED_TASKS && request.active_tasks.is_none() && draft.group.soft.unconfirmed.contains_key(id)
+    {
+        let deadline = draft.group.members.get(id).map(|member| draft.at.now + i64::from(member.rebalance_timeout_ms));
+        draft.update_timers(id, |timers| timers.revocation = timers.revocation.or(deadline));
+        draft.has_soft_changes = true;
+    } else {
         draft.push(Entry::Current(Arc::clone(id), Some(next.into())));
         update_revocation_timeout(draft, id);
     }
     Ok(())
+}
+
+/// Whether the response needs the member's assignment. Also notes whether the member has confirmed that assignment.
+fn must_send_tasks(
+    draft: &mut Draft<'_>,
+    request: &StreamsGroupHeartbeatRequest,
+    before: &Current,
+    after: &Current,
+) -> bool {
+    let (id, has_changed) = (&request.member_id, !has_same_tasks(before, after));
+    let was_unconfirmed = draft.group.soft.unconfirmed.contains_key(id);
+    if request.member_epoch != JOIN_EPOCH && reports_its_tasks(after, request) {
+        if was_unconfirmed {
+            draft.soft().unconfirmed.remove(id);
+        }
+    } else if has_changed && before.member_epoch == after.member_epoch {
+        draft.soft().unconfirmed.insert(Arc::clone(id), ());
+    }
+    // A client reports its tasks when it joins, and after each failed request.
+    request.active_tasks.is_some() || has_changed || was_unconfirmed
 }
 
 /// A member must revoke tasks within its rebalance timeout.

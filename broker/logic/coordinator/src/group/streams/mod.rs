@@ -25,6 +25,7 @@ use super::record::modern::Entry;
 use super::record::streams::{STABLE, Streams};
 use super::timers::GroupTimers;
 use crate::shard::Millis;
+use crate::small_map::SmallMap;
 use crate::weight::{Weigh as _, WeighedSmallMap};
 use task_offsets::TaskOffsets;
 use topology::ConfiguredTopology;
@@ -50,6 +51,9 @@ pub struct Soft {
     shutdown_by: Option<Arc<str>>,
     /// Rises when a member changes its endpoint, or has one and gets other tasks.
     endpoint_information_epoch: i32,
+    /// The members whose tasks have changed without a new epoch, until they report these tasks. A late request may have
+    /// caused the change, and then the member does not know that it has missed a response.
+    unconfirmed: SmallMap<Arc<str>, ()>,
     /// The task offsets that each member last reported.
     task_offsets: WeighedSmallMap<TaskOffsets>,
 }
@@ -57,6 +61,7 @@ pub struct Soft {
 impl Soft {
     /// Forgets a member that is gone.
     fn forget(&mut self, member: &str) {
+        self.unconfirmed.remove(member);
         self.task_offsets.remove(member);
     }
 }

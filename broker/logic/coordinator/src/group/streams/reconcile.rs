@@ -5,7 +5,7 @@
 //! may have it active either. A member's own task changes its role without being closed, so that it keeps its state.
 //! Source: `CurrentAssignmentBuilder`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_protocol::messages::streams_group::{Assignment, StreamsGroupHeartbeatRequest, TaskIds};
@@ -113,6 +113,19 @@ pub(super) fn next_step(
     standby.kept.append(&mut promoted);
     (next.active_tasks, next.standby_tasks) = (with_epochs(active.kept), without_epochs(standby.kept));
     Ok(Some(next).filter(|next| *next != *member))
+}
+
+pub(super) fn has_same_tasks(one: &Current, other: &Current) -> bool {
+    one.active_tasks == other.active_tasks && one.standby_tasks == other.standby_tasks
+}
+
+/// Whether a request reports exactly the tasks that are assigned to the member.
+pub(super) fn reports_its_tasks(member: &Current, request: &StreamsGroupHeartbeatRequest) -> bool {
+    let is_equal = |owned: Option<&[TaskIds]>, assigned: &[HeldTasks]| {
+        owned.is_some_and(|owned| each(owned).collect::<BTreeSet<_>>() == assigned.iter().flat_map(keys).collect())
+    };
+    is_equal(request.active_tasks.as_deref(), &member.active_tasks)
+        && is_equal(request.standby_tasks.as_deref(), &member.standby_tasks)
 }
 
 /// Whether a task is assigned to a member, or pending revocation.

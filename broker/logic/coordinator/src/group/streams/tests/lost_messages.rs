@@ -69,3 +69,41 @@ fn a_member_that_waits_for_tasks_survives_two_lost_responses() {
     }
     assert_eq!([(); 3].map(|()| threads[1].clone().beat(&mut groups).error_code), [0; 3]);
 }
+
+/// Sends a heartbeat that reports no tasks, and returns the active tasks of the response.
+fn beat_without_tasks(groups: &mut Groups, thread: &Thread) -> Option<Vec<i32>> {
+    let (active_tasks, standby_tasks, warmup_tasks) = (None, None, None);
+    let request = StreamsGroupHeartbeatRequest { active_tasks, standby_tasks, warmup_tasks, ..thread.request() };
+    send(groups, request).0.active_tasks.as_deref().map(indexes)
+}
+
+/// A member that has got the tasks 2 and 3 through a late request, and does not know it.
+fn unaware_of_its_tasks() -> (Groups, Thread) {
+    let (mut groups, mut first, mut second) = (ready(), Thread::new("1", "p"), Thread::new("2", "q"));
+    first.beat(&mut groups);
+    second.beat(&mut groups);
+    first.beat(&mut groups);
+    first.beat(&mut groups);
+    beat_without_tasks(&mut groups, &second);
+    (groups, second)
+}
+
+#[test]
+fn tasks_from_a_late_request_are_repeated_until_the_member_reports_them() {
+    let (mut groups, mut thread) = unaware_of_its_tasks();
+    assert_eq!(beat_without_tasks(&mut groups, &thread), Some(vec![2, 3]));
+    thread.beat(&mut groups);
+    thread.beat(&mut groups);
+    assert_eq!(beat_without_tasks(&mut groups, &thread), None);
+}
+
+#[test]
+fn a_member_must_confirm_its_tasks_before_they_are_revoked() {
+    let (mut groups, thread) = unaware_of_its_tasks();
+    groups.set_topics(&[("in", 2), ("log", 2)]);
+    for _ in 0..2 {
+        assert_eq!(beat_without_tasks(&mut groups, &thread), Some(vec![2, 3]));
+        groups.advance(10_000);
+    }
+    assert!(!group(&groups).unwrap().members.contains_key("2"));
+}
