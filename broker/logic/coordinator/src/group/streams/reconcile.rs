@@ -172,16 +172,14 @@ impl<'a> Difference<'a> {
     }
 }
 
-/// Leaves only the tasks that the member can get now. A task that it already holds is blocked only while it revokes that task.
+/// Leaves only the tasks that the member can get now. Its own tasks block nothing: it has finished its last revocation.
 fn remove_unreleased<'a>(group: &'a StreamsGroup, id: &str, active: &mut Tasks<'a>, standby: &mut Tasks<'a>) {
     let process_of = |id: &str| group.members.get(id).map(|member| &member.process_id);
     let process = process_of(id);
-    for (other_id, other) in group.current.iter() {
-        let is_own = **other_id == *id;
-        let assigned = |tasks: &'a [HeldTasks]| if is_own { &tasks[..0] } else { tasks };
-        let its_active = assigned(&other.active_tasks).iter().chain(&other.active_tasks_pending_revocation);
+    for (other_id, other) in group.current.iter().filter(|(other_id, _)| ***other_id != *id) {
+        let its_active = other.active_tasks.iter().chain(&other.active_tasks_pending_revocation);
         if process_of(other_id) == process {
-            let all = its_active.chain(assigned(&other.standby_tasks)).chain(&other.standby_tasks_pending_revocation);
+            let all = its_active.chain(&other.standby_tasks).chain(&other.standby_tasks_pending_revocation);
             for task in all.flat_map(keys) {
                 active.remove(&task);
                 standby.remove(&task);

@@ -119,3 +119,14 @@ fn a_member_may_report_its_tasks_after_their_topic_was_created_again_with_fewer_
     assert_eq!(thread.clone().beat(&mut groups).error_code, 0);
     assert_eq!((thread.beat(&mut groups).error_code, indexes(&thread.active)), (0, vec![0, 1]));
 }
+
+#[test]
+fn a_member_gets_a_task_back_with_the_heartbeat_that_reports_its_revocation() {
+    let (mut groups, mut first, mut second) = (ready(), Thread::new("1", "p"), Thread::new("2", "q"));
+    first.beat(&mut groups);
+    second.beat(&mut groups);
+    first.beat(&mut groups);
+    second.leave(&mut groups);
+    first.beat(&mut groups);
+    assert_eq!(indexes(&first.active), [0, 1, 2, 3]);
+}
