@@ -7,8 +7,9 @@ use std::collections::BinaryHeap;
 use milena_protocol::Offset;
 use milena_protocol::messages::share_state::StateBatch;
 
+pub(super) const AVAILABLE: i8 = 0;
 const ACKNOWLEDGED: i8 = 2;
-const ARCHIVED: i8 = 4;
+pub(super) const ARCHIVED: i8 = 4;
 
 /// Where batches overlap, the highest rank counts. Kafka compares only the count and the state, so that a late write with a higher
 /// count makes an accepted record available again.

@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use super::batches::combine;
+use super::batches::{ARCHIVED, AVAILABLE, combine};
 use super::record::{ShareSnapshotValue, ShareStateRecord, ShareUpdateValue};
 use super::{
     At, EpochStarts, SharePartitionKey, ShareStateShard, State, StateError, StateReply, StateRequest, StateSummary,
@@ -14,6 +14,7 @@ use super::{
 use crate::weight::fits;
 use kafka_protocol::ResponseError;
 use milena_protocol::Offset;
+use milena_protocol::messages::share_state::StateBatch;
 
 /// Maximum batches of a state. Its snapshot then fits the default `message.max.bytes`.
 pub(super) const BATCHES_MAX: usize = 40_000;
@@ -36,7 +37,10 @@ impl ShareStateShard {
             StateRequest::Initialize { state_epoch, start_offset } => {
                 initialize(at, key, state, state_epoch, start_offset)?
             }
-            StateRequest::Write(request) => write(at, key, initialized("Write")?, &request)?,
+            StateRequest::Write(request) => {
+                request.state_batches.iter().try_for_each(check_batch)?;
+                write(at, key, initialized("Write")?, &request)?
+            }
             StateRequest::Read { leader_epoch, log } => {
                 let state = initialized("Read")?;
                 let record = read(at, key, state, leader_epoch, &log)?;
@@ -138,10 +142,6 @@ fn write(
     }
     check_topic(at, &key)?;
     check_count(request.state_batches.len())?;
-    // Kafka adds 1 to the last offset when it loads the state, and fails after the overflow.
-    if request.state_batches.iter().any(|batch| batch.last_offset == Offset::MAX) {
-        return Err(StateError::invalid("The last offset of a state batch is too large."));
-    }
 
     // The count of a late write refers to an earlier start offset.
     let delivery_complete_count = match request.start_offset.cmp(&value.start_offset) {
@@ -204,6 +204,22 @@ fn check_signs(key: &SharePartitionKey, request: &StateRequest) -> Result<(), St
         Some((name, _)) => Err(StateError::invalid(&format!("The {name} cannot be a negative number."))),
         None => Ok(()),
     }
+}
+
+fn check_batch(batch: &StateBatch) -> Result<(), StateError> {
+    let problem = if !(0..=batch.last_offset).contains(&batch.first_offset) {
+        "The first offset of a state batch is negative, or greater than its last offset."
+    } else if batch.last_offset == Offset::MAX {
+        // Kafka adds 1 to the last offset when it loads the state, and fails after the overflow.
+        "The last offset of a state batch is too large."
+    } else if batch.delivery_count < 0 {
+        "The delivery count of a state batch is negative."
+    } else if !(AVAILABLE..=ARCHIVED).contains(&batch.delivery_state) {
+        "The delivery state of a state batch is unknown."
+    } else {
+        return Ok(());
+    };
+    Err(StateError::invalid(problem))
 }
 
 fn check_topic(at: At<'_>, key: &SharePartitionKey) -> Result<(), StateError> {

@@ -123,6 +123,22 @@ fn a_batch_that_ends_at_the_highest_offset_is_refused() {
 }
 
 #[test]
+fn a_write_with_a_malformed_batch_is_refused_as_a_whole() {
+    let mut states = states();
+    send(&mut states, 0, initialize(0, 0)).unwrap();
+    let records = states.log.len();
+    for malformed in [batch(-1, 5, 0, 1), batch(6, 5, 0, 1), batch(5, 5, 0, -1), batch(5, 5, -1, 1), batch(5, 5, 5, 1)]
+    {
+        assert_eq!(send(&mut states, 0, write((0, 0), 0, &[batch(0, 0, 2, 1), malformed])), Err(InvalidRequest));
+    }
+    assert_eq!(states.log.len(), records);
+
+    for state in 0..=4 {
+        send(&mut states, 0, write((0, 0), -1, &[batch(0, 0, state, 0)])).unwrap();
+    }
+}
+
+#[test]
 fn checks_come_in_kafkas_order() {
     let mut states = states();
     let unknown = ResponseError::UnknownTopicOrPartition;
@@ -346,7 +362,8 @@ proptest! {
                     send(&mut states, partition, initialize(state_epoch, start_offset)).unwrap();
                     model.insert(partition, (start_offset, Vec::new()));
                 }
-                Step::Write(start_offset, batches) => {
+                Step::Write(start_offset, mut batches) => {
+                    batches.retain(|batch| batch.first_offset <= batch.last_offset);
                     let written = send(&mut states, partition, write((state_epoch, 0), start_offset, &batches));
                     prop_assert_eq!(written.is_ok(), model.contains_key(&partition));
                     if let Some((start, all)) = model.get_mut(&partition) {
