@@ -1,13 +1,13 @@
 //! Composes a batch of dead letters (KIP-1191).
 //!
-//! A letter has six headers that name its record, and the time of its writing. A copy adds the record's key and value, but not
-//! its headers. Source: `ShareGroupDLQStateManager`, `ShareGroupDLQRecordFetcher`.
+//! A letter has six headers that name its record, and the time of its writing. A copy adds the record's key, value and
+//! other headers. Source: `ShareGroupDLQRecordHelper`, `ShareGroupDLQRecordFetcher`.
 
 use std::collections::BTreeMap;
 
 use milena_protocol::compression::decompress_into;
 use milena_protocol::legacy::MessageView;
-use milena_protocol::records::{BatchBuilder, Header, records};
+use milena_protocol::records::{BatchBuilder, Header, Headers, records};
 use milena_protocol::{BatchHeader, BatchView, Offset, Timestamp};
 
 use crate::{Cause, DeadRecord};
@@ -17,8 +17,19 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Maximum decompressed size of a batch of the log.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 28;
 
-/// A key and a value.
-type Content<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
+/// The parts of a record that a letter copies.
+#[derive(Clone, Debug, Default)]
+struct Content<'a> {
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: Headers<'a>,
+}
+
+impl Content<'_> {
+    fn bytes(&self) -> usize {
+        self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len) + self.headers.bytes().len()
+    }
+}
 
 /// The values that all letters of one group and one partition have in common.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +44,7 @@ pub struct Letters<'a> {
     pub now: Timestamp,
     /// `errors.deadletterqueue.copy.record.enable`
     pub has_copies: bool,
-    /// The largest batch that the dead-letter topic takes.
+    /// The largest uncompressed batch that the dead-letter topic takes.
     pub bytes_max: usize,
 }
 
@@ -44,7 +55,7 @@ pub struct Composed {
     pub batch: BatchBuilder,
     /// The number of records that may be archived once the batch is written.
     pub settled: usize,
-    /// The first record whose copy is too large for the topic. Its letter has only headers.
+    /// The first record whose copy is too large for the topic. Its letter lacks the record's headers, or the whole copy.
     pub too_large: Option<Offset>,
 }
 
@@ -53,7 +64,7 @@ impl Letters<'_> {
     pub fn without_log(&self, dead: &[DeadRecord]) -> Composed {
         let mut composed = Composed::default();
         for record in dead {
-            if !self.add(&mut composed, record, (None, None)) {
+            if !self.add(&mut composed, record, &Content::default()) {
                 break;
             }
         }
@@ -81,7 +92,7 @@ impl Letters<'_> {
             for record in covered {
                 if header.attributes.is_control() && record.offset >= header.base_offset {
                     composed.settled += 1;
-                } else if !self.add(&mut composed, record, copies.get(&record.offset).copied().unwrap_or_default()) {
+                } else if !self.add(&mut composed, record, copies.get(&record.offset).unwrap_or(&Content::default())) {
                     return composed;
                 }
             }
@@ -89,15 +100,15 @@ impl Letters<'_> {
         composed
     }
 
-    /// Adds a letter, unless the batch is full. The first letter is added even if the topic cannot take its headers.
-    fn add(&self, composed: &mut Composed, record: &DeadRecord, copy: Content<'_>) -> bool {
+    /// Adds a letter, unless the batch is full. The first letter is added even if the topic cannot take it without a copy.
+    fn add(&self, composed: &mut Composed, record: &DeadRecord, copy: &Content<'_>) -> bool {
         let (partition, offset) = (self.partition.to_string(), record.offset.to_string());
         let delivery_count = record.delivery_count.to_string();
         let message = match record.cause {
             Cause::Rejected => "Offset rejected by client.",
             Cause::Exhausted => "Offset delivery count exceeded the threshold.",
         };
-        let headers = [
+        let own_headers = [
             ("__dlq.errors.topic", self.topic),
             ("__dlq.errors.partition", partition.as_str()),
             ("__dlq.errors.offset", offset.as_str()),
@@ -106,30 +117,33 @@ impl Letters<'_> {
             ("__dlq.errors.message", message),
         ]
         .map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
-        let bytes_alone =
-            |(key, value): Content<'_>| BatchBuilder::new().append(self.now, key, value, headers).uncompressed_bytes();
+        let append = |batch: &mut BatchBuilder, content: &Content<'_>| {
+            // The record may be a dead letter itself, or its producer may have forged these headers.
+            let copied = content.headers.clone().filter(|header| own_headers.iter().all(|own| own.key != header.key));
+            batch.append(self.now, content.key, content.value, copied.chain(own_headers)).uncompressed_bytes()
+        };
+        let bytes_alone = |content: &Content<'_>| append(&mut BatchBuilder::new(), content);
 
-        let copy_bytes = copy.0.map_or(0, <[u8]>::len) + copy.1.map_or(0, <[u8]>::len);
-        let fits = copy_bytes <= self.bytes_max && bytes_alone(copy) <= self.bytes_max;
-        let (key, value) = if fits { copy } else { (None, None) };
+        // The topic would refuse a letter that is too large, and the partition would wait for it.
+        let fits = |content: &Content<'_>| content.bytes() <= self.bytes_max && bytes_alone(content) <= self.bytes_max;
+        let without_headers = Content { headers: Headers::default(), ..*copy };
+        let content = [copy.clone(), without_headers].into_iter().find(fits).unwrap_or_default();
         // Half of the limit, because the topic's `compression.type` can make a batch larger.
         let batch_bytes_max = (self.bytes_max / 2).min(BATCH_BYTES_MAX);
-        if composed.batch.count() > 0
-            && composed.batch.uncompressed_bytes() + bytes_alone((key, value)) > batch_bytes_max
-        {
+        if composed.batch.count() > 0 && composed.batch.uncompressed_bytes() + bytes_alone(&content) > batch_bytes_max {
             return false;
         }
 
-        composed.batch.append(self.now, key, value, headers);
+        append(&mut composed.batch, &content);
         composed.settled += 1;
-        if !fits && copy_bytes > 0 {
+        if content.bytes() < copy.bytes() {
             composed.too_large.get_or_insert(record.offset);
         }
         true
     }
 }
 
-/// The keys and values of the wanted records in a batch, or in a message of an old format.
+/// The contents of the wanted records in a batch, or in a message of an old format.
 fn contents<'a>(
     bytes: &'a [u8],
     wanted: &[DeadRecord],
@@ -139,13 +153,20 @@ fn contents<'a>(
     let Ok(batch) = BatchView::parse(bytes) else {
         let messages = MessageView::parse(bytes).ok()?.records(DECOMPRESSED_BYTES_MAX, scratch).ok()?;
         let found = messages.flatten().filter(|it| is_wanted(it.offset));
-        return found.map(|it| Some((it.offset, (it.message.key().ok()?, it.message.value().ok()?)))).collect();
+        let contents = found.map(|it| {
+            let (key, value) = (it.message.key().ok()?, it.message.value().ok()?);
+            Some((it.offset, Content { key, value, headers: Headers::default() }))
+        });
+        return contents.collect();
     };
 
     let header = batch.header();
     decompress_into(header.attributes.codec().ok()?, batch.record_bytes(), DECOMPRESSED_BYTES_MAX, scratch).ok()?;
     let all = records(scratch, header.records_count).flatten();
-    let all = all.map(|it| (header.base_offset.wrapping_add(it.offset_delta.into()), (it.key, it.value)));
+    let all = all.map(|it| {
+        let content = Content { key: it.key, value: it.value, headers: it.headers };
+        (header.base_offset.wrapping_add(it.offset_delta.into()), content)
+    });
     Some(all.filter(|(offset, _)| is_wanted(*offset)).collect())
 }
 
@@ -183,18 +204,32 @@ mod tests {
         let bytes = composed.batch.build().unwrap();
         let batch = BatchView::parse(&bytes).unwrap();
         let all = records(batch.record_bytes(), batch.header().records_count).flatten();
-        all.map(|mut it| format!("{}={}", text(it.headers.nth(2).unwrap().value), text(it.value))).collect()
+        let is_offset = |header: &Header<'_>| header.key == b"__dlq.errors.offset";
+        all.map(|mut it| format!("{}={}", text(it.headers.find(is_offset).unwrap().value), text(it.value))).collect()
+    }
+
+    /// The letter for a record with these headers.
+    fn compose_one(letters: &Letters<'_>, value: &str, headers: &[(&str, &str)]) -> Composed {
+        let headers = headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
+        letters.with_log(&dead([0]), &at(0).append(5, None, Some(value.as_bytes()), headers).build().unwrap())
+    }
+
+    fn headers_of_first(composed: &Composed) -> Vec<String> {
+        let bytes = composed.batch.build().unwrap();
+        let letter = records(BatchView::parse(&bytes).unwrap().record_bytes(), 1).next().unwrap().unwrap();
+        letter.headers.map(|it| format!("{}={}", text(Some(it.key)), text(it.value))).collect()
     }
 
     #[test]
     fn a_letter_has_kafkas_headers_and_the_time_of_its_writing() {
-        let bytes = LETTERS.with_log(&dead([9]), &batch(at(9), &["job"])).batch.build().unwrap();
+        let composed = LETTERS.with_log(&dead([9]), &batch(at(9), &["job"]));
+        let bytes = composed.batch.build().unwrap();
         let batch = BatchView::parse(&bytes).unwrap();
         let letter = records(batch.record_bytes(), 1).next().unwrap().unwrap();
         assert_eq!((batch.header().max_timestamp, text(letter.key)), (77, "key".to_owned()));
 
-        let headers = letter.headers.map(|it| format!("{}={}", text(Some(it.key)), text(it.value)));
         let expected = [
+            "own=null",
             "__dlq.errors.topic=jobs",
             "__dlq.errors.partition=3",
             "__dlq.errors.offset=9",
@@ -202,7 +237,32 @@ mod tests {
             "__dlq.errors.delivery.count=2",
             "__dlq.errors.message=Offset rejected by client.",
         ];
-        assert_eq!(headers.collect::<Vec<_>>(), expected);
+        assert_eq!(headers_of_first(&composed), expected);
+    }
+
+    #[test]
+    fn a_copy_has_the_records_headers_except_those_that_the_broker_sets() {
+        let own = headers_of_first(&compose_one(&LETTERS, "job", &[]));
+        let headers = [("b", "1"), ("__dlq.errors.group", "forged"), ("__dlq.errors.stage", "2"), ("b", "3")];
+        let all = headers_of_first(&compose_one(&LETTERS, "job", &headers));
+        assert_eq!(all[..3], ["b=1", "__dlq.errors.stage=2", "b=3"]);
+        assert_eq!(all[3..], own);
+        assert_eq!(headers_of_first(&compose_one(&Letters { has_copies: false, ..LETTERS }, "job", &headers)), own);
+    }
+
+    #[test]
+    fn a_letter_that_is_too_large_omits_the_records_headers_and_then_its_value() {
+        for (value_bytes, header_bytes, has_value, header_count) in
+            [(4_000, 5_000, true, 7), (5_000, 4_900, true, 6), (1, 20_000, true, 6), (9_900, 1, false, 6)]
+        {
+            let composed = compose_one(&LETTERS, &"v".repeat(value_bytes), &[("large", &"h".repeat(header_bytes))]);
+            assert!(composed.settled == 1 && composed.batch.uncompressed_bytes() <= LETTERS.bytes_max);
+            assert_eq!(
+                (letters(&composed) != ["0=null"], headers_of_first(&composed).len()),
+                (has_value, header_count)
+            );
+            assert_eq!(composed.too_large, (header_count == 6).then_some(0));
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, Incr
 use milena_metadata::image::ConfigResourceType;
 use milena_metrics::activity::{self, Activity, Obstacle};
 use milena_protocol::BatchView;
-use milena_protocol::records::records;
+use milena_protocol::records::{Header, records};
 
 use super::*;
 use crate::client::requests::config_change;
@@ -142,6 +142,27 @@ async fn the_next_leader_writes_the_letters_also_of_deleted_records() {
         });
         let expected = "0=null: Offset rejected by client. 2=c: Offset rejected by client.";
         until_equal(&expected.to_owned(), || letters(&mut client));
+    })
+    .await;
+}
+
+/// The letter with the record's header fits the topic only until the topic compresses it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_header_does_not_block_the_letters_of_a_compressed_topic() {
+    const MESSAGE_BYTES_MAX: usize = 1_048_588;
+    let dir = tempfile::tempdir().unwrap();
+    with_broker(dir.path(), |address| {
+        let (mut client, mut member) = holding(address);
+        client.create_topic(TOPIC, 1, &[(CONSENT, "true"), ("compression.type", "snappy")]);
+        let mut noise = vec![0_u8; MESSAGE_BYTES_MAX - 280];
+        rand::fill(&mut noise[..]);
+        let header = Header { key: b"h", value: Some(&noise) };
+        let batch = BatchBuilder::new().append(1_000, None, Some(b"d"), [header]).build().unwrap();
+        client.append_batch("jobs", batch.freeze());
+        assert_eq!(member.fetch(1), [(3, 3, 1)]);
+
+        acknowledge(&mut member, &[ACCEPT, ACCEPT, ACCEPT, REJECT]);
+        until_equal(&1, || client.batches(TOPIC, 0).len());
     })
     .await;
 }

@@ -26,7 +26,7 @@ use milena_replica::node::ReplicaNode;
 use milena_replica::replica::partition::{AccessError, FetchSpec, Found, Isolation, Partition, PartitionError};
 use milena_replica::replica::waiters::FetchWaiter;
 use milena_share::{Cause, Composed, DeadLetterConfig, DeadRecord, Letters, ShareSettings};
-use milena_storage::AppendOrigin;
+use milena_storage::{AppendOrigin, CompressionType, LogConfig};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -102,9 +102,8 @@ impl DeadLetterTopics {
         let leader =
             leader.ok_or_else(|| failed(format!("partition {index} of the dead letter topic has no leader")))?;
         let log = milena_config::log_config(image.configs.topic(&topic.name), &self.node.settings().log);
-        let bytes_max = log.max_message_bytes.min(log.segment_bytes).max(0) as usize;
 
-        let composed = self.compose(key, config, dead, bytes_max).await;
+        let composed = self.compose(key, config, dead, uncompressed_bytes_max(&log)).await;
         let Composed { batch, settled, too_large } =
             composed.map_err(|error| failed(format!("the records cannot be read: {error}")))?;
         let (count, records) = (batch.count() as u64, batch.build().map_err(|error| failed(error.to_string()))?);
@@ -281,6 +280,16 @@ impl DeadLetterTopics {
         let mut response = response.map_err(|error| failed(format!("broker {broker} did not respond: {error}")))?;
         R::Response::decode(&mut response, version).map_err(|error| failed(error.to_string()))
     }
+}
+
+/// The largest uncompressed batch that the topic takes, whatever it contains.
+fn uncompressed_bytes_max(log: &LogConfig) -> usize {
+    let bytes_max = log.max_message_bytes.min(log.segment_bytes).max(0) as usize;
+    if matches!(log.compression_type, CompressionType::Producer | CompressionType::Uncompressed) {
+        return bytes_max;
+    }
+    // The limit applies after the compression, which makes random bytes larger.
+    (bytes_max - bytes_max / 8).min(log.record_bytes_max())
 }
 
 fn failed(reason: impl Into<String>) -> Failure {

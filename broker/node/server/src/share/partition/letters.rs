@@ -60,7 +60,7 @@ impl SharePartition {
                         tracing::warn!(
                             target: LOGGER,
                             "The dead letter of the share group {group:?} for offset {offset} of {name} does not \
-                             include a copy of the record: the record is too large for {topic}"
+                             include a complete copy of the record: the record is too large for {topic}"
                         );
                     }
                     self.archive(shares, &dead[..settled]);
