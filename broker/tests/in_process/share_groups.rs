@@ -1,6 +1,7 @@
 //! The delivery to share groups, where Milena promises more than Apache Kafka. The scenarios compare the rest with Kafka.
 
 mod dead_letters;
+mod requests;
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -71,7 +71,21 @@ impl Sessions {
         Ok(())
     }
 
+    /// As [`Sessions::proceed`] for a ShareFetch, which must come from the session's connection. Otherwise a late fetch
+    /// from a connection that the member has given up could acquire records.
+    ///
+    /// # Errors
+    /// SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH.
+    pub fn proceed_on(&mut self, member: &Member, connection: u64, epoch: i32) -> Result<(), ResponseError> {
+        if self.by_member.get(member).is_some_and(|session| session.connection != connection) {
+            return Err(ResponseError::ShareSessionNotFound);
+        }
+        self.proceed(member, epoch)
+    }
+
     /// Checks the epoch of any later request, and expects the next one.
+    ///
+    /// A ShareAcknowledge may come from any connection, because franz-go 1.21.0 to 1.22.0 sends it on a second one.
     ///
     /// # Errors
     /// SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH.

@@ -82,8 +82,8 @@ async fn serve(
     {
         return Err(ResponseError::InvalidRequest);
     }
-    if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.share_acquire_mode) {
-        return Err(ResponseError::UnknownServerError);
+    if request.max_records < 0 || ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.share_acquire_mode) {
+        return Err(ResponseError::InvalidRequest);
     }
     let mut entries = request.topics.iter().flat_map(|topic| &topic.partitions);
     let has_acknowledgements = entries.any(|entry| !entry.acknowledgement_batches.is_empty());
@@ -147,11 +147,11 @@ async fn session(
     wait: Wait,
 ) -> Result<Vec<TopicIdPartition>, ResponseError> {
     let (shares, epoch) = (&context.node.shares, request.share_session_epoch);
+    let owner = context.connection.state.share_sessions.get_or_init(|| shares.session_owner());
     if epoch == 0 {
-        let owner = context.connection.state.share_sessions.get_or_init(|| shares.session_owner());
         shares.open_session(member, owner, wait.deadline).await?;
     } else {
-        shares.sessions().proceed(member, epoch)?;
+        shares.continue_session(member, owner, epoch)?;
     }
     if epoch == FINAL_EPOCH {
         return Ok(Vec::new());
@@ -193,7 +193,7 @@ async fn fetch(
         // A client names a partition once in a session. Without the session, it names all of them again.
         context.node.shares.end_session(member);
     }
-    if has_too_many || request.max_records <= 0 || request.max_bytes <= 0 {
+    if has_too_many || request.max_records == 0 || request.max_bytes <= 0 {
         partitions.clear();
     }
     // A new leader may have confirmed acknowledgements for records that are still available here.

@@ -192,6 +192,14 @@ impl Shares {
         }
     }
 
+    /// Continues a member's session with a ShareFetch.
+    ///
+    /// # Errors
+    /// As [`Sessions::proceed_on`].
+    pub fn continue_session(&self, member: &Member, owner: &SessionOwner, epoch: i32) -> Result<(), ResponseError> {
+        self.sessions().proceed_on(member, owner.id, epoch)
+    }
+
     /// Ends a member's session and releases its records.
     pub fn end_session(&self, member: &Member) {
         self.end_in(&mut self.tables.lock(), member);
