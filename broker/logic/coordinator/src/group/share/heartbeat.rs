@@ -2,6 +2,17 @@
 //!
 //! Checks and their order as in `GroupCoordinatorService.throwIfShareGroupHeartbeatRequestIsInvalid` and
 //! `GroupMetadataManager.shareGroupHeartbeat`.
+//!
+//! A heartbeat can arrive after its consumer has given up on it and sent newer ones. The consumer does not see that
+//! response, and it sends its subscription only after a change or an error. Its member epoch reveals what it has missed:
+//!
+//! | the late heartbeat changes | the consumer's next heartbeat |
+//! |---|---|
+//! | the member epoch | has the previous epoch, and gets the assignment |
+//! | the assignment within one epoch | gets the assignment with the next epoch |
+//! | the subscription, and so the epoch | is fenced, so the consumer joins again with its real subscription |
+//!
+//! In the last two cases the member's previous epoch is set to its current one, which makes older epochs invalid.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -65,17 +76,23 @@ fn join_or_stay(
     let (name, id) = (to_arc(&request.group_id), to_arc(&request.member_id));
     let is_joining = request.member_epoch == JOIN_EPOCH;
     let mut draft = if is_joining { Draft::or_new(shard, &name, at) } else { Draft::of_member(shard, &name, at) }?;
-    if !draft.group.members.contains_key(&id) {
+    let is_known = draft.group.members.contains_key(&id);
+    if !is_known {
         draft.check_size(at.settings.group_share_max_size)?;
     }
     let before = draft.group.current_of(&id);
     if !is_joining {
         draft.check_member(&id)?;
+    }
+    let has_new_subscription = subscribe(&mut draft, &id, client, request);
+    // The retry of a new subscription has an epoch that the first attempt has made invalid.
+    let repeats_subscription = request.subscribed_topic_names.is_some() && !has_new_subscription;
+    let is_retry = repeats_subscription && request.member_epoch < before.member_epoch;
+    if !is_joining && !is_retry {
         check_epoch(&before, request.member_epoch)?;
     }
 
     let epoch_before = draft.group.epoch.epoch;
-    let has_new_subscription = subscribe(&mut draft, &id, client, request);
     let topics = draft.needs_check().then(|| subscribed_topics(&draft.group));
     if let Some(topics) = &topics {
         let metadata_hash = metadata_hash::of_group(topics.iter(), at.image);
@@ -83,20 +100,26 @@ fn join_or_stay(
             raise_epoch(&mut draft, metadata_hash);
         }
     }
-    update_target_assignment(&mut draft);
+    // Such a change cannot wait for the assignment interval, because only a new assignment gives the member a new epoch.
+    let has_resubscribed = has_new_subscription && is_known;
+    if has_resubscribed || draft.may_assign() {
+        update_target_assignment(&mut draft);
+    }
     if before.member_epoch != draft.group.target_epoch.assignment_epoch || draft.group.epoch.epoch != epoch_before {
-        reconcile(&mut draft, &id, &before);
+        reconcile(&mut draft, &id, &before, has_resubscribed);
     }
     let initialization = topics.and_then(|topics| states::initialize_missing(&mut draft, &topics));
 
     let after = draft.group.current_of(&id);
-    let has_changed =
-        request.subscribed_topic_names.is_some() || before.assigned_partitions != after.assigned_partitions;
+    let needs_assignment = request.subscribed_topic_names.is_some()
+        || before.assigned_partitions != after.assigned_partitions
+        || request.member_epoch != before.member_epoch
+        || (before.previous_member_epoch == before.member_epoch && after.member_epoch != before.member_epoch);
     let response = ShareGroupHeartbeatResponse::default()
         .with_member_id(Some(wire(&id)))
         .with_member_epoch(after.member_epoch)
         .with_heartbeat_interval_ms(draft.config.heartbeat_interval_ms)
-        .with_assignment(has_changed.then(|| to_response(&after.assigned_partitions)));
+        .with_assignment(needs_assignment.then(|| to_response(&after.assigned_partitions)));
     let outcome = draft.finish_heartbeat(id, GroupReply::ShareGroupHeartbeat(response));
     Ok(Outcome { effects: initialization.into_iter().collect(), ..outcome })
 }
@@ -161,7 +184,7 @@ pub(super) fn raise_epoch(draft: &mut Draft<'_>, metadata_hash: i64) {
 
 fn update_target_assignment(draft: &mut Draft<'_>) {
     let group = &draft.group;
-    if group.target_epoch.assignment_epoch >= group.epoch.epoch || !draft.may_assign() {
+    if group.target_epoch.assignment_epoch >= group.epoch.epoch {
         return;
     }
 
@@ -177,17 +200,16 @@ fn update_target_assignment(draft: &mut Draft<'_>) {
 }
 
 /// Gives a member its part of the target assignment, without the topics that it no longer subscribes to.
-fn reconcile(draft: &mut Draft<'_>, id: &Arc<str>, before: &Current) {
+fn reconcile(draft: &mut Draft<'_>, id: &Arc<str>, before: &Current, has_resubscribed: bool) {
     let group = &draft.group;
     let topics = topic_ids(group.members.get(id).into_iter().flat_map(|it| &it.subscribed_topic_names), draft.at);
     let target = group.targets.get(id).into_iter().flat_map(|target| &target.topics);
-    let assigned_partitions = target.filter(|topic| topics.contains(&topic.topic_id)).cloned().collect();
+    let assigned_partitions: Vec<_> = target.filter(|topic| topics.contains(&topic.topic_id)).cloned().collect();
 
     let member_epoch = group.target_epoch.assignment_epoch;
-    let previous_member_epoch =
-        if member_epoch == before.member_epoch { before.previous_member_epoch } else { before.member_epoch };
-    let after = Current { member_epoch, previous_member_epoch, state: 0, assigned_partitions };
-    if after != *before {
+    if member_epoch != before.member_epoch || assigned_partitions != before.assigned_partitions {
+        let previous_member_epoch = if has_resubscribed { member_epoch } else { before.member_epoch };
+        let after = Current { member_epoch, previous_member_epoch, state: 0, assigned_partitions };
         draft.push(Entry::Current(Arc::clone(id), Some(after.into())));
     }
 }

@@ -1,8 +1,10 @@
 mod copy;
+mod model;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::share_group_heartbeat_response::Assignment;
 use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicName};
 use milena_protocol::TopicIdPartition;
 use proptest::prelude::*;
@@ -43,10 +45,7 @@ impl Consumer {
         let response = send(groups, self.request());
         self.epoch = response.member_epoch.max(0);
         if let Some(assignment) = &response.assignment {
-            let topics = assignment.topic_partitions.iter();
-            self.assigned = topics
-                .flat_map(|it| it.partitions.iter().map(|index| TopicIdPartition::new(it.topic_id, *index)))
-                .collect();
+            self.assigned = assigned_by(assignment);
         }
         response
     }
@@ -55,6 +54,11 @@ impl Consumer {
         self.epoch = -1;
         self.beat(groups);
     }
+}
+
+fn assigned_by(assignment: &Assignment) -> PartitionSet {
+    let topics = assignment.topic_partitions.iter();
+    topics.flat_map(|it| it.partitions.iter().map(|index| TopicIdPartition::new(it.topic_id, *index))).collect()
 }
 
 fn send(groups: &mut Groups, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
@@ -152,6 +156,48 @@ fn changes_within_the_assignment_interval_share_one_epoch() {
     assert_eq!((consumer.beat(&mut groups).member_epoch, &consumer.assigned), (3, &partitions("b", 1)));
     groups.advance(1_000);
     assert_eq!(consumer.beat(&mut groups).member_epoch, 4);
+}
+
+/// A late heartbeat took the new assignment. The consumer then got the new epoch without it, and a partition had no reader.
+#[test]
+fn a_heartbeat_with_the_previous_epoch_gets_the_assignment() {
+    let (mut groups, mut consumer) = reading();
+    groups.set_topics(&[("a", 3)]);
+    consumer.beat(&mut groups);
+    initialize(&mut groups);
+    send(&mut groups, consumer.request());
+    consumer.beat(&mut groups);
+    assert_eq!(consumer.assigned, partitions("a", 3));
+}
+
+/// A late heartbeat took the news of a deleted topic, and the consumer kept its partitions.
+#[test]
+fn an_assignment_that_changes_within_an_epoch_is_repeated_with_the_next_epoch() {
+    let (mut groups, mut consumer) = reading();
+    groups.settings.share = GroupSettings::default().share;
+    groups.set_topics(&[]);
+    assert_eq!(send(&mut groups, consumer.request()).member_epoch, consumer.epoch);
+    groups.reload();
+    groups.advance(1_000);
+    consumer.beat(&mut groups);
+    assert!(consumer.assigned.is_empty());
+}
+
+/// The consumer does not repeat its subscription, so it went on reading its former topic.
+#[test]
+fn a_consumer_is_fenced_after_a_late_heartbeat_has_changed_its_subscription() {
+    for is_join in [false, true] {
+        let (mut groups, mut consumer) = reading();
+        groups.settings.share = GroupSettings::default().share;
+        let late = Consumer::new("1", &["b"]).request().with_member_epoch(if is_join { 0 } else { consumer.epoch });
+        // The heartbeat could also be the consumer's newest one, so its retry must succeed.
+        assert_eq!([late.clone(), late].map(|request| send(&mut groups, request).error_code), [0, 0]);
+
+        groups.reload();
+        assert_eq!(consumer.beat(&mut groups).error_code, ResponseError::FencedMemberEpoch.code());
+        consumer.beat(&mut groups);
+        assert_eq!(consumer.assigned, partitions("a", 2));
+    }
 }
 
 /// The clock was set back by an hour, and the partitions of a member that left had no reader for that hour.
@@ -445,8 +491,6 @@ fn a_replay_accepts_a_log_with_any_record_missing() {
     }
 }
 
-const TOPICS: [&str; 3] = ["a", "b", "c"];
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -474,63 +518,6 @@ proptest! {
 
         let again = members.iter().zip(&assignment).map(|(it, had)| MemberSpec { previous: had.clone(), ..it.clone() });
         prop_assert_eq!(assign(&again.collect::<Vec<_>>(), &assignable), assignment);
-    }
-
-    #[test]
-    fn after_any_history_each_subscribed_partition_is_initialized_and_assigned(
-        steps in prop::collection::vec((0..12, 0..4_usize), 0..60),
-    ) {
-        let (mut groups, mut counts) = (Groups::new(GroupSettings::default()), [2, 0, 1]);
-        let subscriptions = [&TOPICS[..1], &TOPICS[..1], &TOPICS[..2], &TOPICS[1..]];
-        let mut consumers = [0, 1, 2, 3].map(|at| Consumer::new(&at.to_string(), subscriptions[at]));
-        let publish = |groups: &mut Groups, counts: [i32; 3]| {
-            groups.set_topics(&TOPICS.into_iter().zip(counts).filter(|(_, count)| *count > 0).collect::<Vec<_>>());
-        };
-        publish(&mut groups, counts);
-
-        let mut elapsed = 0;
-        for (step, at) in steps {
-            match step {
-                0..4 => {
-                    let response = consumers[at].beat(&mut groups);
-                    let initialized: PartitionSet = group(&groups).into_iter().flat_map(ShareGroup::initialized).collect();
-                    prop_assert!(response.assignment.is_none() || consumers[at].assigned.is_subset(&initialized));
-                }
-                4 => consumers[at].leave(&mut groups),
-                5 => _ = initialize(&mut groups),
-                6 => groups.effects.clear(),
-                7 => {
-                    let time = [100, 1_000, 10_000, 40_000][at];
-                    groups.advance(time);
-                    elapsed += time;
-                }
-                8 => {
-                    counts[at % 3] += 1;
-                    publish(&mut groups, counts);
-                }
-                9 => _ = delete_group(&mut groups),
-                _ => {
-                    let facts = group(&groups).map(ShareGroup::facts);
-                    if step == 10 {
-                        groups.compact();
-                    }
-                    groups.reload();
-                    prop_assert_eq!(group(&groups).map(ShareGroup::facts), facts);
-                }
-            }
-        }
-
-        // A wait doubles, so it can exceed the retry interval by the time that has passed.
-        for _ in 0..12 + elapsed / 5_000 {
-            groups.advance(5_000);
-            for consumer in &mut consumers {
-                consumer.beat(&mut groups);
-            }
-            initialize(&mut groups);
-        }
-        let all: PartitionSet = TOPICS.into_iter().zip(counts).flat_map(|(topic, count)| partitions(topic, count)).collect();
-        prop_assert_eq!(consumers.iter().flat_map(|it| it.assigned.clone()).collect::<PartitionSet>(), all);
-        prop_assert!(consumers.iter().all(|it| it.epoch == group(&groups).unwrap().epoch.epoch));
     }
 }
 
