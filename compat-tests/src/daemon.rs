@@ -49,7 +49,12 @@ impl Daemon {
 
     /// What it has printed so far.
     pub(crate) fn lines(&self) -> Vec<String> {
-        self.stdout.get().clone()
+        self.lines_from(0)
+    }
+
+    /// The same without the lines before this index.
+    pub(crate) fn lines_from(&self, first: usize) -> Vec<String> {
+        self.stdout.get()[first..].to_vec()
     }
 
     /// What it has printed on standard error so far.

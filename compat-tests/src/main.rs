@@ -21,6 +21,7 @@ mod differential;
 mod distant;
 mod faults;
 mod full_cluster;
+mod group_upgrade;
 mod guides;
 mod java;
 mod kubernetes;
@@ -159,6 +160,15 @@ enum Task {
     Copiers(copiers::Options),
     /// A Streams application in a streams group gives exact results through the kill of its coordinator and of an instance.
     StreamsFailover,
+    /// Groups of Java, librdkafka and franz-go change to the protocol of KIP-848 member by member, through a kill.
+    GroupUpgrade {
+        /// Only the groups with this in their names (commas between several).
+        #[arg(long)]
+        only: Option<String>,
+    },
+    /// The librdkafka members of `group-upgrade`, which starts them itself.
+    #[command(hide = true)]
+    GroupMembers { bootstrap: String },
     /// Tiered storage on three nodes with an object store, through kills, a store that stands still, and a new disk.
     Tiering(tiering::Options),
     /// The disks of three nodes fill together; each cure of `docs/operations.md` must make room.
@@ -353,6 +363,8 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Soak(options) => Ok(soak::run(&options, &tools)),
         Task::Copiers(options) => Ok(copiers::run(&options, &tools)),
         Task::StreamsFailover => Ok(streams_failover::run(&tools)),
+        Task::GroupUpgrade { only } => group_upgrade::run(&tools, only.as_deref()),
+        Task::GroupMembers { bootstrap } => group_upgrade::librdkafka::run(&bootstrap).map(|()| true),
         Task::Tiering(options) => Ok(tiering::run(&options, &tools)),
         Task::FullCluster { only } => Ok(full_cluster::run(&tools, only.as_deref())),
         Task::Reassignments(options) => Ok(reassignments::run(&options, &tools)),

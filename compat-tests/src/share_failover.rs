@@ -197,7 +197,7 @@ impl Ledger {
     }
 
     fn read(&mut self, workers: &Daemon) -> Outcome {
-        workers.lines()[self.lines..].iter().try_for_each(|line| self.note(line))
+        workers.lines_from(self.lines).iter().try_for_each(|line| self.note(line))
     }
 
     fn note(&mut self, line: &str) -> Outcome {

@@ -21,13 +21,13 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "clients",
         when: When::Long,
-        tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, Clients, Telegraf, Root],
+        tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, Clients, Telegraf, FranzGo, Root],
         input: TestBuild,
-        minutes: 10,
+        minutes: 12,
         steps: &[
             Run(&["compat run"]),
             Run(&["compat run --three-nodes", "compat differential --seed SEED --requests 6000"]),
-            Run(&["compat addresses"]),
+            Run(&["compat addresses", "compat group-upgrade"]),
         ],
     },
     Part {

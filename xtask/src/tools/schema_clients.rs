@@ -96,6 +96,7 @@ impl Tools {
             .arg(format!("avro/avro-{AVRO_VERSION}.jar:kafka-{KAFKA_VERSION}/libs/*:schema-clients-java/libs/*"));
         javac.arg(workspace().join("compat-tests/java/SchemaRoundTrip.java"));
         javac.arg(workspace().join("compat-tests/java/FirstCall.java"));
+        javac.arg(workspace().join("compat-tests/java/GroupMembers.java"));
         javac.arg(workspace().join("compat-tests/java/OAuthClient.java"));
         run(javac.arg(workspace().join("broker/logic/schema/src/avro/golden/Verdicts.java")).current_dir(&self.dir))?;
 
