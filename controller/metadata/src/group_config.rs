@@ -47,7 +47,7 @@ const DOCUMENTATION: [(&str, &str); 27] = [
     ),
     (
         "errors.deadletterqueue.copy.record.enable",
-        "Whether a dead-letter record of this share group includes the key and value of the original record, or only \
+        "Whether a dead-letter record of this share group includes the key, value and headers of the original record, or only \
          headers with the location of the original record.",
     ),
     (

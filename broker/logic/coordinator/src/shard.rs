@@ -192,7 +192,7 @@ pub trait Shard: Sized + Send + Sync + 'static {
     /// Whether this reply would harm its client if a replaced coordinator had decided it from stale state: a fatal
     /// error, or an assignment. Unless the decision writes a record, the broker must prove its leadership first.
     /// Otherwise the client gets NOT_COORDINATOR.
-    fn is_fatal(_reply: &Self::Reply) -> bool {
+    fn needs_leadership_proof(_reply: &Self::Reply) -> bool {
         false
     }
 

@@ -372,7 +372,7 @@ impl Shard for GroupShard {
         Ok(())
     }
 
-    fn is_fatal(reply: &GroupReply) -> bool {
+    fn needs_leadership_proof(reply: &GroupReply) -> bool {
         reply.changes_membership()
     }
 

@@ -191,7 +191,7 @@ where
         former.driver.advance(self.coordinator.now - former.driver.now);
         let ticket = former.driver.submit(request);
         let is_replicated = former.driver.log.len() == former.replicated_records;
-        let reply = former.driver.take(ticket).filter(|reply| is_replicated && !S::is_fatal(reply));
+        let reply = former.driver.take(ticket).filter(|reply| is_replicated && !S::needs_leadership_proof(reply));
         if reply.is_none() {
             former.client = None;
         }

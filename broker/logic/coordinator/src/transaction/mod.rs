@@ -163,7 +163,7 @@ impl Shard for TransactionShard {
         invariants::check(self, &outcome.records)
     }
 
-    fn is_fatal(reply: &TransactionReply) -> bool {
+    fn needs_leadership_proof(reply: &TransactionReply) -> bool {
         use ResponseError::{InvalidProducerIdMapping, InvalidTxnState, ProducerFenced, TransactionAbortable};
         // Older clients get TRANSACTION_ABORTABLE as INVALID_TXN_STATE.
         let is_fatal = |error: &ResponseError| {

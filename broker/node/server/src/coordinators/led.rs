@@ -342,7 +342,7 @@ impl<S: Shard> LedShard<S> {
             Err(error) => return Deferred::Now(Err(error)),
         };
         // A replaced coordinator cannot replicate a record, so a write proves the leadership.
-        let needs_proof = active.end == end_before && reply.as_ref().is_some_and(S::is_fatal);
+        let needs_proof = active.end == end_before && reply.as_ref().is_some_and(S::needs_leadership_proof);
 
         // Park only now: a caller that is cancelled while the log is busy must leave no entry behind.
         let parked = reply.is_none().then(|| {

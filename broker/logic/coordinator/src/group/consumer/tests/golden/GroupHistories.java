@@ -33,7 +33,6 @@ import org.apache.kafka.timeline.SnapshotRegistry;
  * Prints histories.txt: random lives of a consumer group as Apache Kafka's own GroupMetadataManager decides them.
  * Arguments: first seed, number of histories, steps of each (1 16 80 for the file); the class path is Kafka 4.4.0's libs.
  * In every other history some members speak the classic protocol.
- * More of them: the test reads the file that CONSUMER_GROUP_HISTORIES names.
  */
 public class GroupHistories {
     static class Clock implements Time {
