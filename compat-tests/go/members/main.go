@@ -4,6 +4,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -87,7 +89,10 @@ func (m *member) run(running context.Context, options []kgo.Opt) {
 
 	for running.Err() == nil {
 		fetches := client.PollFetches(running)
-		if err := fetches.Err(); err != nil && running.Err() == nil {
+		// The conversion of a group ends each waiting JoinGroup with this error. franz-go reports it and joins again.
+		if err := fetches.Err(); errors.Is(err, kerr.RebalanceInProgress) {
+			fmt.Println(m.name, "warned", err)
+		} else if err != nil && running.Err() == nil {
 			fmt.Println(m.name, "died", err)
 			return
 		}

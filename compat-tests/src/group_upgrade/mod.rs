@@ -44,6 +44,7 @@ const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Two, three and four members get equal shares, so each member gives up a partition when another one joins.
 const PARTITIONS: i32 = 12;
 
+/// Only for classic members. The others keep the broker's default, because librdkafka also takes it as their heartbeats' timeout.
 const HEARTBEAT_MS: &str = "500";
 /// No member is expelled, even on a busy machine.
 const SESSION_TIMEOUT_MS: &str = "180000";
@@ -59,8 +60,6 @@ const SETTINGS: Config = &[
     // All groups have one coordinator, which moves only when it is killed.
     ("offsets.topic.num.partitions", "1"),
     ("auto.leader.rebalance.enable", "false"),
-    ("group.consumer.min.heartbeat.interval.ms", HEARTBEAT_MS),
-    ("group.consumer.heartbeat.interval.ms", HEARTBEAT_MS),
     ("group.consumer.max.session.timeout.ms", SESSION_TIMEOUT_MS),
     ("group.consumer.session.timeout.ms", SESSION_TIMEOUT_MS),
 ];
@@ -127,8 +126,10 @@ fn upgrade(fleet: &mut Fleet<'_>) -> Outcome {
     let coordinator = usize::try_from(offsets.first().ok_or("there is no coordinator")?.leader_id.0)?;
     fleet.nodes.kill(coordinator)?;
     fleet.say("release")?;
-    fleet.until_settled(&["old-3", "new-1", "new-2", "new-3"])?;
+    fleet.until("a revocation ends under the next coordinator", |group| !group.ledger.is_revoking("new-1"))?;
+    // A new member of franz-go 1.22 that only sends heartbeats stays with the dead coordinator until that node responds again.
     fleet.nodes.start_together(&[coordinator])?;
+    fleet.until_settled(&["old-3", "new-1", "new-2", "new-3"])?;
 
     let members = ["new-1", "new-2", "new-3"];
     fleet.stop_member("old-3")?;
