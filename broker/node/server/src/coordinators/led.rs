@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use kafka_protocol::ResponseError;
 use milena_controller::Change;
 use milena_coordinator::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket, ValueVersions};
@@ -376,7 +377,7 @@ impl<S: Shard> LedShard<S> {
 
     /// Whether no other broker has led the partition since this shard was loaded.
     async fn is_still_leader(&self) -> bool {
-        let doubtful = self.context.successors.doubtful(|| BTreeSet::from([self.partition.id()])).await;
+        let doubtful = self.context.successors.doubtful(|| BTreeSet::from([self.partition.id()])).boxed().await;
         // A broker that was paused gets its lease back together with the news of its successor.
         doubtful.is_empty() && self.partition.leader_epoch() == Some(self.leader_epoch)
     }

@@ -18,7 +18,9 @@ use crate::group::record::streams::{Current, Metadata};
 /// A known member joins again after it has lost a response, or after it was fenced. It keeps its state.
 pub(super) fn admit(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
     let id = &request.member_id;
-    check_same_instance(&draft.group, request)?;
+    if let Some((known, instance)) = draft.group.members.get(id).zip(request.instance_id.as_ref()) {
+        GroupError::check_same_instance(id, known.instance_id.as_ref(), instance)?;
+    }
     let Some((instance, owner)) = request.instance_id.clone().zip(owner_of(&draft.group, request)) else {
         let max_size = draft.at.settings.group_streams_max_size;
         return if draft.group.members.contains_key(id) { Ok(()) } else { draft.check_size(max_size) };
@@ -82,20 +84,6 @@ pub(super) fn leave_temporarily(draft: &mut Draft<'_>, id: &Arc<str>) {
     }
     draft.push(Entry::Current(Arc::clone(id), Some(current.into())));
     draft.set_revocation_timeout(id, None);
-}
-
-/// A known member cannot get another instance id.
-fn check_same_instance(group: &StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
-    let id = &request.member_id;
-    let (Some(instance), Some(known)) = (&request.instance_id, group.members.get(id)) else { return Ok(()) };
-    let user = match &known.instance_id {
-        Some(known) if known == instance => return Ok(()),
-        Some(known) => format!("a static member with instance id {known}"),
-        None => "a dynamic member".to_owned(),
-    };
-    Err(GroupError::InvalidValue(format!(
-        "Member {id} with instance id {instance} cannot join the group because the member id is already used by {user}."
-    )))
 }
 
 /// The member with the request's instance id. It is usually the sender, so that one is tried first.
