@@ -18,14 +18,14 @@ const FORMER_REQUESTS: usize = 12;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Disconnected;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 enum Fault {
     RequestLost,
     ResponseLost,
     /// The client gives up, and its request arrives later.
     RequestLate(usize),
     ResponseLate(usize),
-    /// The request arrives twice, and the client gets the second response.
+    /// The request arrives twice, and the client gets the second response. librdkafka retries so after a timeout.
     Repeated,
     /// The same, and the coordinator reloads in between.
     RepeatedAfterReload,
@@ -103,19 +103,9 @@ where
 
     /// Sends a client's request. It replaces the client's request in flight, as a new connection would.
     pub(crate) fn send(&mut self, schedule: &mut Schedule, client: usize, request: S::Request) {
-        self.send_except(schedule, client, request, &[]);
-    }
-
-    /// Sends a request that clients never repeat unchanged, such as a heartbeat with only the changed fields.
-    pub(crate) fn send_once(&mut self, schedule: &mut Schedule, client: usize, request: S::Request) {
-        self.send_except(schedule, client, request, &[Fault::Repeated, Fault::RepeatedAfterReload]);
-    }
-
-    fn send_except(&mut self, schedule: &mut Schedule, client: usize, request: S::Request, excluded: &[Fault]) {
         self.count_request(schedule);
-        let is_possible =
-            |fault: &Fault| !excluded.contains(fault) && (*fault != Fault::Misdirected || self.former.is_some());
-        let fault = schedule.fault(&FAULTS.into_iter().filter(is_possible).collect::<Vec<_>>());
+        let offered = if self.former.is_some() { &FAULTS[..] } else { &FAULTS[..FAULTS.len() - 1] };
+        let fault = schedule.fault(offered);
         schedule.trace(|| format!("{client} sends {request:?}"));
 
         let failed = InFlight::Done(Err(Disconnected));

@@ -51,6 +51,9 @@ pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ConsumerGroup, at: A
         } else {
             draft.start_session(id);
             draft.set_revocation_timeout(id, member.revocation_timeout_ms());
+            if member.previous_epoch == member.epoch {
+                draft.group.soft.unacknowledged.insert(Arc::clone(id), ());
+            }
         }
     }
     draft

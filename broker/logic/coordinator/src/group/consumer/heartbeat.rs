@@ -9,7 +9,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
-use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, consumer_group_heartbeat_request,
+};
 use milena_protocol::TopicIdPartition;
 use milena_protocol::kafka_uuid;
 
@@ -138,7 +140,18 @@ fn join_or_stay(
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
         && owned.is_some();
     let has_changed = !Arc::ptr_eq(&before, &after) && before.assigned != after.assigned;
-    let wants_assignment = request.member_epoch == JOIN_EPOCH || is_full_request || has_changed;
+
+    // After a timeout, librdkafka repeats a heartbeat unchanged. The member's epoch shows a missed response only if
+    // that had a new epoch. Any other new assignment is repeated until the member reports it.
+    let unacknowledged = &mut draft.group.soft.unacknowledged;
+    if has_changed && after.epoch == before.epoch {
+        unacknowledged.insert(Arc::clone(&id), ());
+    } else if unacknowledged.contains_key(&id) && owned.is_some_and(|owned| is_reported(&after.assigned, owned)) {
+        unacknowledged.remove(&id);
+        draft.has_soft_changes = true;
+    }
+    let may_have_missed = request.member_epoch != before.epoch || unacknowledged.contains_key(&id);
+    let wants_assignment = request.member_epoch == JOIN_EPOCH || is_full_request || has_changed || may_have_missed;
     let response = ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(wire(&id)))
         .with_member_epoch(after.epoch)
@@ -302,6 +315,13 @@ fn new_metadata(
         server_assignor: request.server_assignor.as_ref().map(to_arc).or_else(|| before.server_assignor.clone()),
         classic_member_metadata: None,
     })
+}
+
+fn is_reported(assigned: &OwnedPartitions, owned: &[consumer_group_heartbeat_request::TopicPartitions]) -> bool {
+    let owned = owned
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|index| TopicIdPartition::new(topic.topic_id, *index)));
+    owned.collect::<BTreeSet<_>>().iter().eq(assigned.keys())
 }
 
 fn to_response(partitions: &OwnedPartitions) -> Assignment {

@@ -83,6 +83,8 @@ pub(super) struct Soft {
     /// The metadata offset at the last creation of a topic. Patterns that were resolved before it may now match more
     /// topics.
     pub(super) newest_topics_version: i64,
+    /// The members whose partitions have changed within an epoch, and that have not reported the new ones yet.
+    pub(super) unacknowledged: SmallMap<Arc<str>, ()>,
     /// Regular expressions are being resolved.
     pub(super) resolution: Option<Arc<Resolution>>,
 }
@@ -94,6 +96,7 @@ impl Default for Soft {
             wants_refresh: true,
             has_other_topics: true,
             newest_topics_version: 0,
+            unacknowledged: SmallMap::default(),
             resolution: None,
         }
     }
@@ -319,6 +322,7 @@ impl ConsumerGroup {
         } else {
             self.members.remove(id);
             self.soft.timers.remove(id);
+            self.soft.unacknowledged.remove(id);
         }
     }
 

@@ -216,13 +216,7 @@ impl World {
             None => None,
         };
         let Some(request) = request else { return };
-        if let GroupRequest::ConsumerGroupHeartbeat { request: heartbeat, .. } = &request
-            && heartbeat.rebalance_timeout_ms == -1
-        {
-            self.network.send_once(schedule, index, request);
-        } else {
-            self.network.send(schedule, index, request);
-        }
+        self.network.send(schedule, index, request);
 
         for overtaken in std::mem::take(&mut self.network.overtaken) {
             self.instances[overtaken].is_unaccounted = true;

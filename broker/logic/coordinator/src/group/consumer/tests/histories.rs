@@ -167,6 +167,16 @@ fn step(groups: &mut Groups, request: &str) -> Option<String> {
     }
 }
 
+/// Unlike Kafka, Milena repeats an assignment to a member that reports other partitions, or has missed its epoch.
+fn without_repetition(kafkas_line: &str, response: String) -> String {
+    let words: Vec<_> = kafkas_line.split(' ').collect();
+    let ["beat", _, sent_epoch, .., reported, "=>", "0", epoch, "-", "|", _, _, _] = words[..] else { return response };
+    match response.rsplit_once(' ') {
+        Some((rest, assigned)) if assigned != reported || sent_epoch != epoch => format!("{rest} -"),
+        _ => response,
+    }
+}
+
 /// The first step of a history that differs from Kafka's, with both results.
 fn first_difference(history: &str) -> Option<String> {
     let name = history.lines().next().unwrap();
@@ -175,7 +185,8 @@ fn first_difference(history: &str) -> Option<String> {
     let mut groups = groups_with(settings, &[]);
     for (index, line) in history.lines().enumerate().take(end).skip(1) {
         let request = line.split(" => ").next().unwrap().split(" | ").next().unwrap();
-        let response = step(&mut groups, request).map(|response| format!(" => {response}")).unwrap_or_default();
+        let response = step(&mut groups, request).map(|response| without_repetition(line, response));
+        let response = response.map(|response| format!(" => {response}")).unwrap_or_default();
         groups.advance(0);
         let ours = format!("{request}{response} | {}", state(&groups));
         if ours != line {
