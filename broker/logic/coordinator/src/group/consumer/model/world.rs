@@ -131,7 +131,8 @@ impl World {
         schedule.calmly(|schedule| {
             for _ in 0..90 {
                 self.round(schedule, &[]);
-                if self.is_settled() && self.network.is_quiet() {
+                let is_stopped = self.instances.iter().all(|instance| instance.client.is_none());
+                if self.is_settled() && (is_stopped || self.network.is_quiet()) {
                     return;
                 }
             }
