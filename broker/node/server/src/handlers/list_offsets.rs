@@ -44,6 +44,8 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const CONSUMER: i32 = -1;
 /// The replica id of tools that compare replicas.
 const DEBUGGING: i32 = -2;
+/// The consumers of kafka-python 3.0.0 to 3.0.11 leave the replica id at this value.
+const UNSET: i32 = 0;
 /// First version whose response has a leader epoch.
 const LEADER_EPOCH: i16 = 4;
 /// Older clients know LEADER_NOT_AVAILABLE instead.
@@ -71,7 +73,9 @@ impl Access {
     fn of(context: &Context<'_>, replica_id: i32, describe: OnTopic, cluster_action: OnCluster) -> Self {
         match replica_id {
             CONSUMER | DEBUGGING => Self::Client(describe),
-            _ => cluster_action.check(context).map_or(Self::Denied, |()| Self::Replica),
+            _ if cluster_action.check(context).is_ok() => Self::Replica,
+            UNSET => Self::Client(describe),
+            _ => Self::Denied,
         }
     }
 
