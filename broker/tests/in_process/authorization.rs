@@ -182,7 +182,8 @@ async fn list_offsets_as_a_replica_needs_cluster_action() {
 
     let denied = ResponseError::TopicAuthorizationFailed.code();
     for version in [0, 1] {
-        for (replica_id, of_reader, of_follower) in [(-1, 0, denied), (-2, 0, denied), (0, 0, 0), (1, denied, 0), (-3, denied, 0)]
+        for (replica_id, of_reader, of_follower) in
+            [(-1, 0, denied), (-2, 0, denied), (0, 0, 0), (1, denied, 0), (-3, denied, 0)]
         {
             assert_eq!(list_offsets(&broker, "reader", version, replica_id).await, of_reader, "{replica_id}");
             assert_eq!(list_offsets(&broker, "follower", version, replica_id).await, of_follower, "{replica_id}");

@@ -13,6 +13,7 @@ use milena_protocol::messages::streams_group::{Assignment, StreamsGroupHeartbeat
 use super::StreamsGroup;
 use crate::group::config::GroupKind;
 use crate::group::error::GroupError;
+use crate::group::modern::JOIN_EPOCH;
 use crate::group::modern::grouped;
 use crate::group::record::streams::{Current, HeldTasks, STABLE, UNRELEASED_TASKS, UNREVOKED_TASKS};
 
@@ -93,14 +94,16 @@ pub(super) fn next_step(
     standby.kept.extend(standby.new.iter().filter(|(task, _)| active.revoked.contains_key(*task)));
 
     let has_revoked = !(active.revoked.is_empty() && standby.revoked.is_empty());
-    if has_revoked && is_outdated {
+    // A member that joins must not start tasks that it has to revoke. Any other member would see no change in the
+    // smaller assignment, and would never report it.
+    if has_revoked && is_outdated && request.member_epoch != JOIN_EPOCH {
         return Ok(None);
     }
 
     // The previous epoch stays valid until the member has used a newer one.
     let previous_member_epoch = if is_outdated { member.previous_member_epoch } else { epoch };
     let mut next = Current { previous_member_epoch, ..Current::default() };
-    if has_revoked && may_run(&active.revoked, &standby.revoked, &standby.kept) {
+    if has_revoked && (is_outdated || may_run(&active.revoked, &standby.revoked, &standby.kept)) {
         (next.state, next.member_epoch) = (UNREVOKED_TASKS, epoch_while_revoking);
         next.active_tasks_pending_revocation = with_epochs(active.revoked);
         next.standby_tasks_pending_revocation = without_epochs(standby.revoked);

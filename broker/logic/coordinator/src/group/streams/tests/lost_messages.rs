@@ -48,6 +48,21 @@ fn a_late_join_releases_no_task() {
 }
 
 #[test]
+fn a_member_that_joins_again_gets_no_task_of_another_member() {
+    let (mut groups, mut first, mut second) = (ready(), Thread::new("1", "p"), Thread::new("2", "q"));
+    first.beat(&mut groups);
+    second.beat(&mut groups);
+
+    let mut again = Thread::new("1", "p");
+    again.beat(&mut groups);
+    let told = again.active.clone();
+    assert_ne!(told, first.active);
+    let mut threads = [again, second];
+    settle(&mut groups, &mut threads);
+    assert_eq!(threads[0].active, told);
+}
+
+#[test]
 fn a_late_heartbeat_with_the_previous_epoch_releases_no_task() {
     let (mut groups, mut threads) = (ready(), [Thread::new("1", "p"), Thread::new("2", "q")]);
     settle(&mut groups, &mut threads);
