@@ -118,7 +118,8 @@ impl Successors {
         }
         *warned_at = Some(Instant::now());
         tracing::warn!(
-            "This broker rejects requests for committed offsets and end offsets. Neither a controller nor the \
+            "This broker rejects requests for committed offsets and end offsets, and its coordinators withhold \
+             assignments and fatal errors. Neither a controller nor the \
              in-sync replicas confirm that this broker is still the leader. Start the nodes that are down, or repair \
              the network. Do not restart this broker now: it cannot start without a controller quorum. To serve such \
              requests in future outages, at the risk of stale offsets as in Apache Kafka, set \

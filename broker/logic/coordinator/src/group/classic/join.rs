@@ -132,16 +132,16 @@ impl ClassicGroup {
             }
             return Ok(());
         }
-        if !self.supports(request) {
-            if !self.may_support(request) {
-                return Err((member_id, ResponseError::InconsistentGroupProtocol));
+        match self.supports(request) {
+            Some(true) => {}
+            Some(false) => return Err((member_id, ResponseError::InconsistentGroupProtocol)),
+            None => {
+                // The members name all their protocols when they rejoin. The client retries meanwhile.
+                self.rebalance(at, outcome);
+                let retry = join_error(client.version, member_id, ResponseError::CoordinatorLoadInProgress);
+                outcome.replies.push((ticket, retry));
+                return Ok(());
             }
-            // The members name all their protocols when they rejoin. The client retries meanwhile.
-            self.rebalance(at, outcome);
-            outcome
-                .replies
-                .push((ticket, join_error(client.version, member_id, ResponseError::CoordinatorLoadInProgress)));
-            return Ok(());
         }
         let instance_id = request.group_instance_id.as_deref();
         if !member_id.is_empty() {

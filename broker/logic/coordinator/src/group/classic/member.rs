@@ -29,7 +29,7 @@ pub struct ClassicMember {
     /// Whether the member still waits for its first JoinGroup response. Until then it may not know its id, and cannot
     /// send heartbeats.
     pub(super) is_new: bool,
-    /// False from a load until the member rejoins: the group's record has only the chosen protocol.
+    /// False from a load until the member rejoins, or a generation begins without it: the group's record has only the chosen protocol.
     pub(super) has_all_protocols: bool,
     pub(super) session_ends: Millis,
     pub(super) parked: Parked,

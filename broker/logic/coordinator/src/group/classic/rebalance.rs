@@ -119,6 +119,8 @@ impl ClassicGroup {
             }
             member.parked = Parked::Nothing;
             member.is_new = false;
+            // An absent static member must not cause one rebalance after another.
+            member.has_all_protocols = true;
             member.session_ends = session_end(at, member.session_timeout_ms);
             group.wake_at(member.session_ends);
         });

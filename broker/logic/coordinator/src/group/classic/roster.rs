@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::JoinGroupRequest;
 use milena_metadata::image::MetadataImage;
 
-use super::super::consumer_protocol::{assignment, find_partitions, subscribed_topics};
+use super::super::consumer_protocol::{assignment, find_partitions, is_built_in, subscribed_topics};
 use super::member::{ClassicMember, Parked, protocols, rebalance_timeout_ms};
 use super::reply::{join_error, sync_error};
 use super::{ClassicGroup, State};
@@ -101,24 +101,30 @@ impl ClassicGroup {
         self.members().map(|member| member.rebalance_timeout_ms).fold(0, i32::max)
     }
 
-    /// Whether the request has the group's protocol type, and a protocol that all members support.
-    pub(super) fn supports(&self, request: &JoinGroupRequest) -> bool {
+    /// Whether the request has the group's protocol type, and a protocol that all members support. `None` if that
+    /// depends on loaded members, which have not named all their assignors again yet.
+    pub(super) fn supports(&self, request: &JoinGroupRequest) -> Option<bool> {
         let mut names = request.protocols.iter().map(|protocol| protocol.name.as_str());
         if self.state == State::Empty {
-            return !request.protocol_type.is_empty() && names.next().is_some();
+            return Some(!request.protocol_type.is_empty() && names.next().is_some());
         }
-        self.protocol_type.as_deref() == Some(request.protocol_type.as_str()) && names.any(|name| self.is_common(name))
-    }
+        if self.protocol_type.as_deref() != Some(request.protocol_type.as_str()) {
+            return Some(false);
+        }
+        let has_common = names.clone().any(|name| self.is_common(name));
+        if has_common || !self.protocol_name.as_deref().is_some_and(is_built_in) {
+            return Some(has_common);
+        }
 
-    /// Whether the request may have a common protocol, among those that loaded members have not named again yet.
-    pub(super) fn may_support(&self, request: &JoinGroupRequest) -> bool {
-        let may_be_common = |name: &str| {
-            let mut known = self.members().filter(|member| member.has_all_protocols);
-            known.all(|member| member.protocols.iter().any(|protocol| *protocol.name == *name))
-        };
-        self.members().any(|member| !member.has_all_protocols)
-            && self.protocol_type.as_deref() == Some(request.protocol_type.as_str())
-            && request.protocols.iter().any(|protocol| may_be_common(&protocol.name))
+        let (known, loaded): (Vec<_>, Vec<_>) = self.members().partition(|member| member.has_all_protocols);
+        let has = |member: &ClassicMember, name: &str| member.protocols.iter().any(|protocol| *protocol.name == *name);
+        if !names.any(|name| known.iter().all(|member| has(member, name))) {
+            return Some(false);
+        }
+        // A static member's former process never rejoins, so the request speaks for it.
+        let holder = request.group_instance_id.as_deref().and_then(|instance| self.static_members.get(instance));
+        let own_id = holder.map_or(request.member_id.as_str(), |id| id);
+        loaded.iter().all(|member| *member.member_id == *own_id).then_some(true)
     }
 
     /// Of the protocols that all members support, the one that most members prefer.

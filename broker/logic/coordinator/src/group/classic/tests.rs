@@ -510,6 +510,22 @@ fn a_loaded_group_rejects_an_assignor_only_after_its_members_have_named_theirs()
 }
 
 #[test]
+fn a_static_member_of_a_loaded_group_returns_with_its_second_assignor() {
+    let mut groups = groups();
+    let member = |id| Member::new("group", &["topic"]).with_instance_id(id).with_protocols(&["range", "sticky"]);
+    let mut members = [member("one"), member("two")];
+    groups.settle(&mut members);
+    groups.reload();
+
+    let restarted = member("two").with_protocols(&["sticky"]);
+    groups.submit(restarted.join());
+    let tickets = [members[0].join(), restarted.join()].map(|join| groups.submit(join));
+    for ticket in tickets {
+        assert_eq!(groups.take_join(ticket).unwrap().protocol_name.as_deref(), Some("sticky"));
+    }
+}
+
+#[test]
 fn five_hundred_members_join_rebalance_and_leave_in_the_delays_of_the_protocol() {
     let mut groups = groups();
     let mut members = vec![Member::new("group", &["topic"]); 500];

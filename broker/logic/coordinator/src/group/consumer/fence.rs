@@ -52,7 +52,9 @@ pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ConsumerGroup, at: A
             draft.start_session(id);
             draft.set_revocation_timeout(id, member.revocation_timeout_ms());
             if member.previous_epoch == member.epoch {
-                draft.group.soft.unacknowledged.insert(Arc::clone(id), ());
+                // Only the former coordinator knew whether it has reported its last change, and a client reports only once.
+                let until = at.now + Millis::from(draft.config.session_timeout_ms);
+                draft.group.soft.unacknowledged.insert(Arc::clone(id), until);
             }
         }
     }

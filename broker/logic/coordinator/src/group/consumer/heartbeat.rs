@@ -30,7 +30,7 @@ use crate::group::request::GroupReply;
 use crate::group::settings::GroupSettings;
 use crate::group::text::{is_blank, random_uuid, to_arc, wire};
 use crate::group::{At, Group, GroupShard};
-use crate::shard::{Client, Outcome, Ticket};
+use crate::shard::{Client, Millis, Outcome, Ticket};
 
 /// ConsumerGroupHeartbeat: joining, leaving, reconciling; also on a classic group, which may be converted.
 pub(in crate::group) fn heartbeat(
@@ -145,12 +145,13 @@ fn join_or_stay(
     // that had a new epoch. Any other new assignment is repeated until the member reports it.
     let unacknowledged = &mut draft.group.soft.unacknowledged;
     if has_changed && after.epoch == before.epoch {
-        unacknowledged.insert(Arc::clone(&id), ());
+        unacknowledged.insert(Arc::clone(&id), Millis::MAX);
     } else if unacknowledged.contains_key(&id) && owned.is_some_and(|owned| is_reported(&after.assigned, owned)) {
         unacknowledged.remove(&id);
         draft.has_soft_changes = true;
     }
-    let may_have_missed = request.member_epoch != before.epoch || unacknowledged.contains_key(&id);
+    let may_have_missed =
+        request.member_epoch != before.epoch || unacknowledged.get(&id).is_some_and(|until| at.now < *until);
     let wants_assignment = request.member_epoch == JOIN_EPOCH || is_full_request || has_changed || may_have_missed;
     let response = ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(wire(&id)))
@@ -167,7 +168,7 @@ fn open<'a>(shard: &GroupShard, at: At<'a>, request: &ConsumerGroupHeartbeatRequ
         // The group may have been downgraded when this member timed out. Kafka's GROUP_ID_NOT_FOUND is fatal, while
         // UNKNOWN_MEMBER_ID makes the client join again.
         if let Some(Group::Classic(group)) = shard.groups.get(&name)
-            && group.is_of_consumers()
+            && (group.protocol_type.is_none() || group.is_of_consumers())
         {
             return Err(GroupError::UnknownMember { group: name, member: to_arc(&request.member_id) });
         }

@@ -152,7 +152,7 @@ fn assigned_topics(group: &ClassicGroup, member: &ClassicMember) -> Result<Vec<T
     const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. \
         Please refer to the documentation or switch to a default assignor before re-attempting the upgrade";
     if member.protocols.iter().any(|protocol| &*protocol.name == STREAMS_ASSIGNOR) {
-        return Err(CUSTOM_ASSIGNOR);
+        return Err("the custom assignor of Kafka Streams is in use");
     }
     if member.assignment.is_empty() {
         return Ok(Vec::new());

@@ -83,8 +83,9 @@ pub(super) struct Soft {
     /// The metadata offset at the last creation of a topic. Patterns that were resolved before it may now match more
     /// topics.
     pub(super) newest_topics_version: i64,
-    /// The members whose partitions have changed within an epoch, and that have not reported the new ones yet.
-    pub(super) unacknowledged: SmallMap<Arc<str>, ()>,
+    /// The members whose partitions have changed within an epoch, and that have not reported the new ones yet. Each
+    /// gets its assignment again until this time.
+    pub(super) unacknowledged: SmallMap<Arc<str>, Millis>,
     /// Regular expressions are being resolved.
     pub(super) resolution: Option<Arc<Resolution>>,
 }

@@ -262,7 +262,7 @@ fn only_groups_whose_assignments_the_coordinator_understands_are_upgraded() {
     for (assignor, user_data) in [("mine", Some(Bytes::from_static(b"state"))), ("stream", None)] {
         let member = Member::new("group", &["a"]).with_protocols(&[assignor]);
         let custom = Classic { member, user_data, ..Classic::new(&["a"]) };
-        check(&|groups| _ = classic_group_of(groups, vec![custom.clone()]), "custom assignor is in use");
+        check(&|groups| _ = classic_group_of(groups, vec![custom.clone()]), "custom assignor");
     }
 }
 
