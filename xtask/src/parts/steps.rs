@@ -25,6 +25,14 @@ pub(super) fn unit_tests(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     unit_tests::run(gate, setup, Choice::Plain)
 }
 
+/// Runs many more random cases of the coordinators' models than the gate does. Call it after [`unit_tests`].
+pub(super) fn models(gate: &mut Gate, setup: &mut Setup) -> Outcome {
+    let mut models = setup.command_of(&setup.built.executable("milena_coordinator")?)?;
+    models.arg("random_faults").env("PROPTEST_CASES", "1000");
+    gate.check("random cases of the models", &mut models);
+    Ok(())
+}
+
 pub(super) fn upgrades(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     let (mut builds, mut upgrades) = (Vec::new(), Vec::new());
     for commit in UPGRADES_FROM {

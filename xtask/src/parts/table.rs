@@ -230,6 +230,7 @@ pub(crate) const PARTS: &[Part] = &[
         steps: &[
             Run(&["xtask search --minutes 30 --seed SEED"]),
             Call("the property tests", steps::unit_tests),
+            Call("the models of the coordinators", steps::models),
             Run(&["xtask fuzz --seconds 30"]),
         ],
     },
