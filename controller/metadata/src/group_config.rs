@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use milena_protocol::iso_duration;
 
 use crate::config_def::{ConfigDef, ConfigType, InvalidConfig, Validator, Value};
-use crate::decide::validate_topic_name;
 use crate::image::ConfigMap;
 use crate::topic_config::{ConfigSource, EffectiveConfig, Layers};
+use crate::topic_name::validate_topic_name;
 
 /// A group config key, and the broker keys that give its default and its bounds.
 struct Key {

@@ -28,6 +28,7 @@ pub mod record;
 pub mod recovery;
 pub mod scram;
 pub mod topic_config;
+mod topic_name;
 
 use uuid::Uuid;
 

@@ -18,8 +18,8 @@ use crate::record::Record;
 use super::leadership::{may_lead, min_isr, unclean_leader_election_enabled};
 use super::new_partitions::check_assignment;
 use super::response::ApiError;
-use super::topic_name::abbreviated;
 use super::{Context, Decision, Response};
+use crate::topic_name::abbreviated;
 
 pub(super) fn decide(context: &Context<'_>, request: &AlterPartitionReassignmentsRequest) -> Decision {
     let may_change_factor = request.allow_replication_factor_change;

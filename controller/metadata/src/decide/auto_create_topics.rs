@@ -14,8 +14,8 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::response::number_in;
-use super::topic_name::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use super::{Allowance, Context, Decision, Response, create_topics};
+use crate::topic_name::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 
 /// Any version whose response has topic ids.
 const CREATE_TOPICS_VERSION: i16 = 7;

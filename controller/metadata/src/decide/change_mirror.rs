@@ -14,13 +14,13 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::response::ApiError;
-use super::topic_name::{abbreviated, validate_topic_name};
 use super::{Allowance, Context, Decision, Response};
 use crate::image::{MetadataImage, TopicImage};
 use crate::mirror::{
     ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorOutcome, MirrorState, RESTORE, Rule, UPGRADE_FIRST,
 };
 use crate::record::{MirrorRecord, PartitionChangeRecord, Record};
+use crate::topic_name::{abbreviated, validate_topic_name};
 
 /// Maximum size of a mirror's keys and values. They may contain a keystore and a truststore.
 const CONFIG_BYTES_MAX: usize = 1 << 20;

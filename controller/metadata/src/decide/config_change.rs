@@ -18,7 +18,7 @@ use crate::{group_config, topic_config};
 
 use super::Context;
 use super::response::ApiError;
-use super::topic_name::{is_internal, validate_topic_name};
+use crate::topic_name::{is_internal, validate_topic_name};
 
 /// `Short.MAX_VALUE`: the maximum length of a string in the record.
 const MAX_VALUE_LENGTH: usize = 32_767;

@@ -24,8 +24,8 @@ use crate::topic_config;
 
 use super::new_partitions::{assigned_partition, check_assignment, check_directory_names, placed_partitions};
 use super::response::{ApiError, check_record_count, static_number};
-use super::topic_name::{colliding_topic, validate_topic_name};
 use super::{Allowance, Context, Decision, Response};
+use crate::topic_name::{colliding_topic, validate_topic_name};
 
 pub(super) const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 /// `ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`.

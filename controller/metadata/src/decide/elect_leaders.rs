@@ -17,8 +17,8 @@ use crate::record::Record;
 
 use super::leadership::{self, unclean_leader_election_enabled};
 use super::response::ApiError;
-use super::topic_name::abbreviated;
 use super::{Context, Decision, Response};
+use crate::topic_name::abbreviated;
 
 pub(super) fn decide(context: &Context<'_>, version: i16, request: &ElectLeadersRequest) -> Decision {
     let mut records = Vec::new();

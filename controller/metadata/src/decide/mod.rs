@@ -38,7 +38,6 @@ mod new_partitions;
 mod older_brokers;
 mod register_broker;
 mod response;
-mod topic_name;
 mod unregister_broker;
 mod unregister_controller;
 mod update_features;
@@ -71,6 +70,9 @@ use crate::record::Record;
 use crate::topic_config::Layers;
 use mutation_quota::Allowance;
 
+pub use crate::topic_name::{
+    InvalidTopicName, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, is_internal, validate_topic_name,
+};
 pub use alter_partition::LOG_EPOCH;
 pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
 pub use bootstrap::{bootstrap_records, common_levels, formatted_records};
@@ -80,9 +82,6 @@ pub use log_reports::LogReports;
 pub use min_isr::raise_min_isr;
 pub use mutation_quota::MutationQuotas;
 pub use register_broker::replaces_incarnation;
-pub use topic_name::{
-    InvalidTopicName, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, is_internal, validate_topic_name,
-};
 pub use unregister_controller::refuse_unregistration;
 pub use update_features::{ControllerVersions, raises_kraft_version};
 

@@ -13,11 +13,11 @@ use super::Draft;
 use crate::acl::{Acl, Permission, ResourceType};
 use crate::decide::create_acls::{is_specific, validate};
 use crate::decide::response::ApiError;
-use crate::decide::topic_name::abbreviated;
 use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
 use crate::mirror::NEXT_BATCH;
 use crate::placement;
 use crate::record::{AccessControlEntryRecord, MirrorRecord, Record};
+use crate::topic_name::abbreviated;
 
 const EVERYONE: &str = "User:*";
 

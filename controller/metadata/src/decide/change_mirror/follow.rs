@@ -14,13 +14,13 @@ use crate::decide::create_topics::{CLUSTER_METADATA_TOPIC, create_one};
 use crate::decide::mutation_quota::Allowance;
 use crate::decide::new_partitions::{check_directory_names, placed_partitions};
 use crate::decide::response::{ApiError, text};
-use crate::decide::topic_name::{abbreviated, is_internal};
 use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
 use crate::image::{ConfigMap, ConfigResource, TopicImage};
 use crate::mirror::{Join, MirrorState, MirroredPartition, MirroredTopic, NEXT_BATCH, Reached, SourceTopic};
 use crate::placement;
 use crate::record::{MirrorRecord, PartitionRecord, Record};
 use crate::topic_config::is_of_schema_validation;
+use crate::topic_name::{abbreviated, is_internal};
 
 /// Maximum new partitions of one topic in one operation.
 const PARTITIONS_MAX: i32 = MAX_RECORDS_PER_USER_OP as i32;

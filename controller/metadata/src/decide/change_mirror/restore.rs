@@ -12,11 +12,11 @@ use super::{Draft, states};
 use crate::decide::create_topics::{CLUSTER_METADATA_TOPIC, create_one};
 use crate::decide::mutation_quota::Allowance;
 use crate::decide::response::{ApiError, check_record_count, text};
-use crate::decide::topic_name::{abbreviated, is_internal};
 use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
 use crate::mirror::{MirrorChange, MirrorState, MirroredTopic, RESTORE, RESTORE_UPGRADE_FIRST, RestoredTopic};
 use crate::placement;
 use crate::record::{MirrorRecord, Record};
+use crate::topic_name::{abbreviated, is_internal};
 
 /// The configs that decide which records a topic keeps. A default in their place could remove restored records.
 const RETAINING: [&str; 6] = [

@@ -21,7 +21,7 @@ const SHOWN_BYTES_MAX: usize = 2 * MAX_NAME_LENGTH;
 /// Truncates a name for an error message. A name that is only a little too long stays whole, as in Kafka. But an
 /// invalid name may be 32 KiB long, and a request may list thousands of its partitions, each of which gets its own
 /// message.
-pub(super) fn abbreviated(name: &str) -> &str {
+pub(crate) fn abbreviated(name: &str) -> &str {
     &name[..name.floor_char_boundary(SHOWN_BYTES_MAX)]
 }
 
@@ -54,7 +54,7 @@ pub fn validate_topic_name(name: &str) -> Result<(), InvalidTopicName> {
 }
 
 /// The topic whose name differs from `name` only in '.' and '_', or not at all. Two such topics would share their metrics.
-pub(super) fn colliding_topic<'a>(topics: &'a TopicsImage, name: &str) -> Option<&'a str> {
+pub(crate) fn colliding_topic<'a>(topics: &'a TopicsImage, name: &str) -> Option<&'a str> {
     let mut parts = name.split(['.', '_']);
     let mut spellings = vec![parts.next()?.to_owned()];
     for part in parts {
