@@ -138,7 +138,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
         self.execute(outcome, None);
     }
 
-    /// Another broker's shard, which has loaded a copy of the partition. It takes over the effects that are pending.
+    /// Returns a new coordinator that has loaded a copy of the log. The pending effects move to it.
     pub(crate) fn successor(&mut self) -> Self
     where
         S::Settings: Clone,

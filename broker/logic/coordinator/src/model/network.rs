@@ -75,7 +75,7 @@ pub(crate) struct Network<S: Shard> {
     pub(crate) coordinator: Driver<S>,
     /// How often the coordinator has reloaded or been replaced.
     pub(crate) failovers: usize,
-    /// The clients whose late requests have arrived. A model takes them from here.
+    /// The clients whose late requests have arrived. A model reads and clears this set.
     pub(crate) overtaken: BTreeSet<usize>,
     former: Option<Former<S>>,
     /// Each client's request, and the polls for which its response is delayed.

@@ -175,7 +175,7 @@ impl<'a> Difference<'a> {
     }
 }
 
-/// Leaves only the tasks that the member can get now. Its own tasks block nothing: it has finished its last revocation.
+/// Removes the tasks that other members still hold. The member's own revocation has ended, so it blocks no task.
 fn remove_unreleased<'a>(group: &'a StreamsGroup, id: &str, active: &mut Tasks<'a>, standby: &mut Tasks<'a>) {
     let process_of = |id: &str| group.members.get(id).map(|member| &member.process_id);
     let process = process_of(id);

@@ -245,7 +245,7 @@ impl World {
 
     fn on_success(&mut self, schedule: &mut Schedule, index: usize, next: Option<ProducerIdAndEpoch>) {
         let Client { producer, batch, was_fenced_at_send, .. } = &self.clients[index];
-        // A former coordinator may confirm an end that it has written. The leader decides about a batch.
+        // A former coordinator may confirm an EndTxn that it has logged. The partition's leader checks each batch.
         let is_confirmation = producer.kind == Kind::Java2 && self.network.failovers > 0;
         let may_succeed = is_confirmation || matches!(producer.phase, Phase::Writing(_));
         assert!(!was_fenced_at_send || may_succeed, "the fenced {producer:?} succeeds");
