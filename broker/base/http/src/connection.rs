@@ -17,13 +17,14 @@ use hyper::header::{HeaderName, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{HeaderMap, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use milena_tls::Tls;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::message::{Content, Request, Response};
-use crate::socket::{Socket, Stream, Timer};
+use crate::socket::{Socket, Stream};
 
 /// A body of this size is always read.
 const SMALL_BODY_BYTES: usize = 16 << 10;
@@ -96,11 +97,11 @@ impl Connection {
         let limits = self.limits;
         let service = service_fn(move |request| Rc::clone(&self).respond(request));
         let connection = http1::Builder::new()
-            .timer(Timer)
+            .timer(TokioTimer::new())
             .header_read_timeout(limits.read_time)
             .max_header_size(limits.header_bytes)
             .max_buf_size(limits.header_bytes.max(64 * 1024))
-            .serve_connection(Socket::new(stream, limits.write_time), service);
+            .serve_connection(TokioIo::new(Socket::new(stream, limits.write_time)), service);
         connection.await.map_err(io::Error::other)
     }
 

@@ -1,15 +1,12 @@
-//! Adapts tokio's sockets and timers to hyper, and closes a connection whose peer does not read.
+//! A socket whose writes time out if the peer does not read. hyper has no write timeout.
 
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use hyper::rt::{self, ReadBufCursor};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Sleep, sleep, sleep_until};
-
-const READ_STEP_BYTES: usize = 8 * 1024;
+use tokio::time::{Sleep, sleep};
 
 /// A socket with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin {}
@@ -39,18 +36,13 @@ impl Socket {
     }
 }
 
-impl rt::Read for Socket {
-    fn poll_read(mut self: Pin<&mut Self>, task: &mut Context<'_>, mut to: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
-        // Reading into hyper's buffer directly would need unsafe code.
-        let mut step = [0; READ_STEP_BYTES];
-        let mut step = ReadBuf::new(&mut step[..to.remaining().min(READ_STEP_BYTES)]);
-        ready!(Pin::new(&mut self.stream).poll_read(task, &mut step))?;
-        to.put_slice(step.filled());
-        Poll::Ready(Ok(()))
+impl AsyncRead for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, task: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(task, to)
     }
 }
 
-impl rt::Write for Socket {
+impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(task, bytes);
         self.unless_stalled(task, written)
@@ -66,27 +58,3 @@ impl rt::Write for Socket {
         self.unless_stalled(task, closed)
     }
 }
-
-pub(crate) struct Timer;
-
-impl rt::Timer for Timer {
-    fn sleep(&self, duration: Duration) -> Pin<Box<dyn rt::Sleep>> {
-        Box::pin(Alarm(Box::pin(sleep(duration))))
-    }
-
-    fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn rt::Sleep>> {
-        Box::pin(Alarm(Box::pin(sleep_until(deadline.into()))))
-    }
-}
-
-struct Alarm(Pin<Box<Sleep>>);
-
-impl Future for Alarm {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<()> {
-        self.0.as_mut().poll(task)
-    }
-}
-
-impl rt::Sleep for Alarm {}
