@@ -15,6 +15,7 @@ use milena_metrics::activity::SchemaRegistry;
 use milena_registry::{Image, Level, Need, Outcome, Request, Response, Settings};
 use milena_server::node::Node;
 use milena_server::registry::{self as topic, Appended, Caller, Failure, Position};
+use milena_utils::Backoff;
 use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
@@ -35,8 +36,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 const CONTEXT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum requests that wait for the topic. The other connections stay free for known ids.
 const WAITING_MAX: usize = super::CONNECTIONS_MAX * 3 / 4;
-/// Maximum pause between two attempts of a request.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The pauses between the attempts of a request.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 /// How long the leader keeps this broker in its queue of writers, in addition to the time for a new decision.
 const TURN_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often the topic is read without a request.
@@ -129,7 +130,8 @@ impl Store {
     /// Retries until there is a response. `obstacle` has the reason for the last attempt's failure.
     async fn retry_until_done(&self, call: &Call<'_>, obstacle: &mut String) -> Response {
         let mut turn = if call.request.is_write() { self.writing.try_lock().ok() } else { None };
-        let (mut pause, mut is_in_doubt) = (Duration::from_millis(1), false);
+        let mut backoff = RETRY_BACKOFF;
+        let mut is_in_doubt = false;
         loop {
             match self.attempt(call, turn.is_some()).await {
                 // The earlier append may be the cause of this refusal.
@@ -160,8 +162,7 @@ impl Store {
                 }
                 Err(failure) => *obstacle = failure.message,
             }
-            sleep(pause).await;
-            pause = PAUSE_MAX.min(pause * 2);
+            sleep(backoff.next_pause()).await;
         }
     }
 

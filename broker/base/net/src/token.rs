@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_sasl::oauth::{Failure, Need, Provider};
+use milena_utils::Backoff;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
@@ -32,7 +33,8 @@ pub(crate) async fn renew(provider: &Arc<Provider>) -> Result<(), Failure> {
 
 /// Retries with growing pauses until `sasl.login.retry.backoff.max.ms` has passed. A file is read only once.
 async fn fetch_token(provider: Arc<Provider>) -> Result<(), Failure> {
-    let (began, mut pause) = (Instant::now(), provider.backoff);
+    let began = Instant::now();
+    let mut backoff = Backoff::new(provider.backoff, provider.backoff_max);
     loop {
         let task_provider = Arc::clone(&provider);
         let fetched = spawn_blocking(move || {
@@ -45,8 +47,7 @@ async fn fetch_token(provider: Arc<Provider>) -> Result<(), Failure> {
         if !is_retriable || left.is_zero() || provider.endpoint.path().is_some() {
             return provider.take(fetched, now_ms());
         }
-        sleep(pause.min(left)).await;
-        pause = pause.saturating_mul(2);
+        sleep(backoff.next_pause().min(left)).await;
     }
 }
 
