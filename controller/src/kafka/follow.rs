@@ -12,6 +12,7 @@ use kafka_protocol::{
 };
 use milena_metadata::{MetadataDelta, kraft::Purpose};
 use milena_net::kafka::Connection;
+use milena_utils::Backoff;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -25,9 +26,8 @@ const LOG: &str = "org.apache.kafka.raft.KafkaRaftClient";
 /// The maximum wait of a Fetch, as in Kafka's observers.
 const WAIT_MS: i32 = 500;
 const BYTES_MAX: i32 = 8 << 20;
-/// The bounds of the backoff before refetching uncommitted records, and before trying the next controller.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The backoff before refetching uncommitted records, and before trying the next controller.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(200));
 /// Time between warnings while no controller is active.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// The `endpoint_type` of controllers in DescribeCluster.
@@ -45,7 +45,7 @@ pub(super) struct Follower {
     hint: Option<Address>,
     /// Counts the attempts without a hint.
     turn: usize,
-    pause: Duration,
+    backoff: Backoff,
     last_leader_response: Instant,
 }
 
@@ -59,7 +59,7 @@ impl Follower {
             connection: None,
             hint: None,
             turn: 0,
-            pause: PAUSE_MIN,
+            backoff: BACKOFF,
             last_leader_response: Instant::now(),
         }
     }
@@ -125,7 +125,7 @@ impl Follower {
 
         if let Err(FetchError::Retriable(_)) = fetched {
             self.link.has_leader.store(false, Ordering::Relaxed);
-            self.pause().await;
+            sleep(self.backoff.next_pause()).await;
         }
         (address, fetched)
     }
@@ -141,11 +141,6 @@ impl Follower {
         self.hint = Some(address.clone());
         self.connection = Some((address.clone(), connection));
         Ok(high_watermark)
-    }
-
-    async fn pause(&mut self) {
-        sleep(self.pause).await;
-        self.pause = PAUSE_MAX.min(self.pause * 2);
     }
 
     /// The leader if one was named, else the configured controllers and the voters of the log in turn.
@@ -215,9 +210,9 @@ impl Follower {
         self.publish()?;
 
         if self.log.end_offset > position.0 {
-            self.pause = PAUSE_MIN;
+            self.backoff.reset();
         } else if has_more || partition.snapshot_id.end_offset >= 0 {
-            self.pause().await;
+            sleep(self.backoff.next_pause()).await;
         }
         Ok(partition.high_watermark)
     }
@@ -254,7 +249,7 @@ impl Follower {
             tracing::info!(target: LOG, "Following Apache Kafka's controller {id} at {host}:{port} in epoch {epoch}");
             self.link.versions.lock().clone_from(connection.versions());
             self.link.leader.send_replace(Some(leader));
-            self.pause = PAUSE_MIN;
+            self.backoff.reset();
         }
         self.link.has_leader.store(true, Ordering::Relaxed);
     }

@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Display};
 
+use milena_utils::text::and_more;
+
 use crate::{Blocker, Findings};
 
 /// Maximum names in one message.
@@ -49,10 +51,6 @@ impl<T: Display> FromIterator<T> for Names {
 
 impl Display for Names {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.first.join(", "))?;
-        match self.count - self.first.len() {
-            0 => Ok(()),
-            more => write!(formatter, " and {more} more"),
-        }
+        formatter.write_str(&and_more(self.first.join(", "), self.count - self.first.len()))
     }
 }

@@ -11,6 +11,7 @@ use milena_protocol::Timestamp;
 use milena_storage::disk::{DirEntry, Disk, Open};
 use milena_storage::retention::{SegmentSummary, deletable};
 use milena_storage::{CleanupPolicy, LogConfig, LogDir, time_index};
+use milena_utils::text::binary_size;
 
 use crate::batches::segment_base_offset;
 use crate::names::Names;
@@ -53,10 +54,12 @@ pub fn report(
         }
     }
 
-    lines.push(format!("Replicas on this node: {}, with {}", survey.logs.len(), size(total)));
+    lines.push(format!("Replicas on this node: {}, with {}", survey.logs.len(), binary_size(total)));
     lines.push(match expired.values().sum() {
         0 => "Retention would remove nothing now".to_owned(),
-        bytes => format!("Retention would remove {} now, from {}", size(bytes), expired.keys().collect::<Names>()),
+        bytes => {
+            format!("Retention would remove {} now, from {}", binary_size(bytes), expired.keys().collect::<Names>())
+        }
     });
     lines
 }
@@ -95,9 +98,4 @@ fn largest_timestamp(disk: &dyn Disk, log: &Path, segment: &DirEntry) -> io::Res
         time_index::entry(&entry, 0).map(|entry| entry.timestamp).filter(|timestamp| *timestamp > 0)
     };
     last_entry().map_or_else(|| Ok(disk.metadata(&path)?.modified), Ok)
-}
-
-fn size(bytes: u64) -> String {
-    let unit = [(1_u64 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")].into_iter().find(|(unit, _)| bytes >= *unit);
-    unit.map_or_else(|| format!("{bytes} bytes"), |(unit, name)| format!("{:.1} {name}", bytes as f64 / unit as f64))
 }
