@@ -12,6 +12,7 @@ use milena_metrics::verification::LogProblem;
 use milena_protocol::Offset;
 use milena_storage::LogReader;
 use milena_storage::scrub::ClosedLog;
+use milena_utils::Backoff;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -59,7 +60,7 @@ impl Scrubber {
                 .partition_by_id(log.partition_id.topic_id, log.partition_id.partition)
                 .map(|it| it.partition_epoch)
         };
-        let mut pause = PAUSE;
+        let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
         let kept = loop {
             let (epoch, reader) = (partition_epoch(), self.read_old(&log, &path));
             let bytes = reader.as_ref().map_or(0, |reader| reader.size_in_bytes());
@@ -81,8 +82,8 @@ impl Scrubber {
             self.unverified.lock().insert(path.clone(), problem);
             let mut changes = replicas.changes();
             sleep(PAUSE).await;
-            _ = timeout(pause.saturating_sub(PAUSE), changes.wait_for(|_| partition_epoch() != epoch)).await;
-            pause = PAUSE_MAX.min(pause * 2);
+            let rest = backoff.next_pause().saturating_sub(PAUSE);
+            _ = timeout(rest, changes.wait_for(|_| partition_epoch() != epoch)).await;
         };
 
         self.unverified.lock().remove(&path);

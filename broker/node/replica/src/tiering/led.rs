@@ -97,10 +97,11 @@ impl<'a> Backoff<'a> {
             self.context.remote.note_loss(format!("{} cannot {step}: {error}", partition.topic_partition));
         }
         let settings = Arc::clone(&self.context.node.settings());
-        let pause = milliseconds(settings.remote_log_manager_task_retry_backoff_ms)
-            .saturating_mul(2_u32.saturating_pow(self.failures));
+        let pause_max = milliseconds(settings.remote_log_manager_task_retry_backoff_max_ms);
+        let first = milliseconds(settings.remote_log_manager_task_retry_backoff_ms).min(pause_max);
+        let pause = milena_utils::Backoff::new(first, pause_max).pause_at(self.failures);
         self.failures = self.failures.saturating_add(1);
-        sleep(pause.min(milliseconds(settings.remote_log_manager_task_retry_backoff_max_ms))).await;
+        sleep(pause).await;
     }
 }
 

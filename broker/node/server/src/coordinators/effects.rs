@@ -14,6 +14,7 @@ use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::TransactionShard;
 use milena_coordinator::transaction::request::{Partitions, TransactionEffect, TransactionReply, TransactionRequest};
 use milena_protocol::control_record::EndTransactionMarker;
+use milena_utils::Backoff;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -24,8 +25,7 @@ use super::remote_brokers::{EndedTransaction, RemoteBrokers, each};
 use super::runtime::Runtime;
 use super::{Marker, Markers};
 
-/// The first and the maximum delay between two attempts. The delay doubles each time.
-const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 /// One warning is logged if a transaction's markers are not written after this time.
 const WARN_AFTER: Duration = Duration::from_mins(1);
@@ -97,7 +97,7 @@ impl Effects {
     async fn write_markers(&self, transactional_id: &Arc<str>, transaction: EndedTransaction, partitions: Partitions) {
         let EndedTransaction { producer, end: marker, .. } = transaction;
         let mut remaining = partitions;
-        let mut backoff = RETRY_BACKOFF.0;
+        let mut backoff = RETRY_BACKOFF;
         let mut warn_at = Some(Instant::now() + WARN_AFTER);
 
         // The next coordinator writes its own markers. One of ours that came after those could end the next transaction.
@@ -133,8 +133,7 @@ impl Effects {
             }
 
             remaining = to_retry;
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(RETRY_BACKOFF.1);
+            tokio::time::sleep(backoff.next_pause()).await;
         }
     }
 
@@ -237,14 +236,13 @@ async fn until_applied<T: Send + 'static, F>(send: impl Fn() -> F) -> Result<T, 
 where
     F: Future<Output = Deferred<Result<T, ResponseError>>>,
 {
-    let mut backoff = RETRY_BACKOFF.0;
+    let mut backoff = RETRY_BACKOFF;
     loop {
         match send().await {
             Deferred::Now(Err(error)) if error != ResponseError::NotCoordinator => {}
             response => return response.wait().await,
         }
-        tokio::time::sleep(backoff).await;
-        backoff = (backoff * 2).min(RETRY_BACKOFF.1);
+        tokio::time::sleep(backoff.next_pause()).await;
     }
 }
 

@@ -18,6 +18,7 @@ use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_protocol::Offset;
 use milena_replica::brokers::Brokers;
 use milena_replica::replica::Replicas;
+use milena_utils::Backoff;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::batches::Batches;
@@ -27,8 +28,7 @@ use remote::StateSender;
 
 /// A call begins no attempt after this time. It is long enough for the failover of a dead coordinator.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The first and the maximum delay between two attempts. The delay doubles each time.
-const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// Another broker may take this much longer than `share.coordinator.write.timeout.ms`.
 const NETWORK_ALLOWANCE: Duration = Duration::from_secs(2);
 /// Minimum time between two attempts to create the topic.
@@ -129,14 +129,15 @@ impl ShareStates {
             return Ok(StateReply { summary: StateSummary::UNKNOWN, batches: Vec::new() });
         }
 
-        let (deadline, mut backoff) = (Instant::now() + RETRY_TIMEOUT, RETRY_BACKOFF.0);
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        let mut backoff = RETRY_BACKOFF;
         loop {
+            let pause = backoff.next_pause();
             match Box::pin(self.call_once(key, request.clone())).await {
-                Err(failure) if self.is_retriable(key, failure.error) && Instant::now() + backoff < deadline => {}
+                Err(failure) if self.is_retriable(key, failure.error) && Instant::now() + pause < deadline => {}
                 result => return result,
             }
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(RETRY_BACKOFF.1);
+            tokio::time::sleep(pause).await;
         }
     }
 

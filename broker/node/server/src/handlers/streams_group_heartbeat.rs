@@ -16,6 +16,7 @@ use milena_metadata::decide::{Call, is_internal, validate_topic_name};
 use milena_protocol::messages::streams_group::{
     KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
+use milena_utils::text::short_list;
 
 use super::context::Context;
 use super::support::audit;
@@ -184,11 +185,7 @@ async fn create_topics(
 /// Why recent attempts to create these topics failed.
 fn failures(node: &Node, missing: &[TopicInfo]) -> Option<String> {
     let (known, now) = (node.streams_topics.lock(), node.clock.monotonic());
-    let mut failures = missing.iter().filter_map(|topic| Some((&topic.name, known.failure(&topic.name, now)?)));
-    let shown: Vec<_> = failures.by_ref().take(FAILURES_SHOWN).map(|(topic, why)| format!("{topic} ({why})")).collect();
-    match failures.count() {
-        _ if shown.is_empty() => None,
-        0 => Some(format!("Creation failed: {}", shown.join(", "))),
-        more => Some(format!("Creation failed: {} and {more} more", shown.join(", "))),
-    }
+    let failures = missing.iter().filter_map(|topic| Some((&topic.name, known.failure(&topic.name, now)?)));
+    let shown = short_list(failures.map(|(topic, why)| format!("{topic} ({why})")), FAILURES_SHOWN);
+    (!shown.is_empty()).then(|| format!("Creation failed: {shown}"))
 }

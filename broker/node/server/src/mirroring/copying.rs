@@ -19,6 +19,7 @@ use milena_mirror::api::Progress;
 use milena_mirror::copy::{CleanupConfig, CopyMetadata, MetadataNeed, Notice, Now, Quarantine};
 use milena_protocol::TopicIdPartition;
 use milena_replica::replica::partition::Partition;
+use milena_utils::text::and_more;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -246,7 +247,7 @@ fn warn(link: &Link, all: &[&Arc<LedPartition>], now: Now) {
     }
     for (notice, (first, count)) in notices {
         let mirror = &link.name;
-        let which = if count == 1 { first.to_string() } else { format!("{first} and {} more", count - 1) };
+        let which = and_more(first, count - 1);
         match notice {
             Notice::FallsBehind => tracing::warn!(
                 target: LOGGER,

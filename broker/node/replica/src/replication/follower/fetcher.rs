@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use milena_protocol::TopicIdPartition;
 use milena_protocol::fetch_request::{Lane, Stream};
+use milena_utils::Backoff;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::applying::{AppliedResponse, NextFetch, ResponseToApply};
@@ -81,7 +82,7 @@ struct Progress {
 impl Backoffs {
     fn add(&mut self, key: TopicIdPartition, pause_max: Duration, now: Instant) {
         let count = self.counts.entry(key).or_default();
-        let pause = BACKOFF_MIN.saturating_mul(2_u32.saturating_pow(*count)).min(pause_max.max(BACKOFF_MIN));
+        let pause = Backoff::new(BACKOFF_MIN, pause_max.max(BACKOFF_MIN)).pause_at(*count);
         *count = count.saturating_add(1);
         self.until.insert((now + pause, key));
     }
@@ -111,19 +112,19 @@ impl Backoffs {
 impl Fetcher {
     /// Fetches and reconnects for ever. Without partitions it waits, because the leader may get some again.
     pub(in crate::replication) async fn run(self) -> Infallible {
-        let mut pause = BACKOFF_MIN;
+        let mut backoff = Backoff::new(BACKOFF_MIN, self.backoff());
         loop {
             // Without a connection there is no state to remove for these partitions.
             self.followed.take_forgotten();
             while self.followed.is_empty() {
                 self.brokers.unreachable_leaders.lock().remove(&self.leader);
                 self.followed.due().await;
-                pause = BACKOFF_MIN;
+                backoff.reset();
             }
 
             let error = match Connection::open(&self.node, &self.brokers, self.leader, self.lane).await {
                 Ok(connection) => {
-                    pause = BACKOFF_MIN;
+                    backoff.reset();
                     self.node.departed.remove(self.leader);
                     self.brokers.unreachable_leaders.lock().remove(&self.leader);
                     let Err(error) = self.follow(connection).await else {
@@ -148,8 +149,7 @@ impl Fetcher {
                 target: "kafka.server.ReplicaFetcherThread",
                 "[ReplicaFetcher replicaId={id}, leaderId={leader}] no connection to the leader: {error}"
             );
-            sleep(pause).await;
-            pause = (pause * 2).min(self.backoff());
+            sleep(backoff.next_pause()).await;
         }
     }
 

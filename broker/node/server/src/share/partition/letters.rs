@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_metrics::activity::{BlockedLetters, Obstacle};
 use milena_share::{DeadLetterConfig, DeadRecord, Window};
+use milena_utils::Backoff;
 
 use super::{LOGGER, SharePartition, UNUSED_MS, Usage};
 use crate::share::Shares;
@@ -14,8 +15,7 @@ use crate::share::dead_letter_topic::{Failure, Written};
 
 /// Maximum letters of one attempt.
 const LETTERS_MAX: usize = 1_000;
-/// The initial and the maximum backoff. It doubles after each failed attempt.
-const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// Number of failed writes that are not reported, because a leader change causes a few failures.
 const QUIET_FAILURES: u32 = 4;
 /// After this many failures, an unused window checks again whether its group was reset or deleted.
@@ -77,7 +77,7 @@ impl SharePartition {
                     }
                     // The leadership may have ended, or a fetch may wait for the end of this window.
                     self.work.notify_one();
-                    tokio::time::sleep((RETRY.0 * 2_u32.pow((failures - 1).min(10))).min(RETRY.1)).await;
+                    tokio::time::sleep(RETRY_BACKOFF.pause_at(failures - 1)).await;
                 }
             }
         }
