@@ -16,6 +16,7 @@ use milena_metadata::image::TopicImage;
 use milena_protocol::{BatchHeader, TopicIdPartition};
 use milena_replica::replica::partition::AppendFailure;
 use milena_storage::{AppendOrigin, TransactionalWriter};
+use milena_utils::Backoff;
 use tokio::time::Instant;
 
 use super::super::context::Context;
@@ -74,7 +75,7 @@ pub(super) async fn admit(
 
     let producer = ProducerIdAndEpoch { producer_id, producer_epoch };
     let started = Instant::now();
-    let mut pause = FIRST_BACKOFF;
+    let mut pauses = Backoff::new(FIRST_BACKOFF.min(backoff), backoff);
     loop {
         let (admissions, is_ending) = admit_once(context, transactional_id, producer, batches, support).await;
         // The previous transaction is about to end. Waiting here is cheaper than a retry of the whole request by the
@@ -82,8 +83,7 @@ pub(super) async fn admit(
         if !is_ending || support != TransactionSupport::AddPartition || started.elapsed() >= backoff_max {
             return Ok(admissions);
         }
-        tokio::time::sleep(pause.min(backoff)).await;
-        pause *= 2;
+        tokio::time::sleep(pauses.next_pause()).await;
     }
 }
 
