@@ -3,6 +3,7 @@
 //! Three controllers share one log, so Raft itself is not simulated. Brokers still see Raft's effects: records that are not committed
 //! yet, elections that drop such records, and snapshots. The controllers run as tasks of the clients' host.
 
+mod election;
 mod quorum;
 mod rules;
 mod server;

@@ -58,10 +58,14 @@ impl Quorum {
     pub(super) fn start(world: Arc<World>) -> Arc<Mutex<Self>> {
         let settings = [("default.replication.factor", "3"), ("min.insync.replicas", "2")];
         let static_config = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let off =
-            [MILENA_VERSION].into_iter().chain(world.has(Kind::OldKafka).then_some(ELIGIBLE_LEADER_REPLICAS_VERSION));
-        let off = off.map(|name| Record::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level: 0 }));
-        let first = formatted_records(&static_config, &off.collect::<Vec<_>>());
+        let off = FeatureLevelRecord { name: ELIGIBLE_LEADER_REPLICAS_VERSION.into(), feature_level: 0 };
+        let off = world.has(Kind::OldKafka).then_some(Record::FeatureLevel(off));
+        let mut first = formatted_records(&static_config, off.as_slice());
+        // Kafka does not know Milena's own records.
+        first.retain(|record| match record {
+            Record::FeatureLevel(feature) => &*feature.name != MILENA_VERSION,
+            other => *other != Record::MinIsrFromFile,
+        });
 
         let mut quorum = Self {
             world,

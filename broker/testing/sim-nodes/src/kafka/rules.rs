@@ -2,34 +2,30 @@
 //!
 //! It reads no reports about logs. It keeps a replica eligible whose log dir is `LOST`, and elects the last leader whatever its log
 //! holds. It unfences a broker that has not read its own fencing. Source: `ReplicationControlManager`, `BrokerHeartbeatManager`.
+//!
+//! Each change of a partition comes from [`change`]. Milena's code still decides topics, configs, producer ids, and the lists of a
+//! reassignment. Kafka's lists differ only if a reassignment replaces a running one.
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
+use kafka_protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
 use kafka_protocol::messages::{
-    AlterPartitionRequest, AlterPartitionResponse, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest, ElectLeadersRequest,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterPartitionRequest,
+    AlterPartitionResponse, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest, BrokerRegistrationResponse, ElectLeadersRequest,
     ElectLeadersResponse, alter_partition_request, alter_partition_response,
 };
-use milena_metadata::image::BrokerRegistration;
-use milena_metadata::partition_change::{Election, PartitionChange};
+use milena_metadata::image::{BrokerRegistration, TopicsImage};
+use milena_metadata::reassignment::Reassignment;
 use milena_metadata::record::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
 use milena_metadata::{Context, Decision, MetadataImage, Operation, PartitionRegistration, Record, Response};
 use uuid::Uuid;
 
-/// Of all topics in the simulation.
-const MIN_ISR: usize = 2;
+use super::election::{Event, Partition, change};
+
 const STALE: i16 = ResponseError::StaleBrokerEpoch.code();
-
-/// A partition with its topic's id and its index.
-type Place<'a> = (Uuid, i32, &'a PartitionRegistration);
-
-/// What has happened to a broker.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Event {
-    None,
-    Leaves(i32),
-    HasCrashed(i32),
-    Returns(i32),
-}
 
 pub(super) fn decide(context: &Context<'_>, operation: Operation) -> Decision {
     let (image, mut records) = (context.image, Vec::new());
@@ -46,12 +42,15 @@ pub(super) fn decide(context: &Context<'_>, operation: Operation) -> Decision {
             records = elect(image, &request);
             Response::ElectLeaders(ElectLeadersResponse::default())
         }
+        Operation::AlterPartitionReassignments { request, .. } => {
+            Response::AlterPartitionReassignments(reassign_all(image, &request, &mut records))
+        }
         other => return milena_metadata::decide(context, other),
     };
     Decision { records, response }
 }
 
-fn partitions(image: &MetadataImage) -> impl Iterator<Item = Place<'_>> {
+fn partitions(image: &MetadataImage) -> impl Iterator<Item = Partition<'_>> {
     image.topics.iter().flat_map(|topic| topic.partitions.iter().map(|(index, it)| (topic.id, *index, &**it)))
 }
 
@@ -59,38 +58,14 @@ fn registration(image: &MetadataImage, id: BrokerId, epoch: i64) -> Option<&Brok
     image.brokers.get(id.0).map(|broker| &**broker).filter(|broker| broker.epoch == epoch)
 }
 
-/// The change of a partition after `event`.
-fn change(
-    image: &MetadataImage,
-    (topic_id, index, partition): Place<'_>,
-    event: Event,
-    adjust: impl FnOnce(&mut PartitionChange<'_>),
-) -> Option<PartitionChangeRecord> {
-    let is_gone = |id| event == Event::Leaves(id) || event == Event::HasCrashed(id);
-    let may_lead = |id: i32| {
-        let has_log_dir =
-            image.brokers.get(id).zip(partition.directory(id)).is_some_and(|(it, dir)| it.has_online_directory(dir));
-        has_log_dir && !is_gone(id) && (event == Event::Returns(id) || image.brokers.is_active(id))
-    };
-
-    let mut change = PartitionChange::new(partition, topic_id, index, &may_lead, MIN_ISR, &image.features);
-    change.target_isr.retain(|id| !is_gone(*id));
-    change.fallback.best = partition.last_known_leader().filter(|id| may_lead(*id));
-    if let Event::HasCrashed(id) = event {
-        change.unclean_shutdown_replica = Some(id);
-    }
-    adjust(&mut change);
-    change.build()
-}
-
-/// The changes of all partitions that `event` concerns.
-fn changes(image: &MetadataImage, event: Event) -> impl Iterator<Item = Record> {
+/// The changes of all partitions that the event of a broker concerns.
+fn changes(image: &MetadataImage, event: Event<'static>) -> impl Iterator<Item = Record> {
     let concerned = partitions(image).filter(move |(.., partition)| match event {
         Event::Leaves(id) => partition.isr.contains(&id),
         Event::HasCrashed(id) => partition.isr.contains(&id) || partition.elr.contains(&id),
-        Event::Returns(_) | Event::None => !partition.has_leader(),
+        _ => !partition.has_leader(),
     });
-    concerned.filter_map(move |place| change(image, place, event, |_| {})).map(Record::PartitionChange)
+    concerned.filter_map(move |partition| change(image, partition, event)).map(Record::PartitionChange)
 }
 
 fn change_broker(image: &MetadataImage, id: i32, set: impl FnOnce(&mut BrokerRegistrationChangeRecord)) -> Record {
@@ -109,8 +84,16 @@ fn register(context: &Context<'_>, version: i16, request: BrokerRegistrationRequ
     let has_crashed =
         image.features.elr_enabled() && earlier.is_some_and(|it| it.epoch != request.previous_broker_epoch);
 
-    let mut decision = milena_metadata::decide(context, Operation::RegisterBroker { version, request });
-    decision.records.retain(|record| matches!(record, Record::RegisterBroker(_)));
+    // A feature that Kafka does not know has the level 0, and the broker must support that level.
+    if request.features.iter().any(|it| it.min_supported_version > image.features.level(it.name.as_str())) {
+        let response = BrokerRegistrationResponse::default().with_error_code(ResponseError::UnsupportedVersion.code());
+        return Decision { records: Vec::new(), response: Response::RegisterBroker(response) };
+    }
+
+    // Without topics, Milena's decision runs no election.
+    let without_topics = MetadataImage { topics: TopicsImage::default(), ..image.clone() };
+    let context = Context { image: &without_topics, ..*context };
+    let mut decision = milena_metadata::decide(&context, Operation::RegisterBroker { version, request });
     if earlier.is_some() && !decision.records.is_empty() {
         decision
             .records
@@ -164,13 +147,13 @@ fn assign(
             let Some(position) = partition.replicas.iter().position(|id| *id == broker.id) else { continue };
             let place = (topic_id, index, &**partition);
 
-            let mut assigned = change(image, place, Event::None, |_| {});
+            let mut assigned = change(image, place, Event::DirectoryAssigned);
             if partition.directories[position] != directory.id {
                 let record = assigned.get_or_insert_with(|| PartitionChangeRecord::new(topic_id, index));
                 record.directories.get_or_insert_with(|| partition.directories.clone())[position] = directory.id;
             }
             let is_offline = !broker.has_online_directory(directory.id);
-            let left = is_offline.then(|| change(image, place, Event::Leaves(broker.id), |_| {})).flatten();
+            let left = is_offline.then(|| change(image, place, Event::Leaves(broker.id))).flatten();
             records.extend(assigned.into_iter().chain(left).map(Record::PartitionChange));
         }
     }
@@ -230,10 +213,8 @@ fn alter(
     ];
     checks.into_iter().try_for_each(|(holds, error)| holds.then_some(()).ok_or(error))?;
 
-    let record = change(image, (topic_id, index, partition), Event::None, |change| {
-        change.target_isr = isr.iter().map(|replica| replica.broker_id.0).collect();
-        change.target_leader_recovery_state = wanted.leader_recovery_state;
-    });
+    let isr: Vec<i32> = isr.iter().map(|replica| replica.broker_id.0).collect();
+    let record = change(image, (topic_id, index, partition), Event::IsrAltered(&isr, wanted.leader_recovery_state));
     let after = record.as_ref().map_or_else(|| PartitionRegistration::clone(partition), |it| partition.merge(it));
     records.extend(record.map(Record::PartitionChange));
     if after.leader == leader { Ok(after) } else { Err(ResponseError::NewLeaderElected) }
@@ -241,18 +222,62 @@ fn alter(
 
 /// An unclean election takes the first replica that is online.
 fn elect(image: &MetadataImage, request: &ElectLeadersRequest) -> Vec<Record> {
-    let election = if request.election_type == 0 { Election::Preferred } else { Election::Unclean };
-    let is_wanted = |(topic_id, index, partition): &Place<'_>| {
-        let is_needed =
-            if election == Election::Preferred { !partition.has_preferred_leader() } else { !partition.has_leader() };
+    let election = if request.election_type == 0 { Event::PreferredElection } else { Event::UncleanElection };
+    let is_wanted = |(topic_id, index, partition): &Partition<'_>| {
+        let is_needed = if election == Event::PreferredElection {
+            !partition.has_preferred_leader()
+        } else {
+            !partition.has_leader()
+        };
         let name = image.topics.by_id(*topic_id).map(|topic| &*topic.name);
         let mut named = request.topic_partitions.iter().flatten();
         is_needed
             && (request.topic_partitions.is_none()
                 || named.any(|it| Some(it.topic.as_str()) == name && it.partitions.contains(index)))
     };
-    let elected = partitions(image)
-        .filter(is_wanted)
-        .filter_map(|place| change(image, place, Event::None, |it| it.election = election));
+    let elected = partitions(image).filter(is_wanted).filter_map(|place| change(image, place, election));
     elected.map(Record::PartitionChange).collect()
+}
+
+fn reassign_all(
+    image: &MetadataImage,
+    request: &AlterPartitionReassignmentsRequest,
+    records: &mut Vec<Record>,
+) -> AlterPartitionReassignmentsResponse {
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let mut rows = Vec::new();
+        for wanted in &topic.partitions {
+            let mut row = ReassignablePartitionResponse::default().with_partition_index(wanted.partition_index);
+            match reassign(image, topic.name.as_str(), wanted) {
+                Ok(record) => records.extend(record.map(Record::PartitionChange)),
+                Err(error) => row.error_code = error.code(),
+            }
+            rows.push(row);
+        }
+        topics.push(ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(rows));
+    }
+    AlterPartitionReassignmentsResponse::default().with_responses(topics)
+}
+
+fn reassign(
+    image: &MetadataImage,
+    name: &str,
+    wanted: &ReassignablePartition,
+) -> Result<Option<PartitionChangeRecord>, ResponseError> {
+    let topic = image.topics.by_name(name).ok_or(ResponseError::UnknownTopicOrPartition)?;
+    let partition = topic.partitions.get(&wanted.partition_index).ok_or(ResponseError::UnknownTopicOrPartition)?;
+
+    let target = match &wanted.replicas {
+        Some(replicas) if replicas.iter().all(|id| image.brokers.get(id.0).is_some()) => {
+            Reassignment::to(partition, &replicas.iter().map(|id| id.0).collect::<Vec<_>>())
+        }
+        None if !partition.is_reassigning() => return Err(ResponseError::NoReassignmentInProgress),
+        // A cancellation needs an original replica in the ISR.
+        None if partition.isr.iter().any(|id| !partition.adding_replicas.contains(id)) => {
+            Reassignment::cancelled(partition).0
+        }
+        _ => return Err(ResponseError::InvalidReplicaAssignment),
+    };
+    Ok(change(image, (topic.id, wanted.partition_index, partition), Event::Reassigned(&target)))
 }
